@@ -38,7 +38,7 @@ use crate::carry::{Job, Outcome};
 use crate::device::{Arrival, BlockDevice, IoError};
 use crate::fair::Share;
 use crate::kick::Kick;
-use crate::limits::{DRAIN_PAUSE, TURN};
+use crate::limits::DRAIN_PAUSE;
 use crate::log::limited;
 use crate::polling::Polling;
 use crate::request::{Refusal, Request};
@@ -243,7 +243,10 @@ impl<D: BlockDevice> Queue<D> {
             self.ring.read_resumed(&mut heads, self.device.capacity(), batch);
             self.start_all(batch, self.device.now());
             if heads.len() > 0 {
-                sleep(self.share.pause().unwrap_or(TURN)).await;
+                match self.share.pause() {
+                    Some(pause) => sleep(pause).await,
+                    None => turn().await,
+                }
             }
         }
         Ok(())
