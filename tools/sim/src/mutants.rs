@@ -208,7 +208,10 @@ fn found_by(name: &str, tests: &[PathBuf], which: &[&str]) -> Result<Option<Stri
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let failed = text.lines().find_map(|line| line.strip_suffix(" ... FAILED")?.strip_prefix("test "));
-            return Ok(Some(failed.unwrap_or("a test that did not end").to_string()));
+            // A test that does not end in time proves nothing: the machine may only be slow.
+            if let Some(failed) = failed {
+                return Ok(Some(failed.to_string()));
+            }
         }
     }
     Ok(None)
