@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -71,8 +71,9 @@ test: ## Everything a change must pass: format, lints, tests, a few faults, a sh
 format:
 	$(CARGO) fmt --all --check
 
-lint: format deps ## Format and lints, warnings being errors
+lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
 	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh .ci/run
+	@scripts/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 unit-build:
@@ -105,8 +106,8 @@ fuzz-short: build deps
 	scripts/fuzz-api 30
 
 fuzz-ports: build ## Send random and mutated messages to the daemons' ports for a minute, all at once; SEED chooses them
-	@base=18600; runs=; failed=0; for port in link admin raft front-end; do \
-		$(BIN)/levee-fuzz $$port --seed $(SEED) --dir $(TARGET)/fuzz-$$port --base-port $$base >/dev/null & \
+	@base=18600; runs=; failed=0; for port in link admin raft front-end "strangers --time 24"; do \
+		$(BIN)/levee-fuzz $$port --seed $(SEED) --dir $(TARGET)/fuzz-$${port%% *} --base-port $$base >/dev/null & \
 		runs="$$runs $$!"; base=$$((base + 200)); done; \
 	for run in $$runs; do wait $$run || failed=1; done; exit $$failed
 
@@ -185,6 +186,10 @@ bench-snapshots: build ## Measure what snapshots and clones take, and what they 
 
 bench-upkeep: build ## Measure what guests notice of scrubbing, snapshots and compaction
 	$(BIN)/levee-bench upkeep --dir $(TARGET)/bench --out $(TARGET)/bench/upkeep.json
+
+bench-security: build ## Compare open, authenticated and encrypted clusters: guests' I/O, and requests to the API
+	$(BIN)/levee-bench security $(if $(ROUNDS),--rounds $(ROUNDS)) --dir $(TARGET)/bench \
+		--out $(TARGET)/bench/security.json
 
 bench-backup: build deps ## Measure incremental backups and instant restores against an S3 server (builds s3s-fs once)
 	@ROUNDS=$(ROUNDS) scripts/bench-backup

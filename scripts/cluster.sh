@@ -4,8 +4,11 @@
 # that folder, so that it never signals a process of anything else, and finds them even where a pid file
 # is missing or stale.
 
+# The cluster's directory has its addresses and its token. The caller's settings are for another cluster.
+unset LEVEE_CLUSTER LEVEE_TOKEN LEVEE_TOKEN_FILE LEVEE_CA_FILE
+
 # Daemons must not inherit what a script keeps open (8: a guest's console).
-levee() { LEVEE_CLUSTER=http://127.0.0.1:$BASE_PORT "$BIN/levee" --yes "$@" 8>&-; }
+levee() { "$BIN/levee" --dir "$CLUSTER_DIR" --yes "$@" 8>&-; }
 
 need_binaries() {
     local name
@@ -53,7 +56,7 @@ cluster_state() {
     local log
     [ -d "$CLUSTER_DIR" ] || return 0
     say "The cluster's state:"
-    timeout 10 "$BIN/levee" --cluster "http://127.0.0.1:$BASE_PORT" status 2>&1 | head -n 40
+    timeout 10 "$BIN/levee" --dir "$CLUSTER_DIR" status 2>&1 | head -n 40
     for log in "$CLUSTER_DIR"/log/*.log; do
         [ -s "$log" ] || continue
         say "The end of $log:"
@@ -65,7 +68,7 @@ cluster_state() {
 cluster_down() {
     local pid
     [ -d "$CLUSTER_DIR" ] || return 0
-    levee down --dir "$CLUSTER_DIR" >/dev/null 2>&1 || true
+    levee down >/dev/null 2>&1 || true
     cluster_daemons | while read -r pid _; do
         kill -KILL "$pid" 2>/dev/null || true
     done

@@ -6,6 +6,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 TARGET=${CARGO_TARGET_DIR:-$ROOT/target}
 BIN=$TARGET/release
 GUEST_DIR=$TARGET/guest
+CARGO_DENY_VERSION=0.19.0
+CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
 
 # The script that sourced this file, as messages name it.
 SELF=$(basename "$0")

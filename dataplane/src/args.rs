@@ -7,7 +7,7 @@ use levee_proto::units::parse_size;
 use levee_vhost::Access;
 use nix::unistd::{Gid, Group, Uid, User};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 /// Storage daemon of a Levee cluster: stores copies on this host's disks, and serves volumes to its virtual machines
@@ -20,8 +20,9 @@ pub struct Cli {
 
 const EXAMPLES: &str = "Examples:
   levee-stored format /srv/levee/disk-1 --size 100G
-  levee-stored run --name host-1 --meta http://10.0.0.1:7400 --dir /var/lib/levee \\
-    --disk /srv/levee/disk-1 --admin 10.0.0.11:7500 --data 10.0.0.11:7501 --sockets /run/levee";
+  levee-stored run --name host-1 --meta https://10.0.0.1:7400 --dir /var/lib/levee \\
+    --disk /srv/levee/disk-1 --admin 10.0.0.11:7500 --data 10.0.0.11:7501 --sockets /run/levee \\
+    --credentials /etc/levee/levee-stored.credentials";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -52,8 +53,9 @@ pub struct FormatArgs {
 
 #[derive(Debug, Args)]
 #[command(after_help = "Example:
-  levee-stored run --name host-1 --meta http://10.0.0.1:7400 --dir /var/lib/levee \\
-    --disk /srv/levee/disk-1 --admin 10.0.0.11:7500 --data 10.0.0.11:7501,10.0.0.11:7502 --sockets /run/levee
+  levee-stored run --name host-1 --meta https://10.0.0.1:7400 --dir /var/lib/levee \\
+    --disk /srv/levee/disk-1 --admin 10.0.0.11:7500 --data 10.0.0.11:7501,10.0.0.11:7502 --sockets /run/levee \\
+    --credentials /etc/levee/levee-stored.credentials
 
 With a configuration file; the package installs a sample that explains every option in /usr/share/doc/levee/examples:
   levee-stored run --config /etc/levee/levee-stored.toml")]
@@ -74,6 +76,17 @@ pub struct RunArgs {
     /// Disks that were added while the daemon ran need not be named. Without disks, the node only serves volumes
     #[arg(long, value_name = "PATH[,class=ssd|hdd]")]
     pub disk: Vec<DiskArg>,
+    /// A device, a file, or a directory of them, that `levee disk add --format` may format or create; may be repeated.
+    /// Without it, the API can format only what --disk names
+    #[arg(long, value_name = "PATH")]
+    pub allow_format: Vec<PathBuf>,
+    /// File with this node's first credentials from `levee init`, or with a token from `levee node token`. It is used
+    /// once; renewed credentials are kept in --dir. A daemon that has never had any is open to everybody
+    #[arg(long, value_name = "FILE")]
+    pub credentials: Option<PathBuf>,
+    /// Authenticate data between nodes without encrypting it, where the other node has this option too
+    #[arg(long)]
+    pub trusted_network: bool,
     /// Zone of this node, such as its building or power supply; copies are placed in different zones
     #[arg(long, value_parser = domain)]
     pub zone: Option<String>,
@@ -121,6 +134,13 @@ pub struct RunArgs {
 }
 
 impl RunArgs {
+    /// Whether the API may format this path. Symbolic links and `..` are followed first.
+    pub fn may_format(&self, path: &Path) -> bool {
+        let Some(path) = resolved(path) else { return false };
+        let listed = self.allow_format.iter().chain(self.disk.iter().map(|disk| &disk.path));
+        listed.filter_map(|listed| resolved(listed)).any(|listed| path.starts_with(listed))
+    }
+
     /// Who may connect to volumes' sockets; an error if this host does not know them.
     pub fn access(&self) -> Result<Access, Error> {
         let owner = self.socket_owner.as_deref().map(|name| match name.parse() {
@@ -132,6 +152,14 @@ impl RunArgs {
             Err(_) => known(Group::from_name(name), "--socket-group", name).map(|group| group.gid),
         });
         Ok(Access { owner: owner.transpose()?, group: group.transpose()? })
+    }
+}
+
+/// Where a path leads, even if it does not exist yet; none if it goes through a link that leads nowhere.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    match path.symlink_metadata() {
+        Ok(_) => path.canonicalize().ok(),
+        Err(_) => Some(resolved(path.parent()?)?.join(path.file_name()?)),
     }
 }
 
@@ -195,6 +223,21 @@ mod tests {
         assert_eq!("d,class=ssd".parse(), disk("d", Some(DiskClass::Ssd)));
         for bad in ["", ",class=ssd", "/d,class=tape", "/d,class="] {
             assert!(bad.parse::<DiskArg>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn only_listed_paths_may_be_formatted() {
+        let dir = tempfile::tempdir().unwrap();
+        let disks = dir.path().join("disks");
+        std::fs::create_dir(&disks).unwrap();
+        std::os::unix::fs::symlink("..", disks.join("up")).unwrap();
+        std::os::unix::fs::symlink("../new", disks.join("dangling")).unwrap();
+        let words = "x run --name n --meta m --dir d --admin 0.0.0.0:1 --data 0.0.0.0:2 --sockets s --allow-format";
+        let Command::Run(args) = Cli::parse_from(words.split(' ').chain(disks.to_str())).command else { panic!() };
+        assert!(args.may_format(&disks.join("new")));
+        for outside in ["../new", "../disks-2", "up/new", "dangling", "none/../../new", "/dev/null"] {
+            assert!(!args.may_format(&disks.join(outside)), "{outside}");
         }
     }
 

@@ -31,7 +31,8 @@ pub use crate::error::NotTheNode;
 use anyhow::{Context, Result, anyhow};
 use args::{FormatArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
-use levee_rdma::Callers;
+use levee_rdma::{Callers, Security};
+use levee_trust::Keyring;
 use tracing_subscriber::EnvFilter;
 
 /// Makes a file or device a Levee disk.
@@ -48,9 +49,10 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     // Held to the end: whoever takes it next knows that this process is dead.
     let dir = disks::lock_dir(&args.dir)?;
     control::check(&args)?;
+    let keyring = Keyring::open(&args.dir)?;
     let (disks, known) = disks::open_all(&args.disk, &args.dir)?;
     let shared = SharedBlocks::new(args.shared_cache);
-    let (cores, from_cores, threads) = start_cores(&args, &disks, &shared)?;
+    let (cores, from_cores, threads) = start_cores(&args, &disks, &shared, &keyring)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(control::run(
         args,
@@ -58,6 +60,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
         cores,
         from_cores,
         shared,
+        keyring,
     ));
     for thread in threads {
         let _ = thread.join();
@@ -78,6 +81,7 @@ fn start_cores(
     args: &RunArgs,
     disks: &[Disk],
     shared: &Option<SharedBlocks>,
+    keyring: &Keyring,
 ) -> Result<(Cores, FromCores, Vec<std::thread::JoinHandle<()>>)> {
     let (asks, asked) = meta_requests::channel();
     let (news, heard) = async_channel::bounded(1);
@@ -96,6 +100,7 @@ fn start_cores(
             asks: asks.clone(),
             news: news.clone(),
             callers: callers.clone(),
+            security: Security { keyring: keyring.clone(), trusted_network: args.trusted_network },
             shared: shared.clone(),
             backups: backups.clone(),
         };

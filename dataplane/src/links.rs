@@ -14,7 +14,7 @@ use levee_proto::api::{
 };
 use levee_proto::wire::Request;
 use levee_proto::{Caller, ChunkId, DiskId, Epoch, NodeId};
-use levee_rdma::{Client, ClientConfig, ClientLimits, Service};
+use levee_rdma::{Client, ClientConfig, ClientLimits, Security, Service};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -35,6 +35,7 @@ pub struct Links(Rc<Inner>);
 struct Inner {
     cluster: [u8; 16],
     me: Caller,
+    security: Security,
     local: Rc<dyn Service>,
     peers: RefCell<BTreeMap<NodeId, PeerInfo>>,
     clients: RefCell<OpenLinks<Client>>,
@@ -49,13 +50,14 @@ impl Links {
     pub fn new(
         cluster: [u8; 16],
         me: Caller,
+        security: Security,
         local: Rc<dyn Service>,
         asks: Asks,
         shared: Option<SharedBlocks>,
         backups: Backups,
     ) -> Links {
         let (peers, clients) = (RefCell::default(), RefCell::new(OpenLinks::new(Instant::now())));
-        Links(Rc::new(Inner { cluster, me, local, peers, clients, asks, shared, backups }))
+        Links(Rc::new(Inner { cluster, me, security, local, peers, clients, asks, shared, backups }))
     }
 
     /// The nodes and where their cores listen, as the meta server says now.
@@ -104,7 +106,15 @@ impl Links {
             Client::loopback(node, self.0.local.clone(), &limits)
         } else {
             let address = self.address(node, core)?;
-            Client::remote(ClientConfig { cluster, caller: me, to: node, core, address, limits })
+            Client::remote(ClientConfig {
+                cluster,
+                caller: me,
+                to: node,
+                core,
+                address,
+                limits,
+                security: self.0.security.clone(),
+            })
         };
         self.0.clients.borrow_mut().insert((node, core), client.clone());
         Some(client)
@@ -143,7 +153,9 @@ impl Cluster for VolumeLinks {
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: Done) {
         match self.links.client(node, core) {
             Some(client) => {
-                client.call(request, data, move |answer| done(answer.map_err(|e| LinkDown(e.to_string()))));
+                client.call_as(self.volume.caller.volume, request, data, move |answer| {
+                    done(answer.map_err(|e| LinkDown(e.to_string())))
+                });
             }
             None => {
                 let unknown = async move {

@@ -104,7 +104,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Prometheus cannot reach the storage daemon at {{ $labels.instance }}"
-          description: If LeveeNodeDown is silent, the daemon works, and the network between it and Prometheus is at fault.
+          description: If LeveeNodeDown is silent, the daemon works. Check the relaying meta server and the token.
           page: lose-a-node.md
 
       - alert: LeveeDiskFailed
@@ -194,7 +194,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Meta server {{ $labels.instance }} is unreachable"
-          description: The cluster works while a majority of the meta servers is up. Restart it.
+          description: The cluster works while a majority of the meta servers is up. Restart it. If it runs,
+            check whether Prometheus' token has expired.
           page: quorum-loss.md
 
       - alert: LeveeMetaServerBehind

@@ -8,12 +8,24 @@ rule_files:
 
 scrape_configs:
   - job_name: levee-meta
+    scheme: https
+    authorization: { credentials_file: levee.token }
+    tls_config: { ca_file: levee-ca.pem }
     static_configs:
       - targets: ["10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"]
 
+  # A meta server relays the metrics of each node. The path has the node's ID, from `levee node list -o wide`.
   - job_name: levee-stored
+    scheme: https
+    authorization: { credentials_file: levee.token }
+    tls_config: { ca_file: levee-ca.pem }
     static_configs:
-      - targets: ["10.0.0.11:7500", "10.0.0.12:7500", "10.0.0.13:7500"]
+      - targets: ["10.0.0.1:7400"]
+        labels: { instance: host-1, __metrics_path__: /v1/nodes/1/daemon/metrics }
+      - targets: ["10.0.0.2:7400"]
+        labels: { instance: host-2, __metrics_path__: /v1/nodes/2/daemon/metrics }
+      - targets: ["10.0.0.3:7400"]
+        labels: { instance: host-3, __metrics_path__: /v1/nodes/3/daemon/metrics }
 
 # alerting:
 #   alertmanagers:

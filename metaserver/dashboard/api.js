@@ -3,14 +3,32 @@
 const PATIENCE_MS = 8000;
 const MAX_ITEMS = 1000;
 const MAX_PAGES = 20;
+const CHANGE_PATIENCE_MS = 30000;
+const TOKEN_KEY = "levee-token";
 
-async function get(path) {
-  const response = await fetch(path, { signal: AbortSignal.timeout(PATIENCE_MS), cache: "no-store" });
-  const answer = await response.json();
+// The token stays in this tab. It is no cookie, so other sites cannot make the browser send it.
+const savedToken = () => sessionStorage.getItem(TOKEN_KEY);
+
+async function request(method, path, { body, token = savedToken(), patience = PATIENCE_MS } = {}) {
+  const headers = {};
+  if (token) headers.Authorization = `Bearer ${token}`;
+  if (method !== "GET") headers["Content-Type"] = "application/json";
+  const signal = AbortSignal.timeout(patience);
+  const response = await fetch(path, { method, headers, body: JSON.stringify(body), signal, cache: "no-store" });
+  const answer = response.status === 204 ? null : await response.json();
   if (!response.ok)
     throw Object.assign(new Error(answer.detail || `status ${response.status}`), { status: response.status });
   return answer;
 }
+
+const get = (path) => request("GET", path);
+
+// Asks for a change.
+const send = (method, path, body) =>
+  request(method, path, { body, patience: CHANGE_PATIENCE_MS }).catch((error) => {
+    if (error.status) throw error;
+    throw new Error("the meta server did not answer, but may have made the change: check before you try again");
+  });
 
 // Null: there is no such thing.
 const find = (path) => get(path).catch((error) => (error.status === 404 ? null : Promise.reject(error)));

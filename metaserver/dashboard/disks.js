@@ -43,12 +43,12 @@ function diskFacts(disk) {
 
 const diskPage = {
   title: ({ name }) => `Disk ${name}`,
-  async load() {
+  async load({ name }) {
     const [disks, events] = await Promise.all([all("/v1/disks"), newestEvents()]);
-    return { disks, events };
+    return { disk: disks.find((disk) => String(disk.id) === name), events };
   },
-  show({ disks, events }, { name }) {
-    const disk = disks.find((disk) => String(disk.id) === name);
+  actions: ({ disk }) => diskActions(disk),
+  show({ disk, events }, { name }) {
     const its = eventsOf(events, ({ kind, subject }) => kind === "disk" && subject === name);
     return [disk ? section(null, diskFacts(disk)) : missing("disk", name), its];
   },

@@ -13,6 +13,14 @@ function size(bytes) {
   return `${isWhole ? Math.round(bytes) : bytes.toFixed(1)} ${UNITS[unit]}`;
 }
 
+// Bytes for `512M` or `1.5 TiB`, in powers of 1024. The unit is required: nobody means bytes.
+function parseSize(text) {
+  const [, number, unit] = /^(\d+(?:\.\d+)?) *([KMGTP])I?B?$/.exec(text.trim().toUpperCase()) ?? [];
+  const bytes = Math.floor(number * 1024 ** UNITS.indexOf(`${unit}iB`));
+  if (!Number.isSafeInteger(bytes)) throw new Error(`“${text}” is not a size: use a number with K, M, G or T`);
+  return bytes;
+}
+
 function count(n) {
   if (n < 10000) return String(n);
   return n < 1e7 ? `${Math.round(n / 1000)} k` : `${Math.round(n / 1e6)} M`;

@@ -1,7 +1,7 @@
 // Everything that has a name has a page.
 
 // What every page needs to know of the cluster; main.js keeps it up to date.
-const known = { conditions: [], nodes: [] };
+const known = { conditions: [], nodes: [], session: null };
 
 const address = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 const link = (text, ...parts) => set(el("a", text), { href: address(...parts) });

@@ -23,6 +23,7 @@ function show(route, seen) {
   byId("title").textContent = title;
   document.title = `${title} – Levee`;
   fill(byId("health"), [healthLink()]);
+  offer(route.page.actions?.(seen, route) ?? [], round);
   for (const page of byId("pages").children) {
     const isIt = page.hash === `#/${route.kind}`;
     isIt ? page.setAttribute("aria-current", "page") : page.removeAttribute("aria-current");
@@ -38,9 +39,11 @@ function show(route, seen) {
 }
 
 async function round() {
+  if (needsLogin()) return;
   const banner = byId("banner");
   const { hash } = location;
   try {
+    if (!known.session) beginSession(await get("/v1/session"));
     const route = routeOf(hash);
     const [health, nodes, cluster, seen] = await Promise.all([
       get("/v1/health"),
@@ -57,6 +60,7 @@ async function round() {
     byId("freshness").textContent = clock(shown.at);
     banner.hidden = true;
   } catch (error) {
+    if (error.status === 401) return askForLogin(error);
     const age = shown.at ? ` This page shows the state of ${clock(shown.at)}.` : "";
     fill(banner, [sentence(await blindness(error)) + age]);
     fill(byId("health"), [tag("health unknown", "bad")]);
@@ -82,6 +86,8 @@ function enter() {
 
 addEventListener("hashchange", () => {
   shown.scrolled.set(shown.entry, scrollY);
+  byId("dialog").close();
+  notify(null);
   enter();
   round();
 });
@@ -95,6 +101,10 @@ byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
   const text = byId("search-text").value.trim();
   if (text) location.hash = address("search", text);
+});
+byId("login").addEventListener("submit", (event) => {
+  event.preventDefault();
+  logIn().then(round);
 });
 history.scrollRestoration = "manual";
 enter();

@@ -59,6 +59,7 @@ const nodePage = {
     const [load, disks, events] = await Promise.all(loads);
     return { load, disks, events };
   },
+  actions: (_, { name }) => nodeActions(known.nodes.find((node) => node.name === name)),
   show({ load, disks, events }, route) {
     const node = known.nodes.find((node) => node.name === route.name);
     const its = disks.filter((disk) => disk.node === node?.id);

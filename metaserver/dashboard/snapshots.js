@@ -56,6 +56,7 @@ const snapshotPage = {
     const [found, events] = await Promise.all([find(path), newestEvents()]);
     return { found, events };
   },
+  actions: ({ found }) => snapshotActions(found),
   show({ found, events }, { name }) {
     const its = eventsOf(events, ({ kind, subject }) => kind === "snapshot" && subject === name);
     return [found ? section(null, snapshotFacts(found)) : missing("snapshot", name), its];

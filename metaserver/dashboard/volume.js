@@ -91,6 +91,7 @@ const volumePage = {
     ]);
     return { volume, history, snapshots: snapshots?.items ?? [], events };
   },
+  actions: ({ volume }) => volumeActions(volume),
   show({ volume, history, snapshots, events }, route) {
     const { name } = route;
     const its = eventsOf(events, ({ kind, subject }) =>

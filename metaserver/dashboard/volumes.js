@@ -28,6 +28,7 @@ const volumeTable = (route, volumes) =>
 const volumesPage = {
   title: () => "Volumes",
   load: (route) => onePage("/v1/volumes", route.query.get("after") ?? ""),
+  actions: () => [{ label: "Create volume", ask: askCreate }],
   show: ({ items, next }, route) => [
     filters(route, items),
     section(null, volumeTable(route, filtered(route, items))),

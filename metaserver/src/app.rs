@@ -8,8 +8,11 @@ use crate::raft::Proposer;
 use crate::raft::{Contact, Directory, Network, Raft, Replicated};
 use crate::traffic::counts::Requests;
 use crate::traffic::rates::{Limiter, Rates};
+use levee_client::DaemonHttp;
+use levee_proto::api::Roster;
 use openraft::RaftMetrics;
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use tokio::sync::watch;
 
@@ -27,8 +30,12 @@ pub struct App {
     pub replicated: Replicated,
     pub proposer: Proposer,
     pub barrier: Barrier,
-    /// To pass requests on to the leader.
-    pub http: reqwest::Client,
+    /// To call other daemons.
+    pub http: DaemonHttp,
+    /// The roster that was made last, which every node asks for.
+    pub roster: Mutex<Arc<Roster>>,
+    /// Nodes that say that the state is outdated, each with that generation and its certificate's serial number.
+    pub doubters: Mutex<BTreeMap<String, (u64, u64)>>,
     /// Becomes true when the process should end.
     pub stopping: watch::Receiver<bool>,
     pub policy: Policy,
@@ -52,7 +59,6 @@ impl App {
         rates: Rates,
         raft: Raft,
         replicated: Replicated,
-        http: reqwest::Client,
         stopping: watch::Receiver<bool>,
     ) -> App {
         let own = network.directory.own;
@@ -61,12 +67,14 @@ impl App {
             url,
             proposer: Proposer::start(raft.clone(), replicated.clone(), own.level),
             barrier: Barrier::start(raft.clone(), network.clone(), replicated.clone()),
+            http: network.http.clone(),
             network,
             contact,
             membership: Default::default(),
             raft,
             replicated,
-            http,
+            roster: Mutex::default(),
+            doubters: Mutex::default(),
             stopping,
             policy,
             limiter: Limiter::new(rates),
@@ -90,6 +98,11 @@ impl App {
             _ = raft.wait_for(|m| m.current_leader != Some(self.id)) => {}
             _ = stopping.wait_for(|stop| *stop) => {}
         }
+    }
+
+    /// The ids of all members, voters or not.
+    pub fn member_ids(&self) -> Vec<u64> {
+        self.raft.metrics().borrow().membership_config.nodes().map(|(id, _)| *id).collect()
     }
 
     /// Where the other members are, and what was heard of them.

@@ -8,7 +8,8 @@ use clap::Parser;
 use levee_meta_state::{FIRST_LEVEL, LEVEL};
 use levee_proto::api::ProblemKind;
 use levee_proto::units::{parse_seconds, parse_size};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use std::time::Duration;
 /// One, three or five of them form a group that keeps working while a minority is down. Any member answers API
 /// requests. On the first start of a group, the member with the lowest id sets it up once all others are reachable.
 ///
-/// `levee-metad recover --help` explains recovery from the permanent loss of most members.
+/// `levee-metad recover --help` explains recovery from the permanent loss of most members, and `levee-metad
+/// admin-token --help` from the loss of all admin tokens.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "levee-metad", version, after_help = EXAMPLE, max_term_width = 100)]
 pub struct Args {
@@ -29,7 +31,7 @@ pub struct Args {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub id: u64,
 
-    /// Address for the API and for the other members
+    /// Address for the API; daemons and members of a secured cluster use the port 10 above it
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7400")]
     pub listen: String,
 
@@ -50,6 +52,34 @@ pub struct Args {
     /// The meta server retries until it is added. After that, the option has no effect.
     #[arg(long, value_name = "URL,...", value_delimiter = ',', value_parser = parse_url, conflicts_with = "peers")]
     pub join: Vec<String>,
+
+    /// File with this member's first credentials from `levee init`, or with a token from `levee meta token`
+    ///
+    /// It is used once; renewed credentials are kept in --dir. A member that has never had any is open to everybody.
+    #[arg(long, value_name = "FILE")]
+    pub credentials: Option<PathBuf>,
+
+    /// More host names and addresses under which clients reach this member, such as that of a load balancer
+    ///
+    /// They go into its certificate. Requests for other host names are refused.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub api_names: Vec<String>,
+
+    /// Also accept bearer tokens of the OpenID Connect provider with this issuer
+    #[arg(long, value_name = "URL", requires_all = ["oidc_audience", "oidc_jwks"])]
+    pub oidc_issuer: Option<String>,
+
+    /// The audience that its tokens must name
+    #[arg(long, value_name = "NAME", requires = "oidc_issuer")]
+    pub oidc_audience: Option<String>,
+
+    /// Its public keys as a JWK set: a file, or an https URL
+    #[arg(long, value_name = "FILE|URL", requires = "oidc_issuer")]
+    pub oidc_jwks: Option<String>,
+
+    /// The claim that lists levee-viewer, levee-operator or levee-admin; dots lead into objects
+    #[arg(long, value_name = "NAME", default_value = "groups")]
+    pub oidc_role_claim: String,
 
     /// Behave as the program that knew commands up to this level
     #[arg(long, value_name = "N", hide = true, default_value_t = LEVEL, value_parser = parse_level)]
@@ -92,7 +122,8 @@ fn parse_rate(text: &str) -> Result<u64, String> {
 const EXAMPLE: &str = "\
 Example, three members on three hosts; this one is the first:
   levee-metad --id 1 --listen 10.0.0.1:7400 --dir /var/lib/levee/meta \\
-    --peers 1=http://10.0.0.1:7400,2=http://10.0.0.2:7400,3=http://10.0.0.3:7400
+    --credentials /etc/levee/levee-metad.credentials \\
+    --peers 1=https://10.0.0.1:7400,2=https://10.0.0.2:7400,3=https://10.0.0.3:7400
 
 With a configuration file; the package installs a sample that explains every option in /usr/share/doc/levee/examples:
   levee-metad --config /etc/levee/levee-metad.toml
@@ -100,9 +131,9 @@ With a configuration file; the package installs a sample that explains every opt
 SIGTERM shuts it down gracefully. RUST_LOG sets what is logged to standard error, such as RUST_LOG=debug.";
 
 fn parse_peer(text: &str) -> Result<(u64, String), String> {
-    let (id, url) = text.split_once('=').ok_or("use N=http://HOST:PORT")?;
+    let (id, url) = text.split_once('=').ok_or("use N=https://HOST:PORT")?;
     let id: u64 = id.trim().parse().ok().filter(|id| *id > 0).ok_or("the part before '=' must be a member's number")?;
-    let url = parse_url(url).map_err(|_| "the part after '=' must be http://HOST:PORT")?;
+    let url = parse_url(url).map_err(|_| "the part after '=' must be https://HOST:PORT")?;
     Ok((id, url))
 }
 
@@ -112,14 +143,20 @@ fn parse_level(text: &str) -> Result<u32, String> {
     if (FIRST_LEVEL..=LEVEL).contains(&level) { Ok(level) } else { Err(format!("use {FIRST_LEVEL} to {LEVEL}")) }
 }
 
+/// The URL of a daemon. It has no parts that could steer a request to another resource, and no link-local address,
+/// which is where clouds serve their hosts' credentials.
 pub(crate) fn parse_url(text: &str) -> Result<String, String> {
-    let url = text.trim().trim_end_matches('/');
-    let plain = reqwest::Url::parse(url)
-        .is_ok_and(|u| u.scheme() == "http" && u.host_str().is_some() && u.path() == "/" && u.query().is_none());
-    if !plain {
-        return Err("use http://HOST:PORT".into());
-    }
-    Ok(url.to_string())
+    let text = text.trim().trim_end_matches('/');
+    let is_plain = |url: &reqwest::Url| {
+        matches!(url.scheme(), "http" | "https") && url.as_str() == url.origin().ascii_serialization() + "/"
+    };
+    let url = reqwest::Url::parse(text).ok().filter(is_plain).ok_or("use https://HOST:PORT")?;
+    let address = url.host_str().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+    let is_link_local = address.is_some_and(|address| match address.to_canonical() {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    });
+    if is_link_local { Err("a link-local address cannot be used".into()) } else { Ok(text.to_string()) }
 }
 
 impl Args {
@@ -129,6 +166,14 @@ impl Args {
             after: Duration::from_secs(self.repair_after),
             rate: self.repair_rate,
         }
+    }
+
+    /// The names and addresses under which clients may reach this member.
+    pub fn hosts(&self, own_url: &str) -> Vec<String> {
+        let urls = [own_url, &format!("https://{}", self.listen)].map(reqwest::Url::parse);
+        let own = urls.iter().flatten().filter_map(|url| url.host_str()).map(|host| host.trim_matches(['[', ']']));
+        let all = own.chain(["localhost", "127.0.0.1"]).chain(self.api_names.iter().map(String::as_str));
+        all.map(str::to_ascii_lowercase).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub fn rates(&self) -> Rates {

@@ -48,10 +48,16 @@ impl From<Problem> for Error {
     }
 }
 
+impl From<levee_trust::Error> for Error {
+    fn from(error: levee_trust::Error) -> Error {
+        Error::new(ProblemKind::Invalid, error.to_string())
+    }
+}
+
 impl From<reqwest::Error> for Error {
     fn from(error: reqwest::Error) -> Error {
         let why = match (error.is_connect(), error.is_timeout()) {
-            (true, _) => "nothing listens there".into(),
+            (true, _) => levee_client::reason_of(&error).replace("connection refused", "nothing listens there"),
             (_, true) => "it does not answer".into(),
             _ => error.to_string(),
         };
@@ -65,6 +71,9 @@ impl IntoResponse for Error {
         let mut response = (status, axum::Json(self.problem)).into_response();
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
+        if status == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
         response
     }
 }

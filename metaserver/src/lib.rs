@@ -8,6 +8,7 @@
 //! - [`api`]: HTTP. Any member takes requests; those that are not the leader pass them on.
 #![forbid(unsafe_code)]
 
+pub mod admin_token;
 mod api;
 mod app;
 pub mod args;
@@ -15,9 +16,11 @@ mod calendar;
 mod clock;
 mod error;
 mod health;
+mod identity;
 mod limits;
 mod members;
 mod observed;
+mod oidc;
 mod origin;
 mod policy;
 mod raft;
@@ -25,4 +28,5 @@ pub mod recover;
 mod repair;
 mod sampling;
 pub mod server;
+mod systemd;
 mod traffic;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 /// Bytes of one API request's body.
 pub const MAX_BODY: usize = 2 << 20;
-/// Bytes of a body that is too long which are read all the same, so that the refusal gets through.
-pub const MAX_DISCARD: usize = 32 << 20;
+/// Largest body of a daemon that asks for its first certificate, bytes.
+pub const MAX_JOIN_BODY: usize = 8 << 10;
 /// Bytes of one Raft message's body: [`MAX_ENTRIES_PER_MESSAGE`] entries with room to spare.
 pub const MAX_RAFT_BODY: usize = 128 << 20;
 /// Bytes of one piece of a snapshot.
@@ -190,3 +190,18 @@ pub const DEFAULT_TOLERANCE: u8 = 3;
 pub const MOVE_STALL: Duration = Duration::from_secs(1800);
 /// Moves of one command; larger plans are cut off.
 pub const MAX_PLAN: usize = 20_000;
+
+/// Delay of every answer to a caller without a credential. With the bound on their connections, it bounds their rate.
+pub const STRANGER_DELAY: Duration = Duration::from_millis(100);
+/// How long a member tries to catch up before it refuses a token that it does not know.
+pub const TOKEN_WAIT: Duration = Duration::from_secs(1);
+/// How long an answer waits for the audit record of a request that has changed nothing.
+pub const AUDIT_WAIT: Duration = Duration::from_secs(2);
+/// Shortest time between two looks at the trust settings and the roster.
+pub const TRUST_LOOK: Duration = Duration::from_millis(200);
+/// Longest time between two looks at the age of the certificate.
+pub const RENEWAL_LOOK: Duration = Duration::from_secs(3600);
+/// Shortest and longest time between two loads of an OIDC provider's keys.
+pub const JWKS_AGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
+/// How long a storage daemon may take to begin its answer to a relayed request.
+pub const RELAY_WAIT: Duration = Duration::from_secs(600);

@@ -1,7 +1,7 @@
 //! `levee-metad`: parses the command line, runs the server, reports a failure in one line.
 
 use clap::{CommandFactory, Parser};
-use levee_metaserver::{args::Args, recover, server};
+use levee_metaserver::{admin_token, args::Args, recover, server};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
 
@@ -9,9 +9,11 @@ use tracing_subscriber::EnvFilter;
 const DEFAULT_LOG: &str = "info,openraft=off";
 
 fn main() -> ExitCode {
-    if std::env::args_os().nth(1).is_some_and(|first| first == "recover") {
-        let words = std::env::args_os().enumerate().filter(|(i, _)| *i != 1).map(|(_, word)| word);
-        return end(recover::run(&recover::Args::parse_from(words)));
+    let words = || std::env::args_os().enumerate().filter(|(i, _)| *i != 1).map(|(_, word)| word);
+    match std::env::args_os().nth(1).unwrap_or_default().to_str() {
+        Some("recover") => return end(recover::run(&recover::Args::parse_from(words()))),
+        Some("admin-token") => return end(admin_token::run(&admin_token::Args::parse_from(words()))),
+        _ => {}
     }
     let args: Args = levee_options::parse();
     if let Err(error) = args.members("") {

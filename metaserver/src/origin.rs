@@ -1,11 +1,12 @@
 //! Where a command comes from. Whoever proposes one says so: requests of the API, gateways among them, and this member
 //! itself.
 
-use levee_meta_state::{Change, Command, Key, Keyed, Of};
-use levee_proto::api::AttachmentId;
+use levee_meta_state::{Audited, Change, Command, Key, Keyed, Of};
+use levee_proto::api::{AttachmentId, AuditedRequest, Principal, Session};
+use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// What is known of whoever asks; by default this member itself. A cheap handle.
 #[derive(Clone, Debug)]
@@ -17,6 +18,49 @@ pub struct Origin {
     pub key: Option<Arc<RequestKey>>,
     /// The attachment whose gateway asks.
     pub gateway: Option<AttachmentId>,
+    pub actor: Actor,
+    /// Present if the request belongs into the audit log.
+    pub audit: Option<Arc<AuditDue>>,
+}
+
+/// Who a caller has proven to be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Actor {
+    /// A caller without a credential, in a secured cluster.
+    Stranger,
+    /// A caller of an open cluster.
+    Anyone,
+    User(Session),
+    /// With the serial number of its certificate.
+    Daemon(Principal, u64),
+}
+
+impl Actor {
+    pub fn name(&self) -> String {
+        match self {
+            Actor::Stranger | Actor::Anyone => "anonymous".into(),
+            Actor::User(session) => session.name.clone(),
+            Actor::Daemon(principal, _) => principal.to_string(),
+        }
+    }
+
+    /// The name of the storage daemon that it is.
+    pub fn node(&self) -> Option<&str> {
+        if let Actor::Daemon(Principal::Node(name), _) = self { Some(name) } else { None }
+    }
+
+    /// Whether it may do everything, including speaking for others.
+    pub fn is_unrestricted(&self) -> bool {
+        matches!(self, Actor::Anyone | Actor::Daemon(Principal::Meta(_), _))
+    }
+}
+
+/// A request on its way into the audit log.
+#[derive(Debug)]
+pub struct AuditDue {
+    pub request: AuditedRequest,
+    /// A command has taken effect, and recorded it.
+    pub is_recorded: AtomicBool,
 }
 
 /// An idempotency key, and how far it is used.
@@ -39,7 +83,14 @@ impl RequestKey {
 
 impl Default for Origin {
     fn default() -> Origin {
-        Origin { id: "".into(), client: Ipv4Addr::UNSPECIFIED.into(), key: None, gateway: None }
+        Origin {
+            id: "".into(),
+            client: Ipv4Addr::UNSPECIFIED.into(),
+            key: None,
+            gateway: None,
+            actor: Actor::Stranger,
+            audit: None,
+        }
     }
 }
 
@@ -49,8 +100,22 @@ impl Origin {
         self.key.as_ref().is_some_and(|key| key.repeated)
     }
 
-    /// The command as it is to be proposed: as the gateway's, or with the request's key, if there is one.
+    /// The command as it is to be proposed. The first one of a request that takes effect brings its audit record.
     pub fn command(&self, command: Command) -> Command {
+        let command = self.attributed(command);
+        match self.audit.as_ref().filter(|audit| !audit.is_recorded.load(Ordering::Relaxed)) {
+            Some(audit) => Audited { request: audit.request.clone(), command: Box::new(command) }.into(),
+            None => command,
+        }
+    }
+
+    /// A command has taken effect.
+    pub fn took_effect(&self) {
+        self.audit.iter().for_each(|audit| audit.is_recorded.store(true, Ordering::Relaxed));
+    }
+
+    /// The command as the gateway's, or with the request's key, if there is one.
+    fn attributed(&self, command: Command) -> Command {
         if let Some(caller) = self.gateway {
             return Of { caller, command: Box::new(command) }.into();
         }

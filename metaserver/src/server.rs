@@ -3,15 +3,21 @@
 use crate::api;
 use crate::app::{App, RaftWatch};
 use crate::args::Args;
-use crate::limits::{CONNECT_WAIT, LEADER_RETRY, STOP_WAIT};
+use crate::identity;
+use crate::limits::{LEADER_RETRY, STOP_WAIT, TRUST_LOOK};
 use crate::members;
+use crate::oidc::Provider;
 use crate::origin::Origin;
 use crate::raft::{self, Contact, Database, Directory, Identity, LogStore, Machine, Network, Raft, Snapshots};
 use crate::repair;
 use crate::sampling;
+use crate::systemd;
 use anyhow::{Context, bail};
-use axum::serve::ListenerExt;
-use levee_meta_state::Found;
+use axum::{Extension, Router};
+use levee_meta_state::{Found, Secure, State};
+use levee_proto::api::{INTERNAL_PORT_OFFSET, SecurityStage};
+use levee_trust::tls::ClientCertificate;
+use levee_trust::{Founding, Keyring};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,7 +39,8 @@ pub fn run(args: Args) -> anyhow::Result<()> {
 async fn run_member(args: Args) -> anyhow::Result<()> {
     let listener =
         TcpListener::bind(&args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
-    let own_url = args.told_url().map_or(format!("http://{}", listener.local_addr()?), String::from);
+    let scheme = if args.credentials.is_some() { "https" } else { "http" };
+    let own_url = args.told_url().map_or(format!("{scheme}://{}", listener.local_addr()?), String::from);
     let peers = args.members(&own_url)?;
     let database = Database::open(&args.dir, args.id, args.level)?;
     database.check_term()?;
@@ -41,14 +48,18 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     let snapshots = Snapshots::open(&args.dir)?;
     let machine = Machine::load(database.clone(), snapshots.clone(), args.level)?;
     let (replicated, cluster) = (machine.replicated(), machine.cluster());
-    let network = Network::new(Directory::new(own, replicated.clone(), peers.clone()))?;
+    let door = api::Door { hosts: args.hosts(&own_url), provider: Provider::start(&args).await? };
+    let identity = identity::Identity::start(&args, door.hosts.clone(), &machine).await?;
+    let internal = bind_internal(listener.local_addr()?, &identity.http.keyring).await?;
+    let listeners = Listeners { api: listener, internal };
+    let network =
+        Network { http: identity.http.clone(), directory: Directory::new(own, replicated.clone(), peers.clone()) };
     let log = LogStore::new(database);
     let config = Arc::new(raft::config(args.snapshot_every)?);
     let raft = Raft::new(args.id, config, network.clone(), log.clone(), machine).await;
     let raft = raft.context("cannot start consensus")?;
 
     let (stop, stopping) = watch::channel(false);
-    let http = reqwest::Client::builder().no_proxy().connect_timeout(CONNECT_WAIT).tcp_nodelay(true).build()?;
     let (contact, fatal) = (Contact::default(), watch::Sender::new(None));
     let app = Arc::new(App::new(
         own_url.clone(),
@@ -58,16 +69,12 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
         args.rates(),
         raft.clone(),
         replicated,
-        http,
-        stopping.clone(),
+        stopping,
     ));
     tokio::spawn(raft::elect(raft.clone(), app.network.clone(), log.clone(), contact.clone()));
     tokio::spawn(members::watch_removal(app.clone(), cluster, contact.clone(), fatal.clone()));
     start_group(&app, &args, peers);
-    tokio::spawn(members::watch_quorum(app.clone()));
-    tokio::spawn(found_cluster(app.clone()));
-    tokio::spawn(repair::run(app.clone()));
-    tokio::spawn(sampling::run(app.clone()));
+    tokio::spawn(identity.keep_current(app.clone()));
     tracing::info!("member {} serves {own_url}, data in {}", args.id, args.dir.display());
     let failed = fatal.subscribe();
     let gate = raft::Gate::new(raft.clone(), log.clone(), own, contact.clone());
@@ -82,7 +89,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
         gate,
         refusals: raft::Refusals::new(app.network.clone(), fatal),
     };
-    let served = serve(listener, app, local, stop, stopping, failed).await;
+    let served = serve(listeners, app.clone(), api::router(app, door, raft::router(local)), stop, failed).await;
     // The log is durable whatever happens here.
     let _ = raft.shutdown().await;
     served
@@ -91,6 +98,11 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
 /// What makes this member one of a group, and the group work.
 fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(members::run(app.clone()));
+    tokio::spawn(members::watch_quorum(app.clone()));
+    tokio::spawn(found_cluster(app.clone()));
+    tokio::spawn(repair::run(app.clone()));
+    tokio::spawn(sampling::run(app.clone()));
+    tokio::spawn(systemd::notify(app.raft.clone()));
     if args.join.is_empty() {
         tokio::spawn(members::found(app.clone(), peers));
     }
@@ -99,55 +111,88 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     }
 }
 
-/// While this member leads, sees to it that the cluster has an id.
+/// While this member leads, sees to it that the cluster has an id, and the authority that its daemons were given.
 async fn found_cluster(app: Arc<App>) {
     let mut metrics = app.raft.metrics();
-    while metrics.wait_for(|m| m.current_leader == Some(app.id)).await.is_ok() {
-        if app.barrier.pass().await.is_ok() {
-            if app.replicated.read(|state| state.cluster().is_some()) {
-                return;
-            }
-            let cluster = Uuid::new_v4();
-            if app.proposer.propose(&Origin::default(), Found { cluster }).await.is_ok() {
-                tracing::info!("a new cluster begins: {cluster}");
-                return;
-            }
-        }
+    while metrics.wait_for(|m| m.current_leader == Some(app.id)).await.is_ok() && found(&app).await.is_err() {
         sleep(LEADER_RETRY).await;
     }
 }
 
+async fn found(app: &App) -> anyhow::Result<()> {
+    app.barrier.pass().await?;
+    if app.replicated.read(State::cluster).is_none() {
+        let cluster = Uuid::new_v4();
+        app.proposer.propose(&Origin::default(), Found { cluster }).await?;
+        tracing::info!("a new cluster begins: {cluster}");
+    }
+    let founding = app.http.keyring.keys().and_then(|keys| keys.credentials.founding.clone());
+    if let Some(Founding { authority, key, admin_hash }) = founding.filter(|_| !app.replicated.read(State::is_secured))
+    {
+        let secure = Secure { authority, key, admin_hash, stage: SecurityStage::Enforced };
+        app.proposer.propose(&Origin::default(), secure).await?;
+    }
+    Ok(())
+}
+
+/// They are bound before the member reports that it is ready, so that no caller is refused after that.
+struct Listeners {
+    api: TcpListener,
+    internal: Option<TcpListener>,
+}
+
+/// None while this member has no certificate.
+async fn bind_internal(api: SocketAddr, keyring: &Keyring) -> anyhow::Result<Option<TcpListener>> {
+    if keyring.keys().is_none() {
+        return Ok(None);
+    }
+    let port = api.port().checked_add(INTERNAL_PORT_OFFSET).context("the port of --listen is too large")?;
+    let address = SocketAddr::new(api.ip(), port);
+    TcpListener::bind(address).await.map(Some).with_context(|| format!("cannot listen on {address} for other daemons"))
+}
+
+/// Serves operators, and on a second port, as soon as this member has a certificate, other daemons.
+async fn listen(Listeners { api, mut internal }: Listeners, app: Arc<App>, router: Router) -> anyhow::Result<()> {
+    let (keyring, address) = (&app.http.keyring, api.local_addr()?);
+    let serve = async |listener, port, clients| {
+        let router = router.clone().layer(Extension::<api::Port>(port));
+        levee_listener::serve(listener, router, keyring.clone(), clients, app.stopping.clone()).await;
+        anyhow::Ok(())
+    };
+    let internal = async {
+        let mut stopping = app.stopping.clone();
+        let listener = loop {
+            if let Some(listener) = internal.take() {
+                break listener;
+            }
+            if tokio::time::timeout(TRUST_LOOK, stopping.changed()).await.is_ok() {
+                return Ok(());
+            }
+            internal = bind_internal(address, keyring).await?;
+        };
+        serve(listener, api::Port::Internal, ClientCertificate::Optional).await
+    };
+    tokio::try_join!(internal, serve(api, api::Port::Operators, ClientCertificate::NotAsked)).map(drop)
+}
+
 async fn serve(
-    listener: TcpListener,
+    listeners: Listeners,
     app: Arc<App>,
-    local: raft::Local,
+    router: Router,
     stop: watch::Sender<bool>,
-    mut stopping: watch::Receiver<bool>,
     mut failed: watch::Receiver<Option<String>>,
 ) -> anyhow::Result<()> {
     let raft = app.raft.clone();
-    let router = api::router(app, raft::router(local));
-    let listener = listener.tap_io(|socket| {
-        // Without it small answers wait for the client's acknowledgement; failing costs only time.
-        let _ = socket.set_nodelay(true);
-    });
-    let mut until = stopping.clone();
-    let server = axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>())
-        .with_graceful_shutdown(async move {
-            let _ = until.wait_for(|stop| *stop).await;
-        });
-    let mut server = tokio::spawn(server.into_future());
-
+    let mut server = tokio::spawn(listen(listeners, app, router));
     let ended = tokio::select! {
         signal = wait_for_signal() => signal,
         failed = watch_raft(raft.metrics()) => failed,
         why = failed.wait_for(Option::is_some) => {
             Err(anyhow::Error::msg(why.ok().and_then(|w| w.clone()).unwrap_or_default()))
         }
-        served = &mut server => bail!("the HTTP server has ended: {served:?}"),
+        served = &mut server => return served?,
     };
     stop.send_replace(true);
-    let _ = stopping.wait_for(|stop| *stop).await;
     if tokio::time::timeout(STOP_WAIT, &mut server).await.is_err() {
         server.abort();
     }

@@ -5,10 +5,11 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::Deserialize;
+use levee_trust::{Credentials, Keys};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::http;
+use crate::http::{self, Endpoint};
 use crate::process::{Daemon, daemons_of};
 
 /// Pause between two looks at something that is waited for.
@@ -26,6 +27,18 @@ pub struct Cluster {
     shape: Vec<String>,
 }
 
+/// How the daemons of a cluster protect their traffic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Security {
+    /// Nobody needs a credential.
+    Open,
+    /// Links are authenticated, but not encrypted.
+    Authenticated,
+    /// The default of `levee up`.
+    Encrypted,
+}
+
 /// What a new cluster consists of.
 #[derive(Clone, Debug)]
 pub struct Shape {
@@ -39,9 +52,16 @@ pub struct Shape {
     pub network: Option<String>,
     /// How long a node may be silent before copies of its data are made elsewhere; absent: as is usual.
     pub repair_after: Option<Duration>,
+    pub security: Security,
 }
 
 impl Shape {
+    /// A secured cluster with one meta server and one disk per node.
+    pub fn new(base_port: u16, nodes: usize, disk_size: u64) -> Shape {
+        let security = Security::Encrypted;
+        Shape { base_port, nodes, metas: 1, disks_per_node: 1, disk_size, network: None, repair_after: None, security }
+    }
+
     fn arguments(&self) -> Vec<String> {
         let options = [
             ("--base-port", u64::from(self.base_port)),
@@ -53,7 +73,13 @@ impl Shape {
         let options = options.iter().map(|(name, value)| (*name, value.to_string()));
         let network = self.network.iter().map(|network| ("--network", network.clone()));
         let repair = self.repair_after.map(|time| ("--repair-after", time.as_secs().to_string()));
-        options.chain(network).chain(repair).flat_map(|(name, value)| [name.to_string(), value]).collect()
+        let security = match self.security {
+            Security::Open => Some("--insecure".into()),
+            Security::Authenticated => Some("--trusted-network".into()),
+            Security::Encrypted => None,
+        };
+        let options = options.chain(network).chain(repair);
+        options.flat_map(|(name, value)| [name.to_string(), value]).chain(security).collect()
     }
 }
 
@@ -185,15 +211,11 @@ impl Cluster {
 
     /// A figure that a node's daemon publishes; `name` with its labels.
     pub fn gauge(&self, node: &str, name: &str) -> Result<f64> {
-        let nodes = self.levee(&["node", "list"])?;
-        let all = nodes.as_array().context("`levee node list --json` printed no list")?;
-        let url = all.iter().find(|n| n["name"] == node).and_then(|n| n["admin_url"].as_str());
-        let host =
-            url.and_then(|url| url.strip_prefix("http://")).with_context(|| format!("node {node} has no address"))?;
-        let answer = http::ask(host, "GET", "/metrics", "", http::TIMEOUT).with_context(|| format!("asking {host}"))?;
+        let answer = self.admin(node)?.ask("GET", "/metrics", "", http::TIMEOUT);
+        let answer = answer.with_context(|| format!("asking {node}"))?;
         let text = answer.text();
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-        value.with_context(|| format!("{host} publishes no {name}"))
+        value.with_context(|| format!("{node} publishes no {name}"))
     }
 
     /// The cluster's id, as bytes.
@@ -222,10 +244,15 @@ impl Cluster {
         self.levee(&["volume", "verify", name])
     }
 
-    /// The ports of the first meta server, and of a node's admin endpoint.
-    pub fn ports(&self, node: &str) -> Result<(u16, u16)> {
-        let found = find_ports(&self.layout()?, node);
-        found.with_context(|| format!("the cluster's layout names no port of {node}"))
+    /// The API of the first meta server.
+    pub fn api(&self) -> Result<Endpoint> {
+        Endpoint::of_cluster(&self.dir, self.meta_urls()?.first().context("the cluster has no meta server")?)
+    }
+
+    /// The admin endpoint of a node, called as the first meta server calls it, so that a connection to it can be kept.
+    pub fn admin(&self, node: &str) -> Result<Endpoint> {
+        let keys = Credentials::load(&self.dir.join("meta-1"))?.map(Keys::new).transpose()?;
+        self.api()?.daemon_directly(node, keys)
     }
 
     fn layout(&self) -> Result<Value> {
@@ -268,6 +295,9 @@ impl Cluster {
             .arg("--dir")
             .arg(&self.dir)
             .env_remove("LEVEE_CLUSTER")
+            .env_remove("LEVEE_TOKEN")
+            .env_remove("LEVEE_TOKEN_FILE")
+            .env_remove("LEVEE_CA_FILE")
             .stdin(Stdio::null())
             .output()
             .with_context(|| format!("cannot run {}", self.levee.display()))?;
@@ -293,12 +323,6 @@ fn find_metas(layout: &Value) -> Option<Vec<String>> {
         Some(format!("http://{host}:{}", meta["port"].as_u64()?))
     };
     layout["metas"].as_array()?.iter().map(url).collect()
-}
-
-fn find_ports(layout: &Value, node: &str) -> Option<(u16, u16)> {
-    let port = |value: &Value| u16::try_from(value.as_u64()?).ok();
-    let node = layout["nodes"].as_array()?.iter().find(|other| other["name"] == node)?;
-    Some((port(&layout["metas"][0]["port"])?, port(&node["admin_port"])?))
 }
 
 impl Drop for Cluster {
@@ -334,10 +358,9 @@ esac
 
     #[test]
     fn ports_are_read_from_the_layout() {
-        let layout = serde_json::json!({"metas": [{"port": 7400}], "nodes": [{"name": "node-1", "admin_port": 7500}]});
-        assert_eq!(find_ports(&layout, "node-1"), Some((7400, 7500)));
+        let layout = serde_json::json!({"metas": [{"port": 7400}]});
         assert_eq!(find_metas(&layout), Some(vec!["http://127.0.0.1:7400".into()]));
-        assert!(find_ports(&layout, "node-2").is_none() && find_ports(&Value::Null, "node-1").is_none());
+        assert_eq!(find_metas(&Value::Null), None);
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! - [`many`]: what hundreds of nodes and thousands of volumes cost the meta servers.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
+//! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
 //! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
 //! - [`suite`]: Levee beside raw disks and qemu-storage-daemon, in one run.
 //! - [`upkeep`]: what a steady load notices of scrubbing, snapshots and compaction.
@@ -23,7 +24,7 @@ pub mod faults;
 mod figures;
 mod foreground;
 pub mod fuzz;
-mod http;
+pub mod http;
 pub mod limits;
 pub mod load;
 pub mod many;
@@ -34,6 +35,7 @@ pub mod process;
 pub mod repair;
 pub mod results;
 pub mod rng;
+pub mod security;
 pub mod snapshots;
 mod spread;
 pub mod suite;

@@ -46,3 +46,10 @@ pub const FUZZ_PATIENCE: Duration = Duration::from_secs(5);
 pub const FUZZ_BATCH: u64 = 8;
 pub const FUZZ_KNOWN: usize = 64;
 pub const MAX_FUZZ_DISKS: u64 = 3;
+/// Connections of one flood, and most that a stranger keeps open to one port. No daemon keeps as many for strangers.
+pub const STRANGER_CONNECTIONS: usize = 600;
+/// Most random bytes that a stranger sends at once, and most bytes of an answer that it reads.
+pub const STRANGER_BYTES: u64 = 16 << 10;
+/// Bytes that a stranger announces for a body or a frame that it never finishes, and most bytes that it sends of it.
+pub const STRANGER_ANNOUNCED: usize = 1 << 20;
+pub const STRANGER_SENT: u64 = 64 << 10;

@@ -39,7 +39,7 @@ fn start_server(address: String) -> String {
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || {
         run(move || async move {
-            let identity = Identity { cluster: [0; 16], node: NodeId(2), core: 0 };
+            let identity = Identity { cluster: [0; 16], node: NodeId(2), core: 0, security: Default::default() };
             let server =
                 Server::listen(&address, identity, Callers::default(), Rc::new(Acknowledge), ServerLimits::default())
                     .await
@@ -78,6 +78,7 @@ impl Load {
 
 async fn measure(address: String, blocks: usize, depth: u64, time: Duration) {
     let config = ClientConfig {
+        security: Default::default(),
         cluster: [0; 16],
         caller: Caller { node: NodeId(1), core: 0, incarnation: [0; 16] },
         to: NodeId(2),

@@ -2,6 +2,7 @@
 
 use crate::Answer;
 use crate::errors::LinkError;
+use crate::handshake::Security;
 use crate::limits::ClientLimits;
 use crate::loopback::Loopback;
 use crate::peer::Peer;
@@ -10,7 +11,7 @@ use crate::responder::{Service, dropped};
 use bytes::Bytes;
 use levee_ports::sync::oneshot;
 use levee_proto::wire::{MAX_DATA, Request};
-use levee_proto::{Caller, NodeId};
+use levee_proto::{Caller, NodeId, VolumeId};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ pub struct ClientConfig {
     /// `HOST:PORT`.
     pub address: String,
     pub limits: ClientLimits,
+    pub security: Security,
 }
 
 /// A link to one core of a node. Clones share the link; it ends with the last of them.
@@ -55,14 +57,20 @@ impl Client {
     /// Sends a request with the data beside it, which is not copied. `done` gets the answer, once, on a
     /// later turn of the executor and never inside this call.
     pub fn call(&self, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
-        self.call_boxed(request, data, Box::new(done));
+        self.call_boxed(None, request, data, Box::new(done));
     }
 
-    fn call_boxed(&self, request: Request, data: Bytes, done: Done) {
+    /// The same as the gateway of a volume, whose grant is presented if the link is secured. A request that no grant
+    /// allows fails with [`LinkError::Down`].
+    pub fn call_as(&self, gateway: VolumeId, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
+        self.call_boxed(Some(gateway), request, data, Box::new(done));
+    }
+
+    fn call_boxed(&self, gateway: Option<VolumeId>, request: Request, data: Bytes, done: Done) {
         match &*self.0 {
             Handle::Remote(peer) => match invalid(&request, &data) {
                 Some(why) => peer.fail_later(done, LinkError::Invalid(why)),
-                None => peer.call(request, data, done),
+                None => peer.call(gateway, request, data, done),
             },
             Handle::Loopback(local) => local.call(request, data, done),
         }

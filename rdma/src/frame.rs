@@ -1,6 +1,7 @@
 //! Frames on their way out: a batch is encoded once and sent by gathering, block data uncopied.
 
 use crate::limits::{KEPT_HEADS, MAX_PIECES};
+use crate::seal::Seal;
 use bytes::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, MAX_DATA, MAX_META, REPLY_BIT, Reply, Spent, Status};
 use std::io::IoSlice;
@@ -58,8 +59,23 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
+    /// Bytes that are not frames.
+    pub fn raw(heads: Vec<u8>) -> Batch {
+        let mut batch = Batch { bytes: heads.len(), heads, ..Batch::default() };
+        if batch.bytes > 0 {
+            batch.add_part(Bytes::new());
+        }
+        batch
+    }
+
     /// Adds a frame; nothing is added if it is too large.
-    pub fn push(&mut self, label: Label, encode: impl FnOnce(&mut Vec<u8>), data: Bytes) -> Result<(), TooLarge> {
+    pub fn push(
+        &mut self,
+        seal: Option<&mut Seal>,
+        label: Label,
+        encode: impl FnOnce(&mut Vec<u8>),
+        mut data: Bytes,
+    ) -> Result<(), TooLarge> {
         let start = self.heads.len();
         self.heads.resize(start + HEADER_LEN, 0);
         encode(&mut self.heads);
@@ -68,8 +84,15 @@ impl Batch {
             self.heads.truncate(start);
             return Err(TooLarge);
         }
-        let header = FrameHeader::timed(label.kind, label.id, label.status, label.spent, meta, data.len());
+        let make = if seal.is_some() { FrameHeader::sealed } else { FrameHeader::timed };
+        let header = make(label.kind, label.id, label.status, label.spent, meta, data.len());
         self.heads[start..start + HEADER_LEN].copy_from_slice(header.as_bytes());
+        if let Some(seal) = seal {
+            seal.close(&mut self.heads, start, &data);
+            if seal.encrypts {
+                data = Bytes::new();
+            }
+        }
         self.bytes += self.heads.len() - start + data.len();
         self.add_part(data);
         Ok(())
@@ -140,8 +163,11 @@ impl Batch {
 
     /// Empties the batch; its memory serves the next one.
     pub fn clear(&mut self) {
+        // Encrypted data is in the same buffer, which stays large while there is any.
+        if self.heads.len() < levee_proto::BLOCK_SIZE {
+            self.heads.shrink_to(KEPT_HEADS);
+        }
         self.heads.clear();
-        self.heads.shrink_to(KEPT_HEADS);
         self.parts.clear();
         (self.bytes, self.done, self.offset) = (0, 0, 0);
     }

@@ -23,7 +23,7 @@ fn batch(frames: usize) -> Batch {
     let mut batch = Batch::default();
     for i in 0..frames {
         let data = if i % 3 == 0 { Bytes::new() } else { Bytes::from(vec![i as u8; i * 7]) };
-        batch.push(label(i as u64), |out| out.extend_from_slice(&[9; 5]), data).expect("fits");
+        batch.push(None, label(i as u64), |out| out.extend_from_slice(&[9; 5]), data).expect("fits");
     }
     batch
 }
@@ -41,7 +41,7 @@ fn a_batch_comes_out_the_same_however_it_is_cut() {
 fn acknowledgements_are_one_piece() {
     let mut batch = Batch::default();
     for id in 0..32 {
-        batch.push(label(id), |_| {}, Bytes::new()).expect("fits");
+        batch.push(None, label(id), |_| {}, Bytes::new()).expect("fits");
     }
     let mut pieces = [IoSlice::new(&[]); MAX_PIECES];
     assert_eq!(batch.pieces(&mut pieces), 1);
@@ -52,8 +52,8 @@ fn acknowledgements_are_one_piece() {
 fn what_is_too_large_leaves_the_batch_as_it_was() {
     let mut batch = batch(3);
     let bytes = batch.bytes();
-    assert_eq!(batch.push(label(9), |out| out.resize(out.len() + MAX_META + 1, 0), Bytes::new()), Err(TooLarge));
-    assert_eq!(batch.push(label(9), |_| {}, vec![0; MAX_DATA + 1].into()), Err(TooLarge));
+    assert_eq!(batch.push(None, label(9), |out| out.resize(out.len() + MAX_META + 1, 0), Bytes::new()), Err(TooLarge));
+    assert_eq!(batch.push(None, label(9), |_| {}, vec![0; MAX_DATA + 1].into()), Err(TooLarge));
     assert_eq!(batch.bytes(), bytes);
     assert_eq!(drain(&mut batch, usize::MAX).len(), bytes);
     batch.clear();

@@ -22,6 +22,8 @@
 //!   where the data lands.
 //! - A peer that falls silent while it owes an answer is noticed within seconds, by missing bytes and not
 //!   by a clock comparison: a stalled executor does not blame its peers.
+//! - In a secured cluster both ends show a certificate (`handshake`), every frame is authenticated and as a rule
+//!   encrypted (`seal`), and a request reaches the service only if a grant of its caller allows it (`rights`).
 //! - No borrow is held while a callback or a service runs: both may call back into the same link.
 //!
 //! Layers, from the outside in: [`Client`] and [`Server`] know requests and answers; `credits` and
@@ -31,11 +33,13 @@
 //! `verbs` (a feature, which is on by default) moves the same bytes over RDMA where both ends have a device. A
 //! [`Client::loopback`] serves the local core without serialising anything.
 
+mod backoff;
 mod callers;
 mod client;
 mod credits;
 mod errors;
 mod frame;
+mod handshake;
 mod latency;
 mod later;
 mod limits;
@@ -45,6 +49,8 @@ mod peer;
 mod pending;
 mod recv;
 mod responder;
+mod rights;
+mod seal;
 mod server;
 mod stream;
 mod tcp;
@@ -58,6 +64,7 @@ mod verbs;
 pub use callers::Callers;
 pub use client::{Client, ClientConfig};
 pub use errors::{LinkError, ServeError};
+pub use handshake::Security;
 pub use limits::{ClientLimits, ServerLimits};
 pub use responder::{Responder, Service};
 pub use server::{Identity, Server};

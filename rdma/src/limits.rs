@@ -7,6 +7,21 @@ use std::time::Duration;
 pub(crate) const MAX_FRAME: usize = HEADER_LEN + MAX_META + MAX_DATA;
 /// The largest frame that a peer may send before it has said hello, bytes.
 pub(crate) const MAX_HELLO_FRAME: usize = 2048;
+/// Bytes that a peer may send during the TLS handshake.
+pub(crate) const MAX_HANDSHAKE: usize = 8 << 10;
+/// Bytes of frames after which a direction of a link changes its keys: a sixth of what RFC 8446, section 5.5, allows.
+pub(crate) const BYTES_PER_KEY: u64 = 64 << 30;
+/// Grants that a caller remembers to have presented on one connection. Beyond that, it presents them again.
+pub(crate) const MAX_PRESENTED: usize = 4096;
+/// Connections of one core that have sent no valid preface. The oldest makes way for a new one.
+pub(crate) const MAX_SILENT: usize = 128;
+/// Connections of one core that have not completed the greeting, likewise.
+pub(crate) const MAX_GREETING: usize = 512;
+/// Links from one node to one core: one from each core of the largest node, and as many that are ending.
+pub(crate) const MAX_LINKS_PER_NODE: usize = 512;
+/// Refused connections that are logged within one tick. After that, new connections are accepted at a slower pace.
+pub(crate) const REFUSALS_PER_TICK: u32 = 4;
+pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(1);
 /// Longest text of an error reply, bytes.
 pub(crate) const MAX_DETAIL: usize = 1024;
 /// Most pieces in one gathered send.

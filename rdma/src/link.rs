@@ -7,11 +7,14 @@
 
 use crate::errors::Reason;
 use crate::frame::{Batch, Frame, Label, TooLarge};
+use crate::handshake::Secured;
 use crate::recv::RecvBuffer;
+use crate::seal::Seal;
 use crate::stream::Stream;
 use bytes::Bytes;
 use levee_reactor::turn;
-use std::cell::{Cell, RefCell};
+use levee_trust::Peer;
+use std::cell::{Cell, OnceCell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
@@ -25,6 +28,9 @@ pub(crate) struct Link {
     queued: Cell<usize>,
     closed: RefCell<Option<Reason>>,
     silence: Silence,
+    /// Both are present on a secured link.
+    seal: RefCell<Option<Seal>>,
+    certificate: OnceCell<Peer>,
 }
 
 /// What a link has been waiting for, in ticks of its owner.
@@ -66,14 +72,37 @@ impl Link {
             queued: Cell::new(0),
             closed: RefCell::default(),
             silence: Silence::default(),
+            seal: RefCell::default(),
+            certificate: OnceCell::new(),
         }
+    }
+
+    /// Protects all frames from now on, also those that arrive in `buf`.
+    pub fn secure(&self, secured: Secured, buf: &mut RecvBuffer) {
+        self.certificate.get_or_init(|| secured.peer);
+        self.seal.replace(Some(secured.sending));
+        buf.seal = Some(secured.receiving);
+    }
+
+    /// That of the other end, if the link is secured.
+    pub fn certificate(&self) -> Option<&Peer> {
+        self.certificate.get()
+    }
+
+    /// Sends one frame of the greeting, before [`transmit`] runs.
+    pub async fn send_one(&self, label: Label, encode: impl FnOnce(&mut Vec<u8>)) -> Result<(), Reason> {
+        let mut batch = Batch::default();
+        batch
+            .push(self.seal.borrow_mut().as_mut(), label, encode, Bytes::new())
+            .map_err(|TooLarge| "hello too long")?;
+        self.stream.send(&mut batch).await.map_err(|e| format!("the greeting failed: {e}").into())
     }
 
     /// Queues a frame. It leaves at the end of the executor's turn.
     pub fn send(&self, label: Label, encode: impl FnOnce(&mut Vec<u8>), data: Bytes) -> Result<(), TooLarge> {
         let mut outbox = self.outbox.borrow_mut();
         let before = outbox.bytes();
-        outbox.push(label, encode, data)?;
+        outbox.push(self.seal.borrow_mut().as_mut(), label, encode, data)?;
         self.queued.set(self.queued.get() + outbox.bytes() - before);
         drop(outbox);
         self.wake();

@@ -4,24 +4,27 @@
 //! be called. `waiting` is empty or something keeps it waiting: no connection yet, or no credits. No
 //! borrow of `state` is held while a `done` runs.
 
+use crate::backoff::Backoff;
 use crate::client::ClientConfig;
 use crate::credits::{Credits, cost};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
 use crate::later::Later;
-use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, MAX_FRAME, MAX_HELLO_FRAME};
+use crate::limits::{MAX_FRAME, MAX_HELLO_FRAME};
 use crate::link::{Link, receive, receive_one, transmit};
 use crate::pending::{Done, Pending, Table};
 use crate::recv::RecvBuffer;
 use crate::responder::dropped;
+use crate::rights::Presented;
 use crate::stream::Stream;
 use crate::tcp::resolve;
 use crate::upgrade::{self, Upgrade};
 use bytes::Bytes;
 use futures_lite::future;
+use levee_proto::VolumeId;
 use levee_proto::callers::Ticket;
-use levee_proto::wire::{Hello, REPLY_BIT, Reply, Request};
+use levee_proto::wire::{GRANT, Hello, REPLY_BIT, Reply, Request, Status};
 use levee_reactor::sleep;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -43,6 +46,7 @@ pub(crate) struct Peer {
     later: Rc<Later>,
     pinging: Cell<bool>,
     latency: Latency,
+    presented: RefCell<Presented>,
     pub upgrade: Upgrade,
 }
 
@@ -67,6 +71,8 @@ enum Phase {
 }
 
 struct Waiting {
+    /// The volume whose gateway asks.
+    gateway: Option<VolumeId>,
     request: Request,
     data: Bytes,
     cost: usize,
@@ -93,13 +99,14 @@ impl Peer {
             later: Rc::default(),
             pinging: Cell::new(false),
             latency: Latency::default(),
+            presented: RefCell::default(),
             upgrade: Upgrade::default(),
         })
     }
 
-    pub fn call(self: &Rc<Self>, request: Request, data: Bytes, done: Done) {
+    pub fn call(self: &Rc<Self>, gateway: Option<VolumeId>, request: Request, data: Bytes, done: Done) {
         let cost = cost(&request, data.len());
-        let refused = self.state.borrow_mut().submit(self, Waiting { request, data, cost, done });
+        let refused = self.state.borrow_mut().submit(self, Waiting { gateway, request, data, cost, done });
         if let Err((done, error)) = refused {
             self.fail_later(done, error);
         }
@@ -187,7 +194,7 @@ impl Peer {
 
     /// Sends what waits, as far as the credits go.
     fn pump(&self) {
-        let failed = self.state.borrow_mut().pump(&self.latency);
+        let failed = self.state.borrow_mut().pump(self);
         for (done, error) in failed {
             done(Err(error));
         }
@@ -213,6 +220,11 @@ impl Peer {
             return Err("malformed frame: a reply to nothing".into());
         };
         match Reply::decode(kind, frame.header.status.get(), frame.meta, frame.data.len()) {
+            // Only the meta servers and fences end a gateway. To it, this is a node that it cannot use for now.
+            Ok(Reply::Error { status: Status::Denied, detail }) => {
+                (pending.done)(Err(LinkError::Down(format!("{} refuses: {detail}", self.name()).into())));
+                Ok(())
+            }
             Ok(reply) => {
                 (pending.done)(Ok((reply.with_spent(frame.header.spent), frame.data)));
                 Ok(())
@@ -227,7 +239,10 @@ impl Peer {
 
     /// Looks at a link once per tick: pings a quiet peer, gives up a silent one.
     fn tick(&self, link: &Link) {
-        let limits = &self.config.limits;
+        let ClientConfig { limits, security, .. } = &self.config;
+        if let Err(reason) = security.check(link.certificate()) {
+            return link.close(reason);
+        }
         let (quiet, _) = link.silence().tick();
         let owing = self.pinging.get() || self.is_owed();
         if owing && quiet >= limits.down_ticks {
@@ -257,7 +272,7 @@ impl State {
             Phase::Down(reason) => return Err((call.done, LinkError::Down(reason.clone()))),
             Phase::Closed => return Err((call.done, dropped())),
             Phase::Up(link) if self.waiting.is_empty() && self.credits.take(call.cost) => {
-                return transmit_call(link, &mut self.table, &mut self.credits, &peer.latency, call);
+                return transmit_call(link, &mut self.table, &mut self.credits, peer, call);
             }
             _ => {}
         }
@@ -271,7 +286,7 @@ impl State {
         Ok(())
     }
 
-    fn pump(&mut self, latency: &Latency) -> Failed {
+    fn pump(&mut self, peer: &Peer) -> Failed {
         let mut failed = Failed::new();
         let Phase::Up(link) = &self.phase else { return failed };
         while let Some(call) = self.waiting.front() {
@@ -280,7 +295,7 @@ impl State {
             }
             self.waiting_bytes -= call.cost;
             let Some(call) = self.waiting.pop_front() else { break };
-            failed.extend(transmit_call(link, &mut self.table, &mut self.credits, latency, call).err());
+            failed.extend(transmit_call(link, &mut self.table, &mut self.credits, peer, call).err());
         }
         failed
     }
@@ -299,14 +314,19 @@ fn transmit_call(
     link: &Link,
     table: &mut Table,
     credits: &mut Credits,
-    latency: &Latency,
+    peer: &Peer,
     call: Waiting,
 ) -> Result<(), (Done, LinkError)> {
-    let Waiting { request, data, cost, done } = call;
+    let Waiting { gateway, request, data, cost, done } = call;
+    let due = |volume| peer.presented.borrow_mut().due(&peer.config.security.keyring, volume);
+    if let Some(grant) = link.certificate().and(gateway).and_then(due) {
+        // If it does not fit, the request is denied.
+        let _ = link.send(Label::request(GRANT, HELLO_ID), |out| out.extend(grant.0.as_bytes()), Bytes::new());
+    }
     let kind = request.kind();
     let id = table.insert(Pending { kind, cost, done });
     let label = Label::request(kind, id);
-    latency.sent(id);
+    peer.latency.sent(id);
     if link.send(label, |out| request.encode(out), data).is_err() {
         credits.release(cost);
         if let Some(pending) = table.remove(id, kind) {
@@ -320,7 +340,7 @@ fn transmit_call(
 async fn drive(peer: Rc<Peer>) {
     // This is first polled inside a call, in which nothing may fail yet.
     levee_reactor::turn().await;
-    let mut backoff = Backoff::new(&peer.config);
+    let mut backoff = Backoff::new(peer.config.caller.node, peer.config.to, peer.config.core);
     while !peer.is_closed() {
         match connect(&peer).await {
             Ok(connected) => {
@@ -352,6 +372,7 @@ async fn drive(peer: Rc<Peer>) {
 async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, mut buf }: Connected) -> Reason {
     peer.pinging.set(false);
     peer.latency.reset();
+    peer.presented.take();
     peer.state.borrow_mut().credits = credits;
     if peer.is_closed() {
         // Whoever is not there any more must not end the links of a successor.
@@ -409,14 +430,15 @@ async fn greet(peer: &Peer) -> Result<Connected, Reason> {
     let ClientConfig { cluster, caller, to, core, .. } = peer.config;
     let hello = Request::Hello(Hello { cluster, caller, to, core });
     let label = Label::request(hello.kind(), HELLO_ID);
-    let mut batch = crate::frame::Batch::default();
-    batch.push(label, |out| hello.encode(out), Bytes::new()).map_err(|_| "hello too long")?;
-    stream.send(&mut batch).await.map_err(io)?;
-    let mut buf = RecvBuffer::new(MAX_HELLO_FRAME);
-    let frame = receive_one(&stream, &mut buf).await?;
+    let (link, mut buf) = (Rc::new(Link::new(stream)), RecvBuffer::new(MAX_HELLO_FRAME));
+    if let Some(secured) = peer.config.security.call(link.stream(), cluster, to).await? {
+        link.secure(secured, &mut buf);
+    }
+    link.send_one(label, |out| hello.encode(out)).await?;
+    let frame = receive_one(link.stream(), &mut buf).await?;
     buf.set_max_frame(MAX_FRAME);
     let (credits, ticket) = granted(peer, &hello, frame)?;
-    Ok(Connected { link: Rc::new(Link::new(stream)), credits, ticket, buf })
+    Ok(Connected { link, credits, ticket, buf })
 }
 
 /// What the peer's answer to the hello grants.
@@ -431,32 +453,5 @@ fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticke
         Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),
         Ok(_) => Err("malformed frame: a hello that grants nothing".into()),
         Err(e) => Err(e.to_string().into()),
-    }
-}
-
-/// Growing pauses between attempts, a little different for each link so that they do not march in step.
-struct Backoff {
-    next: Duration,
-    random: u64,
-}
-
-impl Backoff {
-    fn new(config: &ClientConfig) -> Backoff {
-        let who = (u64::from(config.caller.node.0) << 32) ^ (u64::from(config.to.0) << 16) ^ u64::from(config.core);
-        Backoff { next: BACKOFF_MIN, random: who.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 }
-    }
-
-    fn reset(&mut self) {
-        self.next = BACKOFF_MIN;
-    }
-
-    fn next(&mut self) -> Duration {
-        // Xorshift (Marsaglia, 2003) is random enough to spread attempts.
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
-        let pause = self.next;
-        self.next = (pause * 2).min(BACKOFF_MAX);
-        pause * 3 / 4 + pause / 2 * (self.random % 1024) as u32 / 1024
     }
 }

@@ -9,6 +9,7 @@
 
 use crate::frame::Frame;
 use crate::limits::{KEPT_SLABS, MIN_ROOM, SLAB_SIZE};
+use crate::seal::Seal;
 use bytes::{Buf, Bytes, BytesMut};
 use levee_proto::wire::{FrameHeader, HEADER_LEN, Malformed};
 use std::collections::VecDeque;
@@ -27,6 +28,8 @@ pub(crate) struct RecvBuffer {
     max_frame: usize,
     /// Bytes that the frame at the front needs, once its header is known.
     needed: usize,
+    /// Present on a secured link.
+    pub seal: Option<Seal>,
 }
 
 impl RecvBuffer {
@@ -39,6 +42,7 @@ impl RecvBuffer {
             used: VecDeque::new(),
             max_frame,
             needed: HEADER_LEN,
+            seal: None,
         }
     }
 
@@ -70,9 +74,14 @@ impl RecvBuffer {
         self.filled += n;
     }
 
-    /// Takes bytes in where they are. Nothing else may be here: see [`RecvBuffer::is_partial`].
+    /// Whether [`RecvBuffer::lend`] may be used: nothing else is here, and frames need not be decrypted in place.
+    pub fn can_borrow(&self) -> bool {
+        !self.is_partial() && self.seal.as_ref().is_none_or(|seal| !seal.encrypts)
+    }
+
+    /// Takes bytes in where they are.
     pub fn lend(&mut self, bytes: Bytes) {
-        debug_assert!(!self.is_partial());
+        debug_assert!(self.can_borrow());
         self.lent = bytes;
     }
 
@@ -84,7 +93,7 @@ impl RecvBuffer {
     /// The next whole frame.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, Malformed> {
         let here = if self.lent.is_empty() { &self.buf[..self.filled] } else { &self.lent[..] };
-        let (header, total) = match measure(here, self.max_frame)? {
+        let (header, total) = match measure(here, self.max_frame, self.seal.as_ref().map_or(0, Seal::overhead))? {
             Front::Whole(header, total) => (header, total),
             Front::Needs(len) => {
                 self.needed = len;
@@ -92,9 +101,15 @@ impl RecvBuffer {
                 return Ok(None);
             }
         };
+        let (meta_len, data_len) = (header.meta_len.get() as usize, header.data_len.get() as usize);
+        let gap = match &mut self.seal {
+            None => header.check_meta(&here[HEADER_LEN..][..meta_len]).map(|()| 0),
+            Some(seal) if seal.encrypts => seal.decrypt(&mut self.buf[..total]).map(|()| 0),
+            Some(seal) => seal.verify(&here[..total], meta_len).map(|()| seal.overhead()),
+        }?;
         let mut meta = self.take(total);
-        let data = meta.split_off(header.meta_len.get() as usize);
-        header.check_meta(&meta)?;
+        let data = meta.slice(meta_len + gap..meta_len + gap + data_len);
+        meta.truncate(meta_len);
         Ok(Some(Frame { header, meta, data }))
     }
 
@@ -167,12 +182,12 @@ enum Front {
     Needs(usize),
 }
 
-fn measure(bytes: &[u8], max_frame: usize) -> Result<Front, Malformed> {
+fn measure(bytes: &[u8], max_frame: usize, overhead: usize) -> Result<Front, Malformed> {
     let Some(header) = bytes.get(..HEADER_LEN) else { return Ok(Front::Needs(HEADER_LEN)) };
     let header = FrameHeader::parse(header)?;
-    let total = HEADER_LEN + header.meta_len.get() as usize + header.data_len.get() as usize;
+    let total = overhead + HEADER_LEN + header.meta_len.get() as usize + header.data_len.get() as usize;
     match total {
-        _ if total > max_frame => Err(Malformed("frame too large")),
+        _ if total > max_frame + overhead => Err(Malformed("frame too large")),
         _ if total > bytes.len() => Ok(Front::Needs(total)),
         _ => Ok(Front::Whole(header, total)),
     }

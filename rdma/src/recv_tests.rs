@@ -11,7 +11,7 @@ fn encode(frames: &[(usize, usize)]) -> Vec<u8> {
         let mut batch = Batch::default();
         let label = Label::request(4, id as u64);
         let meta = vec![id as u8; meta];
-        batch.push(label, |out| out.extend_from_slice(&meta), vec![!(id as u8); data].into()).expect("fits");
+        batch.push(None, label, |out| out.extend_from_slice(&meta), vec![!(id as u8); data].into()).expect("fits");
         while !batch.is_sent() {
             let mut pieces = [IoSlice::new(&[]); MAX_PIECES];
             batch.pieces(&mut pieces);

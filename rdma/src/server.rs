@@ -8,13 +8,13 @@
 use crate::callers::{Callers, Seat};
 use crate::credits::{Credits, cost};
 use crate::errors::{Reason, ServeError};
-use crate::frame::{Batch, Frame, Label, TooLarge};
-use crate::limits::{
-    ACCEPT_RETRY, MAX_DETAIL, MAX_DRAINED_READS, MAX_FRAME, MAX_HELLO_FRAME, MAX_RDMA_STRANGERS, ServerLimits,
-};
+use crate::frame::{Frame, Label};
+use crate::handshake::{Opening, Security};
+use crate::limits::*;
 use crate::link::{Link, receive, receive_one, transmit};
 use crate::recv::RecvBuffer;
 use crate::responder::{Responder, Service};
+use crate::rights::Rights;
 use crate::stream::Stream;
 use crate::{tcp, verbs};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use futures_lite::future;
 use glommio::Task;
 use glommio::task::JoinHandle;
 use levee_proto::NodeId;
-use levee_proto::wire::{HELLO, Hello, PROTO_VERSION, Reply, Request, Status};
+use levee_proto::wire::{GRANT, HELLO, Hello, PROTO_VERSION, Reply, Request, Status};
 use levee_reactor::sleep;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -36,6 +36,7 @@ pub struct Identity {
     pub cluster: [u8; 16],
     pub node: NodeId,
     pub core: u16,
+    pub security: Security,
 }
 
 /// Answers the links of one core until it is stopped or dropped.
@@ -54,6 +55,8 @@ struct Shared {
     stopping: Cell<bool>,
     conns: RefCell<BTreeMap<u64, Rc<Conn>>>,
     next_conn: Cell<u64>,
+    /// Connections that were refused in this tick.
+    refusals: Cell<u32>,
 }
 
 /// One accepted connection.
@@ -63,6 +66,9 @@ pub(crate) struct Conn {
     seat: OnceCell<Seat>,
     /// Who calls, once it has entered.
     peer: Cell<Option<NodeId>>,
+    /// It has sent a valid preface, or the beginning of a frame in an open cluster.
+    has_spoken: Cell<bool>,
+    rights: RefCell<Rights>,
     credits: RefCell<Credits>,
     /// Most bytes of answers that the peer may leave untaken.
     max_queued: usize,
@@ -92,6 +98,7 @@ impl Server {
             stopping: Cell::new(false),
             conns: RefCell::default(),
             next_conn: Cell::new(0),
+            refusals: Cell::new(0),
         });
         levee_reactor::spawn_local(sweep(Rc::downgrade(&shared))).detach();
         let accepting = levee_reactor::spawn_local(accept(shared.clone())).detach();
@@ -136,13 +143,36 @@ impl Shared {
         }
     }
 
-    /// Connections whose callers have not said hello.
+    /// Connections over RDMA whose callers have not said hello.
     fn strangers(&self) -> usize {
-        self.conns.borrow().values().filter(|conn| conn.peer.get().is_none()).count()
+        self.conns.borrow().values().filter(|conn| conn.peer.get().is_none() && conn.link.stream().is_rdma()).count()
+    }
+
+    /// Ends the oldest of the connections of one kind if there are `most` of them.
+    fn make_way(&self, most: usize, is_of_kind: impl Fn(&Conn) -> bool) {
+        let conns = self.conns.borrow();
+        if let Some(oldest) =
+            conns.values().rev().filter(|conn| is_of_kind(conn) && !conn.link.is_closed()).nth(most - 1)
+        {
+            oldest.link.close("it has to make way for a newer connection".into());
+        }
+    }
+
+    /// Whether the hello in `frame` is meant for this server, and comes from the node that it names.
+    fn check(&self, conn: &Conn, frame: Frame) -> Result<Hello, Reason> {
+        let hello = self.identity.check(frame)?;
+        let Some(certificate) = conn.link.certificate() else { return Ok(hello) };
+        let (node, name) = (hello.caller.node, &certificate.principal);
+        match self.identity.security.keyring.grants(|grants| grants.nodes.get(&node) == Some(name)) {
+            true => Ok(hello),
+            false => Err(format!("{name} is not known here as node {node}").into()),
+        }
     }
 
     /// Takes up a new connection, if there is room for it.
     fn admit(self: &Rc<Self>, stream: Stream) {
+        self.make_way(MAX_SILENT, |conn| !conn.has_spoken.get());
+        self.make_way(MAX_GREETING, |conn| conn.peer.get().is_none());
         if self.conns.borrow().len() >= self.limits.max_links {
             tracing::warn!("refused a link from {}: {} are open", stream.peer(), self.limits.max_links);
             return stream.shutdown();
@@ -155,7 +185,7 @@ impl Shared {
         let task = async move {
             let reason = serve(&shared, &conn).await;
             conn.link.close(reason.clone());
-            conn.log_end(&reason, shared.stopping.get());
+            conn.log_end(&reason, &shared);
             conn.seat.get().inspect(|seat| shared.callers.leave(seat));
             shared.conns.borrow_mut().remove(&number);
         };
@@ -165,6 +195,9 @@ impl Shared {
 
 async fn accept(shared: Rc<Shared>) {
     while !shared.stopping.get() {
+        if shared.refusals.get() > REFUSALS_PER_TICK {
+            sleep(ACCEPT_PAUSE).await;
+        }
         match shared.listener.accept().await {
             Ok(_) if shared.stopping.get() => {}
             // An error here means that the peer has gone already.
@@ -210,8 +243,9 @@ async fn sweep(shared: Weak<Shared>) {
             return;
         }
         for conn in server.conns.borrow().values() {
-            conn.tick(&server.limits);
+            conn.tick(&server);
         }
+        server.refusals.set(0);
         drop(server);
         sleep(tick).await;
     }
@@ -224,14 +258,16 @@ async fn serve(shared: &Rc<Shared>, conn: &Rc<Conn>) -> Reason {
         Ok(peer) => peer,
         Err(reason) => return reason,
     };
+    shared.make_way(MAX_LINKS_PER_NODE, |other| other.peer.get() == Some(peer));
     conn.peer.set(Some(peer));
     buf.set_max_frame(MAX_FRAME);
     levee_reactor::spawn_local(transmit(conn.link.clone())).detach();
-    receive(&conn.link, &mut buf, |frame| conn.deliver(&*shared.service, peer, frame), || {}).await
+    receive(&conn.link, &mut buf, |frame| conn.deliver(shared, peer, frame), || {}).await
 }
 
 /// Hears the hello, and has older links of the caller ended once it has heard the answer. Says who calls.
 async fn enter(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<NodeId, Reason> {
+    open(shared, conn, buf).await?;
     let hello = greet(shared, conn, buf).await?;
     let frame = receive_one(conn.link.stream(), buf).await?;
     let kind = frame.header.kind.get();
@@ -245,10 +281,25 @@ async fn enter(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Nod
     Ok(hello.caller.node)
 }
 
+/// Makes the handshake, if the caller begins with one.
+async fn open(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<(), Reason> {
+    let (Identity { security, cluster, .. }, stream) = (&shared.identity, conn.link.stream());
+    let opening = security.hear(stream, *cluster).await?;
+    conn.has_spoken.set(true);
+    match opening {
+        Opening::Secured => conn.link.secure(security.answer(stream).await?, buf),
+        Opening::Plain(first) => {
+            buf.room()[..first.len()].copy_from_slice(&first);
+            buf.advance(first.len());
+        }
+    }
+    Ok(())
+}
+
 /// Hears the hello and answers it.
 async fn greet(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Hello, Reason> {
     let stream = conn.link.stream();
-    let verdict = receive_one(stream, buf).await.and_then(|frame| shared.identity.check(frame));
+    let verdict = receive_one(stream, buf).await.and_then(|frame| shared.check(conn, frame));
     let (reply, result) = match verdict {
         Ok(hello) => {
             let ServerLimits { max_requests, max_bytes, .. } = shared.limits;
@@ -257,10 +308,7 @@ async fn greet(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Hel
         }
         Err(reason) => (Reply::error(Status::Invalid, &*reason), Err(reason)),
     };
-    let mut batch = Batch::default();
-    let label = Label::reply(HELLO, 0, &reply);
-    batch.push(label, |out| reply.encode(out), Bytes::new()).map_err(|TooLarge| "hello too long")?;
-    stream.send(&mut batch).await.map_err(|e| format!("answering the hello failed: {e}"))?;
+    conn.link.send_one(Label::reply(HELLO, 0, &reply), |out| reply.encode(out)).await?;
     if result.is_err() {
         stream.finish();
         // Closing over unread bytes would take the answer back: let the peer close first.
@@ -313,6 +361,8 @@ impl Conn {
             link: Rc::new(Link::new(stream)),
             seat: OnceCell::new(),
             peer: Cell::new(None),
+            has_spoken: Cell::new(false),
+            rights: RefCell::default(),
             credits: RefCell::new(Credits::new(limits.max_requests.max(1), limits.max_bytes)),
             max_queued: limits.max_bytes as usize + MAX_FRAME + limits.max_requests as usize * 2 * MAX_DETAIL,
         }
@@ -324,11 +374,16 @@ impl Conn {
     }
 
     /// Takes one request and hands it to the service.
-    fn deliver(self: &Rc<Self>, service: &dyn Service, from: NodeId, frame: Frame) -> Result<(), Reason> {
+    fn deliver(self: &Rc<Self>, shared: &Shared, from: NodeId, frame: Frame) -> Result<(), Reason> {
         if self.is_superseded() {
             return Err(SUPERSEDED.into());
         }
         let (kind, id) = (frame.header.kind.get(), frame.header.id.get());
+        let (keyring, is_secured) = (&shared.identity.security.keyring, self.link.certificate().is_some());
+        if kind == GRANT && is_secured {
+            let is_genuine = self.rights.borrow_mut().accept(keyring, from, &frame.meta);
+            return if is_genuine { Ok(()) } else { Err("the peer's grant is forged, or another node's".into()) };
+        }
         let request = Request::decode(kind, frame.meta, frame.data.len()).map_err(|e| Reason::from(e.to_string()))?;
         match request {
             Request::Hello(_) | Request::Enter { .. } => return Err("a second hello".into()),
@@ -336,12 +391,15 @@ impl Conn {
                 // Pings need no credits: a peer must be able to send one at any time.
                 self.transmit(id, kind, &Reply::Done, Bytes::new());
             }
+            _ if is_secured && !request.need().is_some_and(|need| self.rights.borrow_mut().allow(keyring, need)) => {
+                self.transmit(id, kind, &Reply::error(Status::Denied, "no grant allows this request"), Bytes::new());
+            }
             request => {
                 let cost = cost(&request, frame.data.len());
                 if !self.credits.borrow_mut().take(cost) {
                     return Err("the peer sent more than it was granted".into());
                 }
-                service.handle(from, request, frame.data, Responder::link(self.clone(), id, kind, cost));
+                shared.service.handle(from, request, frame.data, Responder::link(self.clone(), id, kind, cost));
             }
         }
         if self.link.queued() > self.max_queued {
@@ -368,7 +426,10 @@ impl Conn {
         }
     }
 
-    fn tick(&self, limits: &ServerLimits) {
+    fn tick(&self, Shared { limits, identity, .. }: &Shared) {
+        if let Some(Err(reason)) = self.peer.get().map(|_| identity.security.check(self.link.certificate())) {
+            return self.link.close(reason);
+        }
         let (quiet, partial) = self.link.silence().tick();
         let reason = match self.peer.get() {
             _ if self.is_superseded() => SUPERSEDED,
@@ -380,11 +441,12 @@ impl Conn {
         self.link.close(reason.into());
     }
 
-    fn log_end(&self, reason: &Reason, stopping: bool) {
+    fn log_end(&self, reason: &Reason, shared: &Shared) {
         let address = self.link.stream().peer();
         match self.peer.get() {
-            _ if stopping => {}
+            _ if shared.stopping.get() => {}
             Some(node) => tracing::info!("the link of node {node} ({address}) ended: {reason}"),
+            None if shared.refusals.replace(shared.refusals.get() + 1) >= REFUSALS_PER_TICK => {}
             None => tracing::warn!("a connection from {address} was refused (protocol {PROTO_VERSION}): {reason}"),
         }
     }

@@ -39,7 +39,7 @@ impl Stream {
     pub async fn fill(&self, buffer: &mut RecvBuffer) -> io::Result<usize> {
         if let Stream::Rdma(stream) = self {
             stream.readable().await?;
-            if !buffer.is_partial()
+            if buffer.can_borrow()
                 && let Some(lent) = stream.lend()
             {
                 let len = lent.len();

@@ -14,7 +14,7 @@ FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
     "--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--hide-scrollbars",
 ]
-KEYS = {"Tab": "\ue004", "Enter": "\ue007"}
+KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c"}
 
 
 def call(method, url, body=None):
@@ -37,7 +37,8 @@ class Browser:
         # Chromium refuses to be root in its own sandbox.
         root = ["--no-sandbox"] if os.geteuid() == 0 else []
         options = {"binary": shutil.which("chromium"), "args": [*FLAGS, *root, f"--user-data-dir={self.folder}"]}
-        wanted = {"browserName": "chrome", "goog:chromeOptions": options,
+        # The browser does not know the cluster's CA.
+        wanted = {"browserName": "chrome", "acceptInsecureCerts": True, "goog:chromeOptions": options,
                   "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"}}
         answer = call("POST", f"{self.root}/session", {"capabilities": {"alwaysMatch": wanted}})
         self.session = f"{self.root}/session/{answer['sessionId']}"
@@ -60,6 +61,9 @@ class Browser:
 
     def open(self, url):
         call("POST", f"{self.session}/url", {"url": url})
+
+    def reload(self):
+        call("POST", f"{self.session}/refresh", {})
 
     def back(self):
         call("POST", f"{self.session}/back", {})

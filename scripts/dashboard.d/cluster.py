@@ -9,12 +9,13 @@ from shared import PATIENCE_S, check
 
 
 class Cluster:
-    """Three nodes and a meta server in a folder of their own; gone when left."""
+    """Nodes and a meta server in a folder of their own; gone when left."""
 
-    def __init__(self, programs, folder, port):
+    def __init__(self, programs, folder, port, *options):
         self.programs = programs
         self.folder = folder
         self.port = port
+        self.options = options
 
     def levee(self, *arguments):
         done = subprocess.run(
@@ -23,8 +24,11 @@ class Cluster:
         check(done.returncode == 0, f"levee {' '.join(arguments)}: {done.stderr.strip()}")
         return done.stdout
 
+    def token(self, name, role):
+        return self.levee("token", "create", name, "--role", role).strip()
+
     def __enter__(self):
-        self.levee("up", "--detach", "--nodes", "3", "--base-port", str(self.port), "--disk-size", "1G")
+        self.levee("up", "--detach", *self.options, "--base-port", str(self.port), "--disk-size", "1G")
         return self
 
     def __exit__(self, *_):

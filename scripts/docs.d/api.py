@@ -47,6 +47,7 @@ def request(method, path, operation):
     print(f"### {method.upper()} `{path}`\n\n{operation['summary']}.\n")
     if "description" in operation:
         print(operation["description"] + "\n")
+    print(f"It needs the role {operation['x-role']}.\n")
     parameters = [one for one in operation.get("parameters", []) if "$ref" not in one]
     if parameters:
         print("| parameter | type | |\n| --- | --- | --- |")

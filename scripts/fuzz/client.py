@@ -1,12 +1,17 @@
 """Does an operator's day of work with a client that was generated from the API's own description."""
 
 import importlib
+import ssl
 import sys
 from datetime import datetime, timedelta, timezone
+from pathlib import Path
 
-from levee_client import Client, models
+from levee_client import AuthenticatedClient, models
 
-CLIENT = Client(base_url=sys.argv[1])
+# The second argument is the directory that `levee init` has written.
+URL, INIT = sys.argv[1], Path(sys.argv[2])
+CLIENT = AuthenticatedClient(base_url=URL, token=(INIT / "admin.token").read_text(encoding="ascii").strip(),
+                             verify_ssl=ssl.create_default_context(cafile=INIT / "ca.pem"))
 GIB = 1 << 30
 USED = set()
 
@@ -75,6 +80,14 @@ def operate():
     assert "db" in [event.subject for event in call("cluster.list_events").items]
 
 
+def grant_access():
+    assert call("security.get_session").name == "token/admin"
+    call("security.create_token", body=models.CreateToken(name="shop", role=models.Role.VIEWER), status=201)
+    assert [token.name for token in call("security.list_tokens").items] == ["admin", "shop"]
+    call("security.revoke_token", "shop", status=204)
+    assert "/v1/tokens/shop" in [record.path for record in call("security.list_audit_records").items]
+
+
 def clean_up():
     call("snapshots.delete_schedule", "nightly", status=204)
     families = [models.Family(name="web", count=3), models.Family(name="test")]
@@ -86,6 +99,6 @@ def clean_up():
 
 
 with CLIENT:
-    for work in (provision, protect, operate, clean_up):
+    for work in (provision, protect, operate, grant_access, clean_up):
         work()
 print(f"generated client: {len(USED)} operations work")

@@ -1,6 +1,7 @@
 # Runs in the guest: makes an RDMA device in software, and has links use it. DO: links, cluster (with ROUNDS of faults) or bench.
 HOST=10.9.0.1
 PORT=18400
+CLUSTER=/tmp/faults/cluster
 
 fail() {
     echo "$*"
@@ -32,15 +33,19 @@ make_device() {
 
 links_use_rdma() {
     for n in 1 2 3; do
-        levee --cluster "http://$HOST:$PORT" node show "node-$n" | grep 'from 2 other nodes by RDMA, from 0 by TCP' || return 1
+        levee --dir $CLUSTER node show "node-$n" | grep 'from 2 other nodes by RDMA, from 0 by TCP' || return 1
     done
 }
+
+# Then the links' TLS handshakes and sealed frames run over RDMA.
+is_secured() { levee --dir $CLUSTER --json security status | grep '"enforced"'; }
 
 # Faults to three daemons under verified load. What they do to links is real, but links are not cut.
 cluster() {
     levee-faults --address $HOST --base-port $PORT --dir /tmp/faults --rounds "$ROUNDS" --kinds kill,stop,all-killed,meta \
         --metas 1 --volumes 2 --volume-size 64M --size-limit 16M --qd 4 --queues 1 >/tmp/report.log 2>/tmp/faults.log &
     faults=$!
+    until_so 'the cluster is secured' is_secured
     until_so 'all links use RDMA' links_use_rdma
     wait $faults || fail 'something was lost, wrong or stuck'
     tail -n 4 /tmp/faults.log

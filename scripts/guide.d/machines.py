@@ -27,10 +27,13 @@ DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 COMMAND_S = 60
 # Stops a script at the first command that fails, and prints that command.
 # A person would confirm what is deleted.
-PROLOGUE = ("levee() { command levee --yes \"$@\"; }; set -eE; "
+PROLOGUE = ("levee() { command levee --yes \"$@\"; }; set -eE -o pipefail; "
             "trap 'echo \"guide-test: exit status $? of: $BASH_COMMAND\" >&2' ERR\n")
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "USER": "root", "TERM": "dumb",
                "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"}
+# The programs that each script of this directory replaces.
+REPLACED = {"units.py": ("init", "systemctl", "journalctl"), "remote.py": ("sshd", "ssh", "scp")}
+LOGIN = "root/.config/levee/login.json"
 SETTINGS = {
     "etc/apt/apt.conf.d/99guide": 'APT::Install-Recommends "false";\nAPT::Color "0";\n',
     "etc/dpkg/dpkg.cfg.d/guide": "force-unsafe-io\n",
@@ -60,21 +63,23 @@ class Machine:
         self.furnish()
 
     def furnish(self):
-        """Adds devices, the replacements for systemd, and a user for QEMU."""
+        """Adds devices, the replacements for systemd and SSH, and a user for QEMU."""
         for name in DEVICES:
             self.make_node(name, os.stat(f"/dev/{name}").st_rdev, stat.S_IFCHR, 0o666)
         (self.root / "dev/fd").symlink_to("/proc/self/fd")
+        (self.root / "dev/stdin").symlink_to("/proc/self/fd/0")
         (self.root / "dev/ptmx").symlink_to("pts/ptmx")
         (self.root / "dev/pts").mkdir()
         run("mount", "-t", "devpts", "-o", "ptmxmode=666", "none", str(self.root / "dev/pts"))
         for path, text in SETTINGS.items():
             (self.root / path).write_text(text, encoding="utf-8")
-        for name in ("init", "systemctl", "journalctl"):
-            program = self.root / "usr/bin" / name
-            program.unlink(missing_ok=True)
-            program.write_bytes((HERE / "units.py").read_bytes())
-            program.chmod(0o755)
+        for script, names in REPLACED.items():
+            for program in (self.root / "usr/bin" / name for name in names):
+                program.unlink(missing_ok=True)
+                program.write_bytes((HERE / script).read_bytes())
+                program.chmod(0o755)
         (self.root / "etc/hostname").write_text(f"{self.name}\n", encoding="utf-8")
+        (self.root / LOGIN).unlink(missing_ok=True)
         # Saves the time to index manual pages.
         (self.root / "var/lib/man-db/auto-update").unlink(missing_ok=True)
         run("chroot", str(self.root), "sh", "-c", "id libvirt-qemu || useradd --system libvirt-qemu")
@@ -103,13 +108,16 @@ class Machine:
     def start(self):
         """Boots the host."""
         # The shell is process 1, which has to reap orphans.
-        boot = f"mount -t tmpfs none {self.root}/run && hostname {self.name} && exec chroot {self.root} sh -c '/usr/bin/init; exit'"
+        boot = (f"mount -t tmpfs none {self.root}/run && hostname {self.name} && "
+                f"exec chroot {self.root} sh -c '/usr/bin/sshd & /usr/bin/init; exit'")
         self.power = subprocess.Popen(
             ["nsenter", f"--net=/run/netns/{self.namespace}", "unshare", "--pid", "--mount", "--uts", "--ipc", "--fork", "--kill-child",
-             f"--mount-proc={self.root}/proc", "sh", "-c", boot], stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+             f"--mount-proc={self.root}/proc", "sh", "-c", boot],
+            stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=ENVIRONMENT)
         children = Path(f"/proc/{self.power.pid}/task/{self.power.pid}/children")
         self.pid = wait_for(f"{self.name} to start", lambda: children.read_text(encoding="ascii").split())[0]
-        wait_for(f"{self.name} to boot", (self.inside / "run/units").exists)
+        for sign in ("run/units", "run/sshd"):
+            wait_for(f"{self.name} to boot", (self.inside / sign).exists)
 
     @property
     def inside(self):
@@ -127,7 +135,7 @@ class Machine:
         """Switches the host off and removes configuration and data, but not the package."""
         if self.is_on():
             self.cut_power()
-        for pattern in ("etc/levee/*", "var/lib/levee/*", "etc/systemd/system/multi-user.target.wants/levee-*", "root/cluster"):
+        for pattern in ("etc/levee/*", "var/lib/levee/*", "etc/systemd/system/multi-user.target.wants/levee-*", LOGIN):
             for path in self.root.glob(pattern):
                 run("rm", "-r", str(path))
 
@@ -159,6 +167,10 @@ class Machines:
         """Hosts that are on, and have this file in /etc/levee."""
         return [name for name, machine in self.all.items()
                 if machine.is_on() and (not configured or (machine.root / "etc/levee" / configured).exists())]
+
+    def with_login(self, preferred):
+        """A host on which `levee` is logged in: the preferred one if it is, or if none is."""
+        return next((name for name in [preferred, *self.running()] if (self[name].root / LOGIN).exists()), preferred)
 
 
 def wait_until(what, look, seconds):

@@ -6,6 +6,7 @@
 - Other blocks, such as `xml`, are not tested.
 - A step runs on the hosts that the text of its section named last, as in "On each host" or "on host-2". With "every host", the hosts run
   it at the same time; with "each host", one after the other.
+- A check that asks the cluster runs on another host if `levee` is not logged in on that one.
 """
 
 import re
@@ -13,7 +14,7 @@ from dataclasses import dataclass
 
 PLACE = re.compile(r"\b[Oo]n ((?:each|every|another|the) (?:\w+ )?(?:host|node|meta server)|host-\d+)\b")
 SPAN = re.compile(r"`([^`]+)`")
-PROGRAM = re.compile(r"(levee|ls|systemctl|journalctl) ")
+PROGRAM = re.compile(r"(levee|ls|tail|systemctl|journalctl) ")
 FILE = re.compile(r"`(/etc/levee/[a-z-]+\.toml)`")
 
 

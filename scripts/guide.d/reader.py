@@ -9,7 +9,8 @@ import pages
 from hosts import Failed
 from machines import wait_until
 
-PAGES = ("quick-start", *(f"operations/{name}" for name in ("install", "expand", "replace-a-disk", "lose-a-node", "upgrade")))
+OPERATIONS = ("install", "expand", "security", "replace-a-disk", "lose-a-node", "upgrade")
+PAGES = ("quick-start", *(f"operations/{name}" for name in OPERATIONS))
 # The configuration file that each kind of host has.
 DAEMONS = {"node": "levee-stored.toml", "meta server": "levee-metad.toml"}
 # A check is repeated for this long.
@@ -76,6 +77,8 @@ class Reader:
         return code, said
 
     def check(self, script, words, host):
+        if re.match("levee (?!init)", script):
+            host = self.machines.with_login(host)
         code, said = self.run(host, script)
         return code == 0 and all(word in said for word in words), f"exit status {code}\n{said}"
 

@@ -4,18 +4,22 @@ import re
 import time
 
 from hosts import Failed
-from machines import Machines
+from machines import HERE, Machines
+from network import run
 
 # Fills a few chunks.
 DATA = "100M"
 # Time for the daemons of a removed host to be refused more than once.
 REFUSED_S = 3
+# Sections of the quick start that follow every installation.
+FIRST_STEPS = ("Start the daemons", "Log in", "Check the cluster", "Create a volume")
 
 
 def tell(reader, memory, images, packages, last):
     """Stops after the page `last`, if it is given."""
     story = Story(reader, Machines(4, memory, images), packages)
-    for chapter in (story.quick_start, story.expand, story.replace_a_disk, story.lose_a_node, story.upgrade, story.install):
+    for chapter in (story.quick_start, story.expand, story.security, story.replace_a_disk, story.lose_a_node,
+                    story.upgrade, story.install, story.open_cluster):
         chapter()
         if chapter.__name__.replace("_", "-") == last:
             return
@@ -31,7 +35,7 @@ class Story:
     def quick_start(self):
         for name in ("host-1", "host-2", "host-3"):
             self.new_host(name)
-        for section in ("Install the package", "Format the disks", "Start the daemons", "Create a volume"):
+        for section in ("Install the package", "Format the disks", *FIRST_STEPS):
             self.follow("quick-start", section)
         self.follow("quick-start", "Use it in a guest", by_hand=lambda: self.start_guest("host-1"))
         self.follow("quick-start", "Take a snapshot")
@@ -51,9 +55,18 @@ class Story:
         self.follow("expand", "Remove a meta server")
         self.follow("expand", "Remove a node")
         # The same host returns with a new disk.
-        self.do("host-4", "rm -r cluster")
         self.machines["host-4"].plug("sdb")
         self.follow("expand", "Add a node", places=new)
+
+    def security(self):
+        jwks = self.machines["host-1"].top / "jwks.json"
+        token = run(str(HERE.parent / "oidc-token"), "operator", str(jwks))
+        (self.machines["host-1"].root / "root/oidc.token").write_text(token, encoding="ascii")
+        for name in self.machines.running():
+            run("install", "-m", "0644", str(jwks), str(self.machines[name].root / "etc/levee"))
+        for section in dict.fromkeys(step.section for step in self.reader.pages["security"]):
+            if section != "Secure an open cluster":
+                self.follow("security", section)
 
     def replace_a_disk(self):
         self.machines["host-2"].plug("sdc")
@@ -105,8 +118,24 @@ class Story:
             self.machines[name].start()
         for section in ("Write the configuration", "Format the disks"):
             self.follow("install", section)
-        for section in ("Start the daemons", "Create a volume"):
+        for section in FIRST_STEPS:
             self.follow("quick-start", section)
+
+    def open_cluster(self):
+        """Installs a cluster without credentials, and secures it under a running guest."""
+        for machine in self.machines.all.values():
+            machine.wipe()
+        nodes = " ".join(f"--node host-{n}=10.0.0.{n}:/dev/sdb" for n in (1, 2, 3))
+        for name in ("host-1", "host-2", "host-3"):
+            self.machines[name].plug("sdb")
+            self.machines[name].start()
+            self.do(name, f"levee init --insecure --meta 10.0.0.1,10.0.0.2,10.0.0.3 {nodes} --out open")
+            self.do(name, f"install -m 0644 -t /etc/levee open/{name}/*.toml; rm -f admin.token")
+        for section in ("Format the disks", "Start the daemons", "Check the cluster", "Create a volume"):
+            self.follow("quick-start", section)
+        self.start_guest("host-1")
+        self.follow("security", "Secure an open cluster")
+        self.follow("quick-start", "Take a snapshot")
 
     def new_host(self, name):
         machine = self.machines[name]

@@ -4,7 +4,7 @@ import re
 import time
 from pathlib import Path
 
-from hosts import Failed, get
+from hosts import Failed
 from outputs import LABEL, parse
 
 RULES = Path(__file__).resolve().parent.parent.parent / "docs/operations/alerts.yml"
@@ -27,7 +27,7 @@ def holds(cluster, name):
     """Whether the rule's expression is true now, as Prometheus would see it."""
     metric, labels, comparison, number, _ = rule(name)
     for host in cluster.metas():
-        for have, found in parse(get(host.url(), "/metrics")[1]).get(metric, []):
+        for have, found in parse(cluster.api.get(host.url(), "/metrics")[1]).get(metric, []):
             same = all(have.get(key) == wanted for key, wanted in labels.items())
             if same and (found > number if comparison == ">" else found == number):
                 return True

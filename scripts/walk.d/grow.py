@@ -13,6 +13,7 @@ def bootstrap(walk):
     """Three hosts, each with a meta server and two disks; two volumes are filled."""
     cluster = walk.cluster
     walk.weak = WeakFolder(cluster["h3"].folder / "weak", WEAK_SIZE)
+    cluster.found()
     peers = ",".join(f"{n}={url}" for n, url in enumerate(cluster.urls(), 1))
     for number, name in enumerate(("h1", "h2", "h3"), 1):
         host = cluster[name]
@@ -20,6 +21,8 @@ def bootstrap(walk):
         host.format("disk-2", walk.weak.path if name == "h3" else None)
         host.make_meta(number, "--peers", peers).start()
     cluster.leader()
+    # A viewer's token has to be enough for monitoring and for the dashboard.
+    cluster.watch_with(cluster.run([cluster.bin / "levee", "token", "create", "monitoring", "--role", "viewer"]).stdout)
     for name in ("h1", "h2", "h3"):
         cluster[name].start_stored()
     wait_for("three nodes that are up", lambda: len(up_nodes(cluster)) == 3)
@@ -45,6 +48,7 @@ def expand(walk):
     for name in ("h4", "h5"):
         cluster[name].format("disk-1")
         cluster[name].format("disk-2")
+        cluster[name].invite("node", name)
         cluster[name].start_stored()
     wait_for("five nodes that are up", lambda: len(up_nodes(cluster)) == 5)
     walk.attach(DATA, DATA_HOST)

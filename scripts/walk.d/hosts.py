@@ -7,12 +7,12 @@ import signal
 import subprocess
 import threading
 import time
-import urllib.error
-import urllib.request
 from concurrent.futures import Future
 from pathlib import Path
 
-META_PORT, ADMIN_PORT, DATA_PORT = 7400, 7500, 7501
+from api import Api
+
+META_PORT, INTERNAL_PORT, ADMIN_PORT, DATA_PORT = 7400, 7410, 7500, 7501
 DISK_SIZE = "2G"
 # Only a hang takes that long.
 PATIENCE_S = 30
@@ -93,8 +93,18 @@ class Host:
         self.cluster = cluster
         self.stored = Daemon(f"levee-stored of {self.name}", self.namespace, [], cluster.log(f"stored-{self.name}"))
 
-    def url(self):
-        return f"http://{self.address}:{META_PORT}"
+    def url(self, port=META_PORT):
+        return f"https://{self.address}:{port}"
+
+    def credentials(self, kind):
+        """The file with the first credentials of its "meta" server or its "node"."""
+        return self.cluster.init / self.name / f"levee-{'metad' if kind == 'meta' else 'stored'}.credentials"
+
+    def invite(self, kind, name):
+        """Gives one of its daemons a join token."""
+        path = self.credentials(kind)
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(self.cluster.run([self.cluster.bin / "levee", kind, "token", name]).stdout, encoding="ascii")
 
     def format(self, name, folder=None):
         path = (folder or self.folder) / name
@@ -107,6 +117,7 @@ class Host:
         metas = ",".join(self.cluster.urls())
         self.stored.words[2:] = map(str, [
             self.cluster.bin / "levee-stored", "run", "--name", self.name, "--meta", metas, "--dir", self.folder / "stored", *disks,
+            "--credentials", self.credentials("node"), "--allow-format", self.folder,
             "--zone", self.zone, "--rack", f"r{self.number}", "--admin", f"{self.address}:{ADMIN_PORT}",
             "--data", f"{self.address}:{DATA_PORT}", "--sockets", self.folder / "sock", "--guest-memory", "64M", "--shared-cache", "0"])
         self.stored.start()
@@ -115,6 +126,7 @@ class Host:
         folder = self.folder / f"meta-{number}"
         words = [
             self.cluster.bin / "levee-metad", "--id", number, "--listen", f"{self.address}:{META_PORT}", "--dir", folder,
+            "--credentials", self.credentials("meta"),
             "--down-after", DOWN_AFTER_S, "--repair-after", REPAIR_AFTER_S, "--repair-rate", REPAIR_RATE, *more]
         self.meta = Daemon(f"meta server {number}", self.namespace, words, self.cluster.log(f"meta-{self.name}"))
         self.meta.id, self.meta.folder = number, folder
@@ -136,11 +148,28 @@ class Cluster:
         self.logs = folder / "log"
         self.logs.mkdir()
         self.commands = []
+        self.init, self.api = folder / "init", None
         self.meta_hosts = metas
         self.hosts = {f"h{n}": Host(n, self) for n in range(1, hosts + 1)}
 
     def __getitem__(self, name):
         return self.hosts[name]
+
+    def found(self):
+        """Makes the CA, the admin token, and the credentials of the hosts that have a meta server."""
+        hosts = list(self.hosts.values())[:self.meta_hosts]
+        nodes = [f"--node={host.name}={host.address}:/dev/sdb" for host in hosts]
+        self.levee("init", "--meta", ",".join(host.address for host in hosts), *nodes, "--out", self.init)
+        self.watch_with((self.init / "admin.token").read_text(encoding="ascii"))
+
+    def watch_with(self, token):
+        self.api = Api(self.init / "ca.pem", token.strip())
+
+    def get_internal(self, path):
+        """Asks for what only daemons may see, with the leader's own certificate."""
+        host = self.leader()
+        api = Api(self.init / "ca.pem", credentials=host.meta.folder / "credentials.json")
+        return api.get_json(host.url(INTERNAL_PORT), path)
 
     def log(self, name):
         return self.logs / f"{name}.log"
@@ -157,7 +186,8 @@ class Cluster:
 
     def run(self, words, seconds=PATIENCE_S, ok=True):
         """A command from the bridge's side. Its exit status must be 0, unless it says something by that."""
-        environment = {"PATH": os.environ.get("PATH", ""), "LEVEE_CLUSTER": ",".join(self.urls())}
+        environment = {"PATH": os.environ.get("PATH", ""), "LEVEE_CLUSTER": ",".join(self.urls()),
+                       "LEVEE_TOKEN_FILE": self.init / "admin.token"}
         words = [str(word) for word in words]
         begun = time.monotonic()
         try:
@@ -189,8 +219,8 @@ class Cluster:
     def leader(self, seconds=PATIENCE_S):
         """The host on which the leader is, as most of the members that answer have it."""
         def look():
-            answers = [get_json(host.url(), "/v1/cluster")[1] for host in self.metas() if host.meta.running]
-            said = {answer["leader"] for answer in answers if isinstance(answer, dict)}
+            answers = [self.api.get_json(host.url(), "/v1/cluster")[1] for host in self.metas() if host.meta.running]
+            said = {answer.get("leader") for answer in answers if isinstance(answer, dict)}
             found = [host for host in self.metas() if host.meta.running and {host.meta.id} == said]
             return found[0] if found else None
         return wait_for("a leader that all members agree on", look, seconds)
@@ -208,22 +238,3 @@ class Cluster:
 
 def shown(words):
     return " ".join([Path(words[0]).name, *words[1:]])
-
-
-def get(url, path, seconds=5):
-    """Status and text; status 0 if there is no answer."""
-    try:
-        with urllib.request.urlopen(url + path, timeout=seconds) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as e:
-        return e.code, e.read().decode(errors="replace")
-    except (OSError, ValueError) as e:
-        return 0, str(e)
-
-
-def get_json(url, path):
-    status, text = get(url, path)
-    try:
-        return status, json.loads(text)
-    except ValueError:
-        return status, None

@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-from hosts import PATIENCE_S, get, get_json
+from hosts import PATIENCE_S
 
 COMMANDS = {
     "status": ("status",), "doctor": ("doctor",), "nodes": ("node", "list"), "disks": ("disk", "list"),
@@ -71,16 +71,16 @@ def collect(cluster, known, guest, led):
     running = [host for host in cluster.metas() if host.meta.running]
     clusters, healthz, metrics = {}, {}, {}
     for host in running:
-        status, document = get_json(host.url(), "/v1/cluster")
+        status, document = cluster.api.get_json(host.url(), "/v1/cluster")
         if status == 200:
             clusters[host.meta.id] = document
-        healthz[host.meta.id] = get(host.url(), "/healthz")[0]
-        metrics[host.meta.id] = parse(get(host.url(), "/metrics")[1])
+        healthz[host.meta.id] = cluster.api.get(host.url(), "/healthz")[0]
+        metrics[host.meta.id] = parse(cluster.api.get(host.url(), "/metrics")[1])
     seen = Seen(time.time(), {name: Said(0, None, "", 0.0) for name in COMMANDS}, {}, {}, clusters, healthz, metrics, [], known)
     seen.commands.update({name: job.result() for name, job in said.items()})
     seen.texts = {name: job.result().stdout for name, job in texts.items()}
     if led:
-        ask_api(seen, running)
+        ask_api(cluster.api, seen, running)
         seen.events = events(cluster, known[-1]["seq"] if known else 0)
     seen.ended = [daemon.name for daemon in cluster.daemons() if daemon.has_ended()]
     if guest:
@@ -89,11 +89,11 @@ def collect(cluster, known, guest, led):
     return seen
 
 
-def ask_api(seen, running):
+def ask_api(api, seen, running):
     asked = [host for host in running if host.meta.id == seen.leader()] or running
     for path in PATHS if asked else []:
         name = path.split("?")[0]
-        seen.codes[name], seen.api[name] = get_json(asked[0].url(), f"/v1/{path}")
+        seen.codes[name], seen.api[name] = api.get_json(asked[0].url(), f"/v1/{path}")
 
 
 def say(cluster, words):

@@ -1,7 +1,7 @@
 """What the steps share: the cluster, its volumes and the guest, and how they wait."""
 
 from guest import CHUNK
-from hosts import Failed, get_json, wait_for
+from hosts import Failed, wait_for
 from truth import Moment
 
 DATA, IDLE, VM = "data", "idle", "vm1"
@@ -73,7 +73,7 @@ class Walk:
     def places(self, volume):
         """The nodes of the copies of each of a volume's chunks."""
         number = next(v["id"] for v in self.cluster.levee("volume", "list") if v["name"] == volume)
-        status, page = get_json(self.cluster.leader().url(), f"/v1/maps/{number}?after=0")
+        status, page = self.cluster.get_internal(f"/v1/maps/{number}?after=0")
         if status != 200:
             raise Failed(f"/v1/maps/{number} answers {status}: {page}")
         names = {n["id"]: n["name"] for n in self.cluster.levee("node", "list")}

@@ -5,7 +5,7 @@ import shutil
 import time
 
 from guest import check
-from hosts import REPAIR_AFTER_S, Failed, get_json, wait_for
+from hosts import REPAIR_AFTER_S, Failed, wait_for
 from shared import DATA, DATA_HOST, IDLE, PER_CHUNK, SIZES
 from truth import ANY, COPIED, COPYING, RESTARTS, Happened, Word
 
@@ -68,8 +68,9 @@ def recover(walk):
     go_on_alone(cluster, leader)
     cluster.leader()
     for number, host in enumerate(lost, 4):
+        host.invite("meta", number)
         host.make_meta(number, "--join", leader.url()).start()
-        wait_for(f"meta server {number} to listen", lambda host=host: get_json(host.url(), "/v1/cluster")[0] != 0)
+        wait_for(f"meta server {number} to listen", lambda host=host: cluster.api.get(host.url(), "/livez")[0] != 0)
         cluster.levee("meta", "add", host.url(), "--timeout", "30s", seconds=40)
     walk.wait_members()
     walk.wait_healthy()

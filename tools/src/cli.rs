@@ -11,6 +11,7 @@ mod meta;
 mod node;
 mod operate;
 mod schedule;
+mod security;
 mod snapshot;
 mod top;
 mod transfer;
@@ -27,6 +28,7 @@ pub use meta::Meta;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
 pub use schedule::{Kept, Schedule};
+pub use security::{Ca, Pace, Security, Token};
 pub use snapshot::Snapshot;
 pub use top::Top;
 pub use transfer::{FileFormat, Place, SourceFile, TargetFile};
@@ -65,13 +67,20 @@ pub struct Cli {
 #[derive(Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
-    /// The cluster's meta servers [default: $LEVEE_CLUSTER, else the cluster in --dir, else the configuration in
-    /// /etc/levee, else http://127.0.0.1:7400]
+    /// The cluster's meta servers [default: $LEVEE_CLUSTER, else the cluster in --dir, else that of `levee login`, else
+    /// the configuration in /etc/levee, else http://127.0.0.1:7400]
     #[arg(long, global = true, value_name = "URL[,URL...]", value_delimiter = ',', value_parser = values::url)]
     pub cluster: Vec<String>,
     /// Directory of a local cluster started by `levee up` [default: ./levee-data]
     #[arg(long, global = true)]
     pub dir: Option<PathBuf>,
+    /// File with the token to use unless $LEVEE_TOKEN is set [default: $LEVEE_TOKEN_FILE, else admin.token in --dir,
+    /// else the token of `levee login`]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
+    /// The cluster's CA certificates in PEM format [default: $LEVEE_CA_FILE, else the CA that the token names]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
     /// Output format [default: table]
     #[arg(long, short, global = true, value_enum, value_name = "FORMAT")]
     output: Option<Format>,
@@ -107,7 +116,7 @@ pub enum Command {
     /// Show the state of the cluster
     #[command(after_help = "Examples:
   levee status
-  levee --cluster http://10.0.0.1:7400,http://10.0.0.2:7400 status
+  levee --cluster https://10.0.0.1:7400,https://10.0.0.2:7400 status
   levee status --json")]
     Status,
     /// Show every problem and what to do about it
@@ -155,6 +164,37 @@ Examples:
     Maintenance(Maintenance),
     /// Show the event log
     Events(Events),
+    /// Check a token, and remember it and its cluster for later commands
+    #[command(after_help = "\
+Reads the token from standard input or --token-file, and saves it in ~/.config/levee/login.json (or below \
+$XDG_CONFIG_HOME), which only you can read.
+
+Examples:
+  levee login --cluster https://10.0.0.1:7400,https://10.0.0.2:7400
+  levee login --token-file cluster/admin.token
+  levee login --ca-file ca.pem < oidc.token")]
+    Login,
+    /// Forget the token of `levee login`
+    #[command(after_help = "Example:\n  levee logout")]
+    Logout,
+    /// Show your name and role
+    #[command(after_help = "Example:\n  levee whoami")]
+    Whoami,
+    /// Create, list and revoke the tokens of people and programs
+    #[command(subcommand)]
+    Token(Token),
+    /// Secure an open cluster, rotate its certificate authority, and revoke certificates
+    #[command(subcommand)]
+    Security(Security),
+    /// Show who changed what, or tried to
+    #[command(after_help = "Examples:
+  levee audit
+  levee audit --after 1200 --json >> audit.jsonl    export one JSON document per line")]
+    Audit {
+        /// Show only the records after the one with this number
+        #[arg(long, value_name = "SEQ")]
+        after: Option<u64>,
+    },
     /// Print or run a QEMU command line for a volume
     Qemu(Qemu),
     /// Show the versions of this program and of the cluster's daemons
@@ -179,8 +219,10 @@ Examples:
 A second `levee up` in the same directory starts the daemons that are not running, and keeps ports, disks and data; a \
 larger --nodes adds nodes.
 
-Meta server I listens on port BASE+I-1. Node J has its admin endpoint on port BASE+100+10*(J-1), and its cores on the \
-ports after that.
+A new cluster is secured: commands find its token in DIR/admin.token, and its CA certificate in DIR/ca.pem.
+
+Meta server I listens on port BASE+I-1, and for daemons 10 above that. Node J has its admin endpoint on port \
+BASE+100+10*(J-1), and its cores on the ports after that.
 
 Examples:
   levee up                              three nodes and a meta server; Ctrl-C stops them
@@ -213,6 +255,17 @@ pub struct Up {
     /// they are restarted [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = values::seconds)]
     pub repair_after: Option<u64>,
+    /// Create an open cluster, which everybody who reaches its ports controls
+    #[arg(long)]
+    pub insecure: bool,
+    /// Authenticate data between nodes without encrypting it; applies to nodes that are started from now on
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(conflicts_with = "insecure")]
+    pub trusted_network: Option<bool>,
+    /// A device, file or directory outside --dir that `levee disk add --format` may format; may be repeated, and
+    /// applies to nodes that are started from now on
+    #[arg(long, value_name = "PATH")]
+    pub allow_format: Vec<PathBuf>,
     /// Leave the cluster running in the background
     #[arg(long)]
     pub detach: bool,

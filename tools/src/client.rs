@@ -5,6 +5,7 @@
 //! has a key ([`name`]) by which the servers know it when it comes again, and answer as they did the first time. A
 //! repeated one that finds its work done has succeeded in any case.
 
+mod access;
 mod error;
 mod events;
 mod group;
@@ -12,6 +13,7 @@ mod http;
 mod members;
 mod name;
 mod operate;
+mod security;
 mod versions;
 
 use crate::limits::*;
@@ -25,6 +27,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
+pub use access::Access;
 pub use error::{ClientError, Result};
 pub use group::{Survey, Surveyed};
 pub use name::request_id;
@@ -32,6 +35,7 @@ pub use name::request_id;
 /// The meta servers of one cluster.
 pub struct MetaClient {
     http: reqwest::Client,
+    has_token: bool,
     urls: Vec<String>,
     /// What to do when none answers.
     hint: String,
@@ -40,9 +44,25 @@ pub struct MetaClient {
 }
 
 impl MetaClient {
-    /// `urls` are roots without a slash at the end, at least one.
-    pub fn new(urls: Vec<String>, hint: String) -> MetaClient {
-        MetaClient { http: http_client(), urls, hint, preferred: Cell::new(None) }
+    /// `urls` are roots, at least one. An open cluster needs no `access`.
+    pub fn new(urls: &[String], hint: &str, access: Option<&Access>) -> MetaClient {
+        let has_token = access.is_some();
+        let urls = urls.iter().map(|url| http::addressed(url, has_token)).collect();
+        MetaClient { http: http_client(access), has_token, urls, hint: hint.into(), preferred: Cell::new(None) }
+    }
+
+    /// The URL under which this client reaches a meta server.
+    pub fn addressed(&self, url: &str) -> String {
+        http::addressed(url, self.has_token)
+    }
+
+    /// A node's admin endpoint. In a secured cluster, the meta server that answered last relays to it.
+    pub fn admin(&self, node: &NodeInfo) -> AdminClient {
+        let url = match self.has_token {
+            true => format!("{}/v1/nodes/{}/daemon", self.urls[self.preferred.get().unwrap_or(0)], node.id),
+            false => node.admin_url.clone(),
+        };
+        AdminClient { http: self.http.clone(), url }
     }
 
     pub async fn cluster(&self) -> Result<ClusterInfo> {
@@ -154,9 +174,17 @@ impl MetaClient {
 
     /// `query` narrows the list; empty, or `NAME=VALUE` in the form that goes into a URL.
     async fn list_with<T: DeserializeOwned>(&self, path: &str, query: &str) -> Result<Vec<T>> {
+        self.list_after(path, query, None).await
+    }
+
+    async fn list_after<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &str,
+        mut after: Option<String>,
+    ) -> Result<Vec<T>> {
         let more = if query.is_empty() { String::new() } else { format!("&{query}") };
         let mut items = Vec::new();
-        let mut after: Option<String> = None;
         for _ in 0..MAX_PAGES {
             let query = match &after {
                 Some(after) => format!("{path}?limit={MAX_PAGE}{more}&after={}", percent_encode(after)),
@@ -246,7 +274,17 @@ impl MetaClient {
     }
 
     fn unreachable(&self, reasons: &[(&String, String)]) -> ClientError {
-        let hint = self.hint.clone();
+        if let Some((url, reason)) = reasons.iter().find(|(_, reason)| reason.contains("not signed by a trusted CA")) {
+            return ClientError::Untrusted { url: url.to_string(), reason: reason.clone() };
+        }
+        let lacks_tls =
+            |reason: &str| ["corrupt message", "handshake", "reset"].iter().any(|sign| reason.contains(sign));
+        let is_node = reasons.iter().any(|(_, reason)| reason.contains("another daemon, node/"));
+        let hint = match self.has_token && reasons.iter().any(|(_, reason)| lacks_tls(reason)) {
+            _ if is_node => "this is a storage daemon, not a meta server: check --cluster".into(),
+            true => "a token needs TLS: for an open cluster, give no token, or run `levee logout`".into(),
+            false => self.hint.clone(),
+        };
         if let [(url, reason)] = reasons {
             return ClientError::Unreachable {
                 what: format!("the meta server at {url}"),
@@ -266,10 +304,6 @@ pub struct AdminClient {
 }
 
 impl AdminClient {
-    pub fn new(url: impl Into<String>) -> AdminClient {
-        AdminClient { http: http_client(), url: url.into() }
-    }
-
     pub async fn status(&self) -> Result<DaemonStatus> {
         self.get("/v1/status").await
     }

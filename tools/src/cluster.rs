@@ -1,17 +1,19 @@
 //! Which cluster a command speaks to.
 
 use crate::cli::Global;
-use crate::client::MetaClient;
+use crate::client::{Access, ClientError, MetaClient};
 use crate::errors::Usage;
+use crate::init::CONFIG_DIR;
 use crate::init::check::meta_servers;
 use crate::local::layout::{ClusterFile, DEFAULT_DIR, Layout};
+use crate::login::given;
+use crate::login::profile::{Profile, share_a_server};
 use crate::values;
+use levee_proto::api::{Problem, ProblemKind};
 use std::path::{Path, PathBuf};
 
 /// Environment variable with the URLs of the meta servers.
 pub const CLUSTER_VARIABLE: &str = "LEVEE_CLUSTER";
-/// Where the daemons of an installed host have their files.
-const CONFIG_DIR: &str = "/etc/levee";
 const DEFAULT_URL: &str = "http://127.0.0.1:7400";
 const HINT: &str = "`levee up` starts a cluster on this machine";
 
@@ -20,28 +22,73 @@ pub fn local_dir(global: &Global) -> PathBuf {
     global.dir.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DIR))
 }
 
-/// The cluster to speak to. What is on the command line goes before the environment, and that
-/// before a cluster in the current directory, and that before what this host's daemons are told of.
+/// A client of the cluster to speak to, with the token for it.
 pub fn connect(global: &Global) -> anyhow::Result<MetaClient> {
-    if !global.cluster.is_empty() {
-        return Ok(MetaClient::new(global.cluster.clone(), HINT.into()));
+    let target = Target::find(global)?;
+    Ok(target.client(target.access(global)?.as_ref()))
+}
+
+/// The cluster to speak to.
+pub struct Target {
+    pub urls: Vec<String>,
+    /// What to do when it does not answer.
+    hint: String,
+    /// Its directory, if `levee up` has made it.
+    pub embedded: Option<(Layout, ClusterFile)>,
+}
+
+impl Target {
+    /// The first of: the command line, the environment, a cluster in the current directory, the login, and the
+    /// configuration of this host's daemons.
+    pub fn find(global: &Global) -> anyhow::Result<Target> {
+        let dir = local_dir(global);
+        let (layout, shown) = (Layout::at(&dir)?, dir.display());
+        let named = match (&global.cluster[..], &global.dir) {
+            ([], None) => from_environment()?,
+            ([], Some(_)) => None,
+            (urls, _) => Some(urls.to_vec()),
+        };
+        if let Some(urls) = named {
+            let is_meant =
+                |file: &ClusterFile| global.dir.is_some() && file.secured || share_a_server(&file.meta_urls(), &urls);
+            let embedded = ClusterFile::load(&layout).ok().flatten().filter(is_meant).map(|file| (layout, file));
+            return Ok(Target { urls, hint: HINT.into(), embedded });
+        }
+        if let Some(file) = ClusterFile::load(&layout)? {
+            let hint = format!("`levee up --dir {shown}` starts what is missing");
+            return Ok(Target { urls: file.meta_urls(), hint, embedded: Some((layout, file)) });
+        }
+        anyhow::ensure!(global.dir.is_none(), "there is no cluster in {shown}: `levee up --dir {shown}` creates one");
+        let from = |source| format!("the addresses are from {source}; --cluster overrides them");
+        let (urls, hint) = match (Profile::current()?, installed(Path::new(CONFIG_DIR))) {
+            (Some(login), _) => (login.urls, from("`levee login`")),
+            (None, Some(urls)) => (urls, from(CONFIG_DIR)),
+            (None, None) => (vec![DEFAULT_URL.into()], HINT.into()),
+        };
+        Ok(Target { urls, hint, embedded: None })
     }
-    if let Some(dir) = &global.dir {
-        return embedded(dir)?.ok_or_else(|| {
-            let dir = dir.display();
-            anyhow::anyhow!("there is no cluster in {dir}: `levee up --dir {dir}` creates one")
-        });
+
+    pub fn secured_dir(&self) -> Option<&Path> {
+        self.embedded.as_ref().filter(|(_, file)| file.secured).map(|(layout, _)| layout.root.as_path())
     }
-    if let Some(urls) = from_environment()? {
-        return Ok(MetaClient::new(urls, HINT.into()));
+
+    /// None if there is no token, and the cluster may be open.
+    pub fn access(&self, global: &Global) -> anyhow::Result<Option<Access>> {
+        // A login may be left from an earlier cluster on the same ports.
+        let is_open = self.embedded.as_ref().is_some_and(|(_, file)| !file.secured);
+        let access = given::access(global, if is_open { &[] } else { &self.urls }, self.secured_dir())?;
+        if access.is_none()
+            && let Some(url) = self.urls.iter().find(|url| url.starts_with("https:"))
+        {
+            let detail = format!("the cluster at {url} needs a token: run `levee login`, or set LEVEE_TOKEN_FILE");
+            return Err(ClientError::Problem(Problem::new(ProblemKind::Unauthenticated, detail)).into());
+        }
+        Ok(access)
     }
-    if let Some(client) = embedded(Path::new(DEFAULT_DIR))? {
-        return Ok(client);
+
+    pub fn client(&self, access: Option<&Access>) -> MetaClient {
+        MetaClient::new(&self.urls, &self.hint, access)
     }
-    Ok(match installed(Path::new(CONFIG_DIR)) {
-        Some(urls) => MetaClient::new(urls, format!("the addresses are from {CONFIG_DIR}; --cluster overrides them")),
-        None => MetaClient::new(vec![DEFAULT_URL.into()], HINT.into()),
-    })
 }
 
 /// The meta servers that this host's own daemons are told of.
@@ -51,16 +98,8 @@ fn installed(folder: &Path) -> Option<Vec<String>> {
     (!urls.is_empty()).then_some(urls)
 }
 
-fn embedded(dir: &Path) -> anyhow::Result<Option<MetaClient>> {
-    let layout = Layout::at(dir)?;
-    Ok(ClusterFile::load(&layout)?.map(|file| {
-        let hint = format!("`levee up --dir {}` starts what is missing", dir.display());
-        MetaClient::new(file.meta_urls(), hint)
-    }))
-}
-
 fn from_environment() -> anyhow::Result<Option<Vec<String>>> {
-    let Some(text) = std::env::var_os(CLUSTER_VARIABLE).filter(|text| !text.is_empty()) else { return Ok(None) };
+    let Some(text) = given::variable(CLUSTER_VARIABLE) else { return Ok(None) };
     let urls: Result<Vec<_>, _> = text.to_string_lossy().split(',').map(values::url).collect();
     match urls {
         Ok(urls) => Ok(Some(urls)),

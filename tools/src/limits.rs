@@ -32,6 +32,10 @@ pub const USAGE_SILENCE: Duration = Duration::from_secs(15);
 pub const USAGE_GLANCE: Duration = Duration::from_secs(3);
 /// Most lines of each kind that `levee top` shows.
 pub const MAX_TOP: u16 = 1000;
+/// Largest file with a token, a login or the certificates of authorities, bytes.
+pub const MAX_CREDENTIAL_FILE: u64 = 64 << 10;
+/// How long `levee up` waits to learn which certificates are revoked, before it starts nodes with those they have.
+pub const REVOCATION_GLANCE: Duration = Duration::from_secs(3);
 /// Most pages of a list that are followed.
 pub const MAX_PAGES: usize = 100_000;
 

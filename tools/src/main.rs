@@ -1,6 +1,6 @@
 //! `levee`: the operators' command line.
 //!
-//! It owns no state of its own except the directory of an embedded cluster (`levee up`). Exit status:
+//! It owns no state of its own except a login and the directory of an embedded cluster (`levee up`). Exit status:
 //! 0 done, 1 failed, 2 wrong usage. With `--json` standard output carries exactly one JSON document,
 //! also on failure; what goes wrong is told in one line on standard error.
 #![deny(unsafe_code)]
@@ -13,6 +13,7 @@ mod errors;
 mod init;
 mod limits;
 mod local;
+mod login;
 mod output;
 mod signals;
 mod table;

@@ -77,6 +77,14 @@ impl Output {
         self.lines(&self.table(&header, rows))
     }
 
+    /// Like [`Output::result`], but JSON has one line for each record, so that exports can be appended to each other.
+    pub fn records<T: Serialize>(&self, records: &[T], text: impl FnOnce() -> String) -> anyhow::Result<()> {
+        match self.format {
+            Format::Json => records.iter().try_for_each(|record| self.lines(&serde_json::to_string(record)?)),
+            _ => self.result(&records, text),
+        }
+    }
+
     /// Prints a document for a program.
     pub fn document<T: Serialize>(&self, document: &T) -> anyhow::Result<()> {
         match self.format {
@@ -134,6 +142,11 @@ impl Output {
 pub fn local(ms: u64) -> String {
     let at = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
     at.to_zoned_datetime(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
+}
+
+/// What the API calls a variant of an enumeration.
+pub fn word(variant: &impl Serialize) -> String {
+    serde_json::to_value(variant).ok().and_then(|value| value.as_str().map(String::from)).unwrap_or_default()
 }
 
 /// Turns a spinner into a bar of `total` parts.

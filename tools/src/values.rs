@@ -183,10 +183,10 @@ pub fn percent(text: &str) -> Result<Limit, String> {
 pub fn url(text: &str) -> Result<String, String> {
     let t = text.trim();
     let full = if t.contains("://") { t.to_string() } else { format!("http://{t}") };
-    let complaint = || format!("'{text}' is not the URL of a server: use http://HOST:PORT");
+    let complaint = || format!("'{text}' is not the URL of a server: use https://HOST:PORT");
     let parsed = reqwest::Url::parse(&full).map_err(|_| complaint())?;
     let plain = parsed.path() == "/" && parsed.query().is_none() && parsed.fragment().is_none();
-    if parsed.scheme() != "http" || parsed.host_str().is_none() || !plain {
+    if !matches!(parsed.scheme(), "http" | "https") || parsed.host_str().is_none() || !plain {
         return Err(complaint());
     }
     Ok(full.trim_end_matches('/').into())
@@ -287,8 +287,9 @@ mod tests {
     #[test]
     fn urls_are_roots() {
         assert_eq!(url("http://a:1/"), Ok("http://a:1".into()));
+        assert_eq!(url("https://a:1"), Ok("https://a:1".into()));
         assert_eq!(url("10.0.0.1:7400"), Ok("http://10.0.0.1:7400".into()));
-        for bad in ["", "https://a", "http://a/v1", "http://", "ftp://a", "http://a?x=1"] {
+        for bad in ["", "https://a/v1", "http://a/v1", "http://", "ftp://a", "http://a?x=1"] {
             assert!(url(bad).is_err(), "{bad}");
         }
     }

@@ -5,6 +5,7 @@ mod support;
 use levee_options::file::{self, Text};
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use support::script::{Server, problem};
 use support::{Ran, built, levee};
@@ -57,6 +58,14 @@ fn every_host_gets_its_files() {
         "host-2/levee-stored.toml",
         "host-3/levee-stored.toml",
         "meta-3/levee-metad.toml",
+        "host-1/levee-metad.credentials",
+        "host-1/levee-stored.credentials",
+        "host-2/levee-metad.credentials",
+        "host-2/levee-stored.credentials",
+        "host-3/levee-stored.credentials",
+        "meta-3/levee-metad.credentials",
+        "admin.token",
+        "ca.pem",
         "STEPS.md",
     ];
     assert_eq!(files, expected);
@@ -65,7 +74,7 @@ fn every_host_gets_its_files() {
     let meta = out.join("meta-3/levee-metad.toml");
     assert_eq!(value(&meta, "id"), Text::One("3".into()));
     assert_eq!(value(&meta, "listen"), Text::One("10.0.0.9:7400".into()));
-    let peers = ["1=http://10.0.0.1:7400", "2=http://10.0.0.2:7400", "3=http://10.0.0.9:7400"];
+    let peers = ["1=https://10.0.0.1:7400", "2=https://10.0.0.2:7400", "3=https://10.0.0.9:7400"];
     assert_eq!(value(&meta, "peers"), many(&peers));
     let node = out.join("host-1/levee-stored.toml");
     assert_eq!(value(&node, "disk"), many(&["/dev/nvme1n1,class=hdd", "/dev/nvme2n1"]));
@@ -78,7 +87,9 @@ fn every_host_gets_its_files() {
     for part in [
         "levee-stored format /dev/nvme2n1 --cores 2\n",
         "levee-stored format /srv/levee/disk --size 100G --cores 2 &&",
-        "LEVEE_CLUSTER=http://10.0.0.1:7400,http://10.0.0.2:7400,http://10.0.0.9:7400",
+        "LEVEE_CLUSTER=https://10.0.0.1:7400,https://10.0.0.2:7400,https://10.0.0.9:7400",
+        "install -m 0600 -o levee-meta -t /etc/levee DIRECTORY/levee-metad.credentials",
+        "levee login --token-file admin.token",
         "Every meta server (host-1, host-2, meta-3)",
     ] {
         assert!(steps.contains(part), "{part} is not in {steps}");
@@ -107,6 +118,7 @@ fn clusters_that_cannot_work_are_refused() {
         (&["--meta", "0.0.0.0", node[0], node[1]], "not an address that other hosts can reach"),
         (&["--meta", "10.0.0.1", "--node", "a=10.0.0.1:/srv/disk"], "--disk-size"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--meta-port", "7501"], "choose others"),
+        (&["--meta", "10.0.0.1", node[0], node[1], "--meta-port", "7490"], "choose others"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--node-port", "65535"], "choose others"),
         (&["--meta", "10.0.0.1", "--node", "a=host:/dev/x"], "not an IP address"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--zone", "b=z"], "no --node is called b"),
@@ -214,4 +226,32 @@ fn another_web_server_is_not_a_meta_server() {
     std::fs::write(dir.path().join("levee-stored.toml"), format!("name = 'h'\nmeta = ['{}']\n", server.url)).unwrap();
     let (verdict, detail) = finding(&check(dir.path()).expect(1).json(), "meta server ");
     assert!(verdict == "missing" && detail.contains("no meta server"), "{verdict}: {detail}");
+}
+
+#[test]
+fn an_open_cluster_has_no_credentials() {
+    let dir = folder();
+    assert_eq!(write(dir.path(), &["--insecure"]).expect(0).json()["files"].as_array().unwrap().len(), 7);
+    for file in ["host-1/levee-metad.toml", "host-1/levee-stored.toml", "STEPS.md"] {
+        let text = std::fs::read_to_string(dir.path().join(file)).unwrap();
+        let is_secured = |line: &str| line.contains("credentials") || line.contains("https:");
+        assert!(!text.lines().filter(|line| !line.starts_with('#')).any(is_secured), "{text}");
+    }
+}
+
+#[test]
+fn credentials_are_looked_at() {
+    let dir = folder();
+    let out = dir.path().to_str().unwrap();
+    init(&["--meta", "127.0.0.1", "--node", "a=127.0.0.1", "--node", "b=127.0.0.2", "--out", out]).expect(0);
+    let look = || finding(&check(&dir.path().join("a")).json(), "credentials of node/a");
+    let file = dir.path().join("a/levee-stored.credentials");
+    assert_eq!(look().0, "ok");
+    assert!(!std::fs::read_to_string(&file).unwrap().contains("founding"), "a node must not have the CA's key");
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+    assert!(look().1.contains("other users have access"));
+    std::fs::copy(dir.path().join("b/levee-stored.credentials"), &file).unwrap();
+    assert!(look().1.contains("belongs to node/b"));
+    std::fs::remove_file(&file).unwrap();
+    assert_eq!(look().0, "missing");
 }

@@ -133,7 +133,9 @@ fn degraded() -> Value {
 fn a_well_cluster_is_told_in_a_line() {
     let (status, text, document) = Seen::well().doctor();
     assert_eq!(status, 0, "{text}");
-    assert_eq!(text, "All is well: 3 of 3 nodes up.\n");
+    let open = "Note     the cluster is open to everybody who reaches it: `levee security enable` secures it";
+    assert_eq!(text, format!("{open}\nAll is well: 3 of 3 nodes up.\n"));
+    assert_eq!(document["secured"], false);
     assert_eq!((&document["problems"], &document["notes"]), (&json!([]), &json!([])));
 }
 

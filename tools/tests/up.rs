@@ -40,6 +40,8 @@ impl Place {
     fn levee(&self, args: &[&str]) -> Command {
         let mut command = levee(&self.temp.path().join("bin/levee"), self.temp.path());
         command.args(args).arg("--json").arg("--dir").arg(self.dir());
+        // The stand-ins do not speak TLS.
+        command.args((args[0] == "up").then_some("--insecure"));
         command
     }
 

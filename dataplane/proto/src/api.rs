@@ -66,6 +66,19 @@
 //! | `GET /v1/load?limit=&by=` | | [`ClusterLoad`] |
 //! | `GET /v1/history?limit=` | | [`LoadHistory`] |
 //! | `GET /v1/watch?after=REV&wait_ms=N&kinds=` | | [`Changes`] |
+//! | `GET /v1/session` | | [`Session`] |
+//! | `POST /v1/tokens` | [`CreateToken`] | [`CreatedToken`] (201) |
+//! | `GET /v1/tokens?after=&limit=` | | [`Page`]`<`[`TokenInfo`]`>` |
+//! | `GET`, `DELETE /v1/tokens/{name}` | | [`TokenInfo`], 204 |
+//! | `POST /v1/join-tokens` | [`CreateJoinToken`] | [`JoinToken`] |
+//! | `GET /v1/audit?after=&limit=` | | [`Page`]`<`[`AuditRecord`]`>` |
+//! | `GET /v1/security` | | [`SecurityInfo`] |
+//! | `POST /v1/security` | [`EnableSecurity`] | [`SecurityInfo`] |
+//! | `POST /v1/security/steps` | [`TakeStep`] | [`SecurityInfo`] |
+//! | `POST /v1/security/revocations` | [`RevokeCertificates`] | [`SecurityInfo`] |
+//! | `POST /v1/certificates` | [`CertificateRequest`] | [`IssuedCertificate`] |
+//! | `GET /v1/roster?mark=&wait_ms=` | | [`Roster`] |
+//! | `GET /v1/nodes/{id}/grants?volume=` | | [`SignedGrant`]s |
 //!
 //! `attach`, `detach` and `GET` take `VOLUME@NAME` as well: a snapshot is attached for reading.
 //!
@@ -73,7 +86,8 @@
 //! names the volume's id and the attachment in its query: see [`AttachmentId`]. The name in the path is for people who
 //! read logs.
 //!
-//! A storage daemon's admin endpoint speaks the same way:
+//! A storage daemon's admin endpoint speaks the same way. In a secured cluster only meta servers may call it, and any
+//! of them relays these paths below `/v1/nodes/{id}/daemon`:
 //!
 //! | method and path | answer |
 //! | --- | --- |
@@ -91,12 +105,14 @@
 //! Errors are RFC 9457 problem details: [`Problem`].
 
 mod attachment;
+mod audit;
 mod batches;
 mod busy;
 mod capacity;
 mod checks;
 mod chunks;
 mod events;
+mod grants;
 mod health;
 mod intent;
 mod jobs;
@@ -114,19 +130,23 @@ mod registration;
 mod report;
 pub mod rfc3339;
 mod schedules;
+mod tokens;
 mod topology;
+mod trust;
 mod usage;
 mod versions;
 mod volumes;
 mod watch;
 
 pub use attachment::*;
+pub use audit::*;
 pub use batches::*;
 pub use busy::*;
 pub use capacity::*;
 pub use checks::*;
 pub use chunks::*;
 pub use events::*;
+pub use grants::*;
 pub use health::*;
 pub use intent::*;
 pub use jobs::*;
@@ -143,7 +163,9 @@ pub use recovery::*;
 pub use registration::*;
 pub use report::*;
 pub use schedules::*;
+pub use tokens::*;
 pub use topology::*;
+pub use trust::*;
 pub use usage::*;
 pub use versions::*;
 pub use volumes::*;

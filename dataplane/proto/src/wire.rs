@@ -16,6 +16,7 @@ mod codec;
 mod codes;
 mod frame;
 mod limits;
+mod needs;
 mod reply;
 mod request;
 mod spent;
@@ -24,8 +25,9 @@ pub use block::{BlockEntry, Crcs, Digest, mix};
 pub use codes::{BlockKind, Status};
 pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;
+pub use needs::Need;
 pub use reply::{ReplicaSummary, Reply};
-pub use request::{HELLO, Hello, Request, Scope, Target};
+pub use request::{GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;
 
 #[cfg(test)]

@@ -134,7 +134,9 @@ impl Members {
 }
 
 fn is_plausible(url: &str) -> bool {
-    url.starts_with("http://") && url.len() <= MAX_URL && url.bytes().all(|b| b.is_ascii_graphic())
+    (url.starts_with("http://") || url.starts_with("https://"))
+        && url.len() <= MAX_URL
+        && url.bytes().all(|b| b.is_ascii_graphic())
 }
 
 fn read(file: &Path) -> Result<Remembered> {

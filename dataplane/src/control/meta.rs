@@ -8,11 +8,11 @@ use super::NotTheNode;
 use super::members::Members;
 use super::request_id;
 use crate::meta_requests::Attached;
-use levee_client::Failure;
+use levee_client::{DaemonHttp, Failure};
 use levee_proto::api::*;
 use levee_proto::{DiskId, Epoch, NodeId, VolumeId};
+use levee_trust::Keyring;
 use reqwest::Method;
-use reqwest::header::HeaderMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -42,6 +42,8 @@ impl std::fmt::Display for MetaError {
     }
 }
 
+impl std::error::Error for MetaError {}
+
 impl MetaError {
     /// Another process is the node that asked.
     pub fn replaced(&self) -> Option<NotTheNode> {
@@ -64,13 +66,15 @@ struct Call<'a> {
 
 /// Calls whichever meta server answers.
 pub struct MetaClient {
-    http: reqwest::Client,
+    pub http: DaemonHttp,
+    /// Held alone while all grants are fetched, so that none that an earlier authority has signed arrives afterwards.
+    granting: tokio::sync::RwLock<()>,
     pub members: Members,
 }
 
 impl MetaClient {
-    pub fn new(members: Members) -> MetaClient {
-        MetaClient { http: levee_client::http_client(CONNECT_TIMEOUT, HeaderMap::new()), members }
+    pub fn new(members: Members, keyring: Keyring) -> MetaClient {
+        MetaClient { http: DaemonHttp::new(keyring, CONNECT_TIMEOUT), granting: Default::default(), members }
     }
 
     pub async fn register(&self, node: &RegisterNode) -> Result<Registered> {
@@ -114,25 +118,59 @@ impl MetaClient {
         let mut opened: OpenedVolume = self.post(&by.path("open"), open).await?;
         self.complete_map(opened.id, Some(opened.epoch), &mut opened.chunks, &mut opened.more).await?;
         self.complete_ancestors(&mut opened.parent).await?;
+        self.fetch_grant(open.node, opened.id).await?;
         Ok(opened)
     }
 
-    pub async fn allocate(&self, by: &Attached, ask: &AllocateChunks) -> Result<AllocatedChunks> {
-        self.post(&by.path("allocate"), ask).await
+    pub async fn allocate(&self, node: NodeId, by: &Attached, ask: &AllocateChunks) -> Result<AllocatedChunks> {
+        let allocated = self.post(&by.path("allocate"), ask).await?;
+        // The grant has to cover the new ids.
+        self.fetch_grant(node, by.caller.volume).await.map(|()| allocated)
     }
 
-    pub async fn change(&self, by: &Attached, ask: &ChangeReplicas) -> Result<ChangedReplicas> {
-        self.post(&by.path("replicas"), ask).await
+    pub async fn change(&self, node: NodeId, by: &Attached, ask: &ChangeReplicas) -> Result<ChangedReplicas> {
+        let changed = self.post(&by.path("replicas"), ask).await?;
+        if ask.changes.iter().any(|change| change.add > 0) {
+            self.fetch_grant(node, by.caller.volume).await?;
+        }
+        Ok(changed)
     }
 
     pub async fn versions(&self, by: &Attached) -> Result<VolumeVersions> {
         self.get(&by.path("versions")).await
     }
 
-    pub async fn parent(&self, by: &Attached) -> Result<VolumeParent> {
+    pub async fn parent(&self, node: NodeId, by: &Attached) -> Result<VolumeParent> {
         let mut found: VolumeParent = self.get(&by.path("parent")).await?;
         self.complete_ancestors(&mut found.parent).await?;
+        // The ancestors may have new mirrors.
+        self.fetch_grant(node, by.caller.volume).await?;
         Ok(found)
+    }
+
+    /// Waits at most `wait` for a roster with another mark.
+    pub async fn roster(&self, mark: u64, wait: Duration) -> Result<Roster> {
+        let path = format!("/v1/roster?mark={mark}&wait_ms={}", wait.as_millis());
+        self.call(Call { method: Method::GET, path: &path, body: None, timeout: wait + TIMEOUT }).await
+    }
+
+    /// Puts the grants of all volumes that the node has opened into the keyring.
+    pub async fn fetch_grants(&self, node: NodeId) -> Result<()> {
+        let _alone = self.granting.write().await;
+        self.store_grants(&format!("/v1/nodes/{node}/grants")).await
+    }
+
+    async fn fetch_grant(&self, node: NodeId, volume: VolumeId) -> Result<()> {
+        let _shared = self.granting.read().await;
+        self.store_grants(&format!("/v1/nodes/{node}/grants?volume={volume}")).await
+    }
+
+    async fn store_grants(&self, path: &str) -> Result<()> {
+        if self.http.keyring.keys().is_some() {
+            let signed: Vec<SignedGrant> = self.get(path).await?;
+            self.http.keyring.change_grants(|grants| signed.into_iter().for_each(|one| grants.add(one)));
+        }
+        Ok(())
     }
 
     /// Chunks of a volume behind an index.
@@ -201,7 +239,7 @@ impl MetaClient {
 
     async fn ask<T: DeserializeOwned>(&self, url: &str, call: &Call<'_>, id: &str) -> Result<T> {
         let Call { method, path, body, timeout } = call;
-        let mut request = self.http.request(method.clone(), format!("{url}{path}")).timeout(*timeout);
+        let mut request = self.http.meta(method.clone(), url, path).timeout(*timeout);
         request = request.header(REQUEST_ID_HEADER, id);
         if let Some(body) = body {
             request = request.header("content-type", "application/json").body(body.clone());

@@ -3,7 +3,7 @@
 //!
 //! - [`node`]: what every part works with. [`cores`]: channels to the cores. [`meta`], [`members`], [`maps`]: the meta
 //!   servers.
-//! - [`registration`]: the node and its disks, as the cluster knows them.
+//! - [`registration`]: the node and its disks, as the cluster knows them. [`identity`]: its credentials.
 //! - [`intent`]: carries out what the meta servers want. [`gateways`]: answers what gateways ask of them.
 //! - [`report`]: tells them how the daemon does. [`admin`]: the endpoint for operators. [`systemd`]: signs of life.
 
@@ -11,6 +11,7 @@ mod admin;
 mod complaint;
 mod cores;
 mod gateways;
+mod identity;
 mod intent;
 mod maps;
 mod members;
@@ -31,9 +32,11 @@ use crate::meta_requests::Asked;
 use admin::Admin;
 use anyhow::{Context, Result, bail};
 use gateways::Gateways;
+use identity::Identity;
 use intent::Follower;
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{MAX_NAME, is_valid_name};
+use levee_trust::Keyring;
 use node::Node;
 use registration::Registration;
 use report::Reporter;
@@ -62,8 +65,9 @@ pub async fn run(
     cores: Cores,
     from_cores: FromCores,
     shared: Option<SharedBlocks>,
+    keyring: Keyring,
 ) -> Result<()> {
-    let control = Control::new(args, disks, cores)?;
+    let control = Control::new(args, disks, cores, keyring)?;
     let (node, registration, reporter) = (&control.node, &control.registration, &control.reporter);
     let admin = Admin { node: node.clone(), registration: registration.clone(), reporter: reporter.clone(), shared };
     let admin = admin::listen(admin).await?;
@@ -95,9 +99,9 @@ pub async fn run(
 }
 
 impl Control {
-    fn new(args: RunArgs, disks: Disks, cores: Cores) -> Result<Control> {
+    fn new(args: RunArgs, disks: Disks, cores: Cores, keyring: Keyring) -> Result<Control> {
         let access = args.access()?;
-        let node = Rc::new(Node::new(args, cores));
+        let node = Rc::new(Node::new(args, cores, keyring));
         let registration = Rc::new(Registration::new(node.clone(), disks));
         let follower = Rc::new(Follower::new(node.clone(), registration.clone(), access));
         let gateways = Rc::new(Gateways::new(node.clone()));
@@ -107,11 +111,13 @@ impl Control {
 
     /// Joins the cluster, and serves until the cores have ended or another process is the node.
     async fn work(&self, FromCores { asked, news }: FromCores) -> Result<()> {
+        let mut identity = Identity::start(self.node.clone()).await?;
         self.registration.join().await?;
         let replaced: NotTheNode = tokio::select! {
             other = self.reporter.beat(&news) => other,
             other = self.follower.follow() => other,
             never = self.follower.carry_out_deletes() => match never {},
+            never = identity.keep_current() => match never {},
             () = self.gateways.answer(&asked) => return Ok(()),
         };
         error!("{replaced}: stopping");
@@ -146,8 +152,8 @@ pub fn check(args: &RunArgs) -> Result<()> {
         bail!("--sockets {folder} is too long a path for sockets in it: choose one of at most {most} bytes");
     }
     std::fs::create_dir_all(&args.sockets).with_context(|| format!("cannot create {}", args.sockets.display()))?;
-    if args.meta.iter().any(|u| !u.starts_with("http://")) {
-        bail!("--meta takes URLs such as http://10.0.0.1:7400, separated by commas");
+    if args.meta.iter().any(|u| !u.starts_with("http://") && !u.starts_with("https://")) {
+        bail!("--meta takes URLs such as https://10.0.0.1:7400, separated by commas");
     }
     Ok(())
 }

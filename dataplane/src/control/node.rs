@@ -6,6 +6,7 @@ use super::meta::MetaClient;
 use crate::args::RunArgs;
 use levee_core::control::Controller;
 use levee_proto::{DiskId, NodeId};
+use levee_trust::Keyring;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -40,9 +41,9 @@ pub struct JoinedDisk {
 }
 
 impl Node {
-    pub fn new(args: RunArgs, cores: Cores) -> Node {
+    pub fn new(args: RunArgs, cores: Cores, keyring: Keyring) -> Node {
         Node {
-            meta: MetaClient::new(Members::load(&args.meta, &args.dir)),
+            meta: MetaClient::new(Members::load(&args.meta, &args.dir), keyring),
             args,
             incarnation: Uuid::new_v4(),
             cores,

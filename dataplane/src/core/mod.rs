@@ -20,7 +20,7 @@ use levee_core::shared::SharedBlocks;
 use levee_core::store::Superblock;
 use levee_proto::api::{OpenedVolume, ReplicaRef, ReplicaSize};
 use levee_proto::{Caller, ChunkId, DiskId, NodeId};
-use levee_rdma::{Callers, Identity, Server, ServerLimits};
+use levee_rdma::{Callers, Identity, Security, Server, ServerLimits};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -46,6 +46,7 @@ pub struct CoreConfig {
     pub news: async_channel::Sender<()>,
     /// Who calls this process, on whichever core.
     pub callers: Callers,
+    pub security: Security,
     /// What all cores remember of snapshots.
     pub shared: Option<SharedBlocks>,
     pub backups: Backups,
@@ -162,12 +163,12 @@ impl Core {
         let service = Rc::new(CoreLink { replicas: replicas.clone(), volumes: self.volumes.clone() });
         let Caller { node, core, .. } = me;
         let listen = self.config.listen.to_string();
-        let identity = Identity { cluster, node, core };
+        let identity = Identity { cluster, node, core, security: self.config.security.clone() };
         let callers = self.config.callers.clone();
         let server = Server::listen(&listen, identity, callers, service.clone(), ServerLimits::default());
         let server = server.await.map_err(|e| Error::new(ErrorKind::Unavailable, e.to_string()))?;
-        let CoreConfig { asks, shared, backups, .. } = &self.config;
-        let links = Links::new(cluster, me, service, asks.clone(), shared.clone(), backups.clone());
+        let CoreConfig { asks, shared, backups, security, .. } = &self.config;
+        let links = Links::new(cluster, me, security.clone(), service, asks.clone(), shared.clone(), backups.clone());
         let disks = RefCell::new(ids);
         *self.joined.borrow_mut() = Some(Joined { node, disks, replicas, links, server });
         Ok(())

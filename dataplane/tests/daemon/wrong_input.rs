@@ -168,5 +168,5 @@ fn names_and_urls_are_checked() {
         command.args(["--admin", "127.0.0.1:0", "--data", "127.0.0.1:0"]).output().unwrap()
     };
     assert!(complaint(&run("a/b", "http://127.0.0.1:1"), 1).contains("cannot name a node"));
-    assert!(complaint(&run("n1", "127.0.0.1:1"), 1).contains("http://"));
+    assert!(complaint(&run("n1", "127.0.0.1:1"), 1).contains("https://"));
 }

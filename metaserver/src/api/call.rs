@@ -6,7 +6,8 @@ use crate::observed::fullness;
 use crate::origin::Origin;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use levee_meta_state::{Change, Command};
+use levee_meta_state::{Change, Command, State};
+use levee_proto::NodeId;
 use levee_proto::api::{CapacityLevel, Problem, ProblemKind};
 use std::convert::Infallible;
 use std::ops::Deref;
@@ -38,6 +39,32 @@ impl Call {
     /// Commits the command, as this call's; see [`Proposer::propose`](crate::raft::Proposer::propose).
     pub async fn propose<C: Change + Into<Command>>(&self, command: C) -> Result<C::Answer, Problem> {
         self.proposer.propose(&self.origin, command).await
+    }
+
+    /// Whether the caller is a storage daemon for which `is_own` does not hold, even in the newest state.
+    pub async fn is_other_node(&self, is_own: impl Fn(&State, NodeId) -> bool) -> Result<bool, Error> {
+        let Some(name) = self.origin.actor.node() else { return Ok(false) };
+        let holds = || self.replicated.read(|state| state.node_id(name).map(|node| is_own(state, node)));
+        if holds() == Ok(true) {
+            return Ok(false);
+        }
+        self.barrier.pass().await?;
+        Ok(!holds()?)
+    }
+
+    /// Refuses such a daemon.
+    pub async fn check_own(&self, is_own: impl Fn(&State, NodeId) -> bool) -> Result<(), Error> {
+        if self.is_other_node(is_own).await? { Err(self.not_own()) } else { Ok(()) }
+    }
+
+    /// Refuses a storage daemon that speaks for another node.
+    pub async fn check_node(&self, node: NodeId) -> Result<(), Error> {
+        self.check_own(|_, own| own == node).await
+    }
+
+    pub fn not_own(&self) -> Error {
+        let who = self.origin.actor.name();
+        Error::new(ProblemKind::Forbidden, format!("{who} may speak only for itself, its disks and its volumes"))
     }
 
     /// Refuses what would take more while the cluster counts as full.

@@ -27,6 +27,9 @@ const SCRIPT: &str = concat!(
     include_str!("../../dashboard/disks.js"),
     include_str!("../../dashboard/snapshots.js"),
     include_str!("../../dashboard/search.js"),
+    include_str!("../../dashboard/session.js"),
+    include_str!("../../dashboard/dialog.js"),
+    include_str!("../../dashboard/actions.js"),
     include_str!("../../dashboard/main.js"),
 );
 

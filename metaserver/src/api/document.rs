@@ -3,6 +3,7 @@
 //! Handlers describe their own path, operation id, parameters and bodies. Added here, so that no handler has to repeat
 //! it: the possible error statuses, the headers that every request may carry, and the limits of values.
 
+use super::access::role_of;
 use levee_meta_state::limits::{MAX_ALLOCATE, MAX_CHANGES, MAX_COPIES, MAX_DELETES, MAX_KEY, MAX_REASON};
 use levee_proto::api::{
     IDEMPOTENCY_HEADER, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME, MAX_PAGE, MAX_REQUEST_ID,
@@ -31,6 +32,9 @@ pub fn complete(document: &OpenApi) -> Value {
         }
     }
     document["components"]["parameters"] = parameters();
+    let text = "From `levee token create` or an OIDC provider. `x-role` is the role that an operation needs.";
+    document["components"]["securitySchemes"] =
+        json!({ "token": { "type": "http", "scheme": "bearer", "description": text } });
     if let Some(schemas) = document["components"]["schemas"].as_object_mut() {
         bound_integers(schemas);
         limit(schemas);
@@ -80,16 +84,23 @@ fn tags() -> Value {
         tag("volumes", "Virtual disks"),
         tag("snapshots", "Snapshots, schedules and images"),
         tag("repair", "Repair, rebalancing and maintenance"),
+        tag("security", "Tokens, certificates and the audit log"),
         tag(FOR_DAEMONS, "Internal requests of storage daemons"),
     ])
 }
 
 fn complete_operation(method: &str, path: &str, operation: &mut Value) {
     let changes = method != "get";
+    if operation["tags"][0] != FOR_DAEMONS {
+        operation["x-role"] = role_of(operation["operationId"].as_str().unwrap_or_default(), changes).name().into();
+        operation["security"] = json!([{ "token": [] }]);
+    }
     let has_body = operation.get("requestBody").is_some();
     let mut answers = vec![
         ("default", "Refused"),
         ("400", "Malformed, or beyond a limit"),
+        ("401", "No valid token"),
+        ("403", "The role does not allow it"),
         ("429", "Rate limit exceeded"),
         ("503", "No leader; try again"),
     ];
@@ -100,6 +111,7 @@ fn complete_operation(method: &str, path: &str, operation: &mut Value) {
         answers.extend([
             ("409", "The resource is in the wrong state, or its name is taken"),
             ("413", "The body is too long"),
+            ("415", "The content type is not application/json"),
             ("422", "The idempotency key was used for another request"),
             ("507", "Not enough nodes, disks or space"),
         ]);

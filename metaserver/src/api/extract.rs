@@ -1,13 +1,12 @@
 //! Path, query and body of a request, with problem details for what is wrong with them.
 
 use crate::error::Error;
-use crate::limits::{DEFAULT_PAGE, MAX_BODY, MAX_DISCARD};
+use crate::limits::{DEFAULT_PAGE, MAX_BODY};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_lite::StreamExt;
 use levee_proto::api::{MAX_PAGE, Page, ProblemKind};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,7 +16,7 @@ fn invalid(detail: impl Into<String>) -> Error {
     Error::new(ProblemKind::Invalid, detail)
 }
 
-/// A JSON body, whatever its content type says; an empty one counts as `{}`.
+/// A JSON body; an empty one counts as `{}`.
 pub struct Body<T>(pub T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
@@ -35,24 +34,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     }
 }
 
-/// Reads a body of at most [`MAX_BODY`] bytes. What is too long is read and dropped, within a bound: a
-/// connection that is closed with data under way may lose the answer.
+/// The body, which was read into memory when the request was admitted.
 pub async fn read(body: axum::body::Body) -> Result<Bytes, Error> {
-    let mut stream = body.into_data_stream();
-    let (mut kept, mut length) = (Vec::new(), 0);
-    while let Some(piece) = stream.next().await {
-        let piece = piece.map_err(|e| invalid(format!("the request's body is incomplete: {e}")))?;
-        length += piece.len();
-        if length <= MAX_BODY {
-            kept.extend_from_slice(&piece);
-        } else if length > MAX_DISCARD {
-            break;
-        }
-    }
-    if length > MAX_BODY {
-        return Err(invalid(format!("the request's body is longer than {MAX_BODY} bytes")).with_status(413));
-    }
-    Ok(kept.into())
+    axum::body::to_bytes(body, MAX_BODY).await.map_err(|e| invalid(format!("the request's body is incomplete: {e}")))
 }
 
 /// Path parameters.
@@ -102,8 +86,8 @@ impl Paging {
     }
 
     /// `after` as the number of the last item that was answered.
-    pub fn after_number(&self) -> Result<u32, Error> {
-        let Some(text) = &self.after else { return Ok(0) };
+    pub fn after_number<N: Default + std::str::FromStr>(&self) -> Result<N, Error> {
+        let Some(text) = &self.after else { return Ok(N::default()) };
         text.parse().map_err(|_| invalid("after must be the 'next' of an earlier page"))
     }
 }

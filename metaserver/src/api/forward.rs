@@ -3,7 +3,7 @@
 //! A request waits for a bounded time while no leader is known. It is sent again only if it surely was
 //! not executed: the connection could not be made, or it changes nothing.
 
-use super::trace::FORWARDED;
+use super::trace::{ACTOR, FORWARDED};
 use super::{extract, limit};
 use crate::app::App;
 use crate::error::Error;
@@ -27,6 +27,10 @@ const CARRIED: [&str; 2] = [REQUEST_ID_HEADER, IDEMPOTENCY_HEADER];
 const LEVEL_OF_KEYS: u32 = 2;
 /// What comes back from it beside status and body.
 const ANSWERED: [HeaderName; 3] = [header::CONTENT_TYPE, header::LOCATION, header::RETRY_AFTER];
+
+/// Marks an answer that comes from the leader.
+#[derive(Clone)]
+pub struct Forwarded;
 
 pub async fn to_leader(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
@@ -108,10 +112,12 @@ enum Unsent {
 async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Response, Unsent> {
     let url = app.directory().url(leader, None).ok_or(Unsent::Again)?;
     let path = parts.uri.path_and_query().map_or("/", |p| p.as_str());
+    let origin: Origin = parts.extensions.get().cloned().unwrap_or_default();
     let request = app
         .http
-        .request(parts.method.clone(), format!("{url}{path}"))
-        .header(FORWARDED, parts.extensions.get().map_or_else(String::new, |origin: &Origin| origin.client.to_string()))
+        .meta(parts.method.clone(), &url, path)
+        .header(FORWARDED, origin.client.to_string())
+        .header(ACTOR, serde_json::to_vec(&origin.actor).unwrap_or_default())
         .timeout(FORWARD_WAIT + asked_wait(parts.uri.query()))
         .body(body);
     let request = CARRIED.iter().fold(request, |request, name| match parts.headers.get(*name) {
@@ -141,6 +147,7 @@ async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Resp
     let mut answer = (status, bytes).into_response();
     answer.headers_mut().remove(header::CONTENT_TYPE);
     answer.headers_mut().extend(headers);
+    answer.extensions_mut().insert(Forwarded);
     Ok(answer)
 }
 

@@ -28,17 +28,27 @@ pub struct Calling {
 
 impl Calling {
     /// Who asks; none: an older daemon, which is known by name and epoch alone.
-    pub fn caller(self) -> Result<Option<AttachmentId>, Error> {
-        match (self.volume, self.attachment) {
-            (Some(volume), Some(attachment)) => Ok(Some(AttachmentId { volume, attachment })),
-            (None, None) => Ok(None),
-            _ => Err(Error::new(ProblemKind::Invalid, "a gateway names both its volume's id and its attachment")),
+    async fn caller(self, call: &Call) -> Result<Option<AttachmentId>, Error> {
+        let caller = match (self.volume, self.attachment) {
+            (Some(volume), Some(attachment)) => AttachmentId { volume, attachment },
+            (None, None) if call.origin.actor.node().is_none() => return Ok(None),
+            _ => {
+                return Err(Error::new(
+                    ProblemKind::Invalid,
+                    "a gateway names both its volume's id and its attachment",
+                ));
+            }
+        };
+        if call.is_other_node(|state, own| state.node_of(caller) == Some(own)).await? {
+            let detail = "this attachment is over, or another node's: close the volume and follow the intent";
+            return Err(Error::new(ProblemKind::Fenced, detail));
         }
+        Ok(Some(caller))
     }
 
     /// Has a command carried out as this gateway's.
     async fn propose<C: Change + Into<Command>>(self, mut call: Call, command: C) -> Result<Answer<C::Answer>, Error> {
-        let caller = self.caller()?;
+        let caller = self.caller(&call).await?;
         if call.replicated.read(State::level) >= CALLERS {
             call.origin.gateway = caller;
         } else if let Some(caller) = caller {
@@ -134,7 +144,7 @@ pub async fn show(
     Path(name): Path<String>,
     Query(calling): Query<Calling>,
 ) -> Result<Answer<VolumeVersions>, Error> {
-    let caller = calling.caller()?;
+    let caller = calling.caller(&call).await?;
     call.barrier.pass().await?;
     Ok(Answer(call.replicated.read(|state| match caller {
         Some(caller) => state.versions_for(caller, &name),
@@ -151,7 +161,7 @@ pub async fn parent(
     Path(name): Path<String>,
     Query(calling): Query<Calling>,
 ) -> Result<Answer<VolumeParent>, Error> {
-    let caller = calling.caller()?;
+    let caller = calling.caller(&call).await?;
     call.barrier.pass().await?;
     Ok(Answer(call.replicated.read(|state| match caller {
         Some(caller) => state.parent_for(caller, &name),
@@ -178,6 +188,7 @@ pub async fn map(
     Path(volume): Path<VolumeId>,
     Query(query): Query<MapQuery>,
 ) -> Result<Answer<ChunkPage>, Error> {
+    call.check_own(|state, own| state.needs_map(own, volume)).await?;
     call.barrier.pass().await?;
     let after = query.after.map(|index| u32::try_from(index).unwrap_or(u32::MAX));
     Ok(Answer(call.replicated.read(|state| state.map_page(volume, query.epoch.map(Epoch), after))?))

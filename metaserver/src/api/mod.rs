@@ -1,8 +1,12 @@
 //! The HTTP API: routes, their OpenAPI document, and answers to what fits no route.
 
+mod access;
+mod audit;
+mod authenticate;
 mod batches;
 mod call;
 mod capacity;
+mod certificates;
 mod cluster;
 mod dashboard;
 mod document;
@@ -24,19 +28,24 @@ mod operate;
 mod placement;
 mod rebalance;
 mod recovery;
+mod relay;
 mod repair;
 mod schedules;
+mod security;
 mod snapshots;
 mod strict;
+mod tokens;
 mod trace;
 mod volumes;
 mod watch;
+
+pub use authenticate::{Door, Port};
 
 use crate::app::App;
 use crate::error::Error;
 use axum::extract::Request;
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_proto::api::{Problem, ProblemKind};
 use std::sync::Arc;
@@ -55,14 +64,15 @@ use utoipa_axum::routes;
 struct Document;
 
 /// The whole server; `raft` has the routes for the other members.
-pub fn router(app: Arc<App>, raft: Router) -> Router {
-    let (by_leader, documented) = documented_routes().split_for_parts();
+pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
+    let (by_leader, documented) = documented_routes().merge(security_routes()).split_for_parts();
     let (local, mut document) = local_routes().split_for_parts();
     let (by_any, read) = read_routes().split_for_parts();
     document.merge(documented);
     document.merge(read);
     let document = document::complete(&document);
     let rules = Arc::new(strict::Rules::of(&document));
+    let guard = Arc::new(authenticate::Guard { app: app.clone(), door, needs: access::Needs::of(&document) });
     let (for_users, for_daemons) = document::split(&document);
     let by_leader = by_leader.route_layer(from_fn_with_state(app.clone(), forward::to_leader));
     by_leader
@@ -71,6 +81,8 @@ pub fn router(app: Arc<App>, raft: Router) -> Router {
         .route_layer(from_fn_with_state(rules, strict::check))
         .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
         .route("/v1/openapi-daemons.json", get(move || std::future::ready(Json(for_daemons.clone()))))
+        .route(access::RELAY, get(relay::relay).post(relay::relay))
+        .route(audit::RECORD, post(audit::accept))
         .route("/", get(dashboard::page))
         .route("/style.css", get(dashboard::style))
         .route("/script.js", get(dashboard::script))
@@ -83,7 +95,9 @@ pub fn router(app: Arc<App>, raft: Router) -> Router {
         .merge(raft)
         .fallback(no_route)
         .method_not_allowed_fallback(no_method)
+        .layer(from_fn_with_state(app.clone(), audit::authorize_and_record))
         .layer(from_fn_with_state(app.clone(), limit::by_client))
+        .layer(from_fn_with_state(guard, authenticate::admit))
         .layer(from_fn_with_state(app, trace::count))
         .layer(from_fn(trace::name_and_log))
 }
@@ -146,6 +160,19 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(jobs::begin, jobs::end))
 }
 
+/// Answered by the leader, too.
+fn security_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(security::show, security::enable))
+        .routes(routes!(security::step))
+        .routes(routes!(security::revoke))
+        .routes(routes!(tokens::create, tokens::list))
+        .routes(routes!(tokens::show, tokens::revoke))
+        .routes(routes!(tokens::invite))
+        .routes(routes!(certificates::issue))
+        .routes(routes!(audit::list))
+}
+
 /// Answered by any member: the barrier sees to it that it knows all that the leader does.
 fn read_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
@@ -157,11 +184,13 @@ fn read_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(gateways::show))
         .routes(routes!(gateways::parent))
         .routes(routes!(gateways::map))
+        .routes(routes!(certificates::roster))
+        .routes(routes!(certificates::grants))
 }
 
 /// Answered by the member that is asked, as far as it knows.
 fn local_routes() -> OpenApiRouter<Arc<App>> {
-    OpenApiRouter::with_openapi(Document::openapi()).routes(routes!(cluster::cluster))
+    OpenApiRouter::with_openapi(Document::openapi()).routes(routes!(cluster::cluster)).routes(routes!(tokens::session))
 }
 
 async fn no_route(request: Request) -> Error {

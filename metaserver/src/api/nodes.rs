@@ -3,6 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Paging, Path, Query, page};
 use super::recovery;
+use crate::args::parse_url;
 use crate::error::Error;
 use crate::health;
 use crate::observed::reports::Observed;
@@ -20,6 +21,10 @@ use uuid::Uuid;
 #[utoipa::path(post, path = "/v1/nodes", tag = "daemons", request_body = RegisterNode, operation_id = "register_node",
     responses((status = 200, body = Registered)))]
 pub async fn register(call: Call, Body(mut request): Body<RegisterNode>) -> Result<Answer<Registered>, Error> {
+    if call.origin.actor.node().is_some_and(|own| own != request.name) {
+        return Err(call.not_own());
+    }
+    parse_url(&request.admin_url).map_err(|why| Error::new(ProblemKind::Invalid, format!("admin_url: {why}")))?;
     validate_locks(&request.locks)?;
     refuse_stranger(&call, &request).await?;
     recovery::heed(&call, &mut request).await?;
@@ -114,13 +119,20 @@ pub async fn heartbeat(
     Path(node): Path<NodeId>,
     Body(mut beat): Body<Heartbeat>,
 ) -> Result<Answer<HeartbeatAck>, Error> {
+    call.check_node(node).await?;
     let deleted = std::mem::take(&mut beat.deleted);
     if deleted.len() > MAX_DELETES {
         return Err(Error::new(ProblemKind::Invalid, format!("at most {MAX_DELETES} deleted replicas in a heartbeat")));
     }
     validate_locks(&beat.locks)?;
     check_incarnation(&call, node, beat.incarnation).await?;
-    let is_enough = call.observed(|observed, now| observed.heartbeat(node, beat, now));
+    let reported = beat.volumes.len();
+    if call.origin.actor.node().is_some() {
+        // Reports accumulate, so invented ones would fill the leader's memory.
+        call.replicated.read(|state| beat.volumes.retain(|report| state.serves(node, report.volume)));
+    }
+    let is_whole = beat.volumes.len() == reported;
+    let is_enough = call.observed(|observed, now| observed.heartbeat(node, beat, now)) && is_whole;
     if call.replicated.read(|state| state.awaits_deletion(node, &deleted)) {
         call.propose(ConfirmDeleted { node, replicas: deleted }).await?;
     }
@@ -174,6 +186,7 @@ pub async fn intent(
     Path(node): Path<NodeId>,
     Query(query): Query<IntentQuery>,
 ) -> Result<Answer<Intent>, Error> {
+    call.check_node(node).await?;
     let wait = Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS));
     // Whether it moved or the time is over: the answer below is the truth of that moment.
     let _ = tokio::time::timeout(wait, moved(&call, node, query.after)).await;

@@ -5,8 +5,9 @@ use super::extract::{Answer, Body, Path};
 use super::volumes::change;
 use crate::clock::now_ms;
 use crate::error::Error;
+use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, CALLERS, OnNode, Recover};
+use levee_meta_state::{AcceptLoss, CALLERS, Note, OnNode, Recover};
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
@@ -17,6 +18,7 @@ pub(super) async fn heed(call: &Call, request: &mut RegisterNode) -> Result<(), 
         request.seen = Seen::default();
         return Ok(());
     }
+    corroborate(call, &request.seen).await?;
     if !call.replicated.is_older_than(&request.seen.state) {
         return Ok(());
     }
@@ -29,6 +31,36 @@ pub(super) async fn heed(call: &Call, request: &mut RegisterNode) -> Result<(), 
     Ok(())
 }
 
+/// During a recovery the nodes are believed about which copies they hold, so one node with a stolen certificate must
+/// not be able to begin one. A state that really is outdated is noticed by others too. The barrier has been passed.
+async fn corroborate(call: &Call, seen: &Seen) -> Result<(), Error> {
+    let Actor::Daemon(Principal::Node(name), serial) = &call.origin.actor else { return Ok(()) };
+    let (lacks_ids, generation, is_alone) = call.replicated.read(|state| {
+        let [nodes, ..] = state.counts();
+        (state.lacks_ids_of(seen), state.generation(), nodes == 0 || nodes == 1 && state.node_id(name).is_ok())
+    });
+    let doubts = lacks_ids || call.replicated.is_older_than(&seen.state);
+    let (is_news, witnesses) = {
+        let mut doubters = call.doubters.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        doubters.retain(|other, doubt| doubt.0 == generation && (other != name || doubt.1 == *serial));
+        // A doubt stands even when the same ids have been given out again meanwhile.
+        if is_alone || !doubts && !doubters.contains_key(name) {
+            return Ok(());
+        }
+        (doubters.insert(name.clone(), (generation, *serial)).is_none(), doubters.len())
+    };
+    if witnesses > 1 && doubts {
+        return Ok(());
+    }
+    let text = "has seen a newer state than the meta servers have, and no other node has said so yet: start the \
+                others, or see `levee-metad recover --help`";
+    if is_news {
+        let note = Note { kind: EventKind::Node, severity: Severity::Error, subject: name.clone(), text: text.into() };
+        call.propose(vec![note]).await?;
+    }
+    Err(Error::new(ProblemKind::Unavailable, format!("node '{name}' {text}")))
+}
+
 /// Report the content of a node's disks
 #[utoipa::path(post, path = "/v1/nodes/{id}/inventory", tag = "daemons", request_body = Inventory,
     operation_id = "report_inventory",
@@ -38,6 +70,7 @@ pub async fn inventory(
     Path(node): Path<NodeId>,
     Body(request): Body<Inventory>,
 ) -> Result<StatusCode, Error> {
+    call.check_node(node).await?;
     call.propose(OnNode { node, request }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -4,7 +4,7 @@ use super::call::Call;
 use super::extract::{Answer, Body, Path};
 use super::operate::change_disk;
 use crate::error::Error;
-use levee_meta_state::{Decider, SetDisk};
+use levee_meta_state::{Decider, Disk, SetDisk};
 use levee_proto::DiskId;
 use levee_proto::api::*;
 
@@ -26,6 +26,9 @@ pub async fn set_disk_state(
     Path(disk): Path<DiskId>,
     Body(request): Body<SetDiskState>,
 ) -> Result<Answer<DiskInfo>, Error> {
+    // A node drains a disk before it lets go of it. It must not undo what an operator has decided.
+    let is_drain = |disk: &Disk| (disk.state(), request.state) == (DiskState::InService, DiskState::Draining);
+    call.check_own(|state, own| state.disk(disk).is_some_and(|disk| disk.node == own && is_drain(disk))).await?;
     if request.state != DiskState::Dead && !call.origin.is_repeated() {
         check_works(&call, disk)?;
     }

@@ -5,18 +5,21 @@
 
 use crate::app::App;
 use crate::origin::Origin;
-use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::Response;
+use levee_listener::Connection;
 use levee_proto::api::{REQUEST_ID_HEADER, is_valid_request_id};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Instant;
 use uuid::Uuid;
 
 /// Marks a request that came from another member; its value is the client's address.
 pub const FORWARDED: &str = "levee-forwarded";
+/// Names the caller of such a request.
+pub const ACTOR: &str = "levee-actor";
 /// What members ask of each other, thousands of times a second, is none of a client's requests.
 const BETWEEN_MEMBERS: &str = "/raft/";
 /// Longest path in a log line.
@@ -29,7 +32,7 @@ pub async fn name_and_log(mut request: Request, next: Next) -> Response {
     let id = asked_id(request.headers()).unwrap_or_else(new_id);
     let header = HeaderValue::from_str(&id).unwrap_or(HeaderValue::from_static("none"));
     request.headers_mut().insert(REQUEST_ID_HEADER, header.clone());
-    let client = client(&request);
+    let client = request.extensions().get().map_or(Ipv4Addr::UNSPECIFIED.into(), Connection::address);
     request.extensions_mut().insert(Origin { id: id.as_str().into(), client, ..Origin::default() });
     let (method, path) = (request.method().clone(), request.uri().path().to_string());
     let began = Instant::now();
@@ -48,19 +51,13 @@ fn new_id() -> String {
     Uuid::new_v4().simple().to_string()
 }
 
-/// That of the member that was asked first, if another has passed the request on.
-fn client(request: &Request) -> IpAddr {
-    let named = request.headers().get(FORWARDED).and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
-    let connected = || request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0.ip());
-    named.or_else(connected).unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED))
-}
-
 /// Changes are worth a line; heartbeats come every second from every daemon and are none.
 fn log(id: &str, client: IpAddr, method: &Method, path: &str, status: u16, began: Instant) {
     let ms = began.elapsed().as_millis();
     let shown: String = path.chars().take(SHOWN_PATH).flat_map(char::escape_default).collect();
     let changes = matches!(*method, Method::POST | Method::PATCH | Method::DELETE) && !path.ends_with("/heartbeat");
-    if changes {
+    // Strangers get these two, and must not be able to fill the log.
+    if changes && !matches!(status, 401 | 404) && path != "/v1/certificates" {
         tracing::info!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");
     } else {
         tracing::debug!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");

@@ -86,7 +86,8 @@ pub async fn announce(app: Arc<App>, at: Vec<String>, told_url: bool) {
 
 async fn ask_in(app: &App, url: &str) -> Result<(), Error> {
     let request = AddMember { id: Some(app.id), url: app.url.clone() };
-    let sent = app.http.post(format!("{url}/v1/members")).timeout(FORWARD_WAIT + CHANGE_WAIT).json(&request);
+    let sent =
+        app.http.meta(reqwest::Method::POST, url, "/v1/members").timeout(FORWARD_WAIT + CHANGE_WAIT).json(&request);
     let response = sent.send().await?;
     let status = response.status();
     let unclear = |why: String| Error::new(ProblemKind::Unavailable, why);

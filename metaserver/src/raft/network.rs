@@ -6,6 +6,7 @@ use super::validate::{Refusal, check_term, higher_vote};
 use super::{EXPECTED_HEADER, FOLDER_HEADER, FROM_HEADER, LEVEL_HEADER, LogId, TO_HEADER, Types};
 use crate::error::Error;
 use crate::limits::*;
+use levee_client::DaemonHttp;
 use levee_proto::api::{Hello, ProblemKind};
 use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
@@ -24,16 +25,11 @@ type Failure<E> = RPCError<u64, BasicNode, E>;
 /// Makes connections to members.
 #[derive(Clone)]
 pub struct Network {
-    http: reqwest::Client,
+    pub http: DaemonHttp,
     pub directory: Directory,
 }
 
 impl Network {
-    pub fn new(directory: Directory) -> anyhow::Result<Network> {
-        let http = reqwest::Client::builder().no_proxy().connect_timeout(CONNECT_WAIT).tcp_nodelay(true).build()?;
-        Ok(Network { http, directory })
-    }
-
     /// `url`: where it is if nothing else is known.
     pub fn peer(&self, target: u64, url: &str) -> Peer {
         Peer { target, recorded: url.into(), http: self.http.clone(), directory: self.directory.clone() }
@@ -41,7 +37,8 @@ impl Network {
 
     /// Asks whoever listens there who it is.
     pub async fn hello(&self, url: &str) -> Result<Hello, Error> {
-        let request = self.http.get(format!("{}/raft/hello", url.trim_end_matches('/'))).timeout(HELLO_WAIT);
+        let request =
+            self.http.meta(reqwest::Method::GET, url.trim_end_matches('/'), "/raft/hello").timeout(HELLO_WAIT);
         let response = request.send().await?;
         if !response.status().is_success() {
             return Err(silent(format!("it is not a meta server of this version (status {})", response.status())));
@@ -84,7 +81,7 @@ impl RaftNetworkFactory<Types> for Network {
 pub struct Peer {
     target: u64,
     recorded: String,
-    http: reqwest::Client,
+    http: DaemonHttp,
     directory: Directory,
 }
 
@@ -94,7 +91,7 @@ impl Peer {
         let own = self.directory.own;
         let mut request = self
             .http
-            .request(method, format!("{url}{path}"))
+            .meta(method, &url, path)
             .header(TO_HEADER, self.target)
             .header(FROM_HEADER, own.id)
             .header(FOLDER_HEADER, own.folder.to_string())

@@ -62,6 +62,7 @@ impl Proposer {
     pub async fn propose<C: Change + Into<Command>>(&self, origin: &Origin, command: C) -> Result<C::Answer, Problem> {
         let outcome = self.commit(origin.command(command.into())).await;
         let answer = outcome.inspect_err(|why| tracing::debug!("request {} of {}: {why}", origin.id, origin.client))?;
+        origin.took_effect();
         C::Answer::try_from(answer).map_err(|_| {
             Problem::new(ProblemKind::Internal, "the answer is that of another command: please report this")
         })

@@ -97,20 +97,20 @@ fn loads(app: &App) -> BTreeMap<(VolumeId, u32), Load> {
 /// How large copies are, as the daemons of all nodes that are up say. One that does not answer is gone without: its
 /// copies count as all of one size.
 async fn sizes(app: &App) -> BTreeMap<ReplicaId, u64> {
-    let urls: Vec<String> = app.observed(|observed, now| {
+    let urls: Vec<(String, String)> = app.observed(|observed, now| {
         app.replicated.read(|state| {
             let up = observed.best(state, now);
             up.iter()
                 .filter_map(|id| state.node(*id))
                 .filter(|n| !n.disks.is_empty())
-                .map(|n| n.admin_url.clone())
+                .map(|n| (n.name.clone(), n.admin_url.clone()))
                 .collect()
         })
     });
     let mut asked = JoinSet::new();
-    for url in urls {
+    for (name, url) in urls {
         let http = app.http.clone();
-        asked.spawn(async move { tokio::time::timeout(SIZES_WAIT, sizes_at(&http, &url)).await? });
+        asked.spawn(async move { tokio::time::timeout(SIZES_WAIT, sizes_at(&http, &name, &url)).await? });
     }
     let mut sizes = BTreeMap::new();
     while let Some(answer) = asked.join_next().await {
@@ -124,11 +124,11 @@ async fn sizes(app: &App) -> BTreeMap<ReplicaId, u64> {
 }
 
 /// What one daemon says, page by page.
-async fn sizes_at(http: &reqwest::Client, url: &str) -> anyhow::Result<Vec<(ReplicaId, u64)>> {
+async fn sizes_at(http: &levee_client::DaemonHttp, name: &str, url: &str) -> anyhow::Result<Vec<(ReplicaId, u64)>> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
-        let request = http.get(format!("{url}/v1/replicas{after}"));
-        let answer = request.send().await?.error_for_status()?.bytes().await?;
+        let request = http.node(reqwest::Method::GET, name, url, &format!("/v1/replicas{after}"));
+        let answer = levee_client::ask(request).await?;
         let page: Page<ReplicaSize> = serde_json::from_slice(&answer)?;
         all.extend(page.items.iter().map(|one| (one.replica, one.bytes)));
         match page.next {

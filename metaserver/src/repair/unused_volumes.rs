@@ -154,7 +154,10 @@ fn begin(view: &View<'_>, volumes: &BTreeSet<VolumeId>, commands: &mut Vec<Comma
     let all = view.observed.best(view.state, view.now);
     let mut nodes = all.clone();
     for volume in volumes {
-        let Some(node) = view.state.repairer(&nodes) else { return };
+        // A gateway can read all of a volume, so in a secured cluster it is a node that stores some of it anyway.
+        let holders = if view.state.is_secured() { view.state.holders(*volume) } else { BTreeSet::new() };
+        let choices = [&nodes & &holders, &all & &holders, nodes.clone()];
+        let Some(node) = choices.iter().find_map(|nodes| view.state.repairer(nodes)) else { return };
         // The next one goes elsewhere if it can.
         nodes.remove(&node);
         if nodes.is_empty() {

@@ -13,6 +13,10 @@ use crate::placement::deletions::ConfirmDeleted;
 use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+use crate::security::audit::{Audit, Audited};
+use crate::security::authorities::{ChangeTrust, Secure};
+use crate::security::certificates::{Certify, Invite};
+use crate::security::tokens::{AddToken, RevokeToken};
 use crate::snapshots::delete::DeleteSnapshot;
 use crate::snapshots::rollback::Rollback;
 use crate::snapshots::schedules::{DeleteSchedule, ReportBackups, RunSchedule};
@@ -126,6 +130,15 @@ commands! {
     ReportBackups(ReportBackups),
     DeleteImage(DeleteImage),
     UpdateVolume(OnVolume<UpdateVolume>),
+    Secure(Secure),
+    ChangeTrust(ChangeTrust),
+    Invite(Invite),
+    Certify(Certify),
+    RevokeCertificates(RevokeCertificates),
+    AddToken(AddToken),
+    RevokeToken(RevokeToken),
+    Audit(Audit),
+    Audited(Audited<Command>),
     ;
     CancelRebalance,
 }

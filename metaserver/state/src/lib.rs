@@ -2,7 +2,7 @@
 //!
 //! A [`Command`] goes in, an [`Outcome`] comes out, and the [`State`] has moved. `commands` lists all of them; what
 //! each is and does stands in the file of its subject, as a [`Change`]. From the ground up: `machine`, `placement`,
-//! `snapshots`, `volumes`, `cluster`, `commands`; nothing uses what stands above it.
+//! `snapshots`, `volumes`, `cluster`, `security`, `commands`; nothing uses what stands above it.
 //!
 //! Every member applies the same commands in the same order and must end up with the same bytes, so nothing in here
 //! knows a clock, randomness, threads or the iteration order of a hash map: whatever a decision needs from the outside
@@ -36,6 +36,7 @@ mod keyed;
 pub mod limits;
 mod machine;
 mod placement;
+mod security;
 mod snapshots;
 mod volumes;
 
@@ -61,6 +62,10 @@ pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 pub use placement::what_if::Surroundings;
+pub use security::audit::{Audit, Audited};
+pub use security::authorities::{ChangeTrust, Secure};
+pub use security::certificates::{Certify, Invite, Proof};
+pub use security::tokens::{AddToken, RevokeToken};
 pub use snapshots::delete::DeleteSnapshot;
 pub use snapshots::rollback::Rollback;
 pub use snapshots::schedules::{DeleteSchedule, ReportBackups, RunSchedule};

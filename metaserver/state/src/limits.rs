@@ -95,3 +95,18 @@ pub const REFUSED_EPOCHS: u32 = 16;
 pub const MAX_NOTED_REPLICAS: usize = 100_000;
 /// What each volume of a command that creates or deletes many adds to its weight, as if it were so many bytes.
 pub const VOLUME_WEIGHT: usize = 256;
+
+/// Tokens of operators and programs; also unused join tokens.
+pub const MAX_TOKENS: usize = 10_000;
+/// Default and longest life of a token, in seconds.
+pub const TOKEN_LIFE_S: (u64, u64) = (90 * 86_400, 3650 * 86_400);
+/// Life of the token that a cluster is secured with, in seconds.
+pub const FIRST_TOKEN_LIFE_S: u64 = 365 * 86_400;
+/// Default and longest life of a join token, in seconds.
+pub const JOIN_TOKEN_LIFE_S: (u64, u64) = (3600, 7 * 86_400);
+/// Audit records of changes that are kept.
+pub const MAX_AUDITED_CHANGES: usize = 50_000;
+/// Audit records of requests that failed or were denied. They are kept apart, so that they cannot displace the others.
+pub const MAX_AUDITED_REFUSALS: usize = 5_000;
+/// Bytes of each text in an audit record.
+pub const MAX_AUDIT_TEXT: usize = 512;

@@ -146,7 +146,12 @@ async fn everything_wrong_is_a_problem() {
     let base = &group.members[0].url;
     let request = |method: &str, path: &str, body: &str| {
         let method = method.parse().unwrap();
-        group.http.request(method, format!("{base}{path}")).body(body.to_string()).send()
+        group
+            .http
+            .request(method, format!("{base}{path}"))
+            .header("content-type", "application/json")
+            .body(body.to_string())
+            .send()
     };
     let huge = format!(r#"{{"name":"{}"}}"#, "x".repeat(3 << 20));
     let long = [("POST", "/v1/volumes", huge.as_str(), 413)];
@@ -250,6 +255,20 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/rollback",
     "post /v1/volumes/{name}/sealed",
     "post /v1/what-if",
+    "get /v1/session",
+    "get /v1/tokens",
+    "post /v1/tokens",
+    "get /v1/tokens/{name}",
+    "delete /v1/tokens/{name}",
+    "post /v1/join-tokens",
+    "get /v1/audit",
+    "get /v1/security",
+    "post /v1/security",
+    "post /v1/security/steps",
+    "post /v1/security/revocations",
+    "post /v1/certificates",
+    "get /v1/roster",
+    "get /v1/nodes/{id}/grants",
 ];
 
 #[tokio::test]

@@ -26,6 +26,8 @@ fn every_option_is_explained() {
 #[test]
 fn it_is_accepted_with_each_of_its_options() {
     for text in levee_options::sample::variants(&sample()) {
+        // These options need each other.
+        let text = if text.contains("\noidc-") { text.replace("\n#oidc-", "\noidc-") } else { text };
         let args = parse(&text).unwrap_or_else(|e| panic!("{e}"));
         assert_eq!(args.id, 1);
         args.members("").unwrap_or_else(|e| panic!("{e}"));

@@ -7,24 +7,34 @@
 use levee_meta_state::{Change, Command, State};
 
 const COMMANDS: &str = include_str!("golden/commands.jsonl");
-const OUTCOMES: &str = include_str!("golden/outcomes.jsonl");
-const STATE: &str = include_str!("golden/state.jsonl");
+
+/// Compares with a golden file; with `LEVEE_BLESS=1` it writes the file instead, for `git diff` to show the change.
+fn compare(name: &str, found: &str) {
+    let path = format!("{}/tests/state/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+    if std::env::var_os("LEVEE_BLESS").is_some() {
+        std::fs::write(&path, found).expect("a writable source tree");
+    }
+    let golden = std::fs::read_to_string(&path).expect("a golden file");
+    found.lines().zip(golden.lines()).for_each(|(found, golden)| assert_eq!(found, golden, "{name}"));
+    assert_eq!(found.len(), golden.len(), "{name}");
+}
 
 #[test]
 fn commands_answers_and_snapshots_keep_their_forms() {
     let mut state = State::default();
-    let mut outcomes = OUTCOMES.lines();
+    let mut outcomes = String::new();
     for line in COMMANDS.lines() {
         let command: Command = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
         assert_eq!(serde_json::to_string(&command).expect("JSON"), line);
         let about = (command.level(), command.weight(), command.takes_key());
         let outcome = serde_json::to_string(&(about, state.apply(&command))).expect("JSON");
-        assert_eq!(Some(outcome.as_str()), outcomes.next(), "after {line}");
+        outcomes += &(outcome + "\n");
         state.check().unwrap_or_else(|why| panic!("{why}: after {line}"));
     }
     let mut snapshot = Vec::new();
     state.freeze().save(&mut snapshot).expect("memory takes it");
-    assert_eq!(String::from_utf8(snapshot).expect("JSON"), STATE);
+    compare("outcomes.jsonl", &outcomes);
+    compare("state.jsonl", &String::from_utf8(snapshot).expect("JSON"));
 }
 
 #[test]

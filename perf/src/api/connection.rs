@@ -1,9 +1,10 @@
 //! One connection that is kept: HTTP/1.1, one request at a time.
 
+use crate::http::{Endpoint, JSON, Stream};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 /// How long an answer may take.
@@ -12,16 +13,18 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_BODY: usize = 64 << 20;
 
 pub struct Connection {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Stream>>,
+    endpoint: Endpoint,
 }
 
 impl Connection {
+    /// To the server of an open cluster on a local port.
     pub fn open(port: u16) -> Result<Connection> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Connection { stream: BufReader::new(stream) })
+        Connection::to(Endpoint::open(port))
+    }
+
+    pub fn to(endpoint: Endpoint) -> Result<Connection> {
+        Ok(Connection { stream: BufReader::new(endpoint.connect(TIMEOUT)?), endpoint })
     }
 
     /// Sends a document and takes one, with the status that is expected.
@@ -32,9 +35,7 @@ impl Connection {
 
     /// Sends a request; the body of the answer, if that has the status that is expected.
     pub fn send(&mut self, method: &str, path: &str, body: &[u8], expected: u16) -> Result<Vec<u8>> {
-        let length = body.len();
-        let head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n");
-        self.stream.get_mut().write_all(&[head.as_bytes(), body].concat())?;
+        self.stream.get_mut().write_all(&self.endpoint.request(&format!("{method} {path} HTTP/1.1"), &JSON, body))?;
         let (status, answer) = self.answer().with_context(|| format!("no answer to {method} {path}"))?;
         ensure!(status == expected, "{method} {path} is answered {status}: {}", String::from_utf8_lossy(&answer));
         Ok(answer)
@@ -66,5 +67,29 @@ impl Connection {
             bail!("the server has closed the connection");
         }
         Ok(line.trim_end().to_string())
+    }
+}
+
+/// Asks an endpoint many times a second beside a measurement, which a TLS handshake for each request would disturb.
+pub struct Poller {
+    endpoint: Endpoint,
+    kept: Mutex<Option<Connection>>,
+}
+
+impl Poller {
+    pub fn new(endpoint: Endpoint) -> Poller {
+        Poller { endpoint, kept: Mutex::default() }
+    }
+
+    /// The JSON document at a path.
+    pub fn get(&self, path: &str) -> Result<Value> {
+        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let get = |connection: &mut Connection| connection.send("GET", path, b"", 200);
+        let answer = match kept.as_mut().map(get) {
+            Some(Ok(answer)) => answer,
+            // The server closes connections that are idle.
+            _ => get(kept.insert(Connection::to(self.endpoint.clone())?))?,
+        };
+        serde_json::from_slice(&answer).context("the answer is no JSON document")
     }
 }

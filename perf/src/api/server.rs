@@ -63,7 +63,7 @@ impl Group {
     pub fn leader(&mut self) -> Result<u16> {
         let began = Instant::now();
         loop {
-            let told = crate::http::get(self.port, "/v1/cluster");
+            let told = crate::http::Endpoint::open(self.port).get("/v1/cluster");
             let leader = told.ok().and_then(|cluster| u16::try_from(cluster["leader"].as_u64()?).ok());
             if let Some(leader) = leader {
                 return Ok(self.port + leader - 1);

@@ -13,6 +13,7 @@ use levee_perf::moves::{self, MoveOptions};
 use levee_perf::repair::{self, RepairOptions};
 use levee_perf::results::compare::{self, CompareOptions};
 use levee_perf::results::page::{self, ReportOptions};
+use levee_perf::security::{self, SecurityOptions};
 use levee_perf::snapshots::{self, SnapshotOptions};
 use levee_perf::suite::{self, SuiteOptions};
 use levee_perf::upkeep::{self, UpkeepOptions};
@@ -34,6 +35,7 @@ use levee_perf::upkeep::{self, UpkeepOptions};
   levee-bench moves                                            rebalance to a new node, drain a node, remove a disk
   levee-bench api                                              measure how fast volumes are created
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
+  levee-bench security                                         compare open, authenticated and encrypted clusters
   levee-bench snapshots                                        take and delete a thousand snapshots under load
   levee-bench upkeep                                           scrub, take snapshots and compact under load"
 )]
@@ -69,6 +71,8 @@ enum Command {
     Moves(MoveOptions),
     /// Measure the effect of scrubbing, snapshots and compaction on guests
     Upkeep(UpkeepOptions),
+    /// Measure the cost of authenticated links, of encrypted links, and of authentication in the API
+    Security(SecurityOptions),
 }
 
 fn main() -> ExitCode {
@@ -102,6 +106,7 @@ fn bench(args: Args) -> Result<()> {
             return Ok(());
         }
         Some(Command::Upkeep(options)) => (upkeep::run(&options)?, options.out),
+        Some(Command::Security(options)) => (security::run(&options)?, options.out),
         Some(Command::Moves(options)) => (moves::run(&options)?, options.out),
         None => return measure(&args.load.context("--socket is missing: name the volume's socket")?, args.json),
     };

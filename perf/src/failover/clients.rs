@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::http;
+use crate::http::Endpoint;
 
 /// One volume in so many is deleted again.
 const DELETE_EVERY: u64 = 3;
@@ -71,11 +71,11 @@ pub struct Clients {
 
 impl Clients {
     /// Each client goes from one server to the next when one fails it.
-    pub fn start(addresses: Vec<String>, count: usize) -> Clients {
+    pub fn start(apis: Vec<Endpoint>, count: usize) -> Clients {
         let shared = Arc::new(Shared::default());
         let client = |number: usize| {
-            let (shared, addresses) = (shared.clone(), addresses.clone());
-            std::thread::spawn(move || work(number, &addresses, &shared))
+            let (shared, apis) = (shared.clone(), apis.clone());
+            std::thread::spawn(move || work(number, &apis, &shared))
         };
         Clients { threads: (0..count).map(client).collect(), shared: shared.clone() }
     }
@@ -102,18 +102,17 @@ impl Clients {
     }
 }
 
-fn work(number: usize, addresses: &[String], shared: &Shared) {
+fn work(number: usize, apis: &[Endpoint], shared: &Shared) {
     let mut server = number;
     for n in 0u64.. {
         let name = format!("f{number}-{n}");
         let body = format!("{{\"name\":\"{name}\",\"size\":{SIZE},\"copies\":3,\"min_copies\":2}}");
-        if !insist(&mut server, addresses, shared, &name, ("POST", "/v1/volumes", &body), (Known::Exists, &[201, 409]))
-        {
+        if !insist(&mut server, apis, shared, &name, ("POST", "/v1/volumes", &body), (Known::Exists, &[201, 409])) {
             return;
         }
         let path = format!("/v1/volumes/{name}");
         if n % DELETE_EVERY == 0
-            && !insist(&mut server, addresses, shared, &name, ("DELETE", &path, ""), (Known::Gone, &[204, 404]))
+            && !insist(&mut server, apis, shared, &name, ("DELETE", &path, ""), (Known::Gone, &[204, 404]))
         {
             return;
         }
@@ -125,7 +124,7 @@ fn work(number: usize, addresses: &[String], shared: &Shared) {
 /// stop.
 fn insist(
     server: &mut usize,
-    addresses: &[String],
+    apis: &[Endpoint],
     shared: &Shared,
     name: &str,
     (method, path, body): (&str, &str, &str),
@@ -134,7 +133,7 @@ fn insist(
     shared.record().volumes.insert(name.into(), Known::Unknown);
     while !shared.stop.load(Ordering::Relaxed) {
         let asked = Instant::now();
-        let answer = http::ask(&addresses[*server % addresses.len()], method, path, body, super::TIMEOUT);
+        let answer = apis[*server % apis.len()].ask(method, path, body, super::TIMEOUT);
         if answer.is_ok_and(|answer| good.contains(&answer.status)) {
             shared.answers().push((asked, Instant::now()));
             let mut record = shared.record();

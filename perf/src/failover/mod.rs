@@ -20,7 +20,7 @@ pub use report::{FailoverReport, Round};
 use crate::cluster::{Cluster, Shape};
 use crate::faults::network::Network;
 use crate::figures;
-use crate::http;
+use crate::http::Endpoint;
 use crate::options::{Place, say};
 use crate::process::Daemon;
 use crate::torture::{self, Control, millis};
@@ -84,13 +84,9 @@ pub fn run(options: &FailoverOptions) -> Result<FailoverReport> {
     let network = Network::create(NODES, METAS).inspect_err(|e| say(&format!("nothing is cut: {e:#}")));
     let network = network.ok();
     let shape = Shape {
-        base_port: options.place.base_port,
-        nodes: NODES,
         metas: METAS,
-        disks_per_node: 1,
-        disk_size: DISK_SIZE,
         network: network.as_ref().map(Network::argument),
-        repair_after: None,
+        ..Shape::new(options.place.base_port, NODES, DISK_SIZE)
     };
     let cluster = Cluster::create_shaped(&options.place.dir.join("failover"), &shape)?;
     let scene = Scene { options, cluster: &cluster, network: network.as_ref(), metas: metas_of(&cluster)? };
@@ -105,13 +101,13 @@ pub fn run(options: &FailoverOptions) -> Result<FailoverReport> {
     Ok(report)
 }
 
-/// `host:port` of the meta servers by their ids.
-fn metas_of(cluster: &Cluster) -> Result<Vec<(u64, String)>> {
+/// The meta servers by their ids.
+fn metas_of(cluster: &Cluster) -> Result<Vec<(u64, Endpoint)>> {
     let status = cluster.status()?;
     let members = status["members"].as_array().cloned().unwrap_or_default();
-    let address =
-        |m: &serde_json::Value| Some((m["id"].as_u64()?, m["url"].as_str()?.strip_prefix("http://")?.to_string()));
-    let metas: Vec<_> = members.iter().filter_map(address).collect();
+    let urls = members.iter().filter_map(|member| Some((member["id"].as_u64()?, member["url"].as_str()?)));
+    let metas =
+        urls.map(|(id, url)| Ok((id, Endpoint::of_cluster(cluster.dir(), url)?))).collect::<Result<Vec<_>>>()?;
     ensure!(metas.len() == METAS, "there are {} meta servers, not {METAS}", metas.len());
     Ok(metas)
 }
@@ -124,7 +120,7 @@ struct Scene<'s> {
     options: &'s FailoverOptions,
     cluster: &'s Cluster,
     network: Option<&'s Network>,
-    metas: Vec<(u64, String)>,
+    metas: Vec<(u64, Endpoint)>,
 }
 
 impl Scene<'_> {
@@ -149,8 +145,8 @@ impl Scene<'_> {
             };
             std::thread::spawn(move || torture::run(&load, &control))
         };
-        let addresses = self.metas.iter().map(|(_, address)| address.clone()).collect();
-        let clients = Clients::start(addresses, self.options.clients);
+        let apis = self.metas.iter().map(|(_, api)| api.clone()).collect();
+        let clients = Clients::start(apis, self.options.clients);
         let rounds = self.rounds(&clients, &control);
         let record = clients.stop();
         control.stop();
@@ -254,8 +250,8 @@ impl Scene<'_> {
     fn agreed_leader(&self) -> Result<u64> {
         let begun = Instant::now();
         loop {
-            let named = |(_, address): &(u64, String)| {
-                http::ask(address, "GET", "/v1/cluster", "", TIMEOUT).ok()?.json().ok()?["leader"].as_u64()
+            let named = |(_, api): &(u64, Endpoint)| {
+                api.ask("GET", "/v1/cluster", "", TIMEOUT).ok()?.json().ok()?["leader"].as_u64()
             };
             let leaders: Vec<Option<u64>> = self.metas.iter().map(named).collect();
             if let [Some(first), rest @ ..] = leaders.as_slice()
@@ -275,7 +271,7 @@ impl Scene<'_> {
         let (mut names, mut after) = (Vec::new(), String::new());
         loop {
             let path = format!("/v1/volumes?limit=1000&after={after}");
-            let page = http::ask(&self.metas[0].1, "GET", &path, "", TIMEOUT)?.json()?;
+            let page = self.metas[0].1.ask("GET", &path, "", TIMEOUT)?.json()?;
             let items = page["items"].as_array().context("a page without items")?;
             names.extend(items.iter().filter_map(|v| v["name"].as_str().map(str::to_string)));
             match page["next"].as_str() {

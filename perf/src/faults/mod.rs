@@ -141,13 +141,11 @@ pub fn run(options: &FaultOptions) -> Result<FaultReport> {
     forget_earlier_run(options)?;
     let network = network_if_possible(options);
     let shape = Shape {
-        base_port: options.place.base_port,
-        nodes: options.nodes,
         metas: options.metas,
         disks_per_node: options.disks_per_node(),
-        disk_size: options.disk_size() / options.disks_per_node() as u64,
         network: network.as_ref().map(Network::argument).or(options.address.map(|address| address.to_string())),
         repair_after: Some(options.repair_after),
+        ..Shape::new(options.place.base_port, options.nodes, options.disk_size() / options.disks_per_node() as u64)
     };
     let cluster = Cluster::create_shaped(&folder, &shape)?;
     let disks = disks_if_possible(options, &cluster)?;

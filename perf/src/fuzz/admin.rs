@@ -5,7 +5,7 @@
 
 use super::{Port, mutate};
 use crate::cluster::Cluster;
-use crate::http::ask_with;
+use crate::http::Endpoint;
 use crate::rng::Rng;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ const NO_DISKS: [&str; 6] = ["/dev/null", "/dev/zero", "/proc/self/mem", "/", "/
 
 /// The admin port of the first daemon, which serves a volume.
 pub struct AdminPort {
-    port: u16,
+    endpoint: Endpoint,
     /// Where it may make disks.
     dir: PathBuf,
 }
@@ -36,7 +36,7 @@ impl AdminPort {
         let dir = cluster.dir().join("fuzz");
         std::fs::create_dir_all(&dir)?;
         nix::unistd::mkfifo(&dir.join("fifo"), nix::sys::stat::Mode::S_IRWXU)?;
-        Ok(AdminPort { port: cluster.ports(&at.node)?.1, dir })
+        Ok(AdminPort { endpoint: cluster.api()?.daemon(&at.node)?, dir })
     }
 
     fn request(&self, rng: &mut Rng) -> (&'static str, String, Vec<u8>) {
@@ -92,7 +92,7 @@ impl Port for AdminPort {
         let headers = headers(rng);
         let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
         // Whatever is answered, it is answered.
-        let answer = ask_with(&format!("127.0.0.1:{}", self.port), &what, &headers, &body, ANSWER_LIMIT);
+        let answer = self.endpoint.ask_with(&what, &headers, &body, ANSWER_LIMIT);
         answer.map(drop).with_context(|| {
             let start = String::from_utf8_lossy(&body[..body.len().min(2000)]).into_owned();
             format!("the daemon has not answered {what} with {headers:?} and {start}")

@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::DETACH_LIMIT;
 use crate::cluster::{Attached, Cluster};
 use crate::limits::{FUZZ_AREA, FUZZ_STALL, FUZZ_VOLUME};
+use crate::load::latency::Latencies;
 use crate::torture::{self, Control, Report};
 
 pub const NAME: &str = "bystander";
@@ -25,11 +26,11 @@ pub struct Bystander {
 
 impl Bystander {
     /// Creates the volume and puts it under load.
-    pub fn start(cluster: &Cluster, seed: u64) -> Result<Bystander> {
+    pub fn start(cluster: &Cluster, seed: u64, control: Control) -> Result<Bystander> {
         cluster.create_volume(NAME, FUZZ_VOLUME)?;
         let attached = cluster.attach_at(NAME, "node-1")?;
         let options = options(&attached, seed, cluster.dir().join("bystander.json"));
-        let control = Arc::new(Control::default());
+        let control = Arc::new(control);
         let (mine, theirs) = (options.clone(), control.clone());
         let load = std::thread::spawn(move || torture::run(&mine, &theirs));
         Ok(Bystander { options, control, load })
@@ -41,9 +42,9 @@ impl Bystander {
         Ok(())
     }
 
-    /// The time that one request in a hundred took at least, since this was asked last, milliseconds.
-    pub fn p99_ms(&self) -> f64 {
-        self.control.take_latencies().percentiles().p99 / 1000.0
+    /// How long its requests took since this was asked last.
+    pub fn take_latencies(&self) -> Latencies {
+        self.control.take_latencies()
     }
 
     /// Ends the load, and has another node serve the volume: nothing may be lost, and everything must still be
@@ -59,6 +60,11 @@ impl Bystander {
         cluster.verify(NAME)?;
         Ok(report.ops.total)
     }
+}
+
+/// The time that one request in a hundred took at least, milliseconds.
+pub fn p99_ms(latencies: &Latencies) -> f64 {
+    latencies.percentiles().p99 / 1000.0
 }
 
 pub fn right(report: Report, when: &str) -> Result<Report> {

@@ -4,7 +4,8 @@
 //! Beside it a *bystander*, a volume that no message names, is under verified load. Afterwards it is taken over by
 //! another node, read back, written again, and its copies are compared.
 //!
-//! A [`Port`] knows how to attack one kind of port; everything else is here.
+//! A [`Port`] knows how to attack one kind of port; everything else is here. Those attacks have to reach the code
+//! behind authentication, so their cluster is open. [`strangers`] attacks a secured one.
 
 pub mod admin;
 mod bystander;
@@ -13,6 +14,7 @@ pub mod front_end;
 pub mod link;
 mod mutate;
 pub mod raft;
+pub mod strangers;
 
 use std::time::{Duration, Instant};
 
@@ -20,12 +22,13 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use crate::cluster::{Cluster, Shape};
+use crate::cluster::{Cluster, Security, Shape};
 use crate::faults::interrupt;
 use crate::limits::FUZZ_DISK;
 use crate::options::{Place, seconds};
 use crate::process::Daemon;
 use crate::rng::Rng;
+use crate::torture::Control;
 use bystander::Bystander;
 
 /// How often it is looked whether all daemons still run.
@@ -86,38 +89,39 @@ pub struct Report {
 
 /// Starts a cluster, attacks the port that `open` finds in it, and checks what must have stayed as it was.
 pub fn run<P: Port>(options: &FuzzOptions, open: impl FnOnce(&Cluster, &mut Rng) -> Result<P>) -> Result<Report> {
-    let shape = Shape {
-        base_port: options.place.base_port,
-        nodes: 3,
-        metas: options.metas,
-        disks_per_node: 1,
-        disk_size: FUZZ_DISK,
-        network: None,
-        repair_after: None,
-    };
-    let cluster = Cluster::create_shaped(&options.place.dir, &shape)?;
+    let cluster = start(options, Security::Open)?;
     let mut rng = Rng::new(options.seed);
-    let bystander = Bystander::start(&cluster, options.seed)?;
+    let bystander = Bystander::start(&cluster, options.seed, Control::default())?;
     let mut port = open(&cluster, &mut rng)?;
     std::thread::sleep(WARM_UP);
-    bystander.p99_ms();
+    bystander.take_latencies();
     std::thread::sleep(QUIET);
-    let quiet_p99_ms = bystander.p99_ms();
+    let quiet_p99_ms = bystander::p99_ms(&bystander.take_latencies());
     let attacks = attack(options, &cluster, &bystander, &mut port, &mut rng)?;
-    let p99_ms = bystander.p99_ms();
+    let p99_ms = bystander::p99_ms(&bystander.take_latencies());
     if let Some(slower) = P::SLOWER {
         let most = slower * quiet_p99_ms.max(NOISE_MS);
         ensure!(p99_ms <= most, "the bystander's p99 was {quiet_p99_ms} ms before and {p99_ms} ms during the attack");
     }
     let completed = bystander.survive(&cluster)?;
     port.check(&cluster)?;
+    remove(&cluster)?;
+    Ok(Report { seed: options.seed, attacks, completed, quiet_p99_ms, p99_ms })
+}
+
+fn start(options: &FuzzOptions, security: Security) -> Result<Cluster> {
+    let shape = Shape { metas: options.metas, security, ..Shape::new(options.place.base_port, 3, FUZZ_DISK) };
+    Cluster::create_shaped(&options.place.dir, &shape)
+}
+
+fn remove(cluster: &Cluster) -> Result<()> {
     cluster.destroy()?;
-    let dir = &options.place.dir;
+    let dir = cluster.dir();
     if dir.exists() {
         // The cluster had it to itself; what is left are notes of this run, and the next one wants it empty.
         std::fs::remove_dir_all(dir).with_context(|| format!("cannot delete {}", dir.display()))?;
     }
-    Ok(Report { seed: options.seed, attacks, completed, quiet_p99_ms, p99_ms })
+    Ok(())
 }
 
 /// Attacks until the time is up; how often.

@@ -7,7 +7,7 @@
 
 use super::{Port, mutate};
 use crate::cluster::Cluster;
-use crate::http::ask_with;
+use crate::http::{Endpoint, JSON};
 use crate::rng::Rng;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ impl RaftPort {
         let begun = Instant::now();
         let said = loop {
             let port = self.ports[begun.elapsed().as_millis() as usize % self.ports.len()];
-            let answer = ask_with(&address(port), "POST /v1/volumes", &JSON, body.as_bytes(), ANSWER_LIMIT);
+            let answer = Endpoint::open(port).ask_with("POST /v1/volumes", &JSON, body.as_bytes(), ANSWER_LIMIT);
             match answer {
                 // The first answer may have been lost while a leader was chosen.
                 Ok(answer) if (200..300).contains(&answer.status) || answer.status == 409 => break None,
@@ -73,7 +73,7 @@ impl RaftPort {
     fn exists(&self, volume: u32) -> bool {
         let asked = format!("GET /v1/volumes/fuzzed-{volume}");
         let there =
-            |port: &u16| ask_with(&address(*port), &asked, &[], b"", ANSWER_LIMIT).is_ok_and(|a| a.status == 200);
+            |port: &u16| Endpoint::open(*port).ask_with(&asked, &[], b"", ANSWER_LIMIT).is_ok_and(|a| a.status == 200);
         self.ports.iter().all(there)
     }
 }
@@ -126,29 +126,22 @@ fn strays(dir: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// The meta API takes documents only if they are said to be some.
-const JSON: [(&str, &str); 1] = [("Content-Type", "application/json")];
-
 fn send(rng: &mut Rng, from: &Seen, to: &Seen) -> Result<()> {
     let (path, body) = message(rng, from, to);
     let what = format!("{} /raft/{path}", if body.is_empty() { "GET" } else { "POST" });
     let headers = headers(rng, from, to);
     let headers: Vec<(&str, &str)> = headers.iter().map(|(name, value)| (*name, value.as_str())).collect();
     // Whatever is answered, it is answered.
-    let answer = ask_with(&address(to.port), &what, &headers, &body, ANSWER_LIMIT);
+    let answer = Endpoint::open(to.port).ask_with(&what, &headers, &body, ANSWER_LIMIT);
     answer.map(drop).with_context(|| {
         let start = String::from_utf8_lossy(&body[..body.len().min(2000)]).into_owned();
         format!("meta server {} has not answered {what} with {headers:?} and {start}", to.id)
     })
 }
 
-fn address(port: u16) -> String {
-    format!("127.0.0.1:{port}")
-}
-
 fn look(port: u16) -> Result<Seen> {
     let ask = |path: &str, headers: &[(&str, &str)]| -> Result<Value> {
-        let answer = ask_with(&address(port), &format!("GET /raft/{path}"), headers, b"", ANSWER_LIMIT)?;
+        let answer = Endpoint::open(port).ask_with(&format!("GET /raft/{path}"), headers, b"", ANSWER_LIMIT)?;
         answer.json()
     };
     let hello = ask("hello", &[])?;

@@ -130,15 +130,11 @@ pub fn run(options: &MoveOptions) -> Result<String> {
     );
     ensure!((1..=64).contains(&options.depth), "--depth must be 1 to 64");
     say(&format!("starting a cluster of {NODES} nodes and writing a volume"));
-    let shape = Shape {
-        base_port: options.place.base_port,
-        nodes: NODES,
-        metas: 1,
-        disks_per_node: 1,
-        disk_size: (options.size * COPIES / NODES as u64 * SPARE).next_multiple_of(MIN_DISK),
-        network: None,
-        repair_after: None,
-    };
+    let shape = Shape::new(
+        options.place.base_port,
+        NODES,
+        (options.size * COPIES / NODES as u64 * SPARE).next_multiple_of(MIN_DISK),
+    );
     let cluster = Cluster::create_shaped(&options.place.dir.join("cluster"), &shape)?;
     let figures = measure(options, &cluster)?;
     cluster.destroy()?;
@@ -151,7 +147,7 @@ fn measure(options: &MoveOptions, cluster: &Cluster) -> Result<Figures> {
     let socket = cluster.attach_at(VOLUME, GATEWAY)?.socket;
     load::fill(&socket, options.size).context("writing the volume")?;
     let control = Control::default();
-    let watch = Watch::new(cluster.ports(GATEWAY)?.1, &control)?;
+    let watch = Watch::new(cluster.admin(GATEWAY)?, &control)?;
     let load = torture::Options {
         socket,
         time: Duration::MAX,

@@ -8,7 +8,8 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::{COPIES, Phase};
-use crate::http;
+use crate::api::connection::Poller;
+use crate::http::Endpoint;
 use crate::torture::{Control, millis};
 
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
@@ -23,8 +24,8 @@ struct Look {
 }
 
 impl Look {
-    fn at(port: u16) -> Result<Look> {
-        Look::of(&http::get(port, "/v1/status")?).context("the gateway's status names no volume")
+    fn at(gateway: &Poller) -> Result<Look> {
+        Look::of(&gateway.get("/v1/status")?).context("the gateway's status names no volume")
     }
 
     fn of(status: &Value) -> Option<Look> {
@@ -47,23 +48,23 @@ struct Seen {
 
 /// Looks at the gateway all the time.
 pub struct Watch<'s> {
-    port: u16,
+    gateway: Poller,
     load: &'s Control,
     seen: Mutex<Seen>,
     ended: AtomicBool,
 }
 
 impl Watch<'_> {
-    /// `port`: of the gateway's admin endpoint.
-    pub fn new(port: u16, load: &Control) -> Result<Watch<'_>> {
-        let last = Look::at(port)?;
-        Ok(Watch { port, load, seen: Mutex::new(Seen { last, fewest: last.copies }), ended: AtomicBool::new(false) })
+    pub fn new(gateway: Endpoint, load: &Control) -> Result<Watch<'_>> {
+        let gateway = Poller::new(gateway);
+        let last = Look::at(&gateway)?;
+        Ok(Watch { gateway, load, seen: Mutex::new(Seen { last, fewest: last.copies }), ended: AtomicBool::new(false) })
     }
 
     /// Runs until [`Watch::end`].
     pub fn run(&self) {
         while !self.ended.load(Ordering::Relaxed) {
-            if let Ok(now) = Look::at(self.port) {
+            if let Ok(now) = Look::at(&self.gateway) {
                 let mut seen = self.seen();
                 seen.fewest = seen.fewest.min(now.copies);
                 seen.last = now;

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use super::{COPIES, RepairOptions};
+use crate::api::connection::Poller;
 use crate::cluster::{Cluster, Shape};
-use crate::http;
 use crate::load;
 use crate::options::say;
 
@@ -31,8 +31,8 @@ pub struct Scene {
     /// The disk that is declared dead.
     pub victim: u64,
     /// Where the gateway and the meta server answer.
-    gateway_port: u16,
-    meta_port: u16,
+    gateway: Poller,
+    meta: Poller,
 }
 
 /// How the volume does, as its gateway sees it now.
@@ -68,20 +68,20 @@ impl Scene {
         cluster.create_volume(VOLUME, options.size)?;
         let socket = cluster.attach_at(VOLUME, GATEWAY)?.socket;
         let victim = cluster.disk_of(VICTIM)?["id"].as_u64().context("a disk without an id")?;
-        let (meta_port, gateway_port) = cluster.ports(GATEWAY)?;
-        let scene = Scene { cluster, socket, victim, gateway_port, meta_port };
+        let (meta, gateway) = (Poller::new(cluster.api()?), Poller::new(cluster.admin(GATEWAY)?));
+        let scene = Scene { cluster, socket, victim, gateway, meta };
         scene.fill(options.size)?;
         Ok(scene)
     }
 
     pub fn health(&self) -> Result<Health> {
-        let status = http::get(self.gateway_port, "/v1/status")?;
+        let status = self.gateway.get("/v1/status")?;
         Health::of(&status).context("the gateway's status names no volume")
     }
 
     /// Replicas that the meta server counts on the victim.
     pub fn placed(&self) -> Result<u64> {
-        let disks = http::get(self.meta_port, "/v1/disks?limit=1000")?;
+        let disks = self.meta.get("/v1/disks?limit=1000")?;
         let items = disks["items"].as_array().context("the meta server lists no disks")?;
         let victim = items.iter().find(|disk| disk["id"] == self.victim);
         victim.and_then(|disk| disk["replicas"].as_u64()).context("the meta server does not know the disk")
@@ -107,15 +107,11 @@ impl Scene {
 }
 
 fn shape(options: &RepairOptions) -> Shape {
-    Shape {
-        base_port: options.place.base_port,
-        nodes: options.nodes,
-        metas: 1,
-        disks_per_node: 1,
-        disk_size: (options.size * COPIES / options.nodes as u64 * SPARE).next_multiple_of(MIN_DISK),
-        network: None,
-        repair_after: None,
-    }
+    Shape::new(
+        options.place.base_port,
+        options.nodes,
+        (options.size * COPIES / options.nodes as u64 * SPARE).next_multiple_of(MIN_DISK),
+    )
 }
 
 #[cfg(test)]

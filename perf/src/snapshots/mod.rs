@@ -143,15 +143,11 @@ struct Stage<'a> {
 impl<'a> Stage<'a> {
     fn start(options: &'a SnapshotOptions) -> Result<Stage<'a>> {
         say("starting a cluster and writing two volumes");
-        let shape = Shape {
-            base_port: options.place.base_port,
-            nodes: NODES,
-            metas: 1,
-            disks_per_node: 1,
-            disk_size: (options.size * COPIES / NODES as u64 * 2 * SPARE).next_multiple_of(MIN_DISK),
-            network: None,
-            repair_after: None,
-        };
+        let shape = Shape::new(
+            options.place.base_port,
+            NODES,
+            (options.size * COPIES / NODES as u64 * 2 * SPARE).next_multiple_of(MIN_DISK),
+        );
         let cluster = Cluster::create_shaped(&options.place.dir.join("cluster"), &shape)?;
         let open = |name: &str| -> Result<PathBuf> {
             cluster.create_volume(name, options.size)?;

@@ -107,11 +107,20 @@ impl<'o> Engine<'o> {
                 let Some(tag) = self.free_slot() else { break };
                 self.submit(tag, step, false);
             }
-            if !self.turn(control) || !self.check_if_asked(control) {
+            if !self.turn(control) || !self.check_if_asked(control) || !self.pause_if_paced(control) {
                 return false;
             }
         }
         true
+    }
+
+    /// Nothing is in flight during the pause, so that it counts neither as latency nor as a stall.
+    fn pause_if_paced(&mut self, control: &Control) -> bool {
+        let Some(pause) = control.pause else { return true };
+        let healthy = self.drain(control);
+        std::thread::sleep(pause);
+        self.last_progress = Instant::now();
+        healthy
     }
 
     /// Reads everything back in the middle of the load, if the one who watches asks for it.

@@ -65,6 +65,7 @@ pub struct Options {
 /// How another thread watches a run, has it checked in between, and ends it.
 #[derive(Debug, Default)]
 pub struct Control {
+    pause: Option<Duration>,
     stop: AtomicBool,
     abandon: AtomicBool,
     completions: AtomicU64,
@@ -90,6 +91,11 @@ pub struct Window {
 }
 
 impl Control {
+    /// For a light load, which pauses for so long after each batch of requests.
+    pub fn paced(pause: Duration) -> Control {
+        Control { pause: Some(pause), ..Control::default() }
+    }
+
     /// Ends the load phase; the read-back follows.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);

@@ -13,7 +13,6 @@ use serde::Serialize;
 use crate::cluster::{Cluster, Shape};
 use crate::figures;
 use crate::foreground::Foreground;
-use crate::http;
 use crate::load::latency::Percentiles;
 use crate::load::{self, LoadOptions, Pattern, Until};
 use crate::options::{Place, say, seconds};
@@ -67,15 +66,7 @@ pub fn run(options: &UpkeepOptions) -> Result<String> {
     ensure!(options.size.is_multiple_of(1 << 20) && options.size > 0, "--size must be a multiple of 1M");
     say("starting a cluster and writing a volume");
     let disk_size = options.size * DISK_SIZES;
-    let shape = Shape {
-        base_port: options.place.base_port,
-        nodes: NODES,
-        metas: 1,
-        disks_per_node: 1,
-        disk_size,
-        network: None,
-        repair_after: None,
-    };
+    let shape = Shape::new(options.place.base_port, NODES, disk_size);
     let cluster = Cluster::create_shaped(&options.place.dir.join("cluster"), &shape)?;
     cluster.create_volume(VOLUME, options.size)?;
     let socket = cluster.attach_at(VOLUME, GATEWAY)?.socket;
@@ -110,8 +101,8 @@ fn for_a_while(time: Duration, mut work: impl FnMut() -> Result<()>) -> Result<(
 
 /// Has all copies read, to the end.
 fn scrub(cluster: &Cluster) -> Result<()> {
-    let host = format!("127.0.0.1:{}", cluster.ports(GATEWAY)?.1);
-    let answer = http::ask(&host, "POST", &format!("/v1/volumes/{VOLUME}/scrub"), "", Duration::from_secs(600))?;
+    let gateway = cluster.api()?.daemon(GATEWAY)?;
+    let answer = gateway.ask("POST", &format!("/v1/volumes/{VOLUME}/scrub"), "", Duration::from_secs(600))?;
     ensure!(answer.status == 200, "scrubbing was refused: {}", answer.text());
     Ok(())
 }

@@ -5,4 +5,5 @@ mod common;
 mod failures;
 mod hostile;
 mod loopback;
+mod secured;
 mod superseded;

@@ -15,7 +15,7 @@ use std::time::Duration;
     after_help = "\
 Writes a directory for each host, to be copied to its /etc/levee, and STEPS.md with the steps to install the cluster. \
 A host may be a meta server and a node at once. Only files in --out are written: disks are formatted when you follow \
-the steps.
+the steps. They include the daemons' private keys and the admin token, so keep them secret.
 
 Examples:
   levee init --meta 10.0.0.1,10.0.0.2,10.0.0.3 --out cluster \\
@@ -55,7 +55,10 @@ pub struct InitPlan {
     /// Size of disks that are files, such as 100G; not for block devices
     #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks)]
     pub disk_size: Option<u64>,
-    /// Port of the meta servers
+    /// Configure an open cluster, which everybody who reaches its ports controls
+    #[arg(long)]
+    pub insecure: bool,
+    /// Port of the meta servers' API; daemons use the port 10 above it
     #[arg(long, value_name = "P", default_value_t = 7400, value_parser = clap::value_parser!(u16).range(1024..))]
     pub meta_port: u16,
     /// Port of the storage daemons' admin endpoints; their cores use the following ports
@@ -67,8 +70,8 @@ pub struct InitPlan {
 pub enum InitCommand {
     /// Check whether this host is ready for its configuration; changes nothing
     #[command(after_help = "\
-Reads levee-metad.toml and levee-stored.toml, whichever exist, and checks limits, kernel, io_uring, disks, ports, and \
-whether the other hosts are reachable. Run it as root, so that it can read the disks.
+Reads levee-metad.toml and levee-stored.toml, whichever exist, and checks limits, kernel, io_uring, disks, ports, \
+credentials, and whether the other hosts are reachable. Run it as root, so that it can read the disks.
 
 Exit status: 0 ready, 1 something is missing.
 

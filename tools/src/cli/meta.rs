@@ -10,17 +10,30 @@ pub enum Meta {
     /// Show the meta servers: roles and problems
     #[command(visible_alias = "ls")]
     List(Listing),
+    /// Print a token with which a meta server can join once
+    #[command(after_help = "\
+Example, on the host of the new meta server:
+  levee meta token 4 | install -m 0600 -o levee-meta /dev/stdin /etc/levee/levee-metad.credentials")]
+    Token {
+        /// Its number
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        id: u64,
+        /// How long the token can be used, at most 7d [default: 1h]
+        #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+        expires: Option<u64>,
+    },
     /// Add a meta server and wait until it is a voter
     #[command(after_help = "\
-Start the new meta server first, with an empty directory:
-  levee-metad --id 4 --listen 10.0.0.4:7400 --dir /var/lib/levee/meta --join http://10.0.0.1:7400
+Start the new meta server first, with an empty directory and a token from `levee meta token`:
+  levee-metad --id 4 --listen 10.0.0.4:7400 --dir /var/lib/levee/meta --join https://10.0.0.1:7400 \\
+    --credentials /etc/levee/levee-metad.credentials
 
 It joins by itself. Use this command to wait for that, or to add it if its --join was wrong.
 
 Example:
-  levee meta add http://10.0.0.4:7400")]
+  levee meta add https://10.0.0.4:7400")]
     Add {
-        /// Where it listens: http://HOST:PORT
+        /// Where it listens: https://HOST:PORT
         #[arg(value_parser = values::url)]
         url: String,
         #[command(flatten)]
@@ -51,11 +64,12 @@ Example:
     },
     /// Re-add a meta server that lost its data directory, and wait until it is a voter
     #[command(after_help = "\
-For a meta server whose disk or host was replaced. Start it with its old number and an empty directory first.
+For a meta server whose disk or host was replaced. Start it with its old number, an empty directory and a token \
+from `levee meta token` first.
 
 Examples:
   levee meta replace 2
-  levee meta replace 2 --url http://10.0.0.9:7400     at a new address")]
+  levee meta replace 2 --url https://10.0.0.9:7400     at a new address")]
     Replace {
         /// Its number
         id: u64,

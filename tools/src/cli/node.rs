@@ -22,6 +22,18 @@ pub enum Node {
         #[arg(value_parser = values::name)]
         name: String,
     },
+    /// Print a token with which a node can join once
+    #[command(after_help = "\
+Example, on the new node:
+  levee node token host-4 | install -m 0600 -o levee /dev/stdin /etc/levee/levee-stored.credentials")]
+    Token {
+        /// Name of the node
+        #[arg(value_parser = values::name)]
+        name: String,
+        /// How long the token can be used, at most 7d [default: 1h]
+        #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+        expires: Option<u64>,
+    },
     /// Move all data off a node before removing it
     #[command(after_help = "\
 Each copy is created on another node before the old one is deleted, so no volume is degraded. The node gets no new \

@@ -8,6 +8,12 @@ pub enum ClientError {
     /// No server took the request.
     #[error("cannot reach {what}: {reason}; is it running? ({hint})")]
     Unreachable { what: String, reason: String, hint: String },
+    /// No server has proven that it belongs to the cluster, so the token was not sent.
+    #[error(
+        "cannot trust {url}: {reason}; the token is for another cluster, or the CA was rotated: then give --ca-file \
+         the output of `levee security ca show`"
+    )]
+    Untrusted { url: String, reason: String },
     /// The request was sent and no answer came.
     #[error(
         "{url} did not answer: {reason}; the request may or may not have taken effect: check before repeating it \

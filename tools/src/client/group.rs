@@ -1,10 +1,9 @@
 //! The meta servers, each asked itself and all at once: one that does not answer costs no time.
 
-use super::http::http_client;
 use super::{ClientError, MetaClient};
 use crate::limits::{SURVEY_PAUSE, SURVEY_TIME, SURVEY_TIMEOUT};
 use levee_client::Failure;
-use levee_proto::api::ClusterInfo;
+use levee_proto::api::{ClusterInfo, ProblemKind};
 use std::time::Instant;
 use tokio::task::JoinSet;
 
@@ -19,7 +18,7 @@ pub struct Surveyed {
     pub id: Option<u64>,
     pub url: String,
     /// Or why there is none.
-    pub answer: Result<ClusterInfo, String>,
+    pub answer: Result<ClusterInfo, Failure>,
 }
 
 impl Survey {
@@ -52,20 +51,27 @@ impl MetaClient {
         }
     }
 
-    /// That no server answered.
+    /// That no server answered, or that they refuse this caller.
     pub fn nobody_answers(&self, survey: &Survey) -> ClientError {
-        let silent = survey.members.iter().filter_map(|m| Some((&m.url, m.answer.as_ref().err()?.clone())));
+        for member in &survey.members {
+            if let Err(Failure::Refused(problem, _)) = &member.answer
+                && matches!(problem.kind, ProblemKind::Unauthenticated | ProblemKind::Forbidden)
+            {
+                return ClientError::Problem(problem.clone());
+            }
+        }
+        let silent = survey.members.iter().filter_map(|m| Some((&m.url, m.answer.as_ref().err()?.to_string())));
         self.unreachable(&silent.collect::<Vec<_>>())
     }
 
     async fn look_round(&self) -> Survey {
-        let mut survey = Survey { members: ask(self.urls.clone()).await };
+        let mut survey = Survey { members: ask(&self.http, self.urls.clone()).await };
         let Some(best) = survey.best().cloned() else { return survey };
-        let named = best.members.iter().map(|member| member.url.trim_end_matches('/').to_string());
+        let named = best.members.iter().map(|member| self.addressed(&member.url));
         let others = named.filter(|url| survey.members.iter().all(|asked| asked.url != *url)).collect();
-        survey.members.extend(ask(others).await);
+        survey.members.extend(ask(&self.http, others).await);
         for asked in &mut survey.members {
-            let named = best.members.iter().find(|member| member.url.trim_end_matches('/') == asked.url);
+            let named = best.members.iter().find(|member| self.addressed(&member.url) == asked.url);
             asked.id = asked.answer.as_ref().ok().map(|info| info.member).or(named.map(|member| member.id));
         }
         // One may be known by several addresses.
@@ -83,7 +89,7 @@ impl MetaClient {
         }
         let mut found = 0;
         if self.urls.len() > 1 {
-            let mut asked = begin(self.urls.iter().cloned().enumerate());
+            let mut asked = begin(&self.http, self.urls.iter().cloned().enumerate());
             while let Some(Ok((index, _, answer))) = asked.join_next().await {
                 if answer.is_ok_and(|info| info.leader.is_some()) {
                     found = index;
@@ -96,27 +102,22 @@ impl MetaClient {
     }
 }
 
-type Asked = JoinSet<(usize, String, Result<ClusterInfo, String>)>;
+type Asked = JoinSet<(usize, String, Result<ClusterInfo, Failure>)>;
 
-fn begin(urls: impl Iterator<Item = (usize, String)>) -> Asked {
-    let http = http_client();
+fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, String)>) -> Asked {
     let mut asked = JoinSet::new();
     for (index, url) in urls {
         let request = http.get(format!("{url}/v1/cluster")).timeout(SURVEY_TIMEOUT);
         asked.spawn(async move {
-            let answer = levee_client::ask(request).await.map_err(|failure| match failure {
-                Failure::NotTaken(why) | Failure::Lost(why) | Failure::Unexpected(why) => why,
-                Failure::Refused(problem, _) if problem.status == 404 => problem.detail,
-                Failure::Refused(problem, _) => format!("status {}", problem.status),
-            });
-            let answer = answer.and_then(|body| serde_json::from_slice(&body).map_err(|e| e.to_string()));
+            let decode = |body: Vec<u8>| serde_json::from_slice(&body).map_err(|e| Failure::Unexpected(e.to_string()));
+            let answer = levee_client::ask(request).await.and_then(decode);
             (index, url, answer)
         });
     }
     asked
 }
 
-async fn ask(urls: Vec<String>) -> Vec<Surveyed> {
-    let answers = begin(urls.into_iter().enumerate()).join_all().await;
+async fn ask(http: &reqwest::Client, urls: Vec<String>) -> Vec<Surveyed> {
+    let answers = begin(http, urls.into_iter().enumerate()).join_all().await;
     answers.into_iter().map(|(_, url, answer)| Surveyed { id: None, url, answer }).collect()
 }

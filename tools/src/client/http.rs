@@ -1,13 +1,28 @@
 //! One request of the command line to one server, and what its failure means.
 
-use super::{ClientError, name};
+use super::{Access, ClientError, name};
 use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
 use levee_client::Failure;
 use reqwest::Method;
+use reqwest::header::{AUTHORIZATION, HeaderValue};
 use serde::Serialize;
 
-pub(super) fn http_client() -> reqwest::Client {
-    levee_client::http_client(CONNECT_TIMEOUT, name::headers())
+/// With `access`, every request carries the token: such a client must only be given URLs from [`addressed`].
+pub(super) fn http_client(access: Option<&Access>) -> reqwest::Client {
+    let mut headers = name::headers();
+    let Some(Access { token, authorities }) = access else {
+        return levee_client::http_client(CONNECT_TIMEOUT, headers);
+    };
+    if let Ok(mut bearer) = HeaderValue::try_from(format!("Bearer {}", token.0)) {
+        bearer.set_sensitive(true);
+        headers.insert(AUTHORIZATION, bearer);
+    }
+    levee_client::https_client(CONNECT_TIMEOUT, headers, levee_trust::tls::to_meta_servers(authorities.clone()))
+}
+
+/// A token is sent only over TLS, whatever the URL says.
+pub(super) fn addressed(url: &str, has_token: bool) -> String {
+    if has_token { levee_client::with_tls(url) } else { url.trim_end_matches('/').into() }
 }
 
 /// `key`: by which a change is known when it comes again.

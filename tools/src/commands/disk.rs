@@ -4,7 +4,7 @@ use super::lists::node_name;
 use super::node::wait_until_empty;
 use super::{forecast, loss};
 use crate::cli::{How, NewDisk};
-use crate::client::{AdminClient, ClientError, MetaClient, wait_for};
+use crate::client::{ClientError, MetaClient, wait_for};
 use crate::output::Output;
 use crate::values::DiskName;
 use anyhow::{Context, bail};
@@ -59,7 +59,7 @@ pub async fn add(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> 
 /// Has the node's daemon take the disk; answers when the meta servers know it.
 async fn take(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> anyhow::Result<DiskInfo> {
     let path = new.path.display().to_string();
-    let daemon = AdminClient::new(super::node::find(meta, node).await?.admin_url);
+    let daemon = meta.admin(&super::node::find(meta, node).await?);
     if new.force {
         out.confirm(async { Ok(format!("This deletes everything on {path} of {node}")) }).await?;
     }
@@ -162,7 +162,7 @@ async fn leave(meta: &MetaClient, disk: &DiskInfo, force: bool, out: &Output) ->
     if disk.replicas == 0
         && let Some(node) = nodes.iter().find(|node| node.id == disk.node && node.state == NodeState::Up)
     {
-        match AdminClient::new(node.admin_url.clone()).remove_disk(id).await {
+        match meta.admin(node).remove_disk(id).await {
             Ok(RemovedDisk { note, .. }) => then = note.map_or_else(String::new, |note| format!("{note}.")),
             Err(error) => out.note(&format!("levee: note: node {} did not release disk {id}: {error}", node.name)),
         }

@@ -1,6 +1,7 @@
 //! `levee doctor`: what is wrong, and what is being done about it.
 
 use super::group;
+use super::security::OPEN;
 use crate::client::MetaClient;
 use crate::errors::Found;
 use crate::output::Output;
@@ -11,6 +12,8 @@ use serde::Serialize;
 #[derive(Serialize)]
 struct Diagnosis<'h> {
     healthy: bool,
+    /// Whether callers without a credential are refused; unknown while there is no leader.
+    secured: Option<bool>,
     summary: &'h str,
     problems: Vec<&'h Condition>,
     /// What is under way or worth knowing, and no problem.
@@ -18,10 +21,15 @@ struct Diagnosis<'h> {
 }
 
 pub async fn doctor(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
-    let health = group::health(meta).await?;
+    let survey = meta.survey().await;
+    let (health, secured) = match survey.leader() {
+        Some(_) => (group::told(meta).await?, Some(meta.is_secured().await?)),
+        None => (group::without_leader(meta, &survey)?, None),
+    };
     let (notes, problems): (Vec<_>, Vec<_>) = health.conditions.iter().partition(|c| c.severity == Severity::Info);
-    let diagnosis = Diagnosis { healthy: health.healthy, summary: &health.summary, problems, notes };
-    out.result(&diagnosis, || group::describe(&health))?;
+    let diagnosis = Diagnosis { healthy: health.healthy, secured, summary: &health.summary, problems, notes };
+    let open = if secured == Some(false) { format!("Note     {OPEN}\n") } else { String::new() };
+    out.result(&diagnosis, || open + &group::describe(&health))?;
     match diagnosis.problems.len() {
         0 => Ok(()),
         1 => Err(Found("1 problem was found".into()).into()),

@@ -2,7 +2,7 @@
 
 use crate::cli;
 use crate::client::MetaClient;
-use crate::output::{Output, local};
+use crate::output::{Output, local, word};
 use levee_proto::api::{Event, EventPage, MAX_WAIT_MS, Severity};
 
 /// How long one request waits for something to happen: well within the time that it may take.
@@ -39,7 +39,7 @@ fn line(event: &Event) -> String {
         Severity::Warning => "WARNING ",
         Severity::Error => "ERROR ",
     };
-    let kind = serde_json::to_value(event.kind).ok().and_then(|v| v.as_str().map(String::from)).unwrap_or_default();
+    let kind = word(&event.kind);
     let subject = match (kind.as_str(), event.subject.as_str()) {
         ("cluster", "cluster") => kind,
         ("repair" | "capacity" | "rebalance" | "maintenance", "cluster") => format!("{kind}:"),

@@ -68,5 +68,5 @@ pub async fn find(meta: &MetaClient, name: &str) -> anyhow::Result<Gateway> {
     let nodes = meta.nodes().await?;
     let node = nodes.iter().find(|node| node.id == gateway.node);
     let node = node.with_context(|| format!("{}, which serves volume '{name}', is not known", gateway.node_name))?;
-    Ok(Gateway { client: AdminClient::new(node.admin_url.clone()), node: node.name.clone(), nodes })
+    Ok(Gateway { client: meta.admin(node), node: node.name.clone(), nodes })
 }

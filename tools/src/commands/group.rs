@@ -4,15 +4,6 @@ use crate::client::{ClientError, MetaClient, Survey, Surveyed};
 use levee_proto::api::{Condition, ConditionWord, EventKind, Health, ProblemKind, Severity};
 use levee_proto::units::show_time;
 
-/// How the cluster does, as its leader says; if there is none, what can be said of the meta servers themselves.
-pub async fn health(meta: &MetaClient) -> anyhow::Result<Health> {
-    let survey = meta.survey().await;
-    if survey.leader().is_some() {
-        return Ok(told(meta).await?);
-    }
-    Ok(without_leader(meta, &survey)?)
-}
-
 /// What the leader says.
 pub async fn told(meta: &MetaClient) -> crate::client::Result<Health> {
     match meta.health().await {

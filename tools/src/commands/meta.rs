@@ -11,9 +11,11 @@ use std::time::Duration;
 pub async fn run(command: &Meta, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     match command {
         Meta::List(how) => shown(how, async || list(meta, how, out).await).await,
+        Meta::Token { id, expires } => super::token::join(meta, Principal::Meta(*id), *expires, out).await,
         Meta::Add { url, waiting } => {
+            let url = meta.addressed(url);
             let members = meta.add_member(&AddMember { id: None, url: url.clone() }).await?;
-            let added = members.members.iter().find(|m| m.url == *url).map(|m| m.id);
+            let added = members.members.iter().find(|m| meta.addressed(&m.url) == url).map(|m| m.id);
             let id = added.ok_or_else(|| anyhow::anyhow!("the meta server at {url} is not in the group: try again"))?;
             wait_until_voter(meta, id, waiting.timeout, out).await
         }

@@ -1,6 +1,7 @@
 //! The commands that speak to a cluster, one file each.
 
 mod attach;
+mod audit;
 mod backup;
 mod backup_restore;
 mod backup_run;
@@ -18,6 +19,7 @@ mod image;
 mod job;
 mod latency;
 mod lists;
+mod login;
 mod loss;
 mod maintenance;
 mod meta;
@@ -28,9 +30,13 @@ mod qemu_probe;
 mod rebalance;
 mod redundancy;
 mod schedule;
+mod security;
+mod security_enable;
+mod security_steps;
 mod snapshot;
 mod status;
 mod temporary_attach;
+mod token;
 mod top;
 mod transfer;
 mod usage;
@@ -46,7 +52,7 @@ use crate::init;
 use crate::local;
 use crate::output::Output;
 use clap::CommandFactory;
-use levee_proto::api::{DiskState, StartMaintenance};
+use levee_proto::api::{DiskState, Principal, StartMaintenance};
 use serde_json::json;
 
 pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
@@ -55,7 +61,7 @@ pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Up(args) => local::up::up(args, &cluster::local_dir(global), out).await,
         Command::Down(args) => local::down::down(args, &cluster::local_dir(global), out).await,
         Command::Init(args) => match &args.command {
-            Some(InitCommand::Check(check)) => init::check::check(check, out).await,
+            Some(InitCommand::Check(check)) => init::check::check(check, global, out).await,
             None => init::write(&args.plan, out),
         },
         Command::Status => status::status(&cluster::connect(global)?, out).await,
@@ -77,6 +83,12 @@ pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Rebalance(command) => run_rebalance(command, &cli, out).await,
         Command::Maintenance(command) => run_maintenance(command, &cli, out).await,
         Command::Events(args) => events::events(&cluster::connect(global)?, args, out).await,
+        Command::Login => login::login(global, out).await,
+        Command::Logout => login::logout(out),
+        Command::Whoami => login::whoami(&cluster::connect(global)?, out).await,
+        Command::Token(command) => token::run(command, &cluster::connect(global)?, out).await,
+        Command::Security(command) => security::run(command, global, out).await,
+        Command::Audit { after } => audit::audit(&cluster::connect(global)?, *after, out).await,
         Command::Doctor => doctor::doctor(&cluster::connect(global)?, out).await,
         Command::Version => version::show(cluster::connect(global), out).await,
         Command::Completion { shell } => {
@@ -112,6 +124,7 @@ async fn run_node(command: &Node, cli: &Cli, out: &Output) -> anyhow::Result<()>
     match command {
         Node::List(how) => lists::shown(how, async || lists::nodes(&meta, how, out).await).await,
         Node::Show { name } => node::show(&meta, name, out).await,
+        Node::Token { name, expires } => token::join(&meta, Principal::Node(name.clone()), *expires, out).await,
         Node::Drain(args) => node::drain(&meta, args, out).await,
         Node::Undrain { name } => node::undrain(&meta, name, out).await,
         Node::Remove { name, force } => node::remove(&meta, name, *force, out).await,

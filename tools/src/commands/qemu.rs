@@ -4,6 +4,7 @@ use super::{qemu_probe, redundancy};
 use crate::cli::Qemu;
 use crate::client::MetaClient;
 use crate::errors::Found;
+use crate::login::given::TOKEN_VARIABLE;
 use crate::output::Output;
 use anyhow::Context;
 use levee_proto::api::{ServeState, VolumeInfo};
@@ -104,7 +105,7 @@ fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)
 fn start(command: &[OsString], out: &Output) -> anyhow::Result<()> {
     let (program, args) = command.split_first().context("the command is empty")?;
     let mut qemu = Command::new(program);
-    qemu.args(args);
+    qemu.args(args).env_remove(TOKEN_VARIABLE);
     if out.json {
         // Standard output has its one document already.
         qemu.stdout(std::io::stderr().as_fd().try_clone_to_owned()?);

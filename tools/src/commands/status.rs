@@ -2,6 +2,7 @@
 
 use super::lists::node_table;
 use super::redundancy;
+use super::security::OPEN;
 use super::{capacity, group};
 use crate::client::{MetaClient, Survey, Surveyed};
 use crate::errors::Found;
@@ -20,6 +21,8 @@ const MAX_SHOWN: usize = 10;
 #[derive(Serialize)]
 struct Status<'a> {
     cluster: String,
+    /// Whether callers without a credential are refused.
+    secured: bool,
     leader: u64,
     members: Vec<Member>,
     nodes: &'a [NodeInfo],
@@ -81,6 +84,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let (nodes, disks, volumes) = (meta.nodes().await?, meta.disks().await?, meta.volumes().await?);
     let status = Status {
         cluster: info.cluster.to_string(),
+        secured: meta.is_secured().await?,
         leader,
         members: survey.members.iter().filter(|asked| is_member(asked, info)).map(member).collect(),
         nodes: &nodes,
@@ -187,6 +191,7 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
         volumes.degraded,
         volumes.stalled,
     );
+    text.extend((!status.secured).then(|| format!("Security      {OPEN}\n")));
     text.extend(repair_line(&status.repair));
     let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());
     text.extend(detail.map(|detail| format!("Capacity      {detail}\n")));

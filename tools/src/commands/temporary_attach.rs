@@ -3,7 +3,7 @@
 use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
 use super::{diff, gateway, redundancy};
-use crate::client::{AdminClient, MetaClient};
+use crate::client::MetaClient;
 use crate::limits::DETACH_PATIENCE;
 use crate::signals::Signals;
 use crate::transfer::Job;
@@ -124,7 +124,7 @@ impl Borrow<'_> {
     /// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
     async fn node_here(&self) -> anyhow::Result<Option<String>> {
         for node in self.meta.nodes().await?.into_iter().filter(is_here) {
-            if AdminClient::new(node.admin_url).status().await.is_ok() {
+            if self.meta.admin(&node).status().await.is_ok() {
                 return Ok(Some(node.name));
             }
         }

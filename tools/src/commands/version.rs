@@ -1,6 +1,6 @@
 //! `levee version`.
 
-use crate::client::{AdminClient, MetaClient};
+use crate::client::MetaClient;
 use crate::output::Output;
 use levee_proto::api::NodeState;
 use serde::Serialize;
@@ -22,7 +22,7 @@ pub async fn show(meta: anyhow::Result<MetaClient>, out: &Output) -> anyhow::Res
         }
         for node in meta.nodes().await.unwrap_or_default() {
             let is_up = node.state == NodeState::Up;
-            let status = if is_up { AdminClient::new(node.admin_url).status().await.ok() } else { None };
+            let status = if is_up { meta.admin(&node).status().await.ok() } else { None };
             all.push(Version { name: node.name, version: status.and_then(|status| status.version) });
         }
     }

@@ -1,18 +1,65 @@
 //! The daemons' configuration of one host: the samples, with this host's values in them.
 
 use super::plan::{DiskSpec, Host, Plan};
+use crate::login::files::{CA_FILE, TOKEN_FILE};
+use levee_proto::api::Principal;
+use levee_trust::Founder;
 use std::path::PathBuf;
 
 const META_SAMPLE: &str = include_str!("../../../packaging/levee-metad.toml");
 const NODE_SAMPLE: &str = include_str!("../../../packaging/levee-stored.toml");
 pub const META_FILE: &str = "levee-metad.toml";
 pub const NODE_FILE: &str = "levee-stored.toml";
+pub const META_CREDENTIALS: &str = "levee-metad.credentials";
+pub const NODE_CREDENTIALS: &str = "levee-stored.credentials";
+/// Where the daemons of an installed host have their files.
+pub const CONFIG_DIR: &str = "/etc/levee";
+/// The users that the services run as.
+pub const META_USER: &str = "levee-meta";
+pub const NODE_USER: &str = "levee";
 
-pub fn of(plan: &Plan<'_>, host: &Host<'_>) -> Vec<(PathBuf, String)> {
+/// A file to be written.
+pub struct File {
+    pub path: PathBuf,
+    pub text: String,
+    /// Only its owner may read it.
+    pub is_secret: bool,
+}
+
+impl File {
+    pub fn public(path: impl Into<PathBuf>, text: String) -> File {
+        File { path: path.into(), text, is_secret: false }
+    }
+
+    fn secret(path: impl Into<PathBuf>, text: String) -> File {
+        File { path: path.into(), text, is_secret: true }
+    }
+}
+
+/// The credentials of all daemons and of the admin, from a new certificate authority.
+pub fn credentials(plan: &Plan<'_>) -> anyhow::Result<Vec<File>> {
+    let (founder, mut files) = (Founder::new()?, Vec::new());
+    for host in plan.hosts() {
+        let folder = PathBuf::from(&host.name);
+        if let Some(id) = host.member {
+            let own = founder.credentials(Principal::Meta(id as u64), &[host.address.to_string()])?;
+            files.push(File::secret(folder.join(META_CREDENTIALS), own.text().0));
+        }
+        if let Some(node) = host.node {
+            let own = founder.credentials(Principal::Node(node.name.clone()), &[])?;
+            files.push(File::secret(folder.join(NODE_CREDENTIALS), own.text().0));
+        }
+    }
+    files.push(File::secret(TOKEN_FILE, founder.admin.text().0 + "\n"));
+    files.push(File::public(CA_FILE, founder.founding.authority.certificate));
+    Ok(files)
+}
+
+pub fn of(plan: &Plan<'_>, host: &Host<'_>) -> Vec<File> {
     let mut files = Vec::new();
     let folder = PathBuf::from(&host.name);
     if let Some(id) = host.member {
-        files.push((folder.join(META_FILE), meta(plan, host, id)));
+        files.push(File::public(folder.join(META_FILE), meta(plan, host, id)));
     }
     if let Some(node) = host.node {
         let disks: Vec<_> = node.disks.iter().map(DiskSpec::option).collect();
@@ -28,7 +75,10 @@ pub fn of(plan: &Plan<'_>, host: &Host<'_>) -> Vec<(PathBuf, String)> {
         }
         set.extend(plan.zone(node).map(|zone| ("zone", text(zone))));
         set.extend(plan.rack(node).map(|rack| ("rack", text(rack))));
-        files.push((folder.join(NODE_FILE), fill(NODE_SAMPLE, &set)));
+        files.push(File::public(
+            folder.join(NODE_FILE),
+            fill(&with_credentials(plan, NODE_SAMPLE, NODE_CREDENTIALS), &set),
+        ));
     }
     files
 }
@@ -36,7 +86,16 @@ pub fn of(plan: &Plan<'_>, host: &Host<'_>) -> Vec<(PathBuf, String)> {
 fn meta(plan: &Plan<'_>, host: &Host<'_>, id: usize) -> String {
     let peers: Vec<_> = plan.meta_urls().iter().enumerate().map(|(i, url)| format!("{}={url}", i + 1)).collect();
     let listen = text(&plan.member(host.address).to_string());
-    fill(META_SAMPLE, &[("id", id.to_string()), ("listen", listen), ("peers", list(&peers))])
+    let sample = with_credentials(plan, META_SAMPLE, META_CREDENTIALS);
+    fill(&sample, &[("id", id.to_string()), ("listen", listen), ("peers", list(&peers))])
+}
+
+/// The sample with the option `credentials` set, or commented out for an open cluster.
+fn with_credentials(plan: &Plan<'_>, sample: &str, file: &str) -> String {
+    match plan.args.insecure {
+        true => sample.replace("\ncredentials = ", "\n#credentials = "),
+        false => fill(sample, &[("credentials", text(&format!("{CONFIG_DIR}/{file}")))]),
+    }
 }
 
 /// Puts values in the places that a sample has for them.
@@ -67,8 +126,8 @@ mod tests {
     #[test]
     fn every_value_has_a_place_in_the_samples() {
         for (sample, keys) in [
-            (META_SAMPLE, &["id", "listen", "peers"][..]),
-            (NODE_SAMPLE, &["name", "meta", "admin", "data", "disk", "zone", "rack"]),
+            (META_SAMPLE, &["id", "listen", "peers", "credentials"][..]),
+            (NODE_SAMPLE, &["name", "meta", "admin", "data", "disk", "zone", "rack", "credentials"]),
         ] {
             for key in keys {
                 let filled = fill(sample, &[(key, "\"set here\"".into())]);

@@ -3,6 +3,7 @@
 use crate::cli::InitPlan;
 use crate::errors::Usage;
 use crate::values;
+use levee_proto::api::INTERNAL_PORT_OFFSET;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -141,13 +142,15 @@ impl<'a> Plan<'a> {
             return refuse(format!("no --node is called {}: its zone or rack cannot be set", place.node));
         }
         let ports = args.node_port..=args.node_port.saturating_add(args.cores);
-        if ports.contains(&args.meta_port) || args.node_port.checked_add(args.cores).is_none() {
+        let collides = |offset| args.meta_port.checked_add(offset).is_none_or(|port| ports.contains(&port));
+        if collides(0) || collides(INTERNAL_PORT_OFFSET) || args.node_port.checked_add(args.cores).is_none() {
             return refuse(format!(
-                "nodes would use the ports {} to {}, the meta servers {}: choose others with --node-port and \
+                "nodes would use the ports {} to {}, the meta servers {} and {}: choose others with --node-port and \
                  --meta-port",
                 ports.start(),
                 ports.end(),
-                args.meta_port
+                args.meta_port,
+                u32::from(args.meta_port) + u32::from(INTERNAL_PORT_OFFSET)
             ));
         }
         Ok(Plan { args })
@@ -194,7 +197,8 @@ impl<'a> Plan<'a> {
     }
 
     pub fn meta_urls(&self) -> Vec<String> {
-        self.args.meta.iter().map(|address| format!("http://{}", self.member(*address))).collect()
+        let scheme = if self.args.insecure { "http" } else { "https" };
+        self.args.meta.iter().map(|address| format!("{scheme}://{}", self.member(*address))).collect()
     }
 
     pub fn notes(&self) -> Vec<String> {
@@ -208,6 +212,9 @@ impl<'a> Plan<'a> {
             notes.push(
                 "one meta server: while it is down, nothing can be changed, and its directory must not be lost".into(),
             );
+        }
+        if self.args.insecure {
+            notes.push("the cluster will be open to everybody who reaches it, until `levee security enable`".into());
         }
         notes
     }

@@ -1,6 +1,8 @@
 //! The page that says what to do with the files.
 
+use super::files::{META_CREDENTIALS, META_USER, NODE_CREDENTIALS, NODE_USER};
 use super::plan::{DiskSpec, Host, Plan, is_device};
+use levee_proto::api::INTERNAL_PORT_OFFSET;
 use std::fmt::Write;
 
 pub fn page(plan: &Plan<'_>) -> String {
@@ -13,11 +15,9 @@ pub fn page(plan: &Plan<'_>) -> String {
         // Writing to a String does not fail.
         let _ = writeln!(page, "| `{}` | {} | {} |", host.name, host.address, units(host).join(", "));
     }
+    page.push_str(&installation(plan));
     page.push_str(
-        "\n## 1. On every host\n\n\
-         Install the package, copy the host's files from its directory, and check whether the host is ready:\n\n\
-         ```\napt install ./levee_*.deb\ninstall -m 0644 -t /etc/levee DIRECTORY/*.toml\nlevee init check\n```\n\n\
-         ## 2. Disks\n\n\
+        "## 2. Disks\n\n\
          **All data on these disks is lost.** Check each name, then run each line once:\n\n",
     );
     for host in hosts.iter().filter(|host| host.node.is_some_and(|node| !node.disks.is_empty())) {
@@ -28,9 +28,10 @@ pub fn page(plan: &Plan<'_>) -> String {
         let names: Vec<_> = hosts.iter().filter(|h| units(h).contains(&unit)).map(|h| h.name.as_str()).collect();
         let _ = write!(page, "Every {what} ({}):\n\n```\nsystemctl enable --now {unit}\n```\n\n", names.join(", "));
     }
+    let login = if plan.args.insecure { "" } else { "levee login --token-file admin.token\n" };
     let _ = write!(
         page,
-        "## 4. Verification\n\n```\nexport LEVEE_CLUSTER={}\nlevee status\nlevee doctor\n```\n\n\
+        "## 4. Verification\n\n```\nexport LEVEE_CLUSTER={}\n{login}levee status\nlevee doctor\n```\n\n\
          All meta servers answer, one of them leads, and all nodes are up. Then, on {node}, for its guests:\n\n\
          ```\nadduser libvirt-qemu levee        # QEMU's user may use the volumes' sockets; restart libvirtd after it\n\
          levee volume create vm1 --size 10G\nlevee volume attach vm1 --node {node}\nlevee qemu vm1\n```\n\n\
@@ -39,7 +40,38 @@ pub fn page(plan: &Plan<'_>) -> String {
         plan.meta_urls().join(","),
         node = hosts.iter().find_map(|host| host.node).map_or("a node", |node| node.name.as_str()),
     );
+    if !plan.args.insecure {
+        page.push_str(SECRETS);
+    }
     page
+}
+
+const SECRETS: &str = "\n## 5. Secrets\n\n\
+    Keep `admin.token` in a safe place, and give each person and program a token of its own: see\n\
+    `levee token create --help`. The dashboard at each meta server's URL takes the same tokens; browsers and\n\
+    Prometheus verify it with `ca.pem`.\n\n\
+    Delete the `*.credentials` files here, and the copies that you made on the way to the hosts. Those of the meta\n\
+    servers contain the key of the cluster's certificate authority. Hosts that are added later join with a token from\n\
+    `levee node token` or `levee meta token`.\n";
+
+fn installation(plan: &Plan<'_>) -> String {
+    let mut text = String::from(
+        "\n## 1. On every host\n\n\
+         Install the package, copy the host's files from its directory, and check whether the host is ready:\n\n\
+         ```\napt install ./levee_*.deb\ninstall -m 0644 -t /etc/levee DIRECTORY/*.toml\n",
+    );
+    if plan.args.insecure {
+        return text + "levee init check\n```\n\n";
+    }
+    for (user, file, what) in [(META_USER, META_CREDENTIALS, "meta server"), (NODE_USER, NODE_CREDENTIALS, "node")] {
+        let _ = writeln!(text, "install -m 0600 -o {user} -t /etc/levee DIRECTORY/{file}    # on a {what}");
+    }
+    let (api, internal) = (plan.args.meta_port, plan.args.meta_port + INTERNAL_PORT_OFFSET);
+    format!(
+        "{text}levee init check\n```\n\n\
+         The directories contain private keys: give each host only its own, over a secure channel such as scp.\n\
+         Operators reach the meta servers on port {api}, and daemons reach them on port {internal}.\n\n"
+    )
 }
 
 fn units(host: &Host<'_>) -> Vec<&'static str> {

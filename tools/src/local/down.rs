@@ -6,6 +6,7 @@ use super::plan;
 use super::process::{Identity, PidFile};
 use crate::cli::Down;
 use crate::limits::{KILL_TIMEOUT, POLL_PAUSE};
+use crate::login::files::{CA_FILE, PROGRESS_FILE, TOKEN_FILE};
 use crate::output::Output;
 use anyhow::Context;
 use levee_proto::units::{counted, show_size};
@@ -169,8 +170,10 @@ fn destroy(layout: &Layout, file: &ClusterFile, out: &Output) -> anyhow::Result<
     for folder in [layout.logs(), layout.sockets(), layout.pids()] {
         remove_tree(&folder)?;
     }
-    let path = layout.cluster_file();
-    std::fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
+    let credentials = [TOKEN_FILE, CA_FILE, PROGRESS_FILE].map(|name| layout.root.join(name));
+    for path in credentials.into_iter().filter(|path| path.exists()).chain([layout.cluster_file()]) {
+        std::fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
+    }
     match std::fs::remove_dir(&layout.root) {
         Err(e) if e.kind() == ErrorKind::DirectoryNotEmpty => {
             out.note(&format!("{} is left, because it holds other files too", layout.root.display()));

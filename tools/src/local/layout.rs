@@ -55,6 +55,16 @@ impl Layout {
     pub fn state(&self, daemon: &str) -> PathBuf {
         self.root.join(daemon)
     }
+
+    pub fn create_state(&self, daemon: &str) -> anyhow::Result<()> {
+        let state = self.state(daemon);
+        std::fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))
+    }
+
+    /// The file for a daemon's option `--credentials`.
+    pub fn seed(&self, daemon: &str) -> PathBuf {
+        self.state(daemon).join("first.credentials")
+    }
 }
 
 /// What the cluster consists of.
@@ -72,6 +82,14 @@ pub struct ClusterFile {
     /// For the meta servers, seconds; absent: their own default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repair_after: Option<u64>,
+    /// Whether daemons and commands use credentials. Clusters of earlier versions are open.
+    #[serde(default)]
+    pub secured: bool,
+    #[serde(default)]
+    pub trusted_network: bool,
+    /// Absolute paths outside the directory that nodes may format.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allow_format: Vec<PathBuf>,
     /// The programs that were started last.
     #[serde(default)]
     pub binaries: Option<Binaries>,
@@ -119,19 +137,11 @@ impl Meta {
     pub fn listen(&self) -> String {
         self.place.with_port(self.port)
     }
-
-    pub fn url(&self) -> String {
-        format!("http://{}", self.listen())
-    }
 }
 
 impl Node {
     pub fn admin(&self) -> String {
         self.place.with_port(self.admin_port)
-    }
-
-    pub fn admin_url(&self) -> String {
-        format!("http://{}", self.admin())
     }
 
     pub fn data(&self) -> Vec<String> {
@@ -151,6 +161,9 @@ impl ClusterFile {
             metas: Vec::new(),
             nodes: Vec::new(),
             repair_after: None,
+            secured: false,
+            trusted_network: false,
+            allow_format: Vec::new(),
             binaries: None,
         };
         file.metas = (1..=shape.metas)
@@ -238,8 +251,13 @@ impl ClusterFile {
         write_atomically(&path, &text).with_context(|| format!("cannot write {}", path.display()))
     }
 
+    /// The URL of the daemon that listens at this address.
+    pub fn url(&self, address: &str) -> String {
+        format!("{}://{address}", if self.secured { "https" } else { "http" })
+    }
+
     pub fn meta_urls(&self) -> Vec<String> {
-        self.metas.iter().map(Meta::url).collect()
+        self.metas.iter().map(|meta| self.url(&meta.listen())).collect()
     }
 
     /// All daemons, meta servers first.

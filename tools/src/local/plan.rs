@@ -9,6 +9,7 @@ use crate::client::wait_for;
 use crate::errors::Usage;
 use crate::limits::{KILL_TIMEOUT, PORT_TIMEOUT};
 use anyhow::Context;
+use levee_proto::api::{INTERNAL_PORT_OFFSET, Principal};
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -33,9 +34,24 @@ pub struct Daemon {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Answers the API at this URL.
-    Meta { id: u64, url: String },
-    /// Answers admin requests at this URL.
-    Node { admin: String },
+    Meta {
+        id: u64,
+        url: String,
+    },
+    Node,
+}
+
+impl Daemon {
+    pub fn is_meta(&self) -> bool {
+        self.role != Role::Node
+    }
+
+    pub fn principal(&self) -> Principal {
+        match self.role {
+            Role::Meta { id, .. } => Principal::Meta(id),
+            Role::Node => Principal::Node(self.name.clone()),
+        }
+    }
 }
 
 /// The desired state of the cluster: that of the directory, or a new one; grown if more nodes are asked for.
@@ -50,8 +66,14 @@ pub fn cluster(args: &Up, existing: Option<ClusterFile>) -> anyhow::Result<Clust
             disks_per_node: args.disks_per_node.unwrap_or(1),
             disk_size: args.disk_size.unwrap_or(DEFAULT_DISK_SIZE),
         };
-        return Ok(ClusterFile::new(shape, args.network.as_ref())?);
+        let mut file = ClusterFile::new(shape, args.network.as_ref())?;
+        file.secured = !args.insecure;
+        return Ok(file);
     };
+    if args.insecure && file.secured {
+        let detail = "this cluster is secured, and cannot be opened: leave --insecure out, or use another --dir";
+        return Err(Usage(detail.into()).into());
+    }
     let here = file.metas.len() as u64;
     refuse_change("--metas", metas.map(u64::from), here)?;
     refuse_change("--base-port", args.base_port.map(u64::from), file.base_port.into())?;
@@ -115,7 +137,13 @@ fn is_program(path: &Path) -> bool {
 pub fn daemons(file: &ClusterFile, binaries: &Binaries, layout: &Layout) -> Vec<Daemon> {
     let metas = file.metas.iter().map(|meta| meta_daemon(meta, file, binaries, layout));
     let nodes = file.nodes.iter().map(|node| node_daemon(node, file, binaries, layout));
-    metas.chain(nodes).collect()
+    let mut all: Vec<Daemon> = metas.chain(nodes).collect();
+    if file.secured {
+        for daemon in &mut all {
+            daemon.args.extend(["--credentials".into(), layout.seed(&daemon.name).into()]);
+        }
+    }
+    all
 }
 
 fn meta_daemon(meta: &Meta, file: &ClusterFile, binaries: &Binaries, layout: &Layout) -> Daemon {
@@ -123,7 +151,7 @@ fn meta_daemon(meta: &Meta, file: &ClusterFile, binaries: &Binaries, layout: &La
     args.extend(["--listen".into(), meta.listen().into()]);
     args.extend(["--dir".into(), layout.state(&meta.name).into()]);
     if file.metas.len() > 1 {
-        let peers: Vec<_> = file.metas.iter().map(|peer| format!("{}={}", peer.id, peer.url())).collect();
+        let peers: Vec<_> = file.metas.iter().map(|peer| format!("{}={}", peer.id, file.url(&peer.listen()))).collect();
         args.extend(["--peers".into(), peers.join(",").into()]);
     }
     if let Some(seconds) = file.repair_after {
@@ -133,8 +161,11 @@ fn meta_daemon(meta: &Meta, file: &ClusterFile, binaries: &Binaries, layout: &La
         name: meta.name.clone(),
         program: binaries.metad.clone(),
         args,
-        ports: vec![meta.port],
-        role: Role::Meta { id: meta.id.into(), url: meta.url() },
+        ports: [meta.port]
+            .into_iter()
+            .chain(meta.port.checked_add(INTERNAL_PORT_OFFSET).filter(|_| file.secured))
+            .collect(),
+        role: Role::Meta { id: meta.id.into(), url: file.url(&meta.listen()) },
         place: meta.place.clone(),
     }
 }
@@ -149,12 +180,16 @@ fn node_daemon(node: &Node, file: &ClusterFile, binaries: &Binaries, layout: &La
     args.extend(["--admin".into(), node.admin().into()]);
     args.extend(["--data".into(), node.data().join(",").into()]);
     args.extend(["--sockets".into(), layout.sockets().into()]);
+    for path in [&layout.root].into_iter().chain(&file.allow_format) {
+        args.extend(["--allow-format".into(), path.into()]);
+    }
+    args.extend(file.trusted_network.then(|| "--trusted-network".into()));
     Daemon {
         name: node.name.clone(),
         program: binaries.stored.clone(),
         args,
         ports: std::iter::once(node.admin_port).chain(node.data_ports.iter().copied()).collect(),
-        role: Role::Node { admin: node.admin_url() },
+        role: Role::Node,
         place: node.place.clone(),
     }
 }

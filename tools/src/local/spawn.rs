@@ -1,5 +1,6 @@
 //! Starting a daemon in a session of its own, so that neither the terminal's Ctrl-C nor its end reaches it.
 
+use crate::login::given::TOKEN_VARIABLE;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -14,6 +15,7 @@ pub fn detached(program: &Path, args: &[OsString], log: &Path, namespace: Option
     let log = OpenOptions::new().create(true).append(true).open(log)?;
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).current_dir("/");
+    command.env_remove(TOKEN_VARIABLE);
     // SAFETY: `enter` and `leave_parent` make three system calls and nothing else between fork and exec.
     unsafe {
         command.pre_exec(move || {

@@ -5,11 +5,11 @@ use super::layout::{ClusterFile, Layout};
 use super::plan::{Daemon, Role};
 use super::process::{Identity, PidFile};
 use super::spawn;
-use crate::client::{AdminClient, MetaClient};
+use crate::client::{self, Access, MetaClient};
 use crate::limits::*;
 use anyhow::Context;
 use indicatif::ProgressBar;
-use levee_proto::api::NodeState;
+use levee_proto::api::{NodeState, ProblemKind};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::io::{Read, Seek, SeekFrom};
@@ -28,14 +28,23 @@ pub struct Started {
 pub struct Start {
     layout: Layout,
     pub started: Vec<Started>,
+    /// None for an open cluster.
+    pub access: Option<Access>,
+    /// Whether the cluster has refused the token. It is left running, because only then can a new token be made.
+    pub is_refused: bool,
 }
 
 impl Start {
     pub fn new(layout: &Layout) -> Start {
-        Start { layout: layout.clone(), started: Vec::new() }
+        Start { layout: layout.clone(), started: Vec::new(), access: None, is_refused: false }
+    }
+
+    pub fn client(&self, urls: &[String]) -> MetaClient {
+        MetaClient::new(urls, "`levee up` starts all daemons that are missing", self.access.as_ref())
     }
 
     pub fn launch(&mut self, daemon: Daemon) -> anyhow::Result<()> {
+        self.layout.create_state(&daemon.name)?;
         let log = self.layout.log(&daemon.name);
         let log_start = std::fs::metadata(&log).map_or(0, |meta| meta.len());
         let child = spawn::detached(&daemon.program, &daemon.args, &log, daemon.place.namespace_file().as_deref())
@@ -88,14 +97,18 @@ impl Start {
     }
 
     /// The first daemon that is not ready yet, and why.
-    async fn not_ready(&self, file: &ClusterFile) -> Option<(String, String)> {
+    async fn not_ready(&mut self, file: &ClusterFile) -> Option<(String, String)> {
+        let any = self.client(&file.meta_urls());
         for started in &self.started {
             let reason = match &started.daemon.role {
-                Role::Meta { id, url } => meta_not_ready(*id, url).await,
-                Role::Node { admin } => node_not_ready(&started.daemon.name, admin, file).await,
+                Role::Meta { id, url } => meta_not_ready(*id, url, &self.client(std::slice::from_ref(url))).await,
+                Role::Node => node_not_ready(&started.daemon.name, &any).await,
             };
-            if let Some(reason) = reason {
-                return Some((started.daemon.name.clone(), reason));
+            match reason {
+                Ok(None) => {}
+                Ok(Some(reason)) => return Some((started.daemon.name.clone(), reason)),
+                Err(e) if e.is(ProblemKind::Unauthenticated) => self.is_refused = true,
+                Err(e) => return Some((started.daemon.name.clone(), e.to_string())),
             }
         }
         None
@@ -126,27 +139,24 @@ impl Start {
     }
 }
 
-async fn meta_not_ready(id: u64, url: &str) -> Option<String> {
-    match MetaClient::new(vec![url.into()], "it is being started".into()).cluster().await {
-        Ok(cluster) if cluster.member != id => Some(format!("{url} is answered by meta server {}", cluster.member)),
-        Ok(cluster) if cluster.leader.is_none() => Some("the meta servers have no leader".into()),
-        Ok(_) => None,
-        Err(e) => Some(e.to_string()),
-    }
+async fn meta_not_ready(id: u64, url: &str, meta: &MetaClient) -> client::Result<Option<String>> {
+    Ok(match meta.cluster().await? {
+        cluster if cluster.member != id => Some(format!("{url} is answered by meta server {}", cluster.member)),
+        cluster => cluster.leader.is_none().then(|| "the meta servers have no leader".into()),
+    })
 }
 
-async fn node_not_ready(name: &str, admin: &str, file: &ClusterFile) -> Option<String> {
-    match AdminClient::new(admin).status().await {
-        Ok(status) if status.name != name => return Some(format!("{admin} is answered by {}", status.name)),
-        Ok(status) if status.node.is_none() => return Some("it has not registered with the meta server".into()),
-        Ok(_) => {}
-        Err(e) => return Some(e.to_string()),
-    }
-    match MetaClient::new(file.meta_urls(), "it is being started".into()).nodes().await {
-        Ok(nodes) if nodes.iter().any(|node| node.name == name && node.state == NodeState::Up) => None,
-        Ok(_) => Some("the meta server gets no heartbeat from it".into()),
+async fn node_not_ready(name: &str, meta: &MetaClient) -> client::Result<Option<String>> {
+    const UNREGISTERED: &str = "it has not registered with the meta server";
+    let nodes = meta.nodes().await?;
+    let Some(node) = nodes.iter().find(|node| node.name == name) else { return Ok(Some(UNREGISTERED.into())) };
+    Ok(match meta.admin(node).status().await {
+        Ok(status) if status.name != name => Some(format!("{} is answered by {}", node.admin_url, status.name)),
+        Ok(status) if status.node.is_none() => Some(UNREGISTERED.into()),
+        Ok(_) if node.state != NodeState::Up => Some("the meta server gets no heartbeat from it".into()),
+        Ok(_) => None,
         Err(e) => Some(e.to_string()),
-    }
+    })
 }
 
 /// The last thing that a log says after position `start`.

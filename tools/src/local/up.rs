@@ -6,10 +6,11 @@ use super::lock::Lock;
 use super::plan::{self, Daemon};
 use super::process::PidFile;
 use super::start::Start;
-use super::{disks, layout::Binaries};
+use super::{credentials, disks, layout::Binaries};
 use crate::cli::Up;
 use crate::errors::Found;
-use crate::limits::{MAX_SOCKET_PATH, SOCKET_NAME_ROOM};
+use crate::limits::{MAX_SOCKET_PATH, REVOCATION_GLANCE, SOCKET_NAME_ROOM};
+use crate::login::files::{CA_FILE, TOKEN_FILE};
 use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::Context;
@@ -22,6 +23,7 @@ struct Report {
     dir: String,
     /// For `--cluster`.
     url: String,
+    secured: bool,
     metas: Vec<MetaReport>,
     nodes: Vec<NodeReport>,
     /// Daemons that this command started.
@@ -63,6 +65,13 @@ pub async fn up(args: &Up, dir: &Path, out: &Output) -> anyhow::Result<()> {
         }
     };
     bar.finish_and_clear();
+    if start.is_refused {
+        out.note(&format!(
+            "warning: {} is missing or no longer valid, so the daemons may not be ready yet: put a new admin token \
+             there; see `levee-metad admin-token --help`",
+            layout.root.join(TOKEN_FILE).display()
+        ));
+    }
     let kept = keeper::running(&layout)?;
     let stay = !args.detach && kept.is_none();
     if stay {
@@ -90,6 +99,10 @@ struct Plan {
 async fn make_plan(args: &Up, layout: &Layout) -> anyhow::Result<Plan> {
     let mut file = plan::cluster(args, ClusterFile::load(layout)?)?;
     file.repair_after = args.repair_after.or(file.repair_after);
+    file.trusted_network = args.trusted_network.unwrap_or(file.trusted_network);
+    if !args.allow_format.is_empty() {
+        file.allow_format = args.allow_format.iter().map(std::path::absolute).collect::<Result<_, _>>()?;
+    }
     plan::check_names(&file, &args.names)?;
     let binaries = plan::find_binaries()?;
     file.binaries = Some(binaries.clone());
@@ -123,14 +136,41 @@ async fn bring_up(
         bar.set_message(format!("formatting {}", disk.display()));
         disks::format(disk, &file, &binaries).await?;
     }
+    let is_new = file.secured && credentials::is_new(layout, &file);
+    if is_new {
+        credentials::found(layout, &plan::daemons(&file, &binaries, layout))?;
+    }
+    if file.secured {
+        start.access = Some(credentials::access(layout, &file)?);
+    }
+    bar.set_message("starting");
+    // Daemons that may need a join token wait for the meta servers.
+    let mut later = Vec::new();
     for daemon in missing {
-        bar.set_message(format!("starting {}", daemon.name));
-        let state = layout.state(&daemon.name);
-        std::fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))?;
-        start.launch(daemon)?;
+        match !file.secured || is_new || daemon.is_meta() && !credentials::must_join(layout, &file, &daemon, None)? {
+            true => start.launch(daemon)?,
+            false => later.push(daemon),
+        }
     }
     start.wait(&file, args.timeout, bar).await?;
+    if !later.is_empty() {
+        admit(later, layout, &file, start).await?;
+        start.wait(&file, args.timeout, bar).await?;
+    }
     Ok(file)
+}
+
+/// Starts daemons of a secured cluster, with join tokens for those that have no valid certificate.
+async fn admit(daemons: Vec<Daemon>, layout: &Layout, file: &ClusterFile, start: &mut Start) -> anyhow::Result<()> {
+    let meta = start.client(&file.meta_urls());
+    let info = tokio::time::timeout(REVOCATION_GLANCE, meta.security()).await.ok().and_then(Result::ok);
+    for daemon in daemons {
+        if credentials::must_join(layout, file, &daemon, info.as_ref())? {
+            credentials::invite(layout, &daemon, &meta).await?;
+        }
+        start.launch(daemon)?;
+    }
+    Ok(())
 }
 
 /// Refuses a directory that is used for something else.
@@ -173,13 +213,13 @@ fn report(layout: &Layout, file: &ClusterFile, start: &Start) -> anyhow::Result<
     let pid = |name: &str| PidFile::of(layout, name).running().map(|found| found.map(|identity| identity.pid));
     let mut metas = Vec::new();
     for meta in &file.metas {
-        metas.push(MetaReport { name: meta.name.clone(), url: meta.url(), pid: pid(&meta.name)? });
+        metas.push(MetaReport { name: meta.name.clone(), url: file.url(&meta.listen()), pid: pid(&meta.name)? });
     }
     let mut nodes = Vec::new();
     for node in &file.nodes {
         nodes.push(NodeReport {
             name: node.name.clone(),
-            admin_url: node.admin_url(),
+            admin_url: file.url(&node.admin()),
             pid: pid(&node.name)?,
             disks: node.disks.iter().map(|disk| layout.root.join(disk).display().to_string()).collect(),
         });
@@ -187,6 +227,7 @@ fn report(layout: &Layout, file: &ClusterFile, start: &Start) -> anyhow::Result<
     Ok(Report {
         dir: layout.root.display().to_string(),
         url: file.meta_urls().join(","),
+        secured: file.secured,
         metas,
         nodes,
         started: start.started.iter().map(|started| started.daemon.name.clone()).collect(),
@@ -202,11 +243,18 @@ fn describe(report: &Report, args: &Up) -> String {
     let stop = if args.detach { format!("levee down --dir {}", report.dir) } else { "Ctrl-C".into() };
     // The default folder is found without being named.
     let named = if args_need_dir(&report.dir) { format!(" --dir {}", report.dir) } else { String::new() };
+    let (dir, dashboard) = (&report.dir, report.url.split(',').next().unwrap_or_default());
+    let login = match report.secured {
+        true => format!("log in with the token in {dir}/{TOKEN_FILE}; the CA for your browser is {CA_FILE} beside it"),
+        false => format!("the cluster is open to everybody who reaches it: `levee{named} security enable` secures it"),
+    };
     format!(
         "Started       {started}\n\
          Meta servers  {} running: {}\n\
          Nodes         {} running\n\
          Directory     {}\n\
+         Dashboard     {dashboard}/\n\
+         \x20             {login}\n\
          Next          levee{named} volume create vm1 --size 10G\n\
          \x20             levee{named} volume attach vm1\n\
          \x20             levee{named} qemu vm1\n\

@@ -2,6 +2,7 @@
 
 use crate::support::ports::{self, Ports};
 use crate::support::{Ran, built, careful, levee};
+use levee_perf::http::Endpoint;
 use levee_perf::process::daemons_of;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -136,7 +137,16 @@ impl Cluster {
     }
 
     pub fn meta_url(&self, id: u16) -> String {
-        format!("http://127.0.0.1:{}", self.ports.base + id - 1)
+        format!("https://127.0.0.1:{}", self.ports.base + id - 1)
+    }
+
+    /// The metrics of a node, or else of the first meta server.
+    pub fn metrics(&self, node: Option<&str>) -> String {
+        let meta = Endpoint::of_cluster(&self.dir, &self.meta_url(1)).unwrap();
+        let daemon = node.map(|node| meta.daemon(node).unwrap());
+        let answer = daemon.unwrap_or(meta).ask("GET", "/metrics", "", PATIENCE).unwrap();
+        assert_eq!(answer.status, 200, "{}", answer.text());
+        answer.text().into()
     }
 
     /// Asks again until the answer is there.

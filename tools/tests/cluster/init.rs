@@ -35,13 +35,14 @@ fn start(daemons: &mut Daemons, dir: &Path, host: &str, name: &str) {
         command.arg("run").arg("--sockets").arg(dir.join(format!("run-{host}")));
     }
     command.arg("--config").arg(dir.join("cluster").join(host).join(format!("{name}.toml")));
+    command.arg("--credentials").arg(dir.join("cluster").join(host).join(format!("{name}.credentials")));
     command.arg("--dir").arg(dir.join(format!("{name}-{host}")));
     command.env_remove("LEVEE_CLUSTER").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
     daemons.0.push(command.spawn().unwrap_or_else(|e| panic!("{name}: {e}")));
 }
 
 fn ask(dir: &Path, args: &[&str]) -> Ran {
-    Ran::of(levee(built(), dir).args(args).arg("--json"))
+    Ran::of(levee(built(), dir).env("LEVEE_TOKEN_FILE", dir.join("cluster/admin.token")).args(args).arg("--json"))
 }
 
 /// Repeats a command until its answer is as wanted.

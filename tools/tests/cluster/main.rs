@@ -21,6 +21,7 @@ mod operations;
 mod readers;
 mod repair;
 mod resize;
+mod security;
 mod shared_reads;
 mod slips;
 mod snapshots;

@@ -15,6 +15,7 @@ fn second_daemon(cluster: &Cluster, name: &str, dir: &Path) -> Output {
     let mut command = Command::new(built().with_file_name("levee-stored"));
     command.args(["run", "--name", name, "--meta", &cluster.meta_url(1)]);
     command.args(["--admin", "127.0.0.1:0", "--data", "127.0.0.1:0"]);
+    command.arg("--credentials").arg(cluster.dir.join(name).join("credentials.json"));
     command.arg("--dir").arg(dir.join("state")).arg("--sockets").arg(dir.join("run"));
     command.stdin(Stdio::null()).output().unwrap()
 }

@@ -1,10 +1,8 @@
 //! Many clones of one snapshot on one host, read at once.
 
-use crate::cluster::{Cluster, PATIENCE};
+use crate::cluster::Cluster;
 use crate::guest::{BLOCK, Guest};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -15,14 +13,8 @@ const CLONES: usize = 16;
 const DATA: u64 = 2 * MIB;
 
 /// Values of a daemon's metrics, by name and labels.
-fn metrics(cluster: &Cluster, node: usize) -> BTreeMap<String, f64> {
-    let up = cluster.ok(&["up", "--detach"]);
-    let url = up["nodes"][node]["admin_url"].as_str().unwrap();
-    let mut link = TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
-    link.set_read_timeout(Some(PATIENCE)).unwrap();
-    link.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut text = String::new();
-    link.read_to_string(&mut text).unwrap();
+fn metrics(cluster: &Cluster, node: &str) -> BTreeMap<String, f64> {
+    let text = cluster.metrics(Some(node));
     let lines = text.lines().filter_map(|line| line.rsplit_once(' '));
     lines.filter_map(|(name, value)| Some((name.to_string(), value.parse().ok()?))).collect()
 }
@@ -56,7 +48,7 @@ fn what_clones_have_in_common_is_read_once() {
         }
     });
     println!("read by all after {:?}", begun.elapsed());
-    let metrics = metrics(&cluster, 0);
+    let metrics = metrics(&cluster, "node-1");
     let (hits, waits, misses) = (blocks(&metrics, "hit"), blocks(&metrics, "wait"), blocks(&metrics, "miss"));
     println!("{hits} blocks remembered, {waits} waited for, {misses} read");
     assert_eq!(misses, (DATA + MIB) as f64 / BLOCK as f64);

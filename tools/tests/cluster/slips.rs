@@ -103,7 +103,7 @@ const WRONG: &[(&str, i32, &[&str])] = &[
     ("maintenance stop --node node-1", 1, &["no maintenance window of node node-1"]),
     ("maintenance start --for soon", 2, &["not a duration"]),
     ("meta remove 9", 1, &["no meta server 9"]),
-    ("meta add ftp://x", 2, &["http://HOST:PORT"]),
+    ("meta add ftp://x", 2, &["https://HOST:PORT"]),
     ("cluster limits --warn 200%", 2, &["1% to 100%"]),
     ("events --kind disc", 2, &["use cluster, member, node, disk"]),
     ("qemu empty", 1, &["is not attached"]),
@@ -199,6 +199,7 @@ fn a_terminal_is_asked(cluster: &Cluster) {
         format!("'{}' --cluster {} volume delete clone", crate::support::built().display(), cluster.meta_url(1));
     for (answer, deleted) in [("\n", false), ("n\n", false), ("y\n", true)] {
         let mut script = Command::new("script");
+        script.env("LEVEE_TOKEN_FILE", cluster.dir.join("admin.token"));
         script.args(["-qec", &delete, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut terminal = script.spawn().unwrap();
         let mut keys = terminal.stdin.take().unwrap();

@@ -3,21 +3,10 @@
 use crate::cluster::Cluster;
 use crate::guest::Guest;
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;
 
 const MIB: u64 = 1 << 20;
-
-fn metrics(cluster: &Cluster) -> String {
-    let url = cluster.meta_url(1);
-    let mut connection = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
-    connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    connection.read_to_string(&mut answer).unwrap();
-    answer
-}
 
 /// Whether `doctor` names this, and how bad it is.
 fn severity(cluster: &Cluster, word: &str, subject: &str) -> Option<String> {
@@ -60,7 +49,7 @@ fn a_guest_that_waits_is_seen_by_everybody() {
     let status = cluster.ok(&["status"]);
     assert_eq!((&status["volumes"]["stalled"], status["health"]["healthy"].as_bool()), (&Value::from(1), Some(false)));
     assert!(cluster.ok(&["top"])["redundancy"]["stalled_volumes"] == 1);
-    let text = metrics(&cluster);
+    let text = cluster.metrics(None);
     let stalled = text.lines().find(|l| l.starts_with("levee_volume_stalled_requests{volume=\"vol\"}"));
     assert!(stalled.is_some_and(|line| !line.ends_with(" 0")), "{stalled:?}");
     assert!(

@@ -1,5 +1,6 @@
 //! Base ports for clusters of tests, which may run at the same time.
 
+use levee_proto::api::INTERNAL_PORT_OFFSET;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::File;
 use std::net::TcpListener;
@@ -36,7 +37,7 @@ pub fn reserve(clean_up: impl Fn(u16)) -> Ports {
 
 /// The ports that the largest cluster of the tests would use.
 pub fn cluster_ports(base: u16) -> impl Iterator<Item = u16> {
-    let metas = base..base + MOST_METAS;
+    let metas = (base..base + MOST_METAS).flat_map(|port| [port, port + INTERNAL_PORT_OFFSET]);
     metas
         .chain((0..MOST_NODES).flat_map(move |node| (0..PORTS_PER_NODE).map(move |port| base + 100 + 10 * node + port)))
 }

@@ -77,7 +77,7 @@ fn serving() -> Controller {
 #[test]
 fn volumes_are_closed_before_others_are_opened() {
     let mut controller = serving();
-    let peers = vec![PeerInfo { node: NodeId(1), cores: vec![], disks: vec![] }];
+    let peers = vec![PeerInfo { node: NodeId(1), name: "a".into(), cores: vec![], disks: vec![] }];
     let evacuate = vec![EvacuateDisk { disk: DiskId(4), state: DiskState::Draining }];
     controller.follow(Intent { peers: Some(peers.clone()), evacuate, ..intent(4, vec![want(7, 2, 1), want(8, 3, 1)]) });
     let leaving = Leaving { disks: [(DiskId(4), DiskState::Draining)].into(), ..Leaving::default() };

@@ -92,6 +92,9 @@ pub struct AttachIntent {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PeerInfo {
     pub node: NodeId,
+    /// The name in its certificate.
+    #[serde(default)]
+    pub name: String,
     pub cores: Vec<String>,
     /// Disks of the node, and in how many shards each is divided.
     pub disks: Vec<PeerDisk>,

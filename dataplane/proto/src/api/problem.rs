@@ -9,6 +9,10 @@ use utoipa::ToSchema;
 pub enum ProblemKind {
     /// The request is malformed or breaks a limit (400).
     Invalid,
+    /// The request has no valid token or certificate (401).
+    Unauthenticated,
+    /// The caller is not allowed to do this (403).
+    Forbidden,
     /// The resource does not exist (404).
     NotFound,
     /// The name is taken (409).
@@ -32,6 +36,8 @@ impl ProblemKind {
     pub fn http_status(self) -> u16 {
         match self {
             ProblemKind::Invalid => 400,
+            ProblemKind::Unauthenticated => 401,
+            ProblemKind::Forbidden => 403,
             ProblemKind::NotFound => 404,
             ProblemKind::Exists | ProblemKind::Conflict | ProblemKind::Fenced => 409,
             ProblemKind::NoSpace => 507,
@@ -59,6 +65,8 @@ impl Problem {
     pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Problem {
         let title = match kind {
             ProblemKind::Invalid => "Invalid request",
+            ProblemKind::Unauthenticated => "Not authenticated",
+            ProblemKind::Forbidden => "Forbidden",
             ProblemKind::NotFound => "Not found",
             ProblemKind::Exists => "Already exists",
             ProblemKind::Conflict => "Wrong state",

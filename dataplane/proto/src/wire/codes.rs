@@ -45,6 +45,8 @@ codes!(
         NotSealed = 12,
         /// The fence is so far above the volume's that nobody can have got there: come nearer in steps.
         FarAhead = 13,
+        /// No grant that the caller has presented on this link allows the request.
+        Denied = 14,
     }
 );
 

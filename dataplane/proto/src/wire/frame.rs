@@ -23,7 +23,7 @@ pub struct FrameHeader {
     pub status: U16,
     /// Of the reply to a read or write; zero otherwise.
     pub spent: Spent,
-    /// CRC-32C of the message.
+    /// CRC-32C of the message; 0 on a secured link.
     pub meta_crc: U32,
     /// CRC-32C of the 36 bytes before.
     pub header_crc: U32,
@@ -50,21 +50,34 @@ impl FrameHeader {
 
     /// The same, with the time that the request spent at its replica.
     pub fn timed(kind: u16, id: u64, status: Status, spent: Spent, meta: &[u8], data_len: usize) -> FrameHeader {
-        assert!(meta.len() <= MAX_META && data_len <= MAX_DATA, "frame too large");
-        let mut h = FrameHeader {
+        FrameHeader::unchecked(kind, id, status, spent, meta.len(), data_len).with_crcs(crc32c::crc32c(meta))
+    }
+
+    /// The header of a frame on a secured link, whose message is protected by a tag instead of a CRC.
+    pub fn sealed(kind: u16, id: u64, status: Status, spent: Spent, meta: &[u8], data_len: usize) -> FrameHeader {
+        FrameHeader::unchecked(kind, id, status, spent, meta.len(), data_len).with_crcs(0)
+    }
+
+    fn unchecked(kind: u16, id: u64, status: Status, spent: Spent, meta_len: usize, data_len: usize) -> FrameHeader {
+        assert!(meta_len <= MAX_META && data_len <= MAX_DATA, "frame too large");
+        FrameHeader {
             magic: MAGIC.into(),
             version: PROTO_VERSION.into(),
             kind: kind.into(),
             id: id.into(),
-            meta_len: (meta.len() as u32).into(),
+            meta_len: (meta_len as u32).into(),
             data_len: (data_len as u32).into(),
             status: (status as u16).into(),
             spent,
-            meta_crc: crc32c::crc32c(meta).into(),
+            meta_crc: 0.into(),
             header_crc: 0.into(),
-        };
-        h.header_crc = crc32c::crc32c(&h.as_bytes()[..HEADER_LEN - 4]).into();
-        h
+        }
+    }
+
+    fn with_crcs(mut self, meta_crc: u32) -> FrameHeader {
+        self.meta_crc = meta_crc.into();
+        self.header_crc = crc32c::crc32c(&self.as_bytes()[..HEADER_LEN - 4]).into();
+        self
     }
 
     /// Checks the first [`HEADER_LEN`] bytes of `bytes`.

@@ -122,10 +122,13 @@ pub(super) mod kind {
     pub const REPLICAS: u16 = 19;
     pub const ENTER: u16 = 20;
     pub const READ_RESTORING: u16 = 21;
+    pub const GRANT: u16 = 22;
 }
 
 /// Kind of a [`Request::Hello`].
 pub const HELLO: u16 = kind::HELLO;
+/// Kind of a frame whose message is a signed [`Grant`](crate::api::Grant). It is not answered.
+pub const GRANT: u16 = kind::GRANT;
 
 impl Request {
     /// The code that goes into the frame header.

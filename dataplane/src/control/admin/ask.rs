@@ -49,7 +49,10 @@ pub async fn ask<T>(asks: &Asks, question: impl FnOnce(oneshot::Sender<T>) -> As
 
 /// A refusal as the API's clients understand it.
 pub fn problem(kind: ProblemKind, detail: &str) -> Response {
-    let status = StatusCode::from_u16(kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let body = axum::Json(Problem::new(kind, detail));
-    (status, [(header::CONTENT_TYPE, "application/problem+json")], body).into_response()
+    refusal(Problem::new(kind, detail))
+}
+
+pub fn refusal(problem: Problem) -> Response {
+    let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    (status, [(header::CONTENT_TYPE, "application/problem+json")], axum::Json(problem)).into_response()
 }

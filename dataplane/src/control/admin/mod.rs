@@ -3,6 +3,7 @@
 
 mod ask;
 mod disks;
+mod guard;
 mod log;
 mod metrics;
 
@@ -21,6 +22,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{DaemonStatus, DiffVolume, ProblemKind, VolumeLatency};
+use levee_trust::tls::ClientCertificate;
 use serde::Serialize;
 use std::future::Future;
 use std::rc::Rc;
@@ -62,12 +64,15 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
             )
         })
         .layer(axum::middleware::from_fn(log::log))
+        .layer(axum::middleware::from_fn_with_state(admin.node.args.credentials.is_none(), guard::admit))
         .with_state(asks);
     Ok(async move {
-        let serve = async move { axum::serve(listener, router).await.context("the admin endpoint failed") };
+        let (keyring, (_running, stopping)) =
+            (admin.node.meta.http.keyring.clone(), tokio::sync::watch::channel(false));
+        let serve = levee_listener::serve(listener, router, keyring, ClientCertificate::Required, stopping);
         let local = tokio::task::LocalSet::new();
         tokio::select! {
-            done = serve => done,
+            () = serve => Ok(()),
             () = local.run_until(answer(admin, questions)) => Ok(()),
         }
     })

@@ -54,7 +54,7 @@ impl Gateways {
     async fn change_batch(&self, batch: Batch) {
         let changes = batch.asks.iter().flat_map(|a| a.changes.clone()).collect();
         let request = ChangeReplicas { epoch: batch.epoch, changes };
-        let answer = self.node.meta.change(&batch.volume, &request).await.map_err(refusal);
+        let answer = self.node.meta.change(self.node.id(), &batch.volume, &request).await.map_err(refusal);
         batch.answer(answer).await;
     }
 }

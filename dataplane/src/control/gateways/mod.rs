@@ -47,7 +47,7 @@ impl Gateways {
     }
 
     async fn allocate(&self, AllocateAsk { volume, epoch, indexes, answer }: AllocateAsk) {
-        let allocated = self.node.meta.allocate(&volume, &AllocateChunks { epoch, indexes }).await;
+        let allocated = self.node.meta.allocate(self.node.id(), &volume, &AllocateChunks { epoch, indexes }).await;
         let allocated: Answer<Vec<ChunkInfo>> = allocated.map(|a| a.chunks).map_err(refusal);
         match &allocated {
             Ok(_) => drop(self.without_chunks.borrow_mut().remove(&volume.caller.volume)),
@@ -75,7 +75,7 @@ impl Gateways {
     /// Finds out where a volume's ancestors are.
     async fn find_parent(&self, ask: ParentAsk) {
         let found: Answer<Option<ParentInfo>> =
-            self.node.meta.parent(&ask.volume).await.map(|p| p.parent).map_err(refusal);
+            self.node.meta.parent(self.node.id(), &ask.volume).await.map(|p| p.parent).map_err(refusal);
         let _ = ask.answer.send(found).await;
     }
 }

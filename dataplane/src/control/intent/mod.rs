@@ -12,7 +12,7 @@ use crate::error::NotTheNode;
 use crate::meta_requests::Attached;
 use levee_core::control::{Action, Outcome, fulfil};
 use levee_proto::VolumeId;
-use levee_proto::api::{AttachIntent, AttachmentId};
+use levee_proto::api::{AttachIntent, AttachmentId, Principal};
 use levee_vhost::Access;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -86,6 +86,8 @@ impl Follower {
         match action {
             Action::Register => return self.register().await,
             Action::SetPeers(peers) => {
+                let names = peers.iter().map(|peer| (peer.node, Principal::Node(peer.name.clone()))).collect();
+                self.node.meta.http.keyring.change_grants(|grants| grants.nodes = names);
                 let peers = Arc::new(peers.clone());
                 cores.tell_all(|| Command::Peers(peers.clone())).await;
             }
@@ -132,6 +134,7 @@ impl Follower {
         let (done, closed) = async_channel::bounded(1);
         self.node.cores.send(self.node.cores.of_volume(volume), Command::Close { volume, done }).await;
         let _ = closed.recv().await;
+        self.node.meta.http.keyring.change_grants(|grants| drop(grants.own.remove(&volume)));
     }
 
     async fn follow_versions(&self, want: &AttachIntent) -> Outcome {

@@ -105,6 +105,13 @@ impl Registration {
         if ask.size.is_some() && !ask.format {
             return Err(invalid("a size applies only when the disk is formatted: add --format, or leave the size out"));
         }
+        if ask.format && !self.node.args.may_format(path) {
+            let detail = format!(
+                "{} is not in the node's allow-format: run `levee-stored format` there, and add it without --format",
+                ask.path
+            );
+            return Err(Problem::new(ProblemKind::Forbidden, detail));
+        }
         let disks = self.disks.borrow();
         if disks.used_paths().any(|p| p == path) {
             return Err(conflict(format!(

@@ -88,10 +88,11 @@ impl Registration {
     async fn introduction(&self, described: &Described) -> Result<RegisterNode> {
         let seen = self.seen().await;
         let (args, disks) = (&self.node.args, self.disks.borrow());
+        let scheme = if self.node.meta.http.keyring.calling_keys().is_some() { "https" } else { "http" };
         Ok(RegisterNode {
             name: args.name.clone(),
             incarnation: self.node.incarnation,
-            admin_url: format!("http://{}", args.admin),
+            admin_url: format!("{scheme}://{}", args.admin),
             cores: args.data.iter().map(ToString::to_string).collect(),
             cluster: disks.cluster()?,
             disks: described.values().cloned().collect(),

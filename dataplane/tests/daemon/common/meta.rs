@@ -173,7 +173,7 @@ async fn intent(State(told): State<Shared>) -> Json<Intent> {
     let peer = |(node, position): (&RegisterNode, u32)| {
         let id = |uuid: &Uuid| DiskId(told.disks.iter().position(|d| d == uuid).unwrap_or(0) as u32 + 1);
         let disks = node.disks.iter().map(|d| PeerDisk { disk: id(&d.uuid), shards: d.shards }).collect();
-        PeerInfo { node: NodeId(position), cores: node.cores.clone(), disks }
+        PeerInfo { node: NodeId(position), name: node.name.clone(), cores: node.cores.clone(), disks }
     };
     let peers = told.nodes.iter().zip(1..).map(peer).collect();
     let attachment = |v: &OpenedVolume| AttachIntent {

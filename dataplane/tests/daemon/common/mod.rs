@@ -71,6 +71,7 @@ impl Node {
         let mut command =
             stored(&["run", "--name", &self.name, "--meta", meta, "--dir", &state, "--sockets", &sockets]);
         command.args(["--admin", admin, "--data", &address()]).args(&self.args);
+        command.arg("--allow-format").arg(self.dir.path());
         for disk in &self.disks {
             command.args(["--disk", &text(disk)]);
         }
@@ -138,7 +139,7 @@ impl Daemon {
     ) -> (u16, serde_json::Value, String) {
         let url = format!("{}{path}", self.admin);
         let asked = async {
-            let http = reqwest::Client::builder().no_proxy().build().unwrap();
+            let http = levee_client::http_client(std::time::Duration::from_secs(120), Default::default());
             let request = match body {
                 Some(body) => http.post(&url).json(&body),
                 None => http.get(&url),

@@ -102,6 +102,11 @@ impl State {
         self.tables.cluster.is_some() && *seen > StateMark { generation: self.generation(), applied }
     }
 
+    /// Whether a daemon has come across ids that this state has not given out.
+    pub fn lacks_ids_of(&self, seen: &Seen) -> bool {
+        !self.tables.last.covers(seen)
+    }
+
     /// A daemon registers: what it has come across is never given out again, and begins a generation if it was not
     /// given out by this state.
     pub(crate) fn heed(&mut self, seen: &Seen, name: &str) {

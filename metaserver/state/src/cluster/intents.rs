@@ -80,7 +80,7 @@ impl State {
     fn peers_mark(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         for (id, node) in &self.tables.nodes {
-            (id, &node.cores).hash(&mut hasher);
+            (id, &node.name, &node.cores).hash(&mut hasher);
             let shards = |disk| self.tables.disks.get(disk).map(|disk| disk.shards);
             node.disks.iter().for_each(|disk| (disk, shards(disk)).hash(&mut hasher));
         }
@@ -93,7 +93,9 @@ impl State {
             known.map(|(id, disk)| PeerDisk { disk: *id, shards: disk.shards }).collect()
         };
         let nodes = self.tables.nodes.iter();
-        nodes.map(|(id, n)| PeerInfo { node: *id, cores: n.cores.clone(), disks: disks(&n.disks) }).collect()
+        nodes
+            .map(|(id, n)| PeerInfo { node: *id, name: n.name.clone(), cores: n.cores.clone(), disks: disks(&n.disks) })
+            .collect()
     }
 
     /// The first page: confirming it brings the next one. Dead disks may never confirm theirs: they come

@@ -43,7 +43,11 @@ impl Change for OnNode<Inventory> {
         if request.generation != state.generation() {
             return Ok(());
         }
-        request.fences.iter().for_each(|fence| state.raise_fence(fence));
+        for fence in &request.fences {
+            if state.believes(node, fence.volume) {
+                state.raise_fence(fence);
+            }
+        }
         let mut by_volume: BTreeMap<VolumeId, Vec<HeldReplica>> = BTreeMap::new();
         let here = |r: &&HeldReplica| state.tables.disks.get(&r.disk).is_some_and(|disk| disk.node == node);
         for replica in request.replicas.iter().filter(here) {
@@ -58,6 +62,11 @@ impl Change for OnNode<Inventory> {
 }
 
 impl State {
+    /// Outside of a recovery, a node of a secured cluster has a say only about volumes that it stores.
+    fn believes(&self, node: NodeId, volume: VolumeId) -> bool {
+        !self.is_secured() || self.tables.recovery.waiting || self.holders(volume).contains(&node)
+    }
+
     /// The next epoch is above what a daemon refuses. Whoever was given a lower one by now is replaced. A fence that no
     /// gateway can have set is left behind by another era, as `recover-epochs` does it.
     fn raise_fence(&mut self, held: &HeldFence) {
@@ -84,7 +93,9 @@ impl State {
 
     /// Replicas of one volume on one node.
     fn sort_out(&mut self, node: NodeId, id: VolumeId, held: &[HeldReplica]) {
-        self.raise_version(id, held.iter().map(|r| r.version).max().unwrap_or_default());
+        if self.believes(node, id) {
+            self.raise_version(id, held.iter().map(|r| r.version).max().unwrap_or_default());
+        }
         let State { tables, .. } = self;
         let (recovery, volume) = (&mut tables.recovery, tables.volumes.get(&id));
         let indexes: BTreeMap<ChunkId, u32> =

@@ -14,6 +14,7 @@ macro_rules! kinds {
 
 kinds! {
     invalid => Invalid,
+    unauthenticated => Unauthenticated,
     not_found => NotFound,
     exists => Exists,
     conflict => Conflict,

@@ -2,8 +2,9 @@
 
 use crate::machine::index::Index;
 use crate::machine::level::Level;
+use crate::machine::records::security::Security;
 use crate::machine::records::tables::Tables;
-use crate::machine::refusals::{invalid, not_found};
+use crate::machine::refusals::{conflict, invalid, not_found};
 use levee_proto::api::{Problem, SnapshotName, shown_name};
 use levee_proto::{NodeId, VolumeId};
 use uuid::Uuid;
@@ -56,6 +57,19 @@ impl State {
         self.tables.level = self.tables.level.max(Level(level));
     }
 
+    /// Whether the cluster has a certificate authority.
+    pub fn is_secured(&self) -> bool {
+        self.tables.security.is_some()
+    }
+
+    pub(crate) fn security(&self) -> Result<&Security, Problem> {
+        self.tables.security.as_deref().ok_or_else(is_open)
+    }
+
+    pub(crate) fn security_mut(&mut self) -> Result<&mut Security, Problem> {
+        self.tables.security.as_deref_mut().ok_or_else(is_open)
+    }
+
     /// For gateways, which open deleted volumes as well.
     pub(crate) fn volume_id(&self, name: &str) -> Result<VolumeId, Problem> {
         self.index.volume_by_name.get(name).copied().ok_or_else(|| no_volume_named(name))
@@ -75,7 +89,7 @@ impl State {
         self.tables.nodes.get(&id).map_or_else(|| id.to_string(), |n| n.name.clone())
     }
 
-    pub(crate) fn node_id(&self, name: &str) -> Result<NodeId, Problem> {
+    pub fn node_id(&self, name: &str) -> Result<NodeId, Problem> {
         self.index.node_by_name.get(name).copied().ok_or_else(|| {
             let shown = shown_name(name);
             not_found(format!("there is no node named '{shown}'"))
@@ -94,6 +108,10 @@ impl State {
             node.revision += 1;
         }
     }
+}
+
+fn is_open() -> Problem {
+    conflict("the cluster is open, so it has no credentials: `levee security enable` secures it")
 }
 
 fn no_volume_named(name: &str) -> Problem {

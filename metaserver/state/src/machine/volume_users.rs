@@ -39,6 +39,11 @@ impl State {
         self.index.attached.get(&node).into_iter().flatten().copied()
     }
 
+    /// Whether the volume is attached to the node.
+    pub fn serves(&self, node: NodeId, id: VolumeId) -> bool {
+        self.index.attached.get(&node).is_some_and(|volumes| volumes.contains(&id))
+    }
+
     /// How many volumes the node serves.
     pub fn attached_to(&self, node: NodeId) -> usize {
         self.index.attached.get(&node).map_or(0, BTreeSet::len)
@@ -68,6 +73,21 @@ impl State {
 
     pub(crate) fn least_attached(&self, alive: &BTreeSet<NodeId>) -> Option<NodeId> {
         alive.iter().copied().filter(|id| self.takes_volumes(*id)).min_by_key(|id| (self.attached_to(*id), *id))
+    }
+
+    /// The node of an attachment that has not ended.
+    pub fn node_of(&self, caller: AttachmentId) -> Option<NodeId> {
+        let attachment = self.tables.volumes.get(&caller.volume)?.attachment.as_ref()?;
+        (attachment.id == caller.attachment).then_some(attachment.node)
+    }
+
+    /// The nodes with copies of the volume; if it has none, those with copies of its nearest ancestor.
+    pub fn holders(&self, id: VolumeId) -> BTreeSet<NodeId> {
+        let Some(volume) = self.tables.volumes.get(&id) else { return BTreeSet::new() };
+        match volume.parent.filter(|_| volume.chunks.is_empty()) {
+            Some(parent) => self.holders(parent.volume),
+            None => volume.chunks.values().flat_map(|chunk| &chunk.replicas).map(|place| place.node).collect(),
+        }
     }
 
     /// Refuses whoever does not speak for the present attachment of the volume of that name.

@@ -122,6 +122,9 @@ impl Change for RemoveNode {
             )));
         }
         state.node_mut(id)?.removed = true;
+        if let Some(security) = &mut state.tables.security {
+            security.revoke(&levee_proto::api::Principal::Node(name), state.tables.clock_ms);
+        }
         let mut answer = state.node_info(id);
         for disk in disks {
             RemoveDisk { disk, force }.apply(state)?;

@@ -3,6 +3,7 @@
 
 use levee_proto::api::*;
 use levee_proto::*;
+use levee_trust::{Founder, tls};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
@@ -37,7 +38,9 @@ fn free_port() -> u16 {
     loop {
         let n = std::process::id().wrapping_mul(37).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
         let port = 10_000 + u16::try_from(n % 20_000).expect("small");
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        // A secured member also takes a second port, which must not be given to another.
+        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        if (port / INTERNAL_PORT_OFFSET).is_multiple_of(2) && is_free(port) && is_free(port + INTERNAL_PORT_OFFSET) {
             return port;
         }
     }
@@ -77,6 +80,13 @@ impl Member {
         member.args.extend(["--dir".into(), member.dir.display().to_string(), "--join".into(), at.join(",")]);
         member.args.extend(extra.iter().map(|a| a.to_string()));
         member
+    }
+
+    fn secure(&mut self, id: u64, founder: &Founder) {
+        let file = self.dir.with_extension("credentials");
+        std::fs::write(&file, founder.credentials(Principal::Meta(id), &[]).unwrap().text().0).unwrap();
+        self.change_args("", &["--credentials", file.to_str().unwrap()]);
+        self.url = levee_client::with_tls(&self.url);
     }
 
     /// Takes an option and its value away, and others on.
@@ -150,13 +160,24 @@ pub struct Group {
 impl Group {
     /// Starts `size` members and waits until all of them know a leader.
     pub async fn start(size: usize, extra: &[&str]) -> Group {
-        let http = reqwest::Client::builder().no_proxy().build().expect("an HTTP client");
+        Group::start_with(size, extra, None).await
+    }
+
+    /// The same; with a founder the group is secured, and `http` has its admin token.
+    pub async fn start_with(size: usize, extra: &[&str], founder: Option<&Founder>) -> Group {
+        let http = match founder {
+            Some(founder) => bearer(founder, Some(&founder.admin.text().0)),
+            None => levee_client::http_client(PATIENCE, Default::default()),
+        };
         loop {
             let base = tempfile::tempdir().expect("a folder");
             let ports: Vec<u16> = (0..size).map(|_| free_port()).collect();
             let mut members: Vec<Member> =
                 (1..=size as u64).map(|id| Member::new(base.path(), id, &ports, extra)).collect();
-            members.iter_mut().for_each(Member::start);
+            for (id, member) in (1..).zip(&mut members) {
+                founder.inspect(|founder| member.secure(id, founder));
+                member.start();
+            }
             let mut group = Group { members, http: http.clone(), base };
             if group.ready().await {
                 return group;
@@ -169,7 +190,7 @@ impl Group {
         let end = Instant::now() + PATIENCE;
         for i in 0..self.members.len() {
             while self.members[i].child.is_some() && !self.healthy(i).await {
-                if self.members[i].clashed() {
+                if self.members.iter_mut().any(Member::clashed) {
                     return false;
                 }
                 assert!(Instant::now() < end, "member {} does not get ready", i + 1);
@@ -186,6 +207,13 @@ impl Group {
     pub fn client(&self, i: usize) -> Client {
         Client { url: self.members[i].url.clone(), http: self.http.clone() }
     }
+}
+
+/// A client of a secured group, with this token.
+pub fn bearer(founder: &Founder, token: Option<&str>) -> reqwest::Client {
+    let header = token.map(|token| (reqwest::header::AUTHORIZATION, format!("Bearer {token}").parse().unwrap()));
+    let tls = tls::to_meta_servers(vec![founder.admin.authority.clone()]);
+    levee_client::https_client(PATIENCE, header.into_iter().collect(), tls)
 }
 
 /// Sends requests to one member.

@@ -57,12 +57,13 @@ impl Injector<'_> {
         Ok(Done { what: format!("second daemon: of {name}, {detail}"), ..Done::new("second daemon", vec![], detail) })
     }
 
-    /// Starts a daemon with the node's name, and nothing else of it; what it said when it has ended.
+    /// Starts a daemon with the node's name and certificate, and nothing else of it; what it said when it has ended.
     fn start_second(&self, name: &str, dir: &Path) -> Result<Output> {
         let program = beside_this_program("levee-stored")?;
         let mut command = Command::new(&program);
         command.args(["run", "--name", name, "--admin", "127.0.0.1:0", "--data", "127.0.0.1:0"]);
         command.args(["--meta", &self.cluster.meta_urls()?.join(",")]);
+        command.arg("--credentials").arg(self.cluster.dir().join(name).join("credentials.json"));
         command.arg("--dir").arg(dir.join("state")).arg("--sockets").arg(dir.join("run"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let child = command.spawn().with_context(|| format!("cannot run {}", program.display()))?;

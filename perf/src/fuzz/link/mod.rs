@@ -5,8 +5,8 @@
 //! No message that is understood names the bystander. Afterwards the spent volume must be brought back by the command
 //! that is there for it.
 
-mod peer;
-mod requests;
+pub(super) mod peer;
+pub(super) mod requests;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,13 +1,14 @@
 //! A connection to the link port: as much of a link as an attacker needs.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::net::{Shutdown, TcpStream};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, Hello, Reply, Request, Status};
 use zerocopy::IntoBytes;
 
+use crate::http::connect;
 use crate::limits::FUZZ_PATIENCE;
 
 pub struct Peer(TcpStream);
@@ -23,7 +24,7 @@ pub fn frame(id: u64, request: &Request, data: &Bytes) -> Vec<u8> {
 impl Peer {
     /// A link that the other end has taken.
     pub fn connect(address: &str, hello: &Hello) -> Result<Peer> {
-        let mut peer = Peer(connect(address)?);
+        let mut peer = Peer(connect(address, FUZZ_PATIENCE)?);
         let mut ticket = None;
         peer.0.write_all(&frame(0, &Request::Hello(hello.clone()), &Bytes::new()))?;
         peer.hear(|_, kind, status, meta, data_len| {
@@ -71,7 +72,7 @@ impl Peer {
 
     /// Sends bytes over a new connection, and reads until the other end has had enough.
     pub fn knock(address: &str, bytes: &[u8]) -> Result<()> {
-        Peer(connect(address)?).end_with(bytes);
+        Peer(connect(address, FUZZ_PATIENCE)?).end_with(bytes);
         Ok(())
     }
 
@@ -81,14 +82,4 @@ impl Peer {
         let _ = self.0.write_all(bytes).and_then(|()| self.0.shutdown(Shutdown::Write));
         let _ = self.0.read_to_end(&mut vec![]);
     }
-}
-
-fn connect(address: &str) -> Result<TcpStream> {
-    let to = address.to_socket_addrs()?.next().context("no address")?;
-    let stream =
-        TcpStream::connect_timeout(&to, FUZZ_PATIENCE).with_context(|| format!("{address} does not listen"))?;
-    stream.set_read_timeout(Some(FUZZ_PATIENCE))?;
-    stream.set_write_timeout(Some(FUZZ_PATIENCE))?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }

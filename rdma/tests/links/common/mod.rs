@@ -28,7 +28,7 @@ pub fn any_port() -> String {
 }
 
 pub fn identity() -> Identity {
-    Identity { cluster: cluster(), node: SERVER, core: 3 }
+    Identity { cluster: cluster(), node: SERVER, core: 3, security: Default::default() }
 }
 
 /// Bounds so generous that no noise on the machine breaks a link.
@@ -54,6 +54,7 @@ pub fn config(address: impl ToString) -> ClientConfig {
         core: 3,
         address: address.to_string(),
         limits: patient(),
+        security: Default::default(),
     }
 }
 

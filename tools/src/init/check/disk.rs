@@ -1,6 +1,7 @@
 //! What lies on a disk that a node is to use.
 
-use super::{Finding, USER};
+use super::Finding;
+use crate::init::files::NODE_USER;
 use crate::limits::DISK_HEAD;
 use levee_proto::BLOCK_SIZE;
 use nix::unistd::{Group, User};
@@ -50,8 +51,8 @@ pub fn look(path: &Path, cores: usize) -> Finding {
         ),
         Ok(Content::Levee(shares)) if !may_use(&metadata) => Finding::missing(
             what,
-            format!("a Levee disk for {shares} core(s), which the user {USER} may not use"),
-            format!("chown {USER}: {}", path.display()),
+            format!("a Levee disk for {shares} core(s), which the user {NODE_USER} may not use"),
+            format!("chown {NODE_USER}: {}", path.display()),
         ),
         Ok(Content::Levee(shares)) => Finding::ok(what, format!("a Levee disk for {shares} core(s)")),
         Ok(Content::Nothing) if metadata.is_file() && metadata.len() == 0 => {
@@ -101,7 +102,7 @@ fn classify(head: &[u8]) -> Content {
 
 /// Whether the services' user may read and write it; if there is no such user, nobody asks.
 fn may_use(metadata: &Metadata) -> bool {
-    let Ok(Some(user)) = User::from_name(USER) else { return true };
+    let Ok(Some(user)) = User::from_name(NODE_USER) else { return true };
     let disk = Group::from_name("disk").ok().flatten().map(|group| group.gid.as_raw());
     let (mode, gid) = (metadata.mode(), metadata.gid());
     let as_owner = metadata.uid() == user.uid.as_raw() && mode & 0o600 == 0o600;

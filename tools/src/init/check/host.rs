@@ -1,6 +1,7 @@
-//! What the host itself must offer: kernel, io_uring, locked memory, the services and their user.
+//! What the host itself must offer: kernel, io_uring, locked memory, the services and their users.
 
-use super::{Finding, USER, uring};
+use super::{Finding, uring};
+use crate::init::files::{META_USER, NODE_USER};
 use crate::limits::MIN_LOCKED_MEMORY;
 use levee_proto::units::show_size;
 use nix::sys::resource::{Resource, getrlimit};
@@ -59,10 +60,12 @@ fn locked_memory() -> Finding {
 /// Daemons may be started in other ways, so none of this is an obstacle.
 pub fn services() -> Vec<Finding> {
     let units = has_unit("levee-stored") && has_unit("levee-metad");
-    let user = User::from_name(USER).ok().flatten().is_some();
-    vec![match (units, user) {
-        (true, true) => Finding::ok("services", "installed"),
-        (true, false) => Finding::missing("services", format!("there is no user {USER}"), "install the package again"),
+    let absent = [NODE_USER, META_USER].into_iter().find(|user| User::from_name(user).ok().flatten().is_none());
+    vec![match (units, absent) {
+        (true, None) => Finding::ok("services", "installed"),
+        (true, Some(user)) => {
+            Finding::missing("services", format!("there is no user {user}"), "install the package again")
+        }
         (false, _) => Finding::note("services", "not installed", "install the package"),
     }]
 }

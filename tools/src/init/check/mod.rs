@@ -1,22 +1,21 @@
 //! `levee init check`: what a host lacks for the configuration that it has. Looks, and changes nothing.
 
+mod credentials;
 mod disk;
 mod host;
 mod network;
 #[allow(unsafe_code)]
 mod uring;
 
-use super::files::{META_FILE, NODE_FILE};
-use crate::cli::InitCheck;
+use super::files::{META_FILE, META_USER, NODE_FILE, NODE_USER};
+use crate::cli::{Global, InitCheck};
 use crate::errors::Found;
+use crate::login::given;
 use crate::output::Output;
 use anyhow::bail;
 use levee_options::file::{self, Given, Text};
 use serde::Serialize;
 use std::path::{Path, PathBuf};
-
-/// The user that the services run as.
-const USER: &str = "levee";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -59,7 +58,7 @@ struct Findings {
     findings: Vec<Finding>,
 }
 
-pub async fn check(args: &InitCheck, out: &Output) -> anyhow::Result<()> {
+pub async fn check(args: &InitCheck, global: &Global, out: &Output) -> anyhow::Result<()> {
     let (meta, node) = (Options::read(&args.config, META_FILE), Options::read(&args.config, NODE_FILE));
     if meta.is_none() && node.is_none() {
         let folder = args.config.display();
@@ -72,12 +71,17 @@ pub async fn check(args: &InitCheck, out: &Output) -> anyhow::Result<()> {
     let meta = usable(meta, &mut findings);
     let node = usable(node, &mut findings);
     findings.extend(host::services());
+    for (options, kind, key, user) in [(&meta, "meta", "id", META_USER), (&node, "node", "name", NODE_USER)] {
+        let look = |options: &Options| Some(credentials::look(options, &format!("{kind}/{}", options.one(key)?), user));
+        findings.extend(options.as_ref().and_then(look));
+    }
     if let Some(node) = &node {
         findings.extend(host::kernel());
         let cores = node.all("data").len();
         findings.extend(node.all("disk").iter().map(|disk| disk::look(disk_path(disk), cores)));
     }
-    findings.extend(network::look(meta.as_ref(), node.as_ref(), args.timeout).await);
+    let access = given::access(global, &network::told(meta.as_ref(), node.as_ref()), None)?;
+    findings.extend(network::look(meta.as_ref(), node.as_ref(), access.as_ref(), args.timeout).await);
 
     let missing = findings.iter().filter(|finding| finding.verdict == Verdict::Missing).count();
     let findings = Findings { ready: missing == 0, findings };

@@ -1,23 +1,32 @@
 //! Whether a host has its addresses and ports, and reaches the meta servers; whether another node has its name.
 
 use super::{Finding, Options};
-use crate::client::MetaClient;
-use levee_proto::api::{NodeInfo, NodeState};
+use crate::client::{Access, MetaClient};
+use levee_client::{Failure, internal_url};
+use levee_proto::api::{NodeInfo, NodeState, ProblemKind};
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-pub async fn look(meta: Option<&Options>, node: Option<&Options>, patience: Duration) -> Vec<Finding> {
+pub async fn look(
+    meta: Option<&Options>,
+    node: Option<&Options>,
+    access: Option<&Access>,
+    patience: Duration,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let own: Vec<String> = meta.and_then(|meta| meta.one("listen")).into_iter().collect();
     let admin: Vec<String> = node.and_then(|node| node.one("admin")).into_iter().collect();
     let data = node.map(|node| node.all("data")).unwrap_or_default();
+    let is_secured = meta.into_iter().chain(node).any(|options| options.one("credentials").is_some());
+    let internal = |address: &str| is_secured.then(|| address_of(&internal_url(&format!("https://{address}"))));
 
     for address in &own {
         let runs = is_metrics_of(address, "levee_meta_", patience).await;
         findings.push(port("meta server", address, runs));
+        findings.extend(internal(address).map(|address| port("meta server", &address, runs)));
     }
     let runs = match admin.first() {
         Some(admin) => is_metrics_of(admin, "levee_shared_cache_", patience).await,
@@ -27,20 +36,28 @@ pub async fn look(meta: Option<&Options>, node: Option<&Options>, patience: Dura
 
     let mut answering = Vec::new();
     for url in told(meta, node) {
-        let address = url.trim_start_matches("http://").trim_end_matches('/').to_string();
+        let address = address_of(&url);
         if own.contains(&address) {
             continue;
         }
         let (finding, answers) = reach(&address, patience).await;
         findings.push(finding);
         if answers {
+            if let Some(address) = internal(&address) {
+                findings.push(reach_internal(&address, patience).await);
+            }
             answering.push(url);
         }
     }
     if let (Some(node), false) = (node, answering.is_empty()) {
-        findings.extend(name(node, admin.first(), answering, patience).await);
+        findings.extend(name(node, admin.first(), &MetaClient::new(&answering, "", access), patience).await);
     }
     findings
+}
+
+/// `HOST:PORT` of a URL.
+fn address_of(url: &str) -> String {
+    url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/').into()
 }
 
 /// Those that either daemon is told of.
@@ -53,11 +70,16 @@ pub fn told(meta: Option<&Options>, node: Option<&Options>) -> Vec<String> {
     urls
 }
 
-/// Whether one of our daemons answers there: then it may have the ports.
+/// Whether one of our daemons answers there: then it may have the ports. A secured one is known by its refusal.
 async fn is_metrics_of(address: &str, name: &str, patience: Duration) -> bool {
-    let Ok(http) = reqwest::Client::builder().no_proxy().timeout(patience).build() else { return false };
-    let Ok(answer) = http.get(format!("http://{address}/metrics")).send().await else { return false };
-    answer.text().await.is_ok_and(|text| text.contains(name))
+    let http = levee_client::http_client(patience, Default::default());
+    match levee_client::ask(http.get(format!("http://{address}/metrics")).timeout(patience)).await {
+        Ok(text) => String::from_utf8_lossy(&text).contains(name),
+        Err(Failure::Refused(problem, _)) => {
+            matches!(problem.kind, ProblemKind::Unauthenticated | ProblemKind::Forbidden)
+        }
+        Err(_) => false,
+    }
 }
 
 fn port(daemon: &str, address: &str, runs: bool) -> Finding {
@@ -96,23 +118,31 @@ async fn reach(address: &str, patience: Duration) -> (Finding, bool) {
     }
 }
 
-async fn name(node: &Options, admin: Option<&String>, meta: Vec<String>, patience: Duration) -> Option<Finding> {
+/// A firewall may let operators through, but not daemons.
+async fn reach_internal(address: &str, patience: Duration) -> Finding {
+    let what = format!("port for daemons {address}");
+    match timeout(patience, TcpStream::connect(address)).await.unwrap_or_else(|late| Err(late.into())) {
+        Ok(_) => Finding::ok(what, "can be reached"),
+        Err(e) => Finding::missing(what, e.to_string(), "check the firewalls, and that the cluster is secured"),
+    }
+}
+
+async fn name(node: &Options, admin: Option<&String>, meta: &MetaClient, patience: Duration) -> Option<Finding> {
     let name = node.one("name")?;
-    let own = format!("http://{}", admin?);
-    let client = MetaClient::new(meta, String::new());
-    let nodes = timeout(patience, client.nodes()).await;
+    let own = admin?;
+    let nodes = timeout(patience, meta.nodes()).await;
     let Ok(Ok(nodes)) = nodes else {
         let detail = "the meta servers cannot say yet whether another node has the name";
-        return Some(Finding::note(format!("name {name}"), detail, ""));
+        return Some(Finding::note(format!("name {name}"), detail, "a secured cluster tells after `levee login`"));
     };
-    Some(judge_name(&name, &own, &nodes))
+    Some(judge_name(&name, own, &nodes))
 }
 
 fn judge_name(name: &str, own: &str, nodes: &[NodeInfo]) -> Finding {
     let what = format!("name {name}");
     match nodes.iter().find(|node| node.name == name) {
         None => Finding::ok(what, "no other node has it"),
-        Some(node) if node.admin_url == own => Finding::ok(what, "known to the cluster as this node"),
+        Some(node) if address_of(&node.admin_url) == own => Finding::ok(what, "known to the cluster as this node"),
         Some(node) if node.state == NodeState::Up => Finding::missing(
             what,
             format!("a node of this name is up at {}", node.admin_url),

@@ -9,8 +9,9 @@ pub(super) mod nodes;
 pub(super) mod rebalance;
 pub(super) mod recovery;
 pub(super) mod schedules;
+pub(super) mod security;
 pub(super) mod tables;
 pub(super) mod volumes;
 
 pub use {events::*, history::*, keys::*, nodes::*, schedules::*, volumes::*};
-pub(crate) use {maintenance::*, rebalance::*, recovery::*, tables::*};
+pub(crate) use {maintenance::*, rebalance::*, recovery::*, security::*, tables::*};

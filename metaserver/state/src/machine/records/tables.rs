@@ -10,6 +10,7 @@ use crate::machine::records::nodes::{Disk, Node};
 use crate::machine::records::rebalance::Rebalance;
 use crate::machine::records::recovery::Recovery;
 use crate::machine::records::schedules::Schedules;
+use crate::machine::records::security::Security;
 use crate::machine::records::volumes::Volume;
 use levee_proto::api::{CapacityLimits, PlacementPolicy, VolumeJob};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, VolumeId};
@@ -67,6 +68,9 @@ pub(crate) struct Tables {
     pub conditions: Told,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: Schedules,
+    /// None in an open cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<Box<Security>>,
 }
 
 /// The largest id of each kind that was ever given out.

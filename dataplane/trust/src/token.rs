@@ -1,0 +1,47 @@
+//! Bearer tokens: `levee_AUTHORITY_SECRET`.
+//!
+//! A token names the authority that signed when it was made, so that its holder can verify a meta server before
+//! sending the secret. The secret has 256 random bits, which makes a plain SHA-256 enough for storing it.
+
+use levee_proto::api::Secret;
+use ring::digest::{SHA256, digest};
+use ring::rand::{SystemRandom, generate};
+
+const PREFIX: &str = "levee_";
+
+/// A token of an operator, a program or a joining daemon.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// Id of an authority. Servers ignore it, so it may be replaced after a rotation.
+    pub authority: String,
+    secret: Secret,
+}
+
+impl Token {
+    pub fn generate(authority: &str) -> Token {
+        let random: [u8; 32] = generate(&SystemRandom::new()).expect("the kernel provides random numbers").expose();
+        Token { authority: authority.into(), secret: Secret(hex::encode(random)) }
+    }
+
+    /// None if the text is something else, such as a token of an OIDC provider.
+    pub fn parse(text: &str) -> Option<Token> {
+        let (authority, secret) = text.trim().strip_prefix(PREFIX)?.split_once('_')?;
+        let is_hex = |part: &str, len| part.len() == len && part.bytes().all(|b| b.is_ascii_hexdigit());
+        (is_hex(authority, 32) && is_hex(secret, 64))
+            .then(|| Token { authority: authority.into(), secret: Secret(secret.into()) })
+    }
+
+    pub fn text(&self) -> Secret {
+        Secret(format!("{PREFIX}{}_{}", self.authority, self.secret.0))
+    }
+
+    /// What the cluster stores.
+    pub fn hash(&self) -> String {
+        sha256(self.secret.0.as_bytes())
+    }
+}
+
+/// SHA-256, in hexadecimal.
+pub fn sha256(bytes: &[u8]) -> String {
+    hex::encode(digest(&SHA256, bytes))
+}

@@ -1,0 +1,107 @@
+//! Bearer tokens of an OpenID Connect provider: JWTs (RFC 7519), verified with the provider's JWK set (RFC 7517).
+
+use crate::args::Args;
+use crate::limits::{FORWARD_WAIT, JWKS_AGE};
+use anyhow::{Context, Result, ensure};
+use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
+use jsonwebtoken::{DecodingKey, Validation};
+use levee_proto::api::{Role, Session, shown_name};
+use serde_json::Value;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+/// Public keys with their ids.
+type KeySet = Vec<(Option<String>, DecodingKey)>;
+
+pub struct Provider {
+    issuer: String,
+    audience: String,
+    jwks: String,
+    role_claim: String,
+    keys: watch::Sender<KeySet>,
+    /// A token names a key that is unknown: the provider may have a new one.
+    outdated: Notify,
+}
+
+impl Provider {
+    /// None if no provider is configured. A file has to be readable now; a URL may begin to answer later.
+    pub async fn start(args: &Args) -> Result<Option<Arc<Provider>>> {
+        let Args { oidc_issuer: Some(issuer), oidc_audience: Some(audience), oidc_jwks: Some(jwks), .. } = args.clone()
+        else {
+            return Ok(None);
+        };
+        let (role_claim, keys) = (args.oidc_role_claim.clone(), watch::Sender::default());
+        let provider = Arc::new(Provider { issuer, audience, jwks, role_claim, keys, outdated: Notify::new() });
+        match reqwest::Url::parse(&provider.jwks) {
+            Ok(url) => {
+                let is_local = url.scheme() == "http" && url.host_str() == Some("127.0.0.1");
+                ensure!(url.scheme() == "https" || is_local, "--oidc-jwks needs a file or an https URL");
+            }
+            Err(_) => provider.load().await.with_context(|| format!("--oidc-jwks {}", provider.jwks))?,
+        }
+        tokio::spawn(provider.clone().keep_loaded());
+        Ok(Some(provider))
+    }
+
+    async fn keep_loaded(self: Arc<Self>) {
+        loop {
+            if let Err(e) = self.load().await {
+                tracing::warn!("the OIDC keys cannot be loaded from {}: {e:#}", self.jwks);
+            }
+            sleep(JWKS_AGE.0).await;
+            let _ = timeout(JWKS_AGE.1, self.outdated.notified()).await;
+        }
+    }
+
+    async fn load(&self) -> Result<()> {
+        let text = match reqwest::Url::parse(&self.jwks) {
+            Ok(url) => {
+                levee_trust::tls::install_provider();
+                let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+                let client = if url.scheme() == "http" { client.no_proxy() } else { client };
+                levee_client::ask(client.build()?.get(url).timeout(FORWARD_WAIT)).await?
+            }
+            Err(_) => tokio::fs::read(&self.jwks).await?,
+        };
+        let set: Value = serde_json::from_slice(&text)?;
+        let keys = set["keys"].as_array().context("it is not a JWK set")?;
+        self.keys.send_replace(keys.iter().filter_map(public_key).collect());
+        Ok(())
+    }
+
+    /// Who the token says that its bearer is; an error says why it is not believed.
+    pub fn verify(&self, token: &str) -> Result<Session> {
+        let header = jsonwebtoken::decode_header(token).ok().context("it is malformed")?;
+        let keys = self.keys.borrow();
+        let key = keys.iter().find(|(id, _)| *id == header.kid || header.kid.is_none());
+        let (_, key) = key.with_context(|| {
+            self.outdated.notify_one();
+            "its key is unknown"
+        })?;
+        // The library refuses an algorithm that does not fit the kind of the key.
+        let mut rules = Validation::new(header.alg);
+        rules.set_issuer(&[&self.issuer]);
+        rules.set_audience(&[&self.audience]);
+        rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+        (rules.validate_nbf, rules.leeway) = (true, 5);
+        let claims: Value = jsonwebtoken::decode(token, key, &rules)?.claims;
+        let role = self.role(&claims).context("it names none of levee-viewer, levee-operator and levee-admin")?;
+        Ok(Session { name: format!("oidc/{}", shown_name(claims["sub"].as_str().unwrap_or_default())), role })
+    }
+
+    fn role(&self, claims: &Value) -> Option<Role> {
+        let nested = || self.role_claim.split('.').fold(claims, |outer, name| &outer[name]);
+        let claim = claims.get(&self.role_claim).unwrap_or_else(nested);
+        let names = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+        let names = || names.iter().filter_map(|name| name.as_str()?.strip_prefix("levee-"));
+        Role::ALL.into_iter().rfind(|role| names().any(|name| name == role.name()))
+    }
+}
+
+/// Keys of unknown kinds are skipped, and so are symmetric ones, with which every reader of the set could sign.
+fn public_key(key: &Value) -> Option<(Option<String>, DecodingKey)> {
+    let key: Jwk = serde_json::from_value(key.clone()).ok()?;
+    let is_public = !matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
+    Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok().filter(|_| is_public)?))
+}

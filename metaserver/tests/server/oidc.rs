@@ -1,0 +1,66 @@
+//! Tokens of an OpenID Connect provider that the test plays.
+
+use crate::common::*;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
+use levee_proto::api::{ProblemKind, Role, Session};
+use levee_trust::Founder;
+use rcgen::KeyPair;
+use serde_json::{Value, json};
+
+fn claims() -> Value {
+    let groups = ["levee-viewer", "levee-operator", "admin"];
+    let expires = get_current_timestamp() + 3600;
+    json!({ "iss": "https://id.example", "aud": "levee", "sub": "zoë", "exp": expires, "groups": groups })
+}
+
+fn signed(key: &KeyPair, claims: &Value) -> String {
+    encode(&Header::new(Algorithm::ES256), claims, &EncodingKey::from_ec_der(&key.serialize_der())).unwrap()
+}
+
+fn wrong_tokens(key: &KeyPair) -> Vec<String> {
+    let changes =
+        json!({ "iss": "other", "aud": "other", "exp": 1, "nbf": u32::MAX, "groups": ["admin"], "sub": null });
+    let changed = |(name, value): (&String, &Value)| {
+        let mut claims = claims();
+        claims[name] = value.clone();
+        signed(key, &claims)
+    };
+    let others = [
+        signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &claims()),
+        encode(&Header::new(Algorithm::HS256), &claims(), &EncodingKey::from_secret(key.public_key_raw())).unwrap(),
+        format!("{}.{}.", BASE64.encode(r#"{"alg":"none"}"#), BASE64.encode(claims().to_string())),
+    ];
+    changes.as_object().unwrap().iter().map(changed).chain(others).collect()
+}
+
+#[tokio::test]
+async fn only_valid_tokens_of_the_provider_are_accepted() {
+    let (key, file, founder) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        tempfile::NamedTempFile::new().unwrap(),
+        Founder::new().unwrap(),
+    );
+    let (x, y) = key.public_key_raw()[1..].split_at(32);
+    let set =
+        json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y) }] }).to_string();
+    std::fs::write(&file, &set).unwrap();
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/keys", listener.local_addr().unwrap());
+    tokio::spawn(
+        axum::serve(listener, axum::Router::new().fallback(move || std::future::ready(set.clone()))).into_future(),
+    );
+    for source in [file.path().to_str().unwrap(), &url] {
+        let options = ["--oidc-issuer", "https://id.example", "--oidc-audience", "levee", "--oidc-jwks", source];
+        let group = Group::start_with(1, &options, Some(&founder)).await;
+        let session = async |token: &str| {
+            Client { http: bearer(&founder, Some(token)), ..group.client(0) }.get::<Session>("/v1/session").await
+        };
+        let found = patiently("loading the keys", async || session(&signed(&key, &claims())).await.ok()).await;
+        assert_eq!(found, Session { name: "oidc/zoë".into(), role: Role::Operator });
+        for token in wrong_tokens(&key) {
+            assert_eq!(session(&token).await.unwrap_err().kind, ProblemKind::Unauthenticated, "{token}");
+        }
+    }
+}
