@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -186,6 +186,9 @@ bench-snapshots: build ## Measure what snapshots and clones take, and what they 
 
 bench-upkeep: build ## Measure what guests notice of scrubbing, snapshots and compaction
 	$(BIN)/levee-bench upkeep --dir $(TARGET)/bench --out $(TARGET)/bench/upkeep.json
+
+bench-qos: build ## Measure how exactly I/O limits and weights hold, and what they cost other volumes
+	$(BIN)/levee-bench qos --dir $(TARGET)/bench --out $(TARGET)/bench/qos.json
 
 bench-security: build ## Compare open, authenticated and encrypted clusters: guests' I/O, and requests to the API
 	$(BIN)/levee-bench security $(if $(ROUNDS),--rounds $(ROUNDS)) --dir $(TARGET)/bench \

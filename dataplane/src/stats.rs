@@ -6,7 +6,7 @@ use crate::latency::Ledger;
 use hdrhistogram::Histogram;
 use levee_core::gateway::Trace;
 use levee_core::load::{Rates, Totals};
-use levee_proto::api::{ChunkLoad, Parts, VolumeLatency, VolumeLoad};
+use levee_proto::api::{ChunkLoad, IoTotals, Parts, VolumeLatency, VolumeLoad};
 use levee_vhost::Answered;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -201,19 +201,32 @@ impl IoStats {
 
     /// Looks at what was done since the last look: about once a second. `hot`: the busiest chunks.
     pub fn sample(&self, hot: Vec<ChunkLoad>) {
+        let IoTotals { reads, writes, read_bytes, write_bytes } = self.totals();
         let inner = &mut *self.0.borrow_mut();
-        let of = |kind: IoKind| &inner.kinds[kind as usize];
-        let totals = Totals {
-            reads: of(IoKind::Read).latency.len(),
-            writes: of(IoKind::Write).latency.len(),
-            read_bytes: of(IoKind::Read).bytes,
-            write_bytes: of(IoKind::Write).bytes,
-        };
-        inner.rates.sample(totals, inner.sampled.elapsed());
+        inner.rates.sample(Totals { reads, writes, read_bytes, write_bytes }, inner.sampled.elapsed());
         inner.sampled = Instant::now();
         inner.ledger.turn();
         let (p50_us, p99_us) = inner.recent.quantiles();
-        inner.load = VolumeLoad { load: inner.rates.load(), p50_us, p99_us, parts: inner.ledger.recent().into(), hot };
+        inner.load = VolumeLoad {
+            load: inner.rates.load(),
+            p50_us,
+            p99_us,
+            parts: inner.ledger.recent().into(),
+            hot,
+            throttled: None,
+        };
+    }
+
+    /// Reads and writes since the volume was opened.
+    pub fn totals(&self) -> IoTotals {
+        let inner = self.0.borrow();
+        let [read, write] = [IoKind::Read, IoKind::Write].map(|kind| &inner.kinds[kind as usize]);
+        IoTotals {
+            reads: read.latency.len(),
+            writes: write.latency.len(),
+            read_bytes: read.bytes,
+            write_bytes: write.bytes,
+        }
     }
 
     /// As last sampled.

@@ -41,7 +41,7 @@ groups:
           page: capacity.md
 
       - alert: LeveeVolumeSlow
-        expr: levee_volume_recent_latency_p99_seconds > 0.2
+        expr: levee_volume_recent_latency_p99_seconds > 0.2 unless rate(levee_volume_throttled_seconds_total[5m]) > 0.01
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -74,14 +74,17 @@ function askDetach(volume) {
   return isUsed ? withTypedName(name, question) : question;
 }
 
-function askDeleteVolume(volume) {
+async function askDeleteVolume(volume) {
+  const { retention_seconds: kept } = await get("/v1/trash/policy");
+  const isKept = kept && (volume.job?.kind ?? "export") === "export";
   const { name, snapshots } = volume;
   const most = Math.min(volume.chunks * CHUNK_SIZE, volume.size);
   const unwritten = volume.parent ? "an unchanged clone" : "which is empty";
   return withTypedName(name, {
     title: `Delete volume ${name}`,
     text: [
-      `This deletes volume ${name}, ${most ? `with up to ${size(most)} of data` : unwritten}. It cannot be undone.`,
+      `This deletes volume ${name}, ${most ? `with up to ${size(most)} of data` : unwritten}.`,
+      isKept ? `It stays in the trash for ${duration(kept)}, unless its space is needed.` : "It cannot be undone.",
       snapshots && `It has ${plural(snapshots, "snapshot")}, which must be deleted first.`,
     ],
     async run() {
@@ -153,12 +156,12 @@ function volumeActions(volume) {
   const isAttached = volume.attachment && !volume.attachment.repair;
   const serving = isAttached ? action("Detach", askDetach) : action("Attach", askAttach);
   if (volume.read_only) return [serving];
-  const removal = !isAttached && action("Delete", askDeleteVolume);
+  const removal = !isAttached && !volume.protected && action("Delete", askDeleteVolume);
   return [serving, action("Resize", askResize), action("Take snapshot", askSnapshot), removal];
 }
 
 function snapshotActions(snapshot) {
-  if (!snapshot || snapshot.image || snapshot.state === "deleting") return [];
+  if (!snapshot || snapshot.image || snapshot.protected || snapshot.state === "deleting") return [];
   return [{ label: "Delete", ask: () => askDeleteSnapshot(snapshot) }];
 }
 

@@ -14,7 +14,11 @@ async function request(method, path, { body, token = savedToken(), patience = PA
   if (token) headers.Authorization = `Bearer ${token}`;
   if (method !== "GET") headers["Content-Type"] = "application/json";
   const signal = AbortSignal.timeout(patience);
-  const response = await fetch(path, { method, headers, body: JSON.stringify(body), signal, cache: "no-store" });
+  const url = new URL(path, location.origin);
+  // `/?project=NAME` chooses among the projects of an OIDC token.
+  const project = new URLSearchParams(location.search).get("project");
+  if (project) url.searchParams.set("project", project);
+  const response = await fetch(url, { method, headers, body: JSON.stringify(body), signal, cache: "no-store" });
   const answer = response.status === 204 ? null : await response.json();
   if (!response.ok)
     throw Object.assign(new Error(answer.detail || `status ${response.status}`), { status: response.status });

@@ -2,8 +2,8 @@
 
 const EVERY_MS = 2000;
 const LISTS = {
-  "": overviewPage, volumes: volumesPage, nodes: nodesPage, disks: disksPage,
-  snapshots: snapshotsPage, images: imagesPage, events: eventsPage,
+  volumes: volumesPage, nodes: nodesPage, disks: disksPage,
+  snapshots: snapshotsPage, images: imagesPage, trash: trashPage, events: eventsPage, projects: projectsPage,
 };
 const THINGS = { volumes: volumePage, nodes: nodePage, disks: diskPage, snapshots: snapshotPage, search: searchPage };
 
@@ -14,7 +14,9 @@ const shown = { path: null, entry: null, scrolled: new Map(), at: null };
 function routeOf(hash) {
   const [path, query] = (hash.startsWith("#/") ? hash : "#/").split("?");
   const [kind, name] = path.slice(2).split("/").map(decodeURIComponent);
-  return { path, kind, name, query: new URLSearchParams(query), page: (name ? THINGS : LISTS)[kind] ?? overviewPage };
+  const named = kind && !isClosed(kind) && (name ? THINGS : LISTS)[kind];
+  const page = named || (isConfined() ? projectsPage : overviewPage);
+  return { path, kind, name, query: new URLSearchParams(query), page };
 }
 
 function show(route, seen) {
@@ -25,6 +27,7 @@ function show(route, seen) {
   fill(byId("health"), [healthLink()]);
   offer(route.page.actions?.(seen, route) ?? [], round);
   for (const page of byId("pages").children) {
+    page.hidden = isClosed(page.hash.slice(2));
     const isIt = page.hash === `#/${route.kind}`;
     isIt ? page.setAttribute("aria-current", "page") : page.removeAttribute("aria-current");
   }

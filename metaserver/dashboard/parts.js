@@ -8,6 +8,12 @@ function facts(pairs) {
   return el("dl", given.map(([name, value]) => [el("dt", name), el("dd", value)]));
 }
 
+// What a user has set on a volume or a snapshot.
+const labelFacts = (thing) => [
+  ["Labels", thing.labels && Object.entries(thing.labels).map((label) => label.join("=")).join(", ")],
+  ["Protection", thing.protected && "cannot be deleted"],
+];
+
 function bar(percent) {
   const shape = { class: "bar", viewBox: "0 0 100 1", preserveAspectRatio: "none", "aria-hidden": "true" };
   return [svg("svg", shape, svg("rect", { width: percent, height: 1 })), `${percent} %`];

@@ -9,7 +9,8 @@ function justBefore(text) {
 const searchPage = {
   title: ({ name }) => `Search: ${name}`,
   async load({ name }) {
-    const answers = [onePage("/v1/volumes", justBefore(name)), all("/v1/disks"), get(`/v1/load?limit=${MAX_ITEMS}`)];
+    const allDisks = isConfined() ? [] : all("/v1/disks");
+    const answers = [onePage("/v1/volumes", justBefore(name)), allDisks, get(`/v1/load?limit=${MAX_ITEMS}`)];
     const [volumes, disks, load] = await Promise.all(answers);
     return { volumes: volumes.items.filter((volume) => volume.name.startsWith(name)), disks, load };
   },
@@ -20,8 +21,8 @@ const searchPage = {
     const reach = volumes.length < MAX_ITEMS ? null : el("p.quiet", `The first ${MAX_ITEMS}.`);
     return [
       section(`Volumes whose names begin with “${name}”`, volumeTable(route, volumes), reach),
-      section(`Nodes whose names contain “${name}”`, nodeTable(route, nodes, load)),
-      section(`Disks with this number or path`, diskTable(route, disks.filter(isMeant))),
+      !isConfined() && section(`Nodes whose names contain “${name}”`, nodeTable(route, nodes, load)),
+      !isConfined() && section(`Disks with this number or path`, diskTable(route, disks.filter(isMeant))),
     ];
   },
 };

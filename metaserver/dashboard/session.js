@@ -9,7 +9,7 @@ const needsLogin = () => !byId("login").hidden;
 
 function beginSession(session) {
   known.session = session;
-  byId("user").textContent = `${session.name} (${session.role})`;
+  byId("user").textContent = `${session.name} (${session.role}${isConfined() ? ` in ${session.project}` : ""})`;
   byId("account").hidden = !savedToken();
   // A link cannot carry the token.
   for (const raw of document.querySelectorAll("footer a")) raw.hidden = Boolean(savedToken());

@@ -45,6 +45,7 @@ const snapshotFacts = (snapshot) => facts([
   ["State", snapshot.state],
   ["Size", size(snapshot.size)],
   ["Clones", snapshot.clones],
+  ...labelFacts(snapshot),
   ["Image", snapshot.image && `${snapshot.image.format}, ${size(snapshot.image.data)} of data`],
 ]);
 

@@ -25,6 +25,16 @@ function parentFact({ volume, snapshot }) {
   return volume ? snapshotLink(`${volume}@${snapshot}`) : `${snapshot} of a deleted volume`;
 }
 
+function limitsFact(limits) {
+  const show = (name, rate) => (name.endsWith("iops") ? count(rate) : `${size(rate)}/s`);
+  const words = (name) => name.replace("_", " ").replace("iops", "IOPS");
+  return Object.entries(limits ?? {}).map(([name, rate]) => `${show(name, rate)} ${words(name)}`).join(", ");
+}
+
+function throttledFact({ requests, total_ms: ms, percent }) {
+  return `${percent} % of the last second; ${plural(requests, "request")} and ${duration(Math.ceil(ms / 1000))} in all`;
+}
+
 function volumeFacts(volume) {
   const { attachment, parent, job } = volume;
   const report = reportOf(volume);
@@ -38,7 +48,12 @@ function volumeFacts(volume) {
     ["Guest", report && guestFact(report)],
     ["Latency", load && `p50 ${micros(load.p50_us)}, p99 ${micros(load.p99_us)}`],
     ["Average request", load && timeFact(load.parts)],
-    ["Labels", volume.labels && Object.entries(volume.labels).map((label) => label.join("=")).join(", ")],
+    ...labelFacts(volume),
+    ["Encryption", { encrypted: "AES-256-XTS", "key-deleted": "unreadable: its key was deleted" }[volume.encryption]],
+    ["Type", volume.qos?.volume_type],
+    ["I/O limits", limitsFact(volume.qos?.limits)],
+    ["Project's I/O limits", limitsFact(volume.qos?.project_limits)],
+    ["Throttled", report?.load.throttled && throttledFact(report.load.throttled)],
     ["Disk class", volume.class],
     ["Cloned from", parent && parentFact(parent)],
     ["Restored from", volume.restoring],

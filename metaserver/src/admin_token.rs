@@ -33,7 +33,8 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let keys = keyring
         .keys()
         .with_context(|| format!("{} is not the directory of a secured meta server", args.dir.display()))?;
-    let token = CreateToken { name: format!("recovery-{}", now_ms()), role: Role::Admin, seconds: Some(LIFE_S) };
+    let token =
+        CreateToken { name: format!("recovery-{}", now_ms()), role: Role::Admin, project: None, seconds: Some(LIFE_S) };
     let request =
         DaemonHttp::new(keyring, CONNECT_WAIT).meta_with(Some(keys), reqwest::Method::POST, &args.url, "/v1/tokens");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -1,5 +1,7 @@
 //! What request handlers work with.
 
+use crate::args::Args;
+use crate::keys::ProjectKeys;
 use crate::observed::load_history::History;
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
@@ -7,7 +9,7 @@ use crate::raft::Barrier;
 use crate::raft::Proposer;
 use crate::raft::{Contact, Directory, Network, Raft, Replicated};
 use crate::traffic::counts::Requests;
-use crate::traffic::rates::{Limiter, Rates};
+use crate::traffic::rates::Limiter;
 use levee_client::DaemonHttp;
 use levee_proto::api::Roster;
 use openraft::RaftMetrics;
@@ -39,6 +41,7 @@ pub struct App {
     /// Becomes true when the process should end.
     pub stopping: watch::Receiver<bool>,
     pub policy: Policy,
+    pub keys: ProjectKeys,
     pub limiter: Limiter,
     pub requests: Requests,
     observed: Mutex<Observed>,
@@ -50,18 +53,16 @@ pub struct App {
 pub type RaftWatch = watch::Receiver<RaftMetrics<u64, openraft::BasicNode>>;
 
 impl App {
-    #[allow(clippy::too_many_arguments)]
     pub fn new(
         url: String,
         network: Network,
         contact: Contact,
-        policy: Policy,
-        rates: Rates,
+        args: &Args,
         raft: Raft,
         replicated: Replicated,
         stopping: watch::Receiver<bool>,
     ) -> App {
-        let own = network.directory.own;
+        let (own, policy) = (network.directory.own, args.policy());
         App {
             id: own.id,
             url,
@@ -77,7 +78,8 @@ impl App {
             doubters: Mutex::default(),
             stopping,
             policy,
-            limiter: Limiter::new(rates),
+            keys: ProjectKeys::new(args.providers.clone()),
+            limiter: Limiter::new(args.rates()),
             requests: Requests::default(),
             held: Mutex::default(),
             history: Mutex::default(),

@@ -1,6 +1,7 @@
 //! The command line.
 
 use crate::error::Error;
+use crate::keys::ProviderArgs;
 use crate::limits::{CHANGE_RATE, CLIENT_RATE};
 use crate::policy::Policy;
 use crate::traffic::rates::Rates;
@@ -80,6 +81,9 @@ pub struct Args {
     /// The claim that lists levee-viewer, levee-operator or levee-admin; dots lead into objects
     #[arg(long, value_name = "NAME", default_value = "groups")]
     pub oidc_role_claim: String,
+
+    #[command(flatten)]
+    pub providers: ProviderArgs,
 
     /// Behave as the program that knew commands up to this level
     #[arg(long, value_name = "N", hide = true, default_value_t = LEVEL, value_parser = parse_level)]

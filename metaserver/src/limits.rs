@@ -205,3 +205,42 @@ pub const RENEWAL_LOOK: Duration = Duration::from_secs(3600);
 pub const JWKS_AGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 /// How long a storage daemon may take to begin its answer to a relayed request.
 pub const RELAY_WAIT: Duration = Duration::from_secs(600);
+/// Shortest and longest pause between two measurements of what projects use.
+pub const METER_PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
+/// Within these, the pause is so many times as long as the last measurement took.
+pub const METER_REST: u32 = 20;
+/// How long a node may take to say how much it has read and written.
+pub const IO_WAIT: Duration = Duration::from_secs(2);
+
+/// Time between the warning and the first early purge from the trash, while writes or repairs wait for space.
+pub const TRASH_URGENT_NOTICE: Duration = Duration::from_secs(5);
+/// The same while the cluster only counts as full.
+pub const TRASH_NOTICE: Duration = Duration::from_secs(60);
+/// Time without a lack of space after which another warning has to be given.
+pub const TRASH_WARNING_LIFE: Duration = Duration::from_secs(600);
+/// How long a lack of space must last, also after copies were deleted, before more is purged.
+pub const TRASH_PAUSE: Duration = Duration::from_secs(3);
+/// The longest wait for the deletion of copies before more is purged.
+pub const TRASH_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a refused request for places counts. Gateways repeat it every two seconds at least, and it has to be
+/// forgotten within [`TRASH_PAUSE`].
+pub const DEMAND_LIFE: Duration = Duration::from_millis(2800);
+
+/// Longest call of a key provider. Making a key takes two.
+pub const PROVIDER_WAIT: Duration = Duration::from_secs(4);
+/// Calls of one key provider at a time.
+pub const PROVIDER_CALLS: usize = 8;
+/// Before a provider is asked for a key again: after a failure, and after a success.
+pub const PROVIDER_CHECK: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+/// How long an open waits for a provider's first answer, and how often it tries: less in all than a daemon waits.
+pub const KEY_WAIT: Duration = Duration::from_secs(2);
+pub const KEY_TRIES: usize = 2;
+/// Between two looks for new, rotated and deleted keys.
+pub const KEY_LOOK: Duration = Duration::from_millis(500);
+
+/// A node's demand for I/O is forgotten when it has sent no heartbeat for so long.
+pub const DEMAND_AGE: Duration = Duration::from_secs(3);
+/// After a change of leader or of a limit, it takes so long until all nodes have reported what they use now.
+pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
+/// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
+pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);

@@ -5,7 +5,7 @@ use crate::limits::{FORWARD_WAIT, JWKS_AGE};
 use anyhow::{Context, Result, ensure};
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{DecodingKey, Validation};
-use levee_proto::api::{Role, Session, shown_name};
+use levee_proto::api::{Role, Session, is_valid_project, shown_name};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
@@ -71,7 +71,8 @@ impl Provider {
     }
 
     /// Who the token says that its bearer is; an error says why it is not believed.
-    pub fn verify(&self, token: &str) -> Result<Session> {
+    /// `asked`: the project that the request names.
+    pub fn verify(&self, token: &str, asked: Option<&str>) -> Result<Session> {
         let header = jsonwebtoken::decode_header(token).ok().context("it is malformed")?;
         let keys = self.keys.borrow();
         let key = keys.iter().find(|(id, _)| *id == header.kid || header.kid.is_none());
@@ -86,17 +87,35 @@ impl Provider {
         rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         (rules.validate_nbf, rules.leeway) = (true, 5);
         let claims: Value = jsonwebtoken::decode(token, key, &rules)?.claims;
-        let role = self.role(&claims).context("it names none of levee-viewer, levee-operator and levee-admin")?;
-        Ok(Session { name: format!("oidc/{}", shown_name(claims["sub"].as_str().unwrap_or_default())), role })
+        let (role, project) = choose(&self.roles(&claims), asked)?;
+        Ok(Session { name: format!("oidc/{}", shown_name(claims["sub"].as_str().unwrap_or_default())), role, project })
     }
 
-    fn role(&self, claims: &Value) -> Option<Role> {
+    /// The roles of the groups `levee-ROLE` and `levee-ROLE:PROJECT`.
+    fn roles<'c>(&self, claims: &'c Value) -> Vec<(Role, Option<&'c str>)> {
         let nested = || self.role_claim.split('.').fold(claims, |outer, name| &outer[name]);
         let claim = claims.get(&self.role_claim).unwrap_or_else(nested);
         let names = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
-        let names = || names.iter().filter_map(|name| name.as_str()?.strip_prefix("levee-"));
-        Role::ALL.into_iter().rfind(|role| names().any(|name| name == role.name()))
+        let names = names.iter().filter_map(|name| name.as_str()?.strip_prefix("levee-"));
+        names.filter_map(parse_role).collect()
     }
+}
+
+fn parse_role(text: &str) -> Option<(Role, Option<&str>)> {
+    let (name, project) = text.split_once(':').map_or((text, None), |(name, project)| (name, Some(project)));
+    let role = Role::ALL.into_iter().find(|role| role.name() == name)?;
+    project.is_none_or(|project| is_valid_project(project) && role < Role::Admin).then_some((role, project))
+}
+
+/// The highest role in the cluster or in the project that is asked for; else that in the bearer's only project.
+fn choose(roles: &[(Role, Option<&str>)], asked: Option<&str>) -> Result<(Role, Option<String>)> {
+    let fitting = roles.iter().filter(|(_, project)| project.is_none() || *project == asked);
+    let best = fitting.max_by_key(|(role, project)| (*role, project.is_none()));
+    let (role, project) =
+        best.or(roles.iter().max()).context("it names none of levee-viewer, levee-operator and levee-admin")?;
+    let is_clear = best.is_some() || roles.iter().all(|(_, other)| other == project);
+    ensure!(is_clear, "it has roles in several projects: choose one of them with --project, or `?project=NAME`");
+    Ok((*role, project.map(String::from)))
 }
 
 /// Keys of unknown kinds are skipped, and so are symmetric ones, with which every reader of the set could sign.

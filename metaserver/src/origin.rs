@@ -19,6 +19,8 @@ pub struct Origin {
     /// The attachment whose gateway asks.
     pub gateway: Option<AttachmentId>,
     pub actor: Actor,
+    /// The project that the request is confined to.
+    pub project: Option<String>,
     /// Present if the request belongs into the audit log.
     pub audit: Option<Arc<AuditDue>>,
 }
@@ -42,6 +44,11 @@ impl Actor {
             Actor::User(session) => session.name.clone(),
             Actor::Daemon(principal, _) => principal.to_string(),
         }
+    }
+
+    /// The project to which its role is limited.
+    pub fn project(&self) -> Option<&str> {
+        if let Actor::User(session) = self { session.project.as_deref() } else { None }
     }
 
     /// The name of the storage daemon that it is.
@@ -89,6 +96,7 @@ impl Default for Origin {
             key: None,
             gateway: None,
             actor: Actor::Stranger,
+            project: None,
             audit: None,
         }
     }

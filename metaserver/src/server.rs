@@ -3,9 +3,11 @@
 use crate::api;
 use crate::app::{App, RaftWatch};
 use crate::args::Args;
+use crate::data_keys;
 use crate::identity;
 use crate::limits::{LEADER_RETRY, STOP_WAIT, TRUST_LOOK};
 use crate::members;
+use crate::metering;
 use crate::oidc::Provider;
 use crate::origin::Origin;
 use crate::raft::{self, Contact, Database, Directory, Identity, LogStore, Machine, Network, Raft, Snapshots};
@@ -61,16 +63,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
 
     let (stop, stopping) = watch::channel(false);
     let (contact, fatal) = (Contact::default(), watch::Sender::new(None));
-    let app = Arc::new(App::new(
-        own_url.clone(),
-        network,
-        contact.clone(),
-        args.policy(),
-        args.rates(),
-        raft.clone(),
-        replicated,
-        stopping,
-    ));
+    let app = Arc::new(App::new(own_url.clone(), network, contact.clone(), &args, raft.clone(), replicated, stopping));
     tokio::spawn(raft::elect(raft.clone(), app.network.clone(), log.clone(), contact.clone()));
     tokio::spawn(members::watch_removal(app.clone(), cluster, contact.clone(), fatal.clone()));
     start_group(&app, &args, peers);
@@ -101,7 +94,9 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(members::watch_quorum(app.clone()));
     tokio::spawn(found_cluster(app.clone()));
     tokio::spawn(repair::run(app.clone()));
+    tokio::spawn(data_keys::run(app.clone()));
     tokio::spawn(sampling::run(app.clone()));
+    tokio::spawn(metering::run(app.clone()));
     tokio::spawn(systemd::notify(app.raft.clone()));
     if args.join.is_empty() {
         tokio::spawn(members::found(app.clone(), peers));

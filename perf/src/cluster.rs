@@ -150,7 +150,7 @@ impl Cluster {
     /// Takes a volume away from its node, and deletes it.
     pub fn delete_volume(&self, name: &str, limit: Duration) -> Result<()> {
         self.detach(name, limit)?;
-        self.levee(&["volume", "delete", name]).map(drop)
+        self.levee(&["volume", "delete", "--purge", name]).map(drop)
     }
 
     /// Takes a volume away from its node, whether a guest has it or not.
@@ -182,7 +182,7 @@ impl Cluster {
     pub fn delete_volumes(&self, prefix: &str, first: u32, last: u32) -> Result<()> {
         let names: Vec<String> = (first..=last).map(|n| format!("{prefix}-{n}")).collect();
         for some in names.chunks(NAMES_PER_COMMAND) {
-            let command = ["volume", "delete"].into_iter().chain(some.iter().map(String::as_str));
+            let command = ["volume", "delete", "--purge"].into_iter().chain(some.iter().map(String::as_str));
             self.levee(&command.collect::<Vec<_>>())?;
         }
         Ok(())

@@ -8,6 +8,7 @@
 //! - [`api`]: how many changes a second the meta server takes.
 //! - [`many`]: what hundreds of nodes and thousands of volumes cost the meta servers.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
+//! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
 //! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
 //! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
@@ -32,6 +33,7 @@ pub mod moves;
 pub mod options;
 mod plot;
 pub mod process;
+pub mod qos;
 pub mod repair;
 pub mod results;
 pub mod rng;

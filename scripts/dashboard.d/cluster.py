@@ -24,8 +24,8 @@ class Cluster:
         check(done.returncode == 0, f"levee {' '.join(arguments)}: {done.stderr.strip()}")
         return done.stdout
 
-    def token(self, name, role):
-        return self.levee("token", "create", name, "--role", role).strip()
+    def token(self, name, role, *options):
+        return self.levee("token", "create", name, "--role", role, *options).strip()
 
     def __enter__(self):
         self.levee("up", "--detach", *self.options, "--base-port", str(self.port), "--disk-size", "1G")

@@ -120,6 +120,11 @@ def deletes(browser, cluster, pictures):
     begin(browser, "Delete")
     finish(browser, ["third"], "is deleted")
     check("third" not in listed(cluster, "volume"), "the volume was not deleted")
+    go(browser, "#/trash", "third")
+    inspect_all_looks(browser, "trash", pictures)
+    begin(browser, "Undelete")
+    finish(browser, ["Tab", "Tab"], "is back")
+    check("third" in listed(cluster, "volume"), "the volume was not undeleted")
 
 
 def drains(browser, cluster, pictures):
@@ -148,3 +153,17 @@ def needs_no_login(browser):
     check("Log out" not in browser.text("header"), "an open cluster offers to log out")
     begin(browser, "Drain")
     finish(browser, ["Tab"], "is being drained")
+
+
+def shows_one_project(browser, cluster, pictures):
+    """Leaves a project's operator logged in."""
+    cluster.levee("project", "create", "acme", "--volumes", "7", "--provisioned", "30T")
+    cluster.levee("volume", "create", "acme:own", "--size", "1G")
+    browser.run("endSession('')")
+    log_in(browser, cluster.token("bob", "operator", "--project", "acme"), "operator in acme")
+    pages = {"#/volumes/own": "was created", "#/search/o": "own", "#/volumes": "own", "#/": "1 of 7"}
+    for address, text in pages.items():
+        go(browser, address, text)
+        told = [word for word in ("first", "acme:", "Disks") if word in browser.text("body")]
+        check(not told, f"{address} shows {told} to a project's user")
+    inspect_all_looks(browser, "project", pictures)

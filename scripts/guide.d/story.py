@@ -18,8 +18,9 @@ FIRST_STEPS = ("Start the daemons", "Log in", "Check the cluster", "Create a vol
 def tell(reader, memory, images, packages, last):
     """Stops after the page `last`, if it is given."""
     story = Story(reader, Machines(4, memory, images), packages)
-    for chapter in (story.quick_start, story.expand, story.security, story.replace_a_disk, story.lose_a_node,
-                    story.upgrade, story.install, story.open_cluster):
+    for chapter in (story.quick_start, story.expand, story.security, story.encryption, story.projects,
+                    story.replace_a_disk,
+                    story.lose_a_node, story.upgrade, story.install, story.open_cluster):
         chapter()
         if chapter.__name__.replace("_", "-") == last:
             return
@@ -67,6 +68,14 @@ class Story:
         for section in dict.fromkeys(step.section for step in self.reader.pages["security"]):
             if section != "Secure an open cluster":
                 self.follow("security", section)
+
+    def projects(self):
+        for section in ("Create a project", "Set quotas", "Export usage", "Delete a project"):
+            self.follow("projects", section)
+
+    def encryption(self):
+        for section in ("Encrypt a volume", "Rotate a key", "Delete a key"):
+            self.follow("encryption", section)
 
     def replace_a_disk(self):
         self.machines["host-2"].plug("sdc")

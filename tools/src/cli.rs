@@ -6,32 +6,40 @@ mod cluster;
 mod guide_tests;
 mod image;
 mod init;
+mod key;
 mod listing;
 mod meta;
 mod node;
 mod operate;
+mod project;
+mod qos;
 mod schedule;
 mod security;
 mod snapshot;
 mod top;
 mod transfer;
+mod trash;
 mod volume;
 
 pub use backup::{Backup, KeyFile, Preheat, Repository, Restore};
 pub use cluster::Cluster;
 pub use image::{Image, ImageImport};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
+pub use key::{Encrypt, Key};
 #[cfg(test)]
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
 pub use meta::Meta;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
+pub use project::Project;
+pub use qos::{Qos, Type};
 pub use schedule::{Kept, Schedule};
 pub use security::{Ca, Pace, Security, Token};
 pub use snapshot::Snapshot;
 pub use top::Top;
 pub use transfer::{FileFormat, Place, SourceFile, TargetFile};
+pub use trash::{Marks, Trash};
 pub use volume::{Create, Measure, Volume};
 
 use crate::limits::{MAX_CORES, MAX_DISKS_PER_NODE, MAX_NODES};
@@ -81,6 +89,10 @@ pub struct Global {
     /// The cluster's CA certificates in PEM format [default: $LEVEE_CA_FILE, else the CA that the token names]
     #[arg(long, global = true, value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
+    /// Work within this project, whose names then need no PROJECT: before them [default: $LEVEE_PROJECT, else that of
+    /// the token]
+    #[arg(long, global = true, value_parser = values::project)]
+    pub project: Option<String>,
     /// Output format [default: table]
     #[arg(long, short, global = true, value_enum, value_name = "FORMAT")]
     output: Option<Format>,
@@ -132,18 +144,30 @@ Examples:
     /// Create, show, attach and check volumes
     #[command(subcommand)]
     Volume(Volume),
+    /// List and purge deleted volumes, and set how long they are kept
+    #[command(subcommand)]
+    Trash(Trash),
     /// Take, list and delete snapshots of volumes, and roll back to them
     #[command(subcommand)]
     Snapshot(Snapshot),
     /// Take and delete snapshots on a schedule
     #[command(subcommand)]
     Schedule(Schedule),
+    /// Manage volume types, which are named sets of I/O limits
+    #[command(subcommand)]
+    Type(Type),
+    /// Limit the I/O of a volume or a project
+    #[command(subcommand)]
+    Qos(Qos),
     /// Import and export images, from which volumes are cloned
     #[command(subcommand)]
     Image(Image),
     /// Back up snapshots to a directory or an object store, and restore them
     #[command(subcommand)]
     Backup(Backup),
+    /// Manage projects and their quotas, and export their usage
+    #[command(subcommand)]
+    Project(Project),
     /// Show and change capacity limits and placement policy
     #[command(subcommand)]
     Cluster(Cluster),
@@ -186,6 +210,9 @@ Examples:
     /// Secure an open cluster, rotate its certificate authority, and revoke certificates
     #[command(subcommand)]
     Security(Security),
+    /// Create, rotate and delete the keys of encrypted volumes
+    #[command(subcommand)]
+    Key(Key),
     /// Show who changed what, or tried to
     #[command(after_help = "Examples:
   levee audit

@@ -10,10 +10,14 @@ mod error;
 mod events;
 mod group;
 mod http;
+mod keys;
 mod members;
 mod name;
 mod operate;
+mod projects;
+mod qos;
 mod security;
+mod trash;
 mod versions;
 
 use crate::limits::*;
@@ -21,6 +25,7 @@ use http::{answered, attempt, http_client};
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
+use projects::within;
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
@@ -36,6 +41,7 @@ pub use name::request_id;
 pub struct MetaClient {
     http: reqwest::Client,
     has_token: bool,
+    project: Option<String>,
     urls: Vec<String>,
     /// What to do when none answers.
     hint: String,
@@ -48,7 +54,14 @@ impl MetaClient {
     pub fn new(urls: &[String], hint: &str, access: Option<&Access>) -> MetaClient {
         let has_token = access.is_some();
         let urls = urls.iter().map(|url| http::addressed(url, has_token)).collect();
-        MetaClient { http: http_client(access), has_token, urls, hint: hint.into(), preferred: Cell::new(None) }
+        MetaClient {
+            http: http_client(access),
+            has_token,
+            urls,
+            project: None,
+            hint: hint.into(),
+            preferred: Cell::new(None),
+        }
     }
 
     /// The URL under which this client reaches a meta server.
@@ -62,7 +75,7 @@ impl MetaClient {
             true => format!("{}/v1/nodes/{}/daemon", self.urls[self.preferred.get().unwrap_or(0)], node.id),
             false => node.admin_url.clone(),
         };
-        AdminClient { http: self.http.clone(), url }
+        AdminClient { http: self.http.clone(), url, project: self.project.clone() }
     }
 
     pub async fn cluster(&self) -> Result<ClusterInfo> {
@@ -94,7 +107,9 @@ impl MetaClient {
                 let found = self.volume(&request.name).await?;
                 let same = (found.size, found.copies, found.min_copies, found.epoch.0)
                     == (request.size, request.copies, request.min_copies, 0);
-                if same { Ok(found) } else { Err(error) }
+                let options = &request.options;
+                let is_as_safe = found.encryption.is_some() >= options.encrypt && found.protected >= options.protected;
+                if same && is_as_safe { Ok(found) } else { Err(error) }
             }
             answer => self.decode("/v1/volumes", &answer?),
         }
@@ -104,13 +119,8 @@ impl MetaClient {
         self.call(Method::PATCH, &format!("/v1/volumes/{name}"), Some(request)).await
     }
 
-    pub async fn delete_volume(&self, name: &str) -> Result<()> {
-        let mut repeated = false;
-        let path = format!("/v1/volumes/{name}");
-        match self.send_noting(Method::DELETE, &path, None::<&()>, &mut repeated).await {
-            Err(error) if repeated && error.is(ProblemKind::NotFound) => Ok(()),
-            answer => answer.map(|_| ()),
-        }
+    pub async fn rename_volume(&self, name: &str, request: &Rename) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/volumes/{name}/rename"), Some(request)).await
     }
 
     pub async fn attach(&self, name: &str, request: &AttachVolume) -> Result<VolumeInfo> {
@@ -254,7 +264,7 @@ impl MetaClient {
         for turn in 0..self.urls.len() {
             let index = (first + turn) % self.urls.len();
             let url = &self.urls[index];
-            match attempt(&self.http, method, &format!("{url}{path}"), body, key).await {
+            match attempt(&self.http, method, &within(format!("{url}{path}"), self.project()), body, key).await {
                 Err(Failure::Refused(problem, id)) if problem.kind == ProblemKind::Unavailable => {
                     *repeated = true;
                     unavailable = Some(answered(url, Failure::Refused(problem, id)));
@@ -301,20 +311,29 @@ impl MetaClient {
 pub struct AdminClient {
     http: reqwest::Client,
     url: String,
+    project: Option<String>,
 }
 
 impl AdminClient {
     pub async fn status(&self) -> Result<DaemonStatus> {
-        self.get("/v1/status").await
+        self.get(self.url_of("/v1/status")).await
     }
 
     /// Where the time of a volume's requests goes.
     pub async fn latency(&self, volume: &str) -> Result<VolumeLatency> {
-        self.get(&format!("/v1/volumes/{volume}/latency")).await
+        self.get(self.volume_url(volume, "latency")).await
     }
 
-    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        let url = format!("{}{path}", self.url);
+    fn url_of(&self, path: &str) -> String {
+        within(format!("{}{path}", self.url), self.project.as_deref())
+    }
+
+    /// Daemons know volumes by their full names.
+    fn volume_url(&self, volume: &str, what: &str) -> String {
+        self.url_of(&format!("/v1/volumes/{}/{what}", Scope(self.project.as_deref()).full_name(volume)))
+    }
+
+    async fn get<T: DeserializeOwned>(&self, url: String) -> Result<T> {
         let answer = match attempt(&self.http, &Method::GET, &url, None::<&()>, None).await {
             Err(Failure::NotTaken(reason) | Failure::Lost(reason)) => return Err(self.unreachable(reason)),
             answer => answer.map_err(|failure| answered(&url, failure))?,

@@ -1,6 +1,6 @@
 //! Which cluster a command speaks to.
 
-use crate::cli::Global;
+use crate::cli::{Cli, Command, Global};
 use crate::client::{Access, ClientError, MetaClient};
 use crate::errors::Usage;
 use crate::init::CONFIG_DIR;
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Environment variable with the URLs of the meta servers.
 pub const CLUSTER_VARIABLE: &str = "LEVEE_CLUSTER";
+const PROJECT_VARIABLE: &str = "LEVEE_PROJECT";
 const DEFAULT_URL: &str = "http://127.0.0.1:7400";
 const HINT: &str = "`levee up` starts a cluster on this machine";
 
@@ -25,7 +26,20 @@ pub fn local_dir(global: &Global) -> PathBuf {
 /// A client of the cluster to speak to, with the token for it.
 pub fn connect(global: &Global) -> anyhow::Result<MetaClient> {
     let target = Target::find(global)?;
-    Ok(target.client(target.access(global)?.as_ref()))
+    Ok(target.client(target.access(global)?.as_ref()).in_project(global.project.clone()))
+}
+
+/// The project to work within. Commands about the cluster itself have none: they must see all volumes.
+pub fn project(cli: &Cli) -> Result<Option<String>, Usage> {
+    if matches!(cli.command, Command::Status | Command::Doctor | Command::Node(_) | Command::Disk(_)) {
+        return Ok(None);
+    }
+    match given::variable(PROJECT_VARIABLE).filter(|_| cli.global.project.is_none()) {
+        Some(text) => values::project(&text.to_string_lossy())
+            .map(Some)
+            .map_err(|e| Usage(format!("environment variable {PROJECT_VARIABLE}: {e}"))),
+        None => Ok(cli.global.project.clone()),
+    }
 }
 
 /// The cluster to speak to.

@@ -102,6 +102,7 @@ fn kind(error: &anyhow::Error) -> &'static str {
             Conflict => "conflict",
             Fenced => "fenced",
             NoSpace => "no-space",
+            OverQuota => "over-quota",
             Unavailable => "unavailable",
             TooMany => "too-many",
             Unauthenticated => "unauthenticated",

@@ -4,7 +4,8 @@
 use crate::local::Network;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::{
-    IMAGE_SNAPSHOT, Limit, MAX_NAME, MAX_OVER_PROVISION_PERCENT, NUMBER_MARK, SnapshotName, is_valid_name,
+    IMAGE_SNAPSHOT, Limit, MAX_NAME, MAX_OVER_PROVISION_PERCENT, MAX_PROJECT_NAME, NUMBER_MARK, SnapshotName,
+    is_valid_full_name, is_valid_name, is_valid_project,
 };
 use levee_proto::ids::DiskId;
 use levee_proto::units::{MAX_VOLUME_SIZE, parse_size, show_size};
@@ -45,7 +46,20 @@ pub fn whole_blocks(text: &str) -> Result<u64, String> {
     Ok(size)
 }
 
-/// Name of a volume or a node.
+/// Name of a project.
+pub fn project(text: &str) -> Result<String, String> {
+    if is_valid_project(text) {
+        return Ok(text.into());
+    }
+    Err(format!("a project's name has up to {MAX_PROJECT_NAME} lowercase letters, digits and '-', the first a letter"))
+}
+
+/// Name of a volume, image or schedule: `NAME` or `PROJECT:NAME`.
+pub fn volume(text: &str) -> Result<String, String> {
+    if is_valid_full_name(text) { Ok(text.into()) } else { name(text) }
+}
+
+/// A name without a project, such as that of a node.
 pub fn name(text: &str) -> Result<String, String> {
     if is_valid_name(text) {
         return Ok(text.into());
@@ -90,7 +104,7 @@ pub fn disk(text: &str) -> Result<DiskName, String> {
 
 /// Name of a volume, or of a family of volumes: `{}` may stand in it for the number.
 pub fn family_name(text: &str) -> Result<String, String> {
-    name(&text.replacen(NUMBER_MARK, "1", 1)).map(|_| text.into())
+    volume(&text.replacen(NUMBER_MARK, "1", 1)).map(|_| text.into())
 }
 
 /// `VOLUME@NAME`.
@@ -101,7 +115,7 @@ pub fn snapshot(text: &str) -> Result<SnapshotName, String> {
 
 /// What can be attached: a volume, or a snapshot as `VOLUME@NAME`.
 pub fn attachable(text: &str) -> Result<String, String> {
-    if SnapshotName::parse(text).is_some() { Ok(text.into()) } else { name(text) }
+    if SnapshotName::parse(text).is_some() { Ok(text.into()) } else { volume(text) }
 }
 
 /// A snapshot of a volume, or the volume as it is.
@@ -120,7 +134,7 @@ impl std::fmt::Display for Moment {
 
 /// `VOLUME@NAME` or `VOLUME`.
 pub fn moment(text: &str) -> Result<Moment, String> {
-    if is_valid_name(text) {
+    if is_valid_full_name(text) {
         return Ok(Moment { volume: text.into(), snapshot: None });
     }
     snapshot(text).map(|s| Moment { volume: s.volume, snapshot: Some(s.snapshot) })
@@ -128,7 +142,7 @@ pub fn moment(text: &str) -> Result<Moment, String> {
 
 /// What volumes continue from: a snapshot, or an image by its name alone.
 pub fn origin(text: &str) -> Result<SnapshotName, String> {
-    if is_valid_name(text) {
+    if is_valid_full_name(text) {
         return Ok(SnapshotName { volume: text.into(), snapshot: IMAGE_SNAPSHOT.into() });
     }
     snapshot(text)

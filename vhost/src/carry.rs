@@ -28,6 +28,7 @@ pub(crate) struct Job<D> {
     rest: RefCell<Option<Piece>>,
     /// Pieces that the disk has.
     running: Cell<usize>,
+    has_begun: Cell<bool>,
     outcome: Cell<Outcome>,
 }
 
@@ -36,7 +37,7 @@ impl<D: BlockDevice> Job<D> {
         let Request { piece, status_at } = request;
         let operation = piece.operation;
         let (rest, running, outcome) = (RefCell::new(Some(piece)), Cell::new(0), Cell::new(Ok(0)));
-        Rc::new(Job { queue, head, status_at, operation, arrival, rest, running, outcome })
+        Rc::new(Job { queue, head, status_at, operation, arrival, rest, running, has_begun: Cell::new(false), outcome })
     }
 
     /// Notes how a piece, or the wish to begin one, has ended; answers the request if it was the last.
@@ -62,8 +63,13 @@ impl<D: BlockDevice> Work for Job<D> {
         self.rest.borrow().as_ref().and_then(|rest| rest.cost(PIECE_LEN))
     }
 
+    fn has_begun(&self) -> bool {
+        self.has_begun.get()
+    }
+
     fn begin(self: Rc<Self>) {
         let Some(mut piece) = self.rest.take() else { return };
+        self.has_begun.set(true);
         let cost = piece.cost(PIECE_LEN);
         self.rest.replace(piece.split_off(PIECE_LEN));
         self.running.set(self.running.get() + 1);

@@ -9,6 +9,10 @@
 //! Writes wait when disks are full, reads when copies are away, for as long as it takes. Neither may keep the other, or
 //! a discard, which makes room, from the disk: each has a lane of its own, in the order of submission.
 //!
+//! A piece also waits here for the volume's I/O limits ([`crate::throttle`]), so it has no buffer yet, and the disk
+//! does not count it as stalled. Its lane is then *held* until the next tick, and costs other volumes nothing. Weights
+//! work through what is in flight, to which a volume's part of busy disks and links is roughly proportional.
+//!
 //! Taking requests from a ring costs the executor time without any piece: see [`Share::pause`].
 
 use std::cell::{Cell, RefCell};
@@ -16,11 +20,14 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use levee_proto::api::{DEFAULT_IO_WEIGHT, io_amounts};
 use levee_reactor::{spawn_local, turn};
 
 use crate::limits::{
-    CONTESTED_WINDOW, DESCRIPTOR_TIME, MAX_OWED, PIECE_LEN, QUANTUM, RECENT, REQUEST_DESCRIPTORS, TURN_BYTES,
+    COMPETES_FOR, COMPETING_DEPTH, CONTESTED_WINDOW, DESCRIPTOR_TIME, MAX_OVERDRAFT, MAX_OWED, PIECE_LEN, QUANTUM,
+    RECENT, REQUEST_DESCRIPTORS, THROTTLE_TICK, TURN_BYTES, WEIGHTED_DEPTH,
 };
+use crate::throttle::{IoLimits, IoUsage, Throttle};
 
 /// Kinds of requests that must not wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +58,8 @@ impl Cost {
 pub(crate) trait Work {
     /// What the next piece takes; `None` if there is none.
     fn cost(&self) -> Option<Cost>;
+    /// Whether a piece has begun already. A request counts against limits only once.
+    fn has_begun(&self) -> bool;
     /// Begins the next piece.
     fn begin(self: Rc<Self>);
     /// Nobody will see what is begun now.
@@ -68,13 +77,23 @@ pub(crate) struct Budget {
     pub all: u64,
 }
 
+#[derive(Clone, Copy, Default)]
+struct Users {
+    count: u64,
+    /// The greatest weight of those that compete.
+    weight: u64,
+}
+
 #[derive(Default)]
 struct Core {
     shares: RefCell<Vec<Weak<Share>>>,
     in_flight: Cell<u64>,
-    waiting: Cell<usize>,
-    /// How many volumes are used, and when they were counted.
-    users: Cell<Option<(Instant, usize)>>,
+    /// Volumes with pieces that wait in a lane that is not held, in the order of their turns.
+    waiting: RefCell<VecDeque<Weak<Share>>>,
+    /// Volumes with a lane that is held. While there are any, a task waits for the next tick.
+    held: RefCell<Vec<Weak<Share>>>,
+    /// The volumes that are used, and when they were counted.
+    users: Cell<Option<(Instant, Users)>>,
     pumping: Cell<bool>,
     /// Bytes begun since the executor's other tasks had a turn.
     begun: Cell<u64>,
@@ -90,7 +109,7 @@ thread_local! {
 const COUNTED: Duration = Duration::from_millis(1);
 
 impl Core {
-    fn users(&self, now: Instant) -> usize {
+    fn users(&self, now: Instant) -> Users {
         if let Some((at, users)) = self.users.get()
             && now.saturating_duration_since(at) < COUNTED
         {
@@ -98,7 +117,13 @@ impl Core {
         }
         let mut shares = self.shares.borrow_mut();
         shares.retain(|share| share.strong_count() > 0);
-        let users = shares.iter().filter_map(Weak::upgrade).filter(|share| share.is_used(now)).count();
+        let mut users = Users::default();
+        for share in shares.iter().filter_map(Weak::upgrade).filter(|share| share.is_used(now)) {
+            users.count += 1;
+            if share.competed_at.get().is_some_and(|at| now.saturating_duration_since(at) < COMPETES_FOR) {
+                users.weight = users.weight.max(share.weight.get());
+            }
+        }
         self.users.set(Some((now, users)));
         users
     }
@@ -106,11 +131,10 @@ impl Core {
     /// Begins what may begin. A piece may be done at once and come here again: what it set free is used by the loop
     /// that began it.
     fn pump(self: &Rc<Self>) {
-        if self.waiting.get() == 0 || self.pumping.replace(true) {
+        if self.waiting.borrow().is_empty() || self.pumping.replace(true) {
             return;
         }
-        let shares: Vec<_> = self.shares.borrow().iter().filter_map(Weak::upgrade).collect();
-        while !self.is_turn_over() && shares.iter().filter(|share| share.take_turn()).count() > 0 {}
+        while !self.is_turn_over() && self.round() {}
         self.pumping.set(false);
         // Small requests share one such task.
         if self.begun.get() >= TURN_BYTES / 4 && !self.goes_on.replace(true) {
@@ -125,17 +149,58 @@ impl Core {
         }
     }
 
+    /// Gives each waiting volume a turn; whether any piece could begin.
+    fn round(&self) -> bool {
+        let (count, mut has_begun) = (self.waiting.borrow().len(), false);
+        for _ in (0..count).take_while(|_| !self.is_turn_over()) {
+            let next = self.waiting.borrow_mut().pop_front();
+            let Some(share) = next.and_then(|share| share.upgrade()) else { continue };
+            has_begun |= share.take_turn();
+            share.is_listed.set(false);
+            share.list();
+        }
+        has_begun
+    }
+
+    async fn tick(self: Rc<Self>) {
+        // A timer that is over before it is looked at must not end the tick inside the turn that began it.
+        turn().await;
+        glommio::timer::sleep(THROTTLE_TICK).await;
+        self.held.take().iter().filter_map(Weak::upgrade).for_each(|share| share.end_hold());
+        self.pump();
+    }
+
     fn is_turn_over(&self) -> bool {
         self.begun.get() >= TURN_BYTES
     }
+}
+
+#[derive(Default)]
+struct LaneState {
+    /// Bytes and pieces in flight.
+    bytes: Cell<u64>,
+    pieces: Cell<u64>,
+    waiting: RefCell<VecDeque<Rc<dyn Work>>>,
+    is_held: Cell<bool>,
+    /// How many of the waiting requests have been counted as delayed.
+    delayed: Cell<usize>,
 }
 
 /// One volume's part of an executor.
 pub(crate) struct Share {
     core: Rc<Core>,
     budget: Budget,
-    in_flight: [Cell<u64>; LANES.len()],
-    waiting: [RefCell<VecDeque<Rc<dyn Work>>>; LANES.len()],
+    lanes: [LaneState; LANES.len()],
+    /// The lanes in the order of their last admission, so that none gets all of a common limit.
+    lane_order: Cell<[Lane; LANES.len()]>,
+    /// It is in [`Core::waiting`], or has its turn.
+    is_listed: Cell<bool>,
+    throttle: RefCell<Throttle>,
+    held_since: Cell<Option<Instant>>,
+    /// Queues that are being stopped.
+    stopping: Cell<usize>,
+    weight: Cell<u64>,
+    competed_at: Cell<Option<Instant>>,
     used_at: Cell<Option<Instant>>,
     /// Until when the volume has used the executor's time in advance.
     owed_until: Cell<Option<Instant>>,
@@ -148,8 +213,14 @@ impl Share {
         let share = Rc::new(Share {
             core: core.clone(),
             budget,
-            in_flight: Default::default(),
-            waiting: Default::default(),
+            lanes: Default::default(),
+            lane_order: Cell::new(LANES),
+            is_listed: Cell::default(),
+            throttle: RefCell::default(),
+            held_since: Cell::default(),
+            stopping: Cell::default(),
+            weight: Cell::new(DEFAULT_IO_WEIGHT.into()),
+            competed_at: Cell::default(),
             used_at: Cell::default(),
             owed_until: Cell::default(),
         });
@@ -157,19 +228,38 @@ impl Share {
         share
     }
 
+    /// Requests that wait follow the new limits from the next tick on.
+    pub fn set_limits(&self, limits: &IoLimits) {
+        self.weight.set(limits.weight.unwrap_or(DEFAULT_IO_WEIGHT).into());
+        self.throttle.borrow_mut().set(limits, Instant::now());
+    }
+
+    pub fn usage(&self) -> IoUsage {
+        self.throttle.borrow().usage
+    }
+
+    /// Lets the volume overdraw its limits until a queue has drained, because the virtual machine stands still
+    /// meanwhile.
+    pub async fn overdraw_during(&self, drain: impl Future<Output = ()>) {
+        self.stopping.set(self.stopping.get() + 1);
+        drain.await;
+        self.stopping.set(self.stopping.get() - 1);
+    }
+
     /// Begins the pieces of `work`, now or when there is room for them.
-    pub fn submit(&self, work: Rc<dyn Work>) {
+    pub fn submit(self: &Rc<Self>, work: Rc<dyn Work>) {
         self.used_at.set(Some(Instant::now()));
         let Some(cost) = work.cost() else { return work.begin() };
-        self.waiting[cost.lane as usize].borrow_mut().push_back(work);
-        self.core.waiting.set(self.core.waiting.get() + 1);
+        self.lanes[cost.lane as usize].waiting.borrow_mut().push_back(work);
+        self.list();
         self.core.pump();
     }
 
     /// Gives back what a piece took.
     pub fn release(&self, cost: Cost) {
-        let lane = &self.in_flight[cost.lane as usize];
-        lane.set(lane.get() - cost.bytes);
+        let lane = &self.lanes[cost.lane as usize];
+        lane.bytes.set(lane.bytes.get() - cost.bytes);
+        lane.pieces.set(lane.pieces.get() - 1);
         self.core.in_flight.set(self.core.in_flight.get() - cost.memory());
         self.used_at.set(Some(Instant::now()));
         self.core.pump();
@@ -177,16 +267,16 @@ impl Share {
 
     /// Lets go of the requests that wait in vain.
     pub fn forget_left(&self) {
-        for lane in &self.waiting {
+        for lane in &self.lanes {
             let mut forgotten = Vec::new();
-            lane.borrow_mut().retain(|work| {
+            lane.waiting.borrow_mut().retain(|work| {
                 let left = work.is_left();
                 if left {
                     forgotten.push(work.clone());
                 }
                 !left
             });
-            self.core.waiting.set(self.core.waiting.get() - forgotten.len());
+            lane.delayed.set(lane.delayed.get().saturating_sub(forgotten.len()));
             forgotten.iter().for_each(|work| work.forget());
         }
     }
@@ -209,7 +299,7 @@ impl Share {
         if owed < MAX_OWED {
             return None;
         }
-        if self.core.users(now) < 2 {
+        if self.core.users(now).count < 2 {
             self.owed_until.set(None);
             return None;
         }
@@ -220,19 +310,30 @@ impl Share {
         self.used_at.get().is_some_and(|at| now.saturating_duration_since(at) < RECENT)
     }
 
-    /// Begins pieces of each lane, up to a quantum; whether any could begin.
-    fn take_turn(&self) -> bool {
-        LANES.iter().filter(|lane| self.take_turn_in(**lane)).count() > 0
+    /// Asks for a turn, if there is something to begin.
+    fn list(self: &Rc<Self>) {
+        let is_ready = |lane: &LaneState| !lane.is_held.get() && !lane.waiting.borrow().is_empty();
+        if self.lanes.iter().any(is_ready) && !self.is_listed.replace(true) {
+            self.core.waiting.borrow_mut().push_back(Rc::downgrade(self));
+        }
     }
 
-    fn take_turn_in(&self, lane: Lane) -> bool {
+    /// Begins pieces of each lane, up to a quantum; whether any could begin.
+    fn take_turn(self: &Rc<Self>) -> bool {
+        // Under a limit, lanes alternate piece by piece.
+        let quantum = if self.throttle.borrow().is_limited() { 1 } else { QUANTUM };
+        self.lane_order.get().into_iter().filter(|lane| self.take_turn_in(&self.lanes[*lane as usize], quantum)).count()
+            > 0
+    }
+
+    fn take_turn_in(self: &Rc<Self>, lane: &LaneState, quantum: u64) -> bool {
         let mut begun = 0;
-        while begun < QUANTUM && !self.core.is_turn_over() {
-            let front = self.waiting[lane as usize].borrow().front().cloned();
+        while begun < quantum && !lane.is_held.get() && !self.core.is_turn_over() {
+            let front = lane.waiting.borrow().front().cloned();
             let Some(work) = front else { break };
             let cost = if work.is_left() { None } else { work.cost() };
             match cost {
-                Some(cost) if !self.has_room_for(cost) => break,
+                Some(cost) if !self.has_room_for(cost) || !self.pay_or_hold(cost, &*work) => break,
                 Some(cost) => {
                     self.take(cost);
                     begun += cost.bytes.max(1);
@@ -243,27 +344,80 @@ impl Share {
                 }
                 None => work.forget(),
             }
-            self.waiting[lane as usize].borrow_mut().pop_front();
-            self.core.waiting.set(self.core.waiting.get() - 1);
+            lane.waiting.borrow_mut().pop_front();
+            lane.delayed.set(lane.delayed.get().saturating_sub(1));
         }
         begun > 0
     }
 
+    /// Charges a piece to the volume's limits and returns true, or holds its lane until the next tick.
+    fn pay_or_hold(self: &Rc<Self>, cost: Cost, work: &dyn Work) -> bool {
+        if !self.throttle.borrow().is_limited() {
+            return true;
+        }
+        let amounts = io_amounts(cost.lane != Lane::Read, u64::from(!work.has_begun()), cost.memory());
+        let overdraft = if self.stopping.get() > 0 { MAX_OVERDRAFT } else { Duration::ZERO };
+        let now = Instant::now();
+        if self.throttle.borrow_mut().admit(amounts, overdraft, now) {
+            let mut order = self.lane_order.get();
+            order.sort_by_key(|lane| *lane == cost.lane);
+            self.lane_order.set(order);
+            return true;
+        }
+        self.lanes[cost.lane as usize].is_held.set(true);
+        // It gets all that it may have, so nobody has to make way for it.
+        self.competed_at.set(None);
+        if self.held_since.get().is_none() {
+            self.held_since.set(Some(now));
+            self.core.held.borrow_mut().push(Rc::downgrade(self));
+            if self.core.held.borrow().len() == 1 {
+                spawn_local(self.core.clone().tick()).detach();
+            }
+        }
+        false
+    }
+
+    fn end_hold(self: &Rc<Self>) {
+        let usage = &mut self.throttle.borrow_mut().usage;
+        usage.delayed_for += self.held_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        for lane in self.lanes.iter().filter(|lane| lane.is_held.take()) {
+            let waiting = lane.waiting.borrow().len();
+            usage.delayed_requests += waiting.saturating_sub(lane.delayed.replace(waiting)) as u64;
+        }
+        self.list();
+    }
+
     fn take(&self, cost: Cost) {
-        let lane = &self.in_flight[cost.lane as usize];
-        lane.set(lane.get() + cost.bytes);
+        let lane = &self.lanes[cost.lane as usize];
+        lane.bytes.set(lane.bytes.get() + cost.bytes);
+        lane.pieces.set(lane.pieces.get() + 1);
+        if lane.pieces.get() >= COMPETING_DEPTH {
+            self.competed_at.set(self.used_at.get());
+        }
         self.core.in_flight.set(self.core.in_flight.get() + cost.memory());
         self.core.begun.set(self.core.begun.get() + cost.bytes);
     }
 
     fn has_room_for(&self, cost: Cost) -> bool {
-        let in_flight = self.in_flight[cost.lane as usize].get();
-        if in_flight == 0 {
+        let lane = &self.lanes[cost.lane as usize];
+        if lane.bytes.get() == 0 {
             return true;
         }
-        let users = self.core.users(Instant::now()).max(1) as u64;
-        let most = if users == 1 { self.budget.volume } else { self.budget.volume.min(CONTESTED_WINDOW / users) };
-        let fits = in_flight + cost.bytes <= most.max(PIECE_LEN);
+        let (users, weight) = (self.core.users(Instant::now()), self.weight.get());
+        let mut most = self.budget.volume;
+        if users.count > 1 {
+            most = most.min(CONTESTED_WINDOW / users.count);
+        }
+        if weight < users.weight {
+            most = most * weight / users.weight;
+            if lane.pieces.get() >= WEIGHTED_DEPTH * weight / users.weight {
+                return false;
+            }
+        }
+        let fits = lane.bytes.get() + cost.bytes <= most.max(PIECE_LEN);
+        if !fits {
+            self.competed_at.set(self.used_at.get());
+        }
         fits && self.core.in_flight.get() + cost.memory() <= self.budget.all
     }
 }

@@ -1,4 +1,5 @@
 use glommio::timer::sleep;
+use levee_proto::api::IoRates;
 use levee_reactor::run;
 
 use super::*;
@@ -46,6 +47,10 @@ impl Work for Bytes {
     fn cost(&self) -> Option<Cost> {
         let bytes = self.left.get().min(PIECE_LEN);
         (bytes > 0).then_some(Cost { lane: self.lane, bytes })
+    }
+
+    fn has_begun(&self) -> bool {
+        self.begun() > 0
     }
 
     fn begin(self: Rc<Self>) {
@@ -159,7 +164,7 @@ fn what_nobody_waits_for_is_forgotten() {
         first.done();
         settle().await;
         assert!(second.forgotten.get() && second.begun() == 0, "found out when it is its turn");
-        assert_eq!(share.core.waiting.get(), 0);
+        assert!(share.core.waiting.borrow().is_empty());
     });
 }
 
@@ -174,5 +179,70 @@ fn time_is_owed_only_while_others_are_used() {
         loud.charge(1000, 1 << 20);
         assert!(loud.pause().is_some_and(|pause| pause > MAX_OWED));
         assert_eq!(quiet.pause(), None);
+    });
+}
+
+fn limited(iops: u64) -> Rc<Share> {
+    let share = Share::new(budget(64, 1000));
+    share.set_limits(&IoLimits { rates: IoRates { iops: Some(iops), ..IoRates::default() }, ..IoLimits::default() });
+    share
+}
+
+async fn until(done: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !done() {
+        assert!(since.elapsed() < Duration::from_secs(30), "requests still wait");
+        sleep(THROTTLE_TICK).await;
+    }
+}
+
+#[test]
+fn a_request_counts_once_and_waits_without_memory() {
+    run(|| async {
+        let share = limited(1);
+        let large = Bytes::submit(&share, Lane::Write, 8 * PIECE_LEN);
+        until(|| large.left.get() == 0).await;
+        assert_eq!(share.usage().used, io_amounts(true, 1, 8 * PIECE_LEN));
+        let small: Vec<_> = (0..500).map(|_| Bytes::submit(&share, Lane::Read, 512)).collect();
+        assert!(share.core.in_flight.get() < 9 * PIECE_LEN);
+        share.set_limits(&IoLimits::default());
+        until(|| small[499].has_begun()).await;
+    });
+}
+
+#[test]
+fn reads_and_writes_alternate_under_a_common_limit() {
+    run(|| async {
+        let share = limited(200);
+        for lane in [Lane::Read, Lane::Write].repeat(1000) {
+            Bytes::submit(&share, lane, 512);
+        }
+        until(|| share.usage().used[0] >= 60).await;
+        let IoUsage { used: [_, reads, writes, ..], delayed_requests, delayed_for } = share.usage();
+        assert!(reads.min(writes) >= 15, "{reads} reads, {writes} writes");
+        assert!((1000..2000).contains(&delayed_requests) && delayed_for >= THROTTLE_TICK);
+    });
+}
+
+#[test]
+fn a_queue_that_stops_does_not_wait_for_its_limit() {
+    run(|| async {
+        let share = limited(10);
+        let (since, reads) = (Instant::now(), [(); 100].map(|()| Bytes::submit(&share, Lane::Read, 512)));
+        share.overdraw_during(until(|| reads[99].has_begun())).await;
+        assert!(since.elapsed() < Duration::from_secs(9));
+    });
+}
+
+#[test]
+fn a_greater_weight_counts_only_while_its_volume_competes() {
+    run(|| async {
+        let (heavy, light) = (Share::new(budget(64, 1000)), Share::new(budget(64, 1000)));
+        heavy.set_limits(&IoLimits { weight: Some(4 * DEFAULT_IO_WEIGHT), ..IoLimits::default() });
+        let begin = |share, lane, count| (0..count).filter(|_| Bytes::submit(share, lane, 512).has_begun()).count();
+        assert_eq!((begin(&heavy, Lane::Read, 1), begin(&light, Lane::Read, 64)), (1, 64));
+        assert_eq!(begin(&heavy, Lane::Write, 64), 64);
+        sleep(2 * COUNTED).await;
+        assert_eq!(begin(&light, Lane::Write, 64) as u64, WEIGHTED_DEPTH / 4);
     });
 }

@@ -53,9 +53,11 @@ mod ring;
 mod server;
 mod shared;
 mod socket;
+mod throttle;
 mod vring;
 
 pub use device::{Answered, Arrival, BlockDevice, IoError};
 pub use front_end::{Connected, FrontEnd};
 pub use server::{ServerConfig, ServerHandle, serve};
 pub use socket::{Access, ServeError};
+pub use throttle::{IoLimits, IoUsage};

@@ -42,6 +42,18 @@ pub const REQUEST_DESCRIPTORS: usize = 48;
 /// A volume that has used so much more of the executor's time than it may stays away from it.
 pub const MAX_OWED: Duration = Duration::from_micros(500);
 
+/// How often requests that wait for an I/O limit are looked at again.
+pub const THROTTLE_TICK: Duration = Duration::from_millis(4);
+/// Credit that every limit can save, so that late timers and short pauses lose nothing. It is 1 % of ten seconds.
+pub const THROTTLE_SLACK: Duration = Duration::from_millis(100);
+/// How far a volume may get ahead of its limits to complete the requests of a queue that is being stopped.
+pub const MAX_OVERDRAFT: Duration = Duration::from_secs(10);
+/// A volume competes for its executor if it had so many pieces in flight within [`COMPETES_FOR`].
+pub const COMPETING_DEPTH: u64 = 8;
+pub const COMPETES_FOR: Duration = Duration::from_millis(if cfg!(test) { 3_600_000 } else { 50 });
+/// While a volume with a greater weight competes, others may have their fraction of so many pieces in flight.
+pub const WEIGHTED_DEPTH: u64 = 24;
+
 /// Sectors of one discard: 1 GiB.
 pub const MAX_DISCARD_SECTORS: u32 = 1 << 21;
 /// Sectors of one write-zeroes: 64 MiB.

@@ -144,7 +144,7 @@ pub(crate) async fn run<D: BlockDevice>(
     if let Err(broken) = queue.serve(&Kick::new(kick, reactor)).await {
         queue.break_off(&broken);
     }
-    queue.drain(pace.drain).await;
+    queue.share.overdraw_during(queue.drain(pace.drain)).await;
     queue.end();
     queue.cancel().await;
     publisher.await;

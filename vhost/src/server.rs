@@ -33,6 +33,7 @@ use crate::notice::NoticeChannel;
 use crate::queue::{self, Pace, Start};
 use crate::shared::Shared;
 use crate::socket::{Access, ServeError, Socket};
+use crate::throttle::{IoLimits, IoUsage};
 use crate::vring::Stopping;
 
 /// How a device is served.
@@ -56,6 +57,8 @@ pub struct ServerConfig {
     pub memory: u64,
     /// The same of all devices of the executor together.
     pub memory_of_all: u64,
+    /// They hold across connections, until [`ServerHandle::set_limits`] changes them.
+    pub limits: IoLimits,
     /// Called, on any thread, when a front end has come, started or gone.
     pub changed: Arc<dyn Fn() + Send + Sync>,
 }
@@ -72,6 +75,7 @@ impl ServerConfig {
             drain: Duration::from_secs(2),
             memory: 16 << 20,
             memory_of_all: 256 << 20,
+            limits: IoLimits::default(),
             changed: Arc::new(|| {}),
         }
     }
@@ -92,6 +96,7 @@ pub struct ServerHandle {
     shared: Arc<Shared>,
     ended: async_channel::Receiver<()>,
     capacity: Box<dyn Fn() -> u64>,
+    share: Rc<Share>,
 }
 
 impl ServerHandle {
@@ -101,6 +106,14 @@ impl ServerHandle {
         self.shared.stop();
         // The thread sends nothing; the channel closes when it has ended.
         let _ = self.ended.recv().await;
+    }
+
+    pub fn set_limits(&self, limits: &IoLimits) {
+        self.share.set_limits(limits);
+    }
+
+    pub fn usage(&self) -> IoUsage {
+        self.share.usage()
     }
 
     /// Who is connected.
@@ -158,8 +171,9 @@ pub async fn serve<D: BlockDevice>(device: Rc<D>, config: ServerConfig) -> Resul
         Box::new(move || device.capacity())
     };
     let share = Share::new(Budget { volume: config.memory, all: config.memory_of_all });
-    spawn_local(run_queues(starts, ring, device, share, pace)).detach();
-    Ok(ServerHandle { shared, ended, capacity })
+    share.set_limits(&config.limits);
+    spawn_local(run_queues(starts, ring, device, share.clone(), pace)).detach();
+    Ok(ServerHandle { shared, ended, capacity, share })
 }
 
 /// Runs each queue as the protocol thread starts it.

@@ -11,5 +11,6 @@ pub mod probe;
 pub mod replica;
 pub mod shared;
 pub mod store;
+pub mod xts;
 
 pub use levee_ports::{self as ports, sync};

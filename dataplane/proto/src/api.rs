@@ -18,7 +18,9 @@
 //! | `GET /v1/volumes?after=&limit=&images=` | | [`Page`]`<`[`VolumeInfo`]`>` |
 //! | `GET /v1/volumes/{name}` | | [`VolumeInfo`] |
 //! | `PATCH /v1/volumes/{name}` | [`UpdateVolume`] | [`VolumeInfo`] |
-//! | `DELETE /v1/volumes/{name}` | | 204 |
+//! | `DELETE /v1/volumes/{name}?purge=` | | 204 |
+//! | `POST /v1/volumes/{name}/rename` | [`Rename`] | [`VolumeInfo`] |
+//! | `/v1/trash`... | | see [`TrashedVolume`] |
 //! | `POST /v1/volumes/{name}/attach` | [`AttachVolume`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/detach` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/job` | [`BeginJob`] | [`VolumeInfo`] |
@@ -38,13 +40,16 @@
 //! | `POST /v1/volumes/{name}/pruned` | [`Pruned`] | [`VolumeVersions`] |
 //! | `POST /v1/volumes/{name}/flattened` | [`Flattened`] | [`VolumeVersions`] |
 //! | `POST /v1/clones` | [`CreateClones`] | [`CreatedClones`] (201) |
-//! | `POST /v1/deletions` | [`DeleteVolumes`] | [`DeletedVolumes`] |
+//! | `POST /v1/deletions?purge=` | [`DeleteVolumes`] | [`DeletedVolumes`] |
 //! | `POST /v1/snapshots?wait_ms=N` | [`CreateSnapshots`] | [`CreatedSnapshots`] (201; 202 while some are pending) |
 //! | `GET /v1/snapshots?volume=&after=&limit=` | | [`Page`]`<`[`SnapshotInfo`]`>` |
 //! | `GET /v1/volumes/{name}/snapshots/{snapshot}` | | [`SnapshotInfo`] |
+//! | `PATCH /v1/volumes/{name}/snapshots/{snapshot}` | [`UpdateVolume`] | [`SnapshotInfo`] |
+//! | `POST /v1/volumes/{name}/snapshots/{snapshot}/rename` | [`Rename`] | [`SnapshotInfo`] |
 //! | `DELETE /v1/volumes/{name}/snapshots/{snapshot}` | | [`SnapshotInfo`] as it was, or as it stays |
 //! | `GET /v1/images?after=&limit=` | | [`Page`]`<`[`SnapshotInfo`]`>` |
 //! | `GET`, `DELETE /v1/images/{name}` | | [`SnapshotInfo`] |
+//! | `/v1/volume-types`..., `.../qos`, `.../retype` | | see [`VolumeType`], [`IoPolicy`], [`ProjectQos`] |
 //! | `/v1/schedules`... | | see [`Schedule`] |
 //! | `POST /v1/disks/{id}/state` | [`SetDiskState`] | [`DiskInfo`] |
 //! | `PATCH /v1/disks/{id}` | [`SetDiskWeight`] | [`DiskInfo`] |
@@ -66,6 +71,7 @@
 //! | `GET /v1/load?limit=&by=` | | [`ClusterLoad`] |
 //! | `GET /v1/history?limit=` | | [`LoadHistory`] |
 //! | `GET /v1/watch?after=REV&wait_ms=N&kinds=` | | [`Changes`] |
+//! | `/v1/projects`... | | see [`ProjectInfo`] |
 //! | `GET /v1/session` | | [`Session`] |
 //! | `POST /v1/tokens` | [`CreateToken`] | [`CreatedToken`] (201) |
 //! | `GET /v1/tokens?after=&limit=` | | [`Page`]`<`[`TokenInfo`]`>` |
@@ -97,6 +103,7 @@
 //! | `POST /v1/volumes/{name}/diff` [`DiffVolume`] | `application/x-ndjson`: [`DiffEvent`]s, `done` or `failed` last |
 //! | `POST /v1/volumes/{name}/usage` | `application/x-ndjson`: [`UsageEvent`]s, the last one `done` or `failed` |
 //! | `GET /v1/volumes/{name}/latency` | [`VolumeLatency`] |
+//! | `GET /v1/io` | [`NodeIo`] |
 //! | `GET /v1/replicas?after=` | [`Page`]`<`[`ReplicaSize`]`>` |
 //! | `POST /v1/disks` [`AddDisk`] | [`AddedDisk`] |
 //! | `POST /v1/disks/{id}/remove` | [`RemovedDisk`] |
@@ -111,6 +118,7 @@ mod busy;
 mod capacity;
 mod checks;
 mod chunks;
+mod encryption;
 mod events;
 mod grants;
 mod health;
@@ -122,16 +130,21 @@ mod maintenance;
 mod maps;
 mod members;
 mod nodes;
+mod options;
 mod placement;
 mod problem;
+mod projects;
+mod qos;
 mod rebalance;
 mod recovery;
 mod registration;
 mod report;
 pub mod rfc3339;
 mod schedules;
+mod scope;
 mod tokens;
 mod topology;
+mod trash;
 mod trust;
 mod usage;
 mod versions;
@@ -145,6 +158,7 @@ pub use busy::*;
 pub use capacity::*;
 pub use checks::*;
 pub use chunks::*;
+pub use encryption::*;
 pub use events::*;
 pub use grants::*;
 pub use health::*;
@@ -156,15 +170,20 @@ pub use maintenance::*;
 pub use maps::*;
 pub use members::*;
 pub use nodes::*;
+pub use options::*;
 pub use placement::*;
 pub use problem::*;
+pub use projects::*;
+pub use qos::*;
 pub use rebalance::*;
 pub use recovery::*;
 pub use registration::*;
 pub use report::*;
 pub use schedules::*;
+pub use scope::*;
 pub use tokens::*;
 pub use topology::*;
+pub use trash::*;
 pub use trust::*;
 pub use usage::*;
 pub use versions::*;

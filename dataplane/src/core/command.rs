@@ -6,8 +6,8 @@ use crate::volume::{ServeOptions, VolumeStatus};
 use levee_core::control::{Holdings, Leaving};
 use levee_core::store::{LargestIds, Superblock};
 use levee_proto::api::{
-    DiffEvent, DiffVolume, LinkReport, OpenedVolume, PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent, UsageEvent,
-    VerifyEvent, VolumeEra, VolumeLatency, VolumeVersions,
+    DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, OpenedVolume, PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent,
+    UsageEvent, VerifyEvent, VolumeEra, VolumeLatency, VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 use std::collections::BTreeMap;
@@ -88,6 +88,8 @@ pub enum Command {
     Leave(Arc<Leaving>),
     /// Background work allowed to each volume, bytes per second; `None`: no limit.
     BackgroundRate(Option<u64>),
+    /// The shares of common I/O limits, for the volumes of all cores.
+    Shares(Arc<Vec<IoShare>>),
     Report {
         done: Reply<CoreReport>,
     },
@@ -110,6 +112,8 @@ pub struct CoreReport {
     pub disks: BTreeMap<usize, DiskShare>,
     /// How the core sees other nodes.
     pub links: Vec<LinkReport>,
+    /// Reads and writes of guests since the daemon started, by project.
+    pub io: BTreeMap<String, IoTotals>,
 }
 
 /// What is to be found out, and who hears of it.

@@ -18,7 +18,7 @@ use command::Reply;
 use levee_core::control::Holdings;
 use levee_core::shared::SharedBlocks;
 use levee_core::store::Superblock;
-use levee_proto::api::{OpenedVolume, ReplicaRef, ReplicaSize};
+use levee_proto::api::{DiffEvent, IoShare, IoTotals, OpenedVolume, ReplicaRef, ReplicaSize, UsageEvent, VerifyEvent};
 use levee_proto::{Caller, ChunkId, DiskId, NodeId};
 use levee_rdma::{Callers, Identity, Security, Server, ServerLimits};
 use std::cell::RefCell;
@@ -68,6 +68,8 @@ struct Core {
     joined: RefCell<Option<Joined>>,
     volumes: Volumes,
     background: RefCell<Background>,
+    /// Reads and writes of the volumes that were closed, by project.
+    closed_io: RefCell<BTreeMap<String, IoTotals>>,
 }
 
 /// Recovers the core's shards, says so through `ready`, and serves until told to stop.
@@ -80,6 +82,7 @@ pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
         joined: RefCell::default(),
         volumes: Volumes::default(),
         background: RefCell::default(),
+        closed_io: RefCell::default(),
     });
     let watcher = core.clone();
     spawn(async move { watcher.watch().await });
@@ -107,6 +110,7 @@ impl Core {
             }
             Command::Leave(leaving) => self.change_background(|b| b.leaving = leaving),
             Command::BackgroundRate(rate) => self.change_background(|b| b.rate = rate),
+            Command::Shares(shares) => self.set_shares(&shares),
             Command::Open { volume, attachment, serve, done } => {
                 let _ = done.send(self.open(*volume, attachment, serve)).await;
             }
@@ -120,6 +124,7 @@ impl Core {
                 spawn(answer(done, async move {
                     if let Some(volume) = volume {
                         volume.close("the volume was detached").await;
+                        volume.add_io(&mut self.closed_io.borrow_mut());
                     }
                 }));
             }
@@ -185,9 +190,18 @@ impl Core {
         volume.set_background(&self.background.borrow());
         if let Some(old) = self.volumes.borrow_mut().insert(id, volume) {
             warn!(volume = %old.name(), "opened again");
+            old.add_io(&mut self.closed_io.borrow_mut());
             spawn(async move { old.close("the volume was opened again").await });
         }
         Ok(())
+    }
+
+    fn set_shares(&self, shares: &[IoShare]) {
+        for share in shares {
+            if let Some(volume) = self.volumes.borrow().get(&share.volume) {
+                volume.set_share(*share);
+            }
+        }
     }
 
     fn change_background(&self, change: impl FnOnce(&mut Background)) {
@@ -212,7 +226,10 @@ impl Core {
     }
 
     fn report(&self) -> CoreReport {
+        let mut io = self.closed_io.borrow().clone();
+        self.volumes.borrow().values().for_each(|volume| volume.add_io(&mut io));
         CoreReport {
+            io,
             volumes: self.volumes.borrow().values().map(Volume::status).collect(),
             disks: self.shards.report(),
             links: self.joined.borrow().as_ref().map(|j| j.links.report()).unwrap_or_default(),
@@ -312,14 +329,15 @@ impl Core {
 
 /// Tells progress, and last what was found.
 async fn examine(volume: Volume, what: Examine) {
-    match what {
-        Examine::Verify(events) => volume.verify(events).await,
-        Examine::Scrub(events) => volume.scrub(events).await,
-        Examine::Diff(what, events) => volume.diff(what, events).await,
-        Examine::Usage(events) => volume.usage(events).await,
-        Examine::Latency(answer) => {
-            let _ = answer.send(volume.latency()).await;
-        }
+    match (what, volume.begin_examination()) {
+        (Examine::Verify(events), Ok(_place)) => volume.verify(events).await,
+        (Examine::Diff(what, events), Ok(_place)) => volume.diff(what, events).await,
+        (Examine::Usage(events), Ok(_place)) => volume.usage(events).await,
+        (Examine::Verify(events), Err(detail)) => drop(events.send(VerifyEvent::Failed { detail }).await),
+        (Examine::Diff(_, events), Err(detail)) => drop(events.send(DiffEvent::Failed { detail }).await),
+        (Examine::Usage(events), Err(detail)) => drop(events.send(UsageEvent::Failed { detail }).await),
+        (Examine::Scrub(events), _) => volume.scrub(events).await,
+        (Examine::Latency(answer), _) => drop(answer.send(volume.latency()).await),
     }
 }
 

@@ -2,12 +2,25 @@
 
 use super::Volume;
 use levee_proto::api::{ScrubEvent, ScrubReport, UsageEvent, VerifyEvent, VolumeLatency};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a verification waits for copies that are being caught up.
 const VERIFY_PATIENCE: Duration = Duration::from_secs(120);
+/// Examinations of one volume at a time. They go on when their caller hangs up, and tenants can ask for some.
+const MAX_EXAMINATIONS: usize = 32;
 
 impl Volume {
+    /// A place for one more examination, which it holds until it ends.
+    pub fn begin_examination(&self) -> Result<Rc<()>, String> {
+        match Rc::strong_count(&self.0.examinations) <= MAX_EXAMINATIONS {
+            true => Ok(self.0.examinations.clone()),
+            false => {
+                Err(format!("{MAX_EXAMINATIONS} commands are examining this volume: wait for them, then try again"))
+            }
+        }
+    }
+
     /// Compares all copies; tells progress, and last what was found.
     pub async fn verify(&self, events: async_channel::Sender<VerifyEvent>) {
         let tell = |event| {

@@ -2,6 +2,7 @@
 
 mod diff;
 mod examine;
+mod qos;
 
 use crate::device::VolumeDevice;
 use crate::links::VolumeLinks;
@@ -11,11 +12,13 @@ use bytes::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{
-    FrontEndReport, OpenedVolume, STALLED_MS, ServeState, StallReport, VolumeReport, VolumeVersions,
+    FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, STALLED_MS, ServeState, StallReport,
+    VolumeLoad, VolumeReport, VolumeVersions, owner_of,
 };
 use levee_proto::wire::Reply;
 use levee_proto::{NodeId, VolumeId};
-use levee_vhost::{Access, FrontEnd, ServeError, ServerConfig, ServerHandle};
+use levee_vhost::{Access, FrontEnd, IoUsage, ServeError, ServerConfig, ServerHandle};
+use qos::Qos;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -66,11 +69,14 @@ struct Inner {
     gateway: Gateway<GlommioRuntime, VolumeLinks>,
     opened: OpenedVolume,
     stats: Rc<IoStats>,
+    qos: RefCell<Qos>,
     options: ServeOptions,
     state: RefCell<State>,
     longest_cut: Cell<Duration>,
     /// Somebody has asked for a scrub that is not done yet.
     scrubbing: Cell<bool>,
+    /// Each examination that runs holds a clone.
+    examinations: Rc<()>,
     /// Tells the control thread that there is something new to report.
     news: async_channel::Sender<()>,
 }
@@ -82,6 +88,9 @@ pub struct VolumeStatus {
     pub stopped: bool,
     pub report: VolumeReport,
     pub counts: Counts,
+    /// The rates that it may sustain, given its own limits and its share of common ones.
+    pub limits: IoRates,
+    pub demand: Option<IoDemand>,
     /// One per kind of request.
     pub io: Vec<IoSnapshot>,
 }
@@ -122,6 +131,7 @@ impl Volume {
         let gateway = Gateway::open(rt, links, node, opened.clone(), gateway_options);
         let volume = Volume(Rc::new(Inner {
             id: opened.id,
+            qos: RefCell::new(Qos::new(opened.id, &opened.versions)),
             gateway,
             opened,
             stats: Rc::new(IoStats::new()),
@@ -129,6 +139,7 @@ impl Volume {
             state: RefCell::new(State::Opening),
             longest_cut: Cell::default(),
             scrubbing: Cell::new(false),
+            examinations: Rc::default(),
             news,
         }));
         let this = volume.clone();
@@ -189,6 +200,7 @@ impl Volume {
             memory: options.memory,
             memory_of_all: options.memory_of_all,
             access: options.access,
+            limits: self.0.qos.borrow().limits(),
             changed: Arc::new(move || {
                 let _ = news.try_send(());
             }),
@@ -271,7 +283,7 @@ impl Volume {
             versions_progress: self.0.gateway.versions_progress(),
             degraded: gateway.degraded,
             lost: gateway.lost,
-            load: self.0.stats.load(),
+            load: VolumeLoad { throttled: self.0.qos.borrow().throttled(), ..self.0.stats.load() },
             front_end: match &*self.0.state.borrow() {
                 State::Serving(Some(server)) => front_end(server.front_end()),
                 _ => FrontEndReport::default(),
@@ -286,7 +298,39 @@ impl Volume {
             longest_cut: self.0.longest_cut.get(),
         };
         let stopped = state == ServeState::Failed && self.0.gateway.stopped().is_some();
-        VolumeStatus { name: self.name().to_string(), stopped, report, counts, io: self.0.stats.snapshot() }
+        let (limits, demand) = self.qos_status();
+        VolumeStatus {
+            name: self.name().to_string(),
+            stopped,
+            report,
+            counts,
+            limits,
+            demand,
+            io: self.0.stats.snapshot(),
+        }
+    }
+
+    fn qos_status(&self) -> (IoRates, Option<IoDemand>) {
+        let mut qos = self.0.qos.borrow_mut();
+        let limits = qos.limits();
+        (limits.rates.lower(&limits.share), self.io_usage().and_then(|usage| qos.demand(&usage)))
+    }
+
+    fn io_usage(&self) -> Option<IoUsage> {
+        if let State::Serving(Some(server)) = &*self.0.state.borrow() { Some(server.usage()) } else { None }
+    }
+
+    /// Makes a change, and tells the device the limits that hold afterwards.
+    fn change_qos(&self, change: impl FnOnce(&mut Qos)) {
+        let mut qos = self.0.qos.borrow_mut();
+        change(&mut qos);
+        if let State::Serving(Some(server)) = &*self.0.state.borrow() {
+            server.set_limits(&qos.limits());
+        }
+    }
+
+    pub fn set_share(&self, share: IoShare) {
+        self.change_qos(|qos| qos.set_share(share));
     }
 
     /// Requests that have waited for long, and what for.
@@ -299,6 +343,14 @@ impl Volume {
     /// Looks at what its guest does: to be called about once a second.
     pub fn sample(&self) {
         self.0.stats.sample(self.0.gateway.hot_chunks());
+        if let Some(usage) = self.io_usage() {
+            self.change_qos(|qos| qos.sample(&usage));
+        }
+    }
+
+    /// Adds the reads and writes of its guests to the totals of its project.
+    pub fn add_io(&self, projects: &mut BTreeMap<String, IoTotals>) {
+        *projects.entry(owner_of(&self.0.opened.name).into()).or_default() += self.0.stats.totals();
     }
 
     /// Changes what is done beside serving guests.
@@ -309,6 +361,7 @@ impl Volume {
 
     /// Follows the volume's versions, as the meta server tells them now, and its size: the guest hears of a larger one.
     pub fn set_versions(&self, versions: VolumeVersions) {
+        self.change_qos(|qos| qos.follow(&versions));
         let (size, begun) = (versions.size, Instant::now());
         let followed = self.0.gateway.set_versions(versions);
         self.0.longest_cut.set(self.0.longest_cut.get().max(begun.elapsed()));

@@ -5,6 +5,7 @@
 //! - [`Keyring`] shares them among the threads of a process while they are renewed.
 //! - [`tls`] makes TLS 1.3 configurations that check the names in the cluster's certificates.
 //! - [`Token`] is the text that operators and joining daemons present.
+//! - [`WrappingKey`] protects the keys of encrypted volumes.
 #![forbid(unsafe_code)]
 
 mod certificate;
@@ -15,6 +16,7 @@ mod keyring;
 mod signer;
 pub mod tls;
 mod token;
+mod wrapping;
 
 pub use certificate::{Key, Peer, authorities_in};
 pub use credentials::{Credentials, Founder, Founding, Seed, write_private};
@@ -23,6 +25,7 @@ pub use grants::{Grants, verify_grant};
 pub use keyring::{Keyring, Keys};
 pub use signer::Signer;
 pub use token::{Token, sha256};
+pub use wrapping::{WrappingKey, new_data_key};
 
 #[cfg(test)]
 mod tests;

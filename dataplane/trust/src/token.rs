@@ -5,7 +5,7 @@
 
 use levee_proto::api::Secret;
 use ring::digest::{SHA256, digest};
-use ring::rand::{SystemRandom, generate};
+use ring::rand::{SecureRandom, SystemRandom};
 
 const PREFIX: &str = "levee_";
 
@@ -19,8 +19,7 @@ pub struct Token {
 
 impl Token {
     pub fn generate(authority: &str) -> Token {
-        let random: [u8; 32] = generate(&SystemRandom::new()).expect("the kernel provides random numbers").expose();
-        Token { authority: authority.into(), secret: Secret(hex::encode(random)) }
+        Token { authority: authority.into(), secret: Secret(hex::encode(random::<32>())) }
     }
 
     /// None if the text is something else, such as a token of an OIDC provider.
@@ -39,6 +38,12 @@ impl Token {
     pub fn hash(&self) -> String {
         sha256(self.secret.0.as_bytes())
     }
+}
+
+pub(crate) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).expect("the kernel provides random numbers");
+    bytes
 }
 
 /// SHA-256, in hexadecimal.

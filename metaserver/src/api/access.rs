@@ -3,6 +3,7 @@
 //! Reading needs the role viewer, and a change the role admin, unless the operation is listed here. So an operation
 //! that is added and forgotten is closed. The OpenAPI document shows the result as `x-role`.
 
+use super::scope_rules::Rule;
 use crate::origin::Actor;
 use axum::http::Method;
 use levee_proto::api::{Problem, ProblemKind, Role};
@@ -23,9 +24,15 @@ const FOR_OPERATORS: &[&str] = &[
     "update_volume",
     "delete_volume",
     "delete_volumes",
+    "undelete_volume",
+    "purge_volumes",
+    "rename_volume",
+    "rename_snapshot",
+    "update_snapshot",
     "attach_volume",
     "detach_volume",
     "resize_volume",
+    "retype_volume",
     "flatten_volume",
     "roll_back_volume",
     "create_clones",
@@ -100,19 +107,27 @@ impl Need {
     }
 }
 
+/// Refuses a project's token.
+pub fn check_cluster_wide(actor: &Actor) -> Result<(), Problem> {
+    let Some(project) = actor.project() else { return Ok(()) };
+    let detail = format!("this needs a role in the whole cluster, and {} belongs to project '{project}'", actor.name());
+    Err(Problem::new(ProblemKind::Forbidden, detail))
+}
+
 /// The needs of documented operations, by route and method.
-pub struct Needs(BTreeMap<String, BTreeMap<String, Need>>);
+pub struct Needs(BTreeMap<String, BTreeMap<String, (Need, Rule)>>);
 
 impl Needs {
     pub fn of(document: &Value) -> Needs {
         let need = |operation: &Value| {
             let id = operation["operationId"].as_str().unwrap_or_default();
-            match serde_json::from_value(operation["x-role"].clone()) {
+            let need = match serde_json::from_value(operation["x-role"].clone()) {
                 Ok(role) if ALSO_FOR_NODES.contains(&id) => Need::UserOrNode(role),
                 Ok(role) => Need::User(role),
                 Err(_) if id == "issue_certificate" => Need::Applicant,
                 Err(_) => Need::Node,
-            }
+            };
+            (need, Rule::of(id))
         };
         let methods = |methods: &Value| {
             methods.as_object().into_iter().flatten().map(|(method, one)| (method.to_uppercase(), need(one))).collect()
@@ -128,16 +143,18 @@ impl Needs {
     }
 
     /// `route`: the pattern that `path` has matched; empty if none has.
-    pub fn get(&self, method: &Method, route: &str, path: &str) -> Need {
+    pub fn get(&self, method: &Method, route: &str, path: &str) -> (Need, Rule) {
         // The handler of GET also answers HEAD.
         let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-        match self.0.get(route).and_then(|methods| methods.get(method)) {
-            Some(need) => *need,
+        let need = match self.0.get(route).and_then(|methods| methods.get(method)) {
+            Some(documented) => return *documented,
             None if path.starts_with("/raft/") => Need::Member,
             None if method == "GET" && PUBLIC.contains(&route) => Need::Nothing,
             None if method == "GET" => Need::User(Role::Viewer),
             None if route == RELAY && path.split('/').nth(6) == Some("volumes") => Need::User(Role::Operator),
             None => Need::User(Role::Admin),
-        }
+        };
+        let is_open = need == Need::Nothing || [RELAY, "/metrics", "/v1/openapi.json"].contains(&route);
+        (need, if is_open { Rule::Reduced } else { Rule::Closed })
     }
 }

@@ -1,9 +1,10 @@
 //! Holds each request against its caller's role, and sees to it that every attempt at a change is in the audit log.
 
-use super::access::Need;
+use super::access::{Need, check_cluster_wide};
 use super::call::Call;
 use super::extract::{self, Answer, Body, Paging, Query, page};
 use super::forward::Forwarded;
+use super::scope_rules::Rule;
 use crate::app::App;
 use crate::error::{Error, unavailable};
 use crate::limits::{AUDIT_WAIT, FORWARD_WAIT};
@@ -26,11 +27,13 @@ pub const RECORD: &str = "/raft/audit";
 pub async fn authorize_and_record(
     State(app): State<Arc<App>>,
     Extension(need): Extension<Need>,
+    Extension(rule): Extension<Rule>,
     Extension(origin): Extension<Origin>,
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let allowed = need.check(&origin.actor);
+    let in_scope = if rule.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
+    let allowed = in_scope.and_then(|()| need.check(&origin.actor));
     let is_change = !request.method().is_safe() && need.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;

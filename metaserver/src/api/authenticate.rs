@@ -5,6 +5,7 @@
 //! the caller in a header, which is believed only of meta servers.
 
 use super::access::{Need, Needs};
+use super::scope;
 use super::trace::{ACTOR, FORWARDED};
 use crate::app::App;
 use crate::clock::now_ms;
@@ -14,10 +15,11 @@ use crate::oidc::Provider;
 use crate::origin::{Actor, Origin};
 use axum::Extension;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Uri, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use levee_listener::{Connection, check_browser, check_json};
+use levee_meta_state::TENANTS;
 use levee_proto::api::{Problem, ProblemKind, Session};
 use levee_trust::Token;
 use std::sync::Arc;
@@ -52,8 +54,8 @@ pub async fn admit(
     next: Next,
 ) -> Result<Response, Error> {
     let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
-    let need = guard.needs.get(request.method(), route, request.uri().path());
-    let actor = guard.identify(&connection, port, request.headers()).await;
+    let (need, rule) = guard.needs.get(request.method(), route, request.uri().path());
+    let actor = guard.identify(&connection, port, request.headers(), request.uri()).await;
     match actor {
         Ok(Actor::Stranger) | Err(_) => sleep(STRANGER_DELAY).await,
         Ok(_) => connection.vouch(),
@@ -73,6 +75,7 @@ pub async fn admit(
     check_browser(&request, |name| is_daemon || guard.door.hosts.iter().any(|own| own == name))?;
     attribute(&mut request, actor);
     request.extensions_mut().insert(need);
+    request.extensions_mut().insert(rule);
     if need != Need::Member {
         // Members of earlier versions forward without the content type.
         if !request.headers().contains_key(FORWARDED) {
@@ -98,7 +101,13 @@ fn attribute(request: &mut Request, actor: Actor) {
 }
 
 impl Guard {
-    async fn identify(&self, connection: &Connection, port: Port, headers: &HeaderMap) -> Result<Actor, Problem> {
+    async fn identify(
+        &self,
+        connection: &Connection,
+        port: Port,
+        headers: &HeaderMap,
+        uri: &Uri,
+    ) -> Result<Actor, Problem> {
         if connection.is_open() {
             return Ok(Actor::Anyone);
         }
@@ -119,11 +128,21 @@ impl Guard {
         let session = match (Token::parse(text), &self.door.provider) {
             (Some(token), _) => self.look_up(&token.hash()).await,
             (None, Some(provider)) => {
-                provider.verify(text).map_err(|why| refusal(format!("the token is refused: {why}")))
+                let session = provider.verify(text, scope::asked(uri)?.as_deref());
+                self.with_project(session.map_err(|why| refusal(format!("the token is refused: {why}")))?)
             }
             (None, None) => Err(refusal("the token is malformed: `levee token create` makes one")),
         };
         session.map(Actor::User)
+    }
+
+    /// Refuses a role in a project that does not exist. Before that level, the leader might ignore the project.
+    fn with_project(&self, session: Session) -> Result<Session, Problem> {
+        let exists = |name| self.app.replicated.read(|s| s.level() >= TENANTS && s.check_project(name).is_ok());
+        match session.project.as_deref() {
+            Some(name) if !exists(name) => Err(refusal(format!("the token's project '{name}' does not exist"))),
+            _ => Ok(session),
+        }
     }
 
     async fn look_up(&self, hash: &String) -> Result<Session, Problem> {
@@ -140,7 +159,7 @@ impl Guard {
         }
         match token {
             Some(token) if token.expires_ms > now_ms() => {
-                Ok(Session { name: format!("token/{}", token.name), role: token.role })
+                Ok(Session { name: format!("token/{}", token.name), role: token.role, project: token.project })
             }
             Some(_) => Err(refusal("the token has expired: ask an admin for a new one")),
             None => Err(refusal("the token is unknown, or was revoked: ask an admin for a new one")),

@@ -5,6 +5,7 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body};
+use super::keys;
 use crate::error::Error;
 use crate::limits::BATCH_PIECE;
 use levee_meta_state::limits::MAX_BATCH_VOLUMES;
@@ -24,6 +25,9 @@ pub async fn create_volumes(call: Call, Body(request): Body<CreateVolumes>) -> R
         return Err(Error::new(ProblemKind::Invalid, detail));
     }
     call.check_room(|| format!("{count} volumes cannot be created"))?;
+    for volume in &volumes {
+        keys::prepare(&call, &volume.name, &volume.options).await?;
+    }
     let piece = if atomic { count } else { BATCH_PIECE };
     let mut answer = CreatedVolumes::default();
     for volumes in volumes.chunks(piece) {

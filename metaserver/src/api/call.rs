@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use levee_meta_state::{Change, Command, State};
 use levee_proto::NodeId;
-use levee_proto::api::{CapacityLevel, Problem, ProblemKind};
+use levee_proto::api::{CapacityLevel, Problem, ProblemKind, Scope};
 use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -36,6 +36,11 @@ impl FromRequestParts<Arc<App>> for Call {
 }
 
 impl Call {
+    /// What the caller may see, or has asked to see.
+    pub fn scope(&self) -> Scope<'_> {
+        Scope(self.origin.actor.project().or(self.origin.project.as_deref()))
+    }
+
     /// Commits the command, as this call's; see [`Proposer::propose`](crate::raft::Proposer::propose).
     pub async fn propose<C: Change + Into<Command>>(&self, command: C) -> Result<C::Answer, Problem> {
         self.proposer.propose(&self.origin, command).await

@@ -4,10 +4,11 @@
 //! it: the possible error statuses, the headers that every request may carry, and the limits of values.
 
 use super::access::role_of;
+use super::scope_rules::Rule;
 use levee_meta_state::limits::{MAX_ALLOCATE, MAX_CHANGES, MAX_COPIES, MAX_DELETES, MAX_KEY, MAX_REASON};
 use levee_proto::api::{
-    IDEMPOTENCY_HEADER, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME, MAX_PAGE, MAX_REQUEST_ID,
-    MAX_SCHEDULE_VOLUMES, MAX_SNAPSHOT_GROUP, MAX_WAIT_MS, MAX_WEIGHT, REQUEST_ID_HEADER,
+    IDEMPOTENCY_HEADER, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME, MAX_PAGE, MAX_PURGED, MAX_REQUEST_ID,
+    MAX_RETENTION_S, MAX_SCHEDULE_VOLUMES, MAX_SNAPSHOT_GROUP, MAX_WAIT_MS, MAX_WEIGHT, REQUEST_ID_HEADER,
 };
 use levee_proto::units::MAX_VOLUME_SIZE;
 use serde_json::{Map, Value, json};
@@ -15,6 +16,8 @@ use utoipa::openapi::OpenApi;
 
 /// The tag of what storage daemons ask.
 pub const FOR_DAEMONS: &str = "daemons";
+const FULL_NAME: &str = "^([a-z][a-z0-9-]*:)?[A-Za-z0-9][A-Za-z0-9._-]*$";
+const FAMILY_NAME: &str = "^([a-z][a-z0-9-]*:)?[A-Za-z0-9{][A-Za-z0-9._{}-]*$";
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 
 /// Completes what the handlers say.
@@ -84,7 +87,8 @@ fn tags() -> Value {
         tag("volumes", "Virtual disks"),
         tag("snapshots", "Snapshots, schedules and images"),
         tag("repair", "Repair, rebalancing and maintenance"),
-        tag("security", "Tokens, certificates and the audit log"),
+        tag("projects", "Owners of volumes, their quotas and their usage"),
+        tag("security", "Tokens, certificates, encryption keys and the audit log"),
         tag(FOR_DAEMONS, "Internal requests of storage daemons"),
     ])
 }
@@ -129,7 +133,16 @@ fn complete_operation(method: &str, path: &str, operation: &mut Value) {
             answer["headers"] = json!({ "Location": { "description": text, "schema": { "type": "string" } } });
         }
     }
+    complete_parameters(changes, operation);
+}
+
+fn complete_parameters(changes: bool, operation: &mut Value) {
+    let rule = Rule::of(operation["operationId"].as_str().unwrap_or_default());
+    if rule.is_open() {
+        operation["x-project"] = true.into();
+    }
     let mut headers = vec!["RequestId"];
+    headers.extend(rule.takes_project().then_some("Project"));
     headers.extend(changes.then_some("IdempotencyKey"));
     let references = headers.iter().map(|name| json!({ "$ref": format!("#/components/parameters/{name}") }));
     match operation["parameters"].as_array_mut() {
@@ -166,6 +179,11 @@ fn parameters() -> Value {
         })
     };
     json!({
+        "Project": {
+            "name": "project", "in": "query", "required": false,
+            "description": "Confines the request to a project, whose names are then written without `PROJECT:`",
+            "schema": { "type": "string", "pattern": "^[a-z][a-z0-9-]*$" }, "example": "default",
+        },
         "RequestId": header(
             REQUEST_ID_HEADER,
             "Identifies the request in logs; generated if absent, and returned in the response",
@@ -191,7 +209,7 @@ fn limit_parameter(parameter: &mut Value) {
         "epoch" => json!({ "minimum": 0, "maximum": u32::MAX }),
         "after" => json!({ "maxLength": 2 * MAX_NAME + 1 }),
         // Of a volume, a snapshot written VOLUME@NAME, or a volume that was deleted and is needed by clones.
-        "name" => json!({ "minLength": 1, "maxLength": 2 * MAX_NAME + 1, "pattern": "^[A-Za-z0-9._@-]+$" }),
+        "name" => json!({ "minLength": 1, "maxLength": 2 * MAX_NAME + 1, "pattern": "^[A-Za-z0-9._:@-]+$" }),
         "snapshot" => json!({ "minLength": 1, "maxLength": MAX_NAME, "pattern": NAME }),
         _ => return,
     };
@@ -241,12 +259,13 @@ fn same_items(schema: &mut Value) {
 
 /// What is refused when it is broken, by schema and field.
 fn limit(schemas: &mut Map<String, Value>) {
-    let name = json!({ "minLength": 1, "maxLength": MAX_NAME, "pattern": NAME });
+    let named = |pattern: &str| json!({ "minLength": 1, "maxLength": MAX_NAME, "pattern": pattern });
+    let name = named(NAME);
     let size = json!({ "minimum": 4096, "maximum": MAX_VOLUME_SIZE, "multipleOf": 4096 });
     let copies = json!({ "minimum": 1, "maximum": MAX_COPIES });
     let items = |least: usize, most: usize| json!({ "minItems": least, "maxItems": most });
     let limits = [
-        ("CreateVolume", "name", name.clone()),
+        ("CreateVolume", "name", named(FULL_NAME)),
         ("CreateVolume", "size", size.clone()),
         ("CreateVolume", "copies", copies.clone()),
         ("CreateVolume", "min_copies", copies.clone()),
@@ -255,13 +274,11 @@ fn limit(schemas: &mut Map<String, Value>) {
         ("CreateClones", "copies", copies.clone()),
         ("CreateClones", "min_copies", copies),
         ("Family", "count", json!({ "minimum": 1, "maximum": MAX_FAMILY })),
-        (
-            "Family",
-            "name",
-            json!({ "minLength": 1, "maxLength": MAX_NAME, "pattern": "^[A-Za-z0-9{][A-Za-z0-9._{}-]*$" }),
-        ),
-        ("SnapshotName", "volume", name.clone()),
+        ("Family", "name", named(FAMILY_NAME)),
+        ("SnapshotName", "volume", named(FULL_NAME)),
         ("SnapshotName", "snapshot", name.clone()),
+        ("PurgeVolumes", "ids", items(1, MAX_PURGED)),
+        ("TrashPolicy", "retention_seconds", json!({ "maximum": MAX_RETENTION_S })),
         ("Rollback", "snapshot", name.clone()),
         ("CreateSnapshots", "snapshots", items(1, MAX_SNAPSHOT_GROUP)),
         ("Schedule", "volumes", items(1, MAX_SCHEDULE_VOLUMES)),

@@ -34,13 +34,13 @@ pub async fn events(call: Call, Query(query): Query<EventQuery>) -> Result<Answe
         return Err(Error::new(ProblemKind::Invalid, format!("a page has 1 to {MAX_PAGE} events, not {limit}")));
     }
     call.barrier.pass().await?;
-    let newest = || call.replicated.read(|state| state.newest_event());
-    let after = query.after.unwrap_or_else(|| newest().saturating_sub(limit as u64));
+    let before_newest = |count| call.replicated.read(|state| state.before_newest_events(call.scope(), count));
+    let after = query.after.unwrap_or_else(|| before_newest(limit));
     let mut moves = call.replicated.moves();
-    let happened = async { while newest() <= after && moves.changed().await.is_ok() {} };
+    let happened = async { while before_newest(0) <= after && moves.changed().await.is_ok() {} };
     // Whatever ends the wait: the look below is the truth of that moment.
     let wait = Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS));
     let _ = timeout(wait, call.while_leading(happened)).await;
     call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.events_after(after, limit))))
+    Ok(Answer(call.replicated.read(|state| state.events_in(call.scope(), after, limit))))
 }

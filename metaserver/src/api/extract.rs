@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use levee_proto::api::{MAX_PAGE, Page, ProblemKind};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::str::FromStr;
 use utoipa::IntoParams;
 
 fn invalid(detail: impl Into<String>) -> Error {
@@ -39,6 +40,10 @@ pub async fn read(body: axum::body::Body) -> Result<Bytes, Error> {
     axum::body::to_bytes(body, MAX_BODY).await.map_err(|e| invalid(format!("the request's body is incomplete: {e}")))
 }
 
+/// The path parameters of a request within a project, with full names. They replace those that the caller wrote.
+#[derive(Clone)]
+pub struct FullPath(pub Vec<String>);
+
 /// Path parameters.
 pub struct Path<T>(pub T);
 
@@ -46,6 +51,10 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
     type Rejection = Error;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Error> {
+        if let Some(FullPath(all)) = parts.extensions.get() {
+            let json = if let [only] = &all[..] { only.as_str().into() } else { all.clone().into() };
+            return serde_json::from_value(json).map(Path).map_err(|e| invalid(format!("invalid request path: {e}")));
+        }
         match axum::extract::Path::from_request_parts(parts, state).await {
             Ok(axum::extract::Path(value)) => Ok(Path(value)),
             Err(rejection) => Err(invalid(format!("invalid request path: {}", rejection.body_text()))),
@@ -86,10 +95,17 @@ impl Paging {
     }
 
     /// `after` as the number of the last item that was answered.
-    pub fn after_number<N: Default + std::str::FromStr>(&self) -> Result<N, Error> {
+    pub fn after_number<N: Default + FromStr>(&self) -> Result<N, Error> {
         let Some(text) = &self.after else { return Ok(N::default()) };
         text.parse().map_err(|_| invalid("after must be the 'next' of an earlier page"))
     }
+}
+
+/// The `after` of a list that is ordered by two numbers.
+pub fn two_numbers<A: Default + FromStr, B: Default + FromStr>(after: Option<&str>) -> Result<(A, B), Error> {
+    let Some(text) = after.filter(|text| !text.is_empty()) else { return Ok(Default::default()) };
+    let numbers = text.split_once('.').and_then(|(a, b)| Some((a.parse().ok()?, b.parse().ok()?)));
+    numbers.ok_or_else(|| invalid("after must be the 'next' of an earlier page"))
 }
 
 /// Cuts a list that was read with one item too many into a page.

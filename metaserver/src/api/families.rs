@@ -3,10 +3,12 @@
 //! A request is cut into commands of a bounded size, so that others get their turn between them.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Created};
+use super::extract::{Answer, Body, Created, Query};
+use super::keys;
+use super::volumes::Purging;
 use crate::error::Error;
-use levee_meta_state::AttachRepair;
 use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
+use levee_meta_state::{AttachRepair, TrashVolumes};
 use levee_proto::api::*;
 
 /// Clone a snapshot, an image or a backup; no data is copied
@@ -14,9 +16,15 @@ use levee_proto::api::*;
     operation_id = "create_clones",
     responses((status = 201, body = CreatedClones)))]
 pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Result<Created<CreatedClones>, Error> {
+    if request.restore.is_some() && call.origin.actor.project().is_some() {
+        let detail = "a project's token cannot have storage daemons read a repository, because they use the cluster's \
+                      credentials: run `levee backup restore` without --lazy";
+        return Err(Error::new(ProblemKind::Forbidden, detail));
+    }
     let all = request.names.clone();
     check_count(u64::from(all.len()))?;
     call.check_room(|| format!("clone '{}' cannot be created", shown_name(&all.name)))?;
+    keys::prepare(&call, &all.name, &request.options).await?;
     // All of them or none, if it is known beforehand.
     if all.len() > MAX_FAMILY_PER_COMMAND && !call.origin.is_repeated() {
         call.replicated.read(|state| state.check_room_for(&request))?;
@@ -63,13 +71,19 @@ fn half_done(problem: Problem, created: Option<&CreatedClones>, all: &Family) ->
 
 /// Delete many detached volumes, each independently
 #[utoipa::path(post, path = "/v1/deletions", tag = "volumes", request_body = DeleteVolumes,
-    operation_id = "delete_volumes",
+    operation_id = "delete_volumes", params(Purging),
     responses((status = 200, body = DeletedVolumes)))]
-pub async fn delete(call: Call, Body(request): Body<DeleteVolumes>) -> Result<Answer<DeletedVolumes>, Error> {
+pub async fn delete(
+    call: Call,
+    Query(how): Query<Purging>,
+    Body(request): Body<DeleteVolumes>,
+) -> Result<Answer<DeletedVolumes>, Error> {
     check_count(request.volumes.iter().map(|family| u64::from(family.len())).sum())?;
+    let uses_trash = how.uses_trash(&call).await?;
     let mut sum = DeletedVolumes::default();
     for volumes in commands(&request.volumes) {
-        let more = call.propose(DeleteVolumes { volumes }).await?;
+        let part = DeleteVolumes { volumes };
+        let more = if uses_trash { call.propose(TrashVolumes(part)).await? } else { call.propose(part).await? };
         sum.deleted += more.deleted;
         sum.refusals += more.refusals;
         sum.refused.extend(more.refused);

@@ -16,7 +16,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state::is_valid_key;
 use levee_meta_state::limits::MAX_KEY;
-use levee_proto::api::{IDEMPOTENCY_HEADER, MAX_WAIT_MS, ProblemKind, REQUEST_ID_HEADER};
+use levee_proto::api::{IDEMPOTENCY_HEADER, MAX_WAIT_MS, Problem, ProblemKind, REQUEST_ID_HEADER};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -86,11 +86,15 @@ async fn key(app: &App, parts: &Parts, body: &Bytes) -> Result<Option<RequestKey
         return Ok(None);
     }
     let path = parts.uri.path_and_query().map_or("/", |p| p.as_str());
+    // Each project has keys of its own, so that it neither gets the answers of others nor learns of their keys.
+    let project = parts.extensions.get().and_then(|origin: &Origin| origin.actor.project());
+    let stored = project.map_or(key.into(), |project| format!("{project}/{}", fingerprint(&[key.as_bytes()])));
     let fingerprint = fingerprint(&[parts.method.as_str().as_bytes(), path.as_bytes(), body]);
     // A leader that has not caught up would not know that it was answered.
     app.barrier.pass().await?;
-    let repeated = app.replicated.read(|state| state.knows_key(key, &fingerprint))?;
-    Ok(Some(RequestKey::new(key.to_string(), fingerprint, repeated)))
+    let repeated = app.replicated.read(|state| state.knows_key(&stored, &fingerprint));
+    let repeated = repeated.map_err(|reused| Problem { detail: reused.detail.replace(&stored, key), ..reused })?;
+    Ok(Some(RequestKey::new(stored, fingerprint, repeated)))
 }
 
 /// A leader that has just started may not have applied its log yet.

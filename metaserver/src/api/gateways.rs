@@ -3,10 +3,11 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Path, Query};
 use crate::app::App;
+use crate::data_keys;
 use crate::error::Error;
-use crate::observed::reports::Observed;
+use crate::observed::reports::{Demand, Observed};
 use axum::extract::{FromRequest, FromRequestParts, Request};
-use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State};
+use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State, lacks_room};
 use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
 use serde::Deserialize;
@@ -47,8 +48,8 @@ impl Calling {
     }
 
     /// Has a command carried out as this gateway's.
-    async fn propose<C: Change + Into<Command>>(self, mut call: Call, command: C) -> Result<Answer<C::Answer>, Error> {
-        let caller = self.caller(&call).await?;
+    async fn propose<C: Change + Into<Command>>(self, call: &mut Call, command: C) -> Result<Answer<C::Answer>, Error> {
+        let caller = self.caller(call).await?;
         if call.replicated.read(State::level) >= CALLERS {
             call.origin.gateway = caller;
         } else if let Some(caller) = caller {
@@ -89,32 +90,44 @@ impl<R> Gateway<R> {
     where
         OnVolume<R>: Change + Into<Command>,
     {
-        let Gateway { call, calling, name, request } = self;
-        calling.propose(call, OnVolume { name, request }).await
+        let Gateway { mut call, calling, name, request } = self;
+        calling.propose(&mut call, OnVolume { name, request }).await
     }
 
-    /// The same where copies may be placed, on these nodes.
+    /// The same where copies may be placed, on these nodes. The trash gives way if there is no room for them.
     async fn ask_for_places(
         self,
         nodes: impl Fn(&Observed, &State, Instant) -> BTreeSet<NodeId>,
+        demand: Demand,
+        refusal: fn(&<Placing<R> as Change>::Answer) -> Option<&str>,
     ) -> Result<Answer<<Placing<R> as Change>::Answer>, Error>
     where
         Placing<R>: Change + Into<Command>,
     {
-        let Gateway { call, calling, name, request } = self;
+        let Gateway { mut call, calling, name, request } = self;
         let look = |state: &State, seen: &Observed, now| (nodes(seen, state, now), seen.full_disks(state));
         let (alive, full) = call.observed(|seen, now| call.replicated.read(|state| look(state, seen, now)));
-        calling.propose(call, Placing { name, request, alive, full }).await
+        let outcome = calling.propose(&mut call, Placing { name, request, alive, full }).await;
+        let is_unmet = match &outcome {
+            Ok(Answer(answer)) => refusal(answer).is_some_and(lacks_room),
+            Err(error) => error.problem.kind == ProblemKind::NoSpace && lacks_room(&error.problem.detail),
+        };
+        if let Some(volume) = calling.volume.filter(|_| is_unmet) {
+            call.observed(|seen, now| seen.unmet.insert((volume, demand), now));
+        }
+        outcome
     }
 }
 
-/// Open a volume: get a new epoch and the chunk map
+/// Open a volume: get a new epoch, the chunk map, and the keys if it is encrypted
 #[utoipa::path(post, path = "/v1/volumes/{name}/open", tag = "daemons", request_body = OpenVolume,
     operation_id = "open_volume",
     params(("name" = String, Path, description = "The volume"), Calling),
-    responses((status = 200, body = OpenedVolume)))]
-pub async fn open(gateway: Gateway<OpenVolume>) -> Result<Answer<OpenedVolume>, Error> {
-    gateway.ask().await
+    responses((status = 200, body = OpenAnswer)))]
+pub async fn open(call: Call, gateway: Gateway<OpenVolume>) -> Result<Answer<OpenAnswer>, Error> {
+    let Answer(mut opened) = gateway.ask().await?;
+    data_keys::add_to(&call, &mut opened).await?;
+    Ok(Answer(opened.into()))
 }
 
 /// Allocate chunks
@@ -123,7 +136,7 @@ pub async fn open(gateway: Gateway<OpenVolume>) -> Result<Answer<OpenedVolume>, 
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = AllocatedChunks)))]
 pub async fn allocate(gateway: Gateway<AllocateChunks>) -> Result<Answer<AllocatedChunks>, Error> {
-    gateway.ask_for_places(Observed::alive).await
+    gateway.ask_for_places(Observed::alive, Demand::NewChunks, |_| None).await
 }
 
 /// Change the replica sets of chunks
@@ -132,7 +145,7 @@ pub async fn allocate(gateway: Gateway<AllocateChunks>) -> Result<Answer<Allocat
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = ChangedReplicas)))]
 pub async fn change_replicas(gateway: Gateway<ChangeReplicas>) -> Result<Answer<ChangedReplicas>, Error> {
-    gateway.ask_for_places(Observed::best).await
+    gateway.ask_for_places(Observed::best, Demand::Repair, |changed| changed.refused.as_deref()).await
 }
 
 /// Get the versions of a volume

@@ -5,7 +5,7 @@ use super::extract::Answer;
 use crate::error::Error;
 use crate::health;
 use crate::members;
-use levee_proto::api::Health;
+use levee_proto::api::{Health, MAX_CONDITIONS, Scope, Severity};
 
 /// Get every problem of the cluster and its remedy, as `levee doctor` shows them
 #[utoipa::path(get, path = "/v1/health", tag = "cluster", operation_id = "get_health",
@@ -13,5 +13,13 @@ use levee_proto::api::Health;
 pub async fn show(call: Call) -> Result<Answer<Health>, Error> {
     call.barrier.pass().await?;
     let members = members::status(&call);
-    Ok(Answer(health::with_view(&call, |view| health::health(view, &members))))
+    let mut health = health::with_view(&call, |view| health::health(view, &members));
+    if let scope @ Scope(Some(project)) = call.scope() {
+        // The problems of this project may be among those that the list has no room for.
+        let is_complete = health.healthy || health.conditions.len() < MAX_CONDITIONS;
+        health.conditions.retain(|condition| scope.covers_subject(condition.kind, &condition.subject));
+        health.healthy = is_complete && health.conditions.iter().all(|condition| condition.severity == Severity::Info);
+        health.summary = format!("the volumes of project {project}");
+    }
+    Ok(Answer(health))
 }

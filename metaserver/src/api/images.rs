@@ -13,7 +13,7 @@ pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Pag
     let limit = paging.limit()?;
     call.barrier.pass().await?;
     let after = paging.after.as_deref().unwrap_or_default();
-    let images = call.replicated.read(|state| state.images_after(after, limit + 1));
+    let images = call.replicated.read(|state| state.images_in(call.scope(), after, limit + 1));
     Ok(Answer(page(images, limit, |image| image.volume.clone())))
 }
 

@@ -52,7 +52,7 @@ fn checked(limit: Option<usize>) -> Result<usize, Error> {
 pub async fn show(call: Call, Query(query): Query<Busiest>) -> Result<Answer<ClusterLoad>, Error> {
     let limit = checked(query.limit)?;
     call.barrier.pass().await?;
-    let mut load = health::with_view(&call, gather);
+    let mut load = health::with_view(&call, |view| gather(view, call.scope()));
     order(&mut load, query.by);
     load.volumes.truncate(limit);
     load.chunks.truncate(limit);
@@ -69,7 +69,9 @@ pub async fn history(call: Call, Query(query): Query<HistoryQuery>) -> Result<An
     call.barrier.pass().await?;
     Ok(Answer(call.history(|history| {
         history.enter(call.term());
-        call.replicated.read(|state| history.show(limit, |id| state.volume(id).map(|v| v.name.clone())))
+        call.replicated.read(|state| {
+            history.show(limit, |id| state.volume(id).map(|v| v.name.clone()).filter(|name| call.scope().covers(name)))
+        })
     })))
 }
 
@@ -85,12 +87,17 @@ fn order(load: &mut ClusterLoad, by: BusyBy) {
     load.nodes.sort_by_key(|n| (Reverse(key(&n.guests.plus(&n.disks))), n.node));
 }
 
-fn gather(view: &View<'_>) -> ClusterLoad {
+fn gather(view: &View<'_>, scope: Scope<'_>) -> ClusterLoad {
     let View { state, observed, .. } = *view;
     let mut load = ClusterLoad::default();
     let mut nodes: BTreeMap<NodeId, BusyNode> = state.node_ids().map(|id| (id, idle(view, id))).collect();
-    for (id, report) in observed.reports(state) {
+    let is_own = |id| state.volume(id).is_some_and(|volume| scope.covers(&volume.name));
+    for (id, report) in observed.reports(state).filter(|(id, _)| is_own(*id)) {
         add_volume(&mut load, &mut nodes, view, id, report);
+    }
+    // The load of disks and nodes includes that of other projects.
+    if scope != Scope::CLUSTER {
+        return load;
     }
     for (id, disk) in state.disks() {
         let usage = observed.usage(disk.node, id);
@@ -149,7 +156,7 @@ fn add_volume(
     sum.stalled_volumes += u64::from(report.stall.is_some());
     let Some(volume) = view.state.volume(id) else { return };
     let Some(node) = volume.attachment.as_ref().map(|attachment| attachment.node) else { return };
-    let VolumeLoad { load: guest, p50_us, p99_us, parts, hot } = &report.load;
+    let VolumeLoad { load: guest, p50_us, p99_us, parts, hot, throttled } = &report.load;
     load.guests = load.guests.plus(guest);
     if let Some(node) = nodes.get_mut(&node) {
         node.guests = node.guests.plus(guest);
@@ -165,6 +172,7 @@ fn add_volume(
         p50_us: *p50_us,
         p99_us: *p99_us,
         parts: **parts,
+        throttled: throttled.clone(),
         stalled_ms: report.stall.as_ref().map_or(0, |stall| stall.oldest_ms),
         status: words::gateway(view, node, Some(report)),
     });

@@ -2,29 +2,43 @@
 //!
 //! What daemons report is told by the leader alone, so that a sum over all members counts nothing twice.
 
+use super::call::Call;
 use crate::app::App;
+use crate::clock::now_ms;
 use crate::health::{self, View, words};
 use crate::members;
 use crate::observed::fullness;
-use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state as state;
-use levee_proto::api::{CapacityInfo, Condition, DiskState, NodeState, VolumeReport};
+use levee_proto::api::{
+    CapacityInfo, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, Resource, Scope, VolumeReport,
+};
 use openraft::{BasicNode, RaftMetrics};
-use std::fmt::Write;
-use std::sync::Arc;
+use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
-/// Prometheus text.
-pub async fn metrics(State(app): State<Arc<App>>) -> Response {
+/// Prometheus text. A project's token gets only the quotas and the usage of its project.
+pub async fn metrics(call: Call) -> Response {
+    let mut text = if call.scope() == Scope::CLUSTER { cluster(&call) } else { String::new() };
+    if call.leader() == Some(call.id) {
+        let all = call.replicated.read(|state| {
+            state.projects_in(call.scope(), "", now_ms()).filter(|project| !project.deleted).collect::<Vec<_>>()
+        });
+        projects(&all, &mut text);
+    }
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+}
+
+fn cluster(app: &App) -> String {
     let mut text = String::new();
-    own(&app, &mut text);
+    own(app, &mut text);
     if app.leader() == Some(app.id) {
-        let members = members::status(&app);
-        health::with_view(&app, |view| {
+        let members = members::status(app);
+        health::with_view(app, |view| {
             let View { state, observed, .. } = *view;
             nodes_and_disks(view, &mut text);
+            trash(state, &mut text);
             capacity(&fullness::info(state, observed), &mut text);
             volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
             conditions(&health::derive(view, &members), &mut text);
@@ -32,11 +46,11 @@ pub async fn metrics(State(app): State<Arc<App>>) -> Response {
         let held = u64::from(app.repair_held().is_some());
         family(&mut text, "levee_repair_held", "gauge", [(String::new(), held)]);
     }
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
+    text
 }
 
 /// One metric, with a row for each set of labels.
-fn family(text: &mut String, name: &str, kind: &str, rows: impl IntoIterator<Item = (String, u64)>) {
+fn family<N: Display>(text: &mut String, name: &str, kind: &str, rows: impl IntoIterator<Item = (String, N)>) {
     // Writing to a String does not fail.
     let _ = writeln!(text, "# TYPE {name} {kind}");
     for (labels, value) in rows {
@@ -50,7 +64,7 @@ fn own(app: &App, text: &mut String) {
     let counts = app.proposer.counts();
     let voters = raft.membership_config.membership().voter_ids().count();
     let leaderless = members::leaderless(app);
-    let rows: [(&str, &str, u64); 15] = [
+    let rows = [
         ("leader", "gauge", u64::from(raft.current_leader == Some(app.id) && leaderless.is_none())),
         ("leader_known", "gauge", u64::from(leaderless.is_none())),
         ("leaderless_seconds", "gauge", leaderless.map_or(0, |silence| silence.as_secs())),
@@ -62,6 +76,8 @@ fn own(app: &App, text: &mut String) {
         ("nodes", "gauge", nodes as u64),
         ("disks", "gauge", disks as u64),
         ("volumes", "gauge", volumes as u64),
+        ("keys_loaded", "gauge", app.keys.loaded() as u64),
+        ("keys_failing", "gauge", app.keys.problems().len() as u64),
         ("waiting_commands", "gauge", app.proposer.waiting()),
         ("commands_total", "counter", counts.commands.load(Ordering::Relaxed)),
         ("entries_total", "counter", counts.entries.load(Ordering::Relaxed)),
@@ -148,6 +164,12 @@ fn capacity(info: &CapacityInfo, text: &mut String) {
     }
 }
 
+fn trash(state: &state::State, text: &mut String) {
+    let copies: u64 = state.trash().map(|(_, volume)| volume.chunks.len() as u64 * u64::from(volume.copies)).sum();
+    family(text, "levee_trash_volumes", "gauge", [(String::new(), state.trash().len() as u64)]);
+    family(text, "levee_trash_allocated_bytes", "gauge", [(String::new(), copies * levee_proto::CHUNK_SIZE)]);
+}
+
 type Number = fn(&VolumeReport) -> u64;
 
 fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeReport)], text: &mut String) {
@@ -166,5 +188,26 @@ fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeRepor
             Some((format!("{{volume=\"{volume}\"}}"), number(report)))
         });
         family(text, name, kind, rows);
+    }
+}
+
+type Total = fn(&ProjectUsage) -> f64;
+
+fn projects(all: &[ProjectInfo], text: &mut String) {
+    let row = |project: &ProjectInfo, (resource, amount): (&Resource, &u64)| {
+        (format!("{{project=\"{}\",resource=\"{}\"}}", project.name, resource.name()), *amount)
+    };
+    family(text, "levee_project_used", "gauge", all.iter().flat_map(|p| p.used.iter().map(move |one| row(p, one))));
+    family(text, "levee_project_quota", "gauge", all.iter().flat_map(|p| p.quotas.iter().map(move |one| row(p, one))));
+    let totals: [(&str, Total); 6] = [
+        ("levee_project_provisioned_byte_hours_total", |usage| usage.provisioned_byte_hours),
+        ("levee_project_stored_byte_hours_total", |usage| usage.stored_byte_hours),
+        ("levee_project_reads_total", |usage| usage.io.reads as f64),
+        ("levee_project_writes_total", |usage| usage.io.writes as f64),
+        ("levee_project_read_bytes_total", |usage| usage.io.read_bytes as f64),
+        ("levee_project_write_bytes_total", |usage| usage.io.write_bytes as f64),
+    ];
+    for (name, total) in totals {
+        family(text, name, "counter", all.iter().map(|p| (format!("{{project=\"{}\"}}", p.name), total(&p.usage))));
     }
 }

@@ -18,6 +18,8 @@ mod gateways;
 mod health;
 mod images;
 mod jobs;
+mod keys;
+mod labels;
 mod limit;
 mod load;
 mod maintenance;
@@ -26,16 +28,21 @@ mod metrics;
 mod nodes;
 mod operate;
 mod placement;
+mod projects;
+mod qos;
 mod rebalance;
 mod recovery;
 mod relay;
 mod repair;
 mod schedules;
+mod scope;
+mod scope_rules;
 mod security;
 mod snapshots;
 mod strict;
 mod tokens;
 mod trace;
+mod trash;
 mod volumes;
 mod watch;
 
@@ -65,7 +72,12 @@ struct Document;
 
 /// The whole server; `raft` has the routes for the other members.
 pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
-    let (by_leader, documented) = documented_routes().merge(security_routes()).split_for_parts();
+    let (by_leader, documented) = documented_routes()
+        .merge(security_routes())
+        .merge(qos_routes())
+        .merge(trash_routes())
+        .merge(project_routes())
+        .split_for_parts();
     let (local, mut document) = local_routes().split_for_parts();
     let (by_any, read) = read_routes().split_for_parts();
     document.merge(documented);
@@ -74,10 +86,11 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let rules = Arc::new(strict::Rules::of(&document));
     let guard = Arc::new(authenticate::Guard { app: app.clone(), door, needs: access::Needs::of(&document) });
     let (for_users, for_daemons) = document::split(&document);
-    let by_leader = by_leader.route_layer(from_fn_with_state(app.clone(), forward::to_leader));
+    let confine = from_fn_with_state(app.clone(), scope::confine);
+    let by_leader =
+        by_leader.route_layer(confine.clone()).route_layer(from_fn_with_state(app.clone(), forward::to_leader));
     by_leader
-        .merge(by_any)
-        .merge(local)
+        .merge(by_any.merge(local).route_layer(confine))
         .route_layer(from_fn_with_state(rules, strict::check))
         .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
         .route("/v1/openapi-daemons.json", get(move || std::future::ready(Json(for_daemons.clone()))))
@@ -102,6 +115,15 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .layer(from_fn(trace::name_and_log))
 }
 
+fn qos_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(qos::create_type, qos::list_types))
+        .routes(routes!(qos::show_type, qos::update_type, qos::delete_type))
+        .routes(routes!(qos::retype))
+        .routes(routes!(qos::set_volume))
+        .routes(routes!(qos::show_project, qos::set_project))
+}
+
 /// Answered by the leader, whichever member is asked.
 fn documented_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
@@ -124,7 +146,7 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(families::create_clones))
         .routes(routes!(families::delete))
         .routes(routes!(snapshots::create))
-        .routes(routes!(snapshots::delete))
+        .routes(routes!(snapshots::update, snapshots::delete))
         .routes(routes!(images::show, images::delete))
         .routes(routes!(snapshots::rollback))
         .routes(routes!(schedules::create, schedules::list))
@@ -171,6 +193,29 @@ fn security_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(tokens::invite))
         .routes(routes!(certificates::issue))
         .routes(routes!(audit::list))
+        .routes(routes!(keys::list))
+        .routes(routes!(keys::show, keys::create, keys::update, keys::delete))
+        .routes(routes!(keys::rotate))
+}
+
+/// Answered by the leader, too.
+fn project_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new().routes(routes!(projects::create, projects::list)).routes(routes!(
+        projects::show,
+        projects::update,
+        projects::delete
+    ))
+}
+
+/// The trash and renaming, which the leader answers as well.
+fn trash_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(trash::list))
+        .routes(routes!(trash::undelete))
+        .routes(routes!(trash::purge))
+        .routes(routes!(trash::policy, trash::set_policy))
+        .routes(routes!(volumes::rename))
+        .routes(routes!(snapshots::rename))
 }
 
 /// Answered by any member: the barrier sees to it that it knows all that the leader does.

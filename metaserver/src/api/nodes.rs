@@ -71,6 +71,10 @@ pub async fn list_nodes(call: Call, Query(paging): Query<Paging>) -> Result<Answ
     call.barrier.pass().await?;
     let mut nodes = call.replicated.read(|state| state.nodes_after(NodeId(after), limit + 1));
     health::with_view(&call, |view| nodes.iter_mut().for_each(|node| view.fill_node(node)));
+    if call.scope() != Scope::CLUSTER {
+        // A project's users only choose where to attach their volumes.
+        nodes.iter_mut().for_each(|node| (node.cores, node.disks, node.detail) = Default::default());
+    }
     Ok(Answer(page(nodes, limit, |n| n.id.to_string())))
 }
 
@@ -132,12 +136,22 @@ pub async fn heartbeat(
         call.replicated.read(|state| beat.volumes.retain(|report| state.serves(node, report.volume)));
     }
     let is_whole = beat.volumes.len() == reported;
+    let shares = io_shares(&call, node, &beat.demands);
     let is_enough = call.observed(|observed, now| observed.heartbeat(node, beat, now)) && is_whole;
     if call.replicated.read(|state| state.awaits_deletion(node, &deleted)) {
         call.propose(ConfirmDeleted { node, replicas: deleted }).await?;
     }
     let revision = call.replicated.read(|state| state.intent_revision(node)).ok_or_else(|| no_node(node))?;
-    Ok(Answer(HeartbeatAck { revision, tell_all: !is_enough }))
+    Ok(Answer(HeartbeatAck { revision, tell_all: !is_enough, shares }))
+}
+
+/// The shares of common I/O limits for the volumes that a node serves.
+fn io_shares(call: &Call, node: NodeId, demands: &[IoDemand]) -> Vec<IoShare> {
+    let claims = call.replicated.read(|state| {
+        let claim = |demand: &IoDemand| Some((demand.volume, (*demand, state.io_pools(node, demand.volume)?)));
+        demands.iter().filter_map(claim).collect()
+    });
+    call.observed(|observed, now| observed.io_shares.exchange(node, claims, now))
 }
 
 /// Only the process that registered last speaks for the node. A refusal must not come from a leader that

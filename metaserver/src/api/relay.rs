@@ -1,8 +1,10 @@
 //! Relays operators' requests to the admin endpoints of storage daemons. So roles and the audit log are in one place,
 //! and no token is ever shown to a node.
 
+use super::access::check_cluster_wide;
 use super::call::Call;
 use super::extract::{self, Path};
+use super::scope::full_name;
 use super::{audit, nodes};
 use crate::error::{Error, unavailable};
 use crate::limits::RELAY_WAIT;
@@ -12,7 +14,7 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use levee_meta_state::Audit;
 use levee_proto::NodeId;
-use levee_proto::api::{AuditResult, ProblemKind, REQUEST_ID_HEADER};
+use levee_proto::api::{AuditResult, Problem, ProblemKind, REQUEST_ID_HEADER};
 
 /// What a node may answer with. It must not be able to serve a page or a script under the dashboard's origin.
 const TYPES: [&str; 4] =
@@ -24,11 +26,12 @@ pub async fn relay(call: Call, Path((id, path)): Path<(NodeId, String)>, request
     }
     // The role was chosen by the path, so nothing in it may lead elsewhere.
     let is_plain = |part: &str| {
-        !part.trim_matches('.').is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-@".contains(&b))
+        !part.trim_matches('.').is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-@:".contains(&b))
     };
     if !path.split('/').all(is_plain) || request.uri().path().split('/').count() != 5 + path.split('/').count() {
         return Err(Error::new(ProblemKind::Invalid, "this is not a path of a storage daemon"));
     }
+    let path = confined(&call, &path)?;
     let node = call.replicated.read(|state| state.node(id).map(|node| (node.name.clone(), node.admin_url.clone())));
     let (name, url) = node.ok_or_else(|| nodes::no_node(id))?;
     if let Some(due) = &call.origin.audit {
@@ -44,4 +47,15 @@ pub async fn relay(call: Call, Path((id, path)): Path<(NodeId, String)>, request
     let kind = TYPES.into_iter().find(|kind| answer.headers().get(CONTENT_TYPE).is_some_and(|given| given == kind));
     let headers = [(CONTENT_TYPE, kind.unwrap_or("text/plain")), (CONTENT_SECURITY_POLICY, "sandbox")];
     Ok((answer.status(), headers, Body::from_stream(answer.bytes_stream())).into_response())
+}
+
+/// The path to ask for. A project's token may only examine its own volumes, and not by reading all their data, which
+/// no limit would cover.
+fn confined(call: &Call, path: &str) -> Result<String, Problem> {
+    match path.split('/').collect::<Vec<_>>()[..] {
+        ["v1", "volumes", name, what @ ("diff" | "usage" | "latency")] => {
+            Ok(format!("v1/volumes/{}/{what}", full_name(call.scope(), name)?))
+        }
+        _ => check_cluster_wide(&call.origin.actor).map(|()| path.into()),
+    }
 }

@@ -38,7 +38,9 @@ pub async fn create(call: Call, Body(request): Body<Schedule>) -> Result<Created
     responses((status = 200, body = Page<ScheduleInfo>)))]
 pub async fn list(call: Call) -> Result<Answer<Page<ScheduleInfo>>, Error> {
     call.barrier.pass().await?;
-    Ok(Answer(Page { items: call.replicated.read(|state| state.schedules().map(info).collect()), next: None }))
+    let is_own = |scheduled: &&Scheduled| call.scope().covers(&scheduled.schedule.name);
+    let items = call.replicated.read(|state| state.schedules().filter(is_own).map(info).collect());
+    Ok(Answer(Page { items, next: None }))
 }
 
 /// Get a schedule

@@ -12,7 +12,12 @@ use levee_trust::Signer;
     responses((status = 200, body = SecurityInfo)))]
 pub async fn show(call: Call) -> Result<Answer<SecurityInfo>, Error> {
     call.barrier.pass().await?;
-    Ok(info(&call))
+    let Answer(mut info) = info(&call);
+    if call.scope() != Scope::CLUSTER {
+        // A project's users need only the authorities, to log in.
+        info.daemons.clear();
+    }
+    Ok(Answer(info))
 }
 
 fn info(call: &Call) -> Answer<SecurityInfo> {

@@ -1,13 +1,15 @@
 //! Snapshots: taking them, waiting for them, and going back to them.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
+use super::extract::{Answer, Body, Created, Paging, Path, Query, page, two_numbers};
+use super::labels::Labelled;
+use super::scope::full_name;
 use super::volumes::change;
 use crate::clock::now_ms;
 use crate::error::Error;
 use crate::limits::{DEFAULT_PAGE, OPEN_LOOK, OPEN_WAIT, SNAPSHOT_WAIT};
 use axum::http::StatusCode;
-use levee_meta_state::{AttachRepair, BeginSnapshots, DeleteSnapshot, State};
+use levee_meta_state::{AttachRepair, BeginSnapshots, DeleteSnapshot, OnSnapshot, State};
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
 use serde::Deserialize;
@@ -124,25 +126,30 @@ pub struct Listing {
 
 impl Listing {
     fn position(&self) -> Result<(VolumeId, Version), Error> {
-        let Some(text) = self.after.as_ref().filter(|text| !text.is_empty()) else { return Ok(Default::default()) };
-        let parts = text.split_once('.').and_then(|(v, n)| Some((VolumeId(v.parse().ok()?), Version(n.parse().ok()?))));
-        parts.ok_or_else(|| Error::new(ProblemKind::Invalid, "after must be the 'next' of an earlier page"))
+        two_numbers(self.after.as_deref()).map(|(volume, version)| (VolumeId(volume), Version(version)))
     }
 }
 
 /// List snapshots, grouped by volume, oldest first
-#[utoipa::path(get, path = "/v1/snapshots", tag = "snapshots", params(Listing), operation_id = "list_snapshots",
+#[utoipa::path(get, path = "/v1/snapshots", tag = "snapshots", params(Listing, Labelled),
+    operation_id = "list_snapshots",
     responses((status = 200, body = Page<SnapshotInfo>)))]
-pub async fn list(call: Call, Query(query): Query<Listing>) -> Result<Answer<Page<SnapshotInfo>>, Error> {
+pub async fn list(
+    call: Call,
+    Query(query): Query<Listing>,
+    Query(labelled): Query<Labelled>,
+) -> Result<Answer<Page<SnapshotInfo>>, Error> {
     let limit = query.limit.unwrap_or(DEFAULT_PAGE).min(MAX_PAGE);
     if limit == 0 {
         return Err(Error::new(ProblemKind::Invalid, "limit must be at least 1"));
     }
-    let after = query.position()?;
+    let (after, selector) = (query.position()?, labelled.selector()?);
+    let volume = query.volume.map(|name| full_name(call.scope(), &name)).transpose()?;
     call.barrier.pass().await?;
-    let found = call.replicated.read(|state| state.snapshots_after(query.volume.as_deref(), after, limit + 1))?;
+    let found = call.replicated.read(|state| state.snapshots_in(call.scope(), volume.as_deref(), after, limit + 1))?;
     let Page { items, next } = page(found, limit, |(id, s)| format!("{id}.{}", s.version));
-    Ok(Answer(Page { items: items.into_iter().map(|(_, s)| s).collect(), next }))
+    let items = items.into_iter().map(|(_, s)| s).filter(|s| selector.matches(&s.labels)).collect();
+    Ok(Answer(Page { items, next }))
 }
 
 /// Get a snapshot
@@ -160,15 +167,48 @@ pub async fn show(call: Call, Path((volume, snapshot)): Path<(String, String)>) 
 
 /// List the snapshots of a volume, oldest first
 #[utoipa::path(get, path = "/v1/volumes/{name}/snapshots", tag = "snapshots", operation_id = "list_volume_snapshots",
-    params(("name" = String, Path, description = "The volume"), Paging),
+    params(("name" = String, Path, description = "The volume"), Paging, Labelled),
     responses((status = 200, body = Page<SnapshotInfo>)))]
 pub async fn list_of_volume(
     call: Call,
     Path(name): Path<String>,
     Query(paging): Query<Paging>,
+    labelled: Query<Labelled>,
 ) -> Result<Answer<Page<SnapshotInfo>>, Error> {
     let limit = Some(paging.limit()?);
-    list(call, Query(Listing { volume: Some(name), after: paging.after, limit })).await
+    list(call, Query(Listing { volume: Some(name), after: paging.after, limit }), labelled).await
+}
+
+/// Change the labels or the deletion protection of a snapshot
+#[utoipa::path(patch, path = "/v1/volumes/{name}/snapshots/{snapshot}", tag = "snapshots",
+    operation_id = "update_snapshot", request_body = UpdateVolume,
+    params(
+        ("name" = String, Path, description = "The volume"),
+        ("snapshot" = String, Path, description = "The snapshot")
+    ),
+    responses((status = 200, body = SnapshotInfo)))]
+pub async fn update(
+    call: Call,
+    Path((volume, snapshot)): Path<(String, String)>,
+    Body(request): Body<UpdateVolume>,
+) -> Result<Answer<SnapshotInfo>, Error> {
+    one(call.propose(OnSnapshot { name: SnapshotName { volume, snapshot }, request }).await?)
+}
+
+/// Rename a snapshot that is not attached
+#[utoipa::path(post, path = "/v1/volumes/{name}/snapshots/{snapshot}/rename", tag = "snapshots",
+    operation_id = "rename_snapshot", request_body = Rename,
+    params(
+        ("name" = String, Path, description = "The volume"),
+        ("snapshot" = String, Path, description = "The snapshot")
+    ),
+    responses((status = 200, body = SnapshotInfo)))]
+pub async fn rename(
+    call: Call,
+    Path((volume, snapshot)): Path<(String, String)>,
+    Body(request): Body<Rename>,
+) -> Result<Answer<SnapshotInfo>, Error> {
+    one(call.propose(OnSnapshot { name: SnapshotName { volume, snapshot }, request }).await?)
 }
 
 /// Delete a snapshot; while it has clones, it stays in the state `deleting`

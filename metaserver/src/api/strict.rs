@@ -98,7 +98,8 @@ impl Operation {
     }
 
     fn check_query(&self, query: &str) -> Result<(), Error> {
-        let parts = query.split('&').filter(|part| !part.is_empty());
+        // Clients within a project name it in every request.
+        let parts = query.split('&').filter(|part| !part.is_empty() && !part.starts_with("project="));
         for (name, value) in parts.map(|part| part.split_once('=').unwrap_or((part, ""))) {
             let Some(schema) = self.query.get(name) else {
                 let names: Vec<&str> = self.query.keys().map(String::as_str).collect();

@@ -17,7 +17,7 @@ use levee_trust::Token;
 pub async fn session(call: Call) -> Answer<Session> {
     Answer(match &call.origin.actor {
         Actor::User(session) => session.clone(),
-        other => Session { name: other.name(), role: Role::Admin },
+        other => Session { name: other.name(), role: Role::Admin, project: None },
     })
 }
 
@@ -45,7 +45,13 @@ async fn generate(call: &Call, seconds: Option<u64>, (usual, most): (u64, u64)) 
     responses((status = 201, body = CreatedToken)))]
 pub async fn create(call: Call, Body(request): Body<CreateToken>) -> Result<Created<CreatedToken>, Error> {
     let (token, expires_ms) = generate(&call, request.seconds, TOKEN_LIFE_S).await?;
-    let info = TokenInfo { name: request.name, role: request.role, created_ms: now_ms(), expires_ms };
+    let info = TokenInfo {
+        name: request.name,
+        role: request.role,
+        project: request.project,
+        created_ms: now_ms(),
+        expires_ms,
+    };
     call.propose(AddToken { hash: token.hash(), info: info.clone() }).await?;
     Ok(Created(format!("/v1/tokens/{}", info.name), CreatedToken { token: token.text(), info }))
 }

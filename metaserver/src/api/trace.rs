@@ -55,7 +55,8 @@ fn new_id() -> String {
 fn log(id: &str, client: IpAddr, method: &Method, path: &str, status: u16, began: Instant) {
     let ms = began.elapsed().as_millis();
     let shown: String = path.chars().take(SHOWN_PATH).flat_map(char::escape_default).collect();
-    let changes = matches!(*method, Method::POST | Method::PATCH | Method::DELETE) && !path.ends_with("/heartbeat");
+    let changes =
+        matches!(*method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE) && !path.ends_with("/heartbeat");
     // Strangers get these two, and must not be able to fill the log.
     if changes && !matches!(status, 401 | 404) && path != "/v1/certificates" {
         tracing::info!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");

@@ -2,12 +2,14 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
+use super::keys;
+use super::labels::Labelled;
 use crate::error::Error;
 use crate::health;
 use crate::limits::MAX_SERVED;
 use axum::http::StatusCode;
 use levee_meta_state::{
-    Attach, Change, Command, DeleteVolume, Detach, EndJob, Flatten, OnVolume, RecoverEpochs, State,
+    Attach, Change, Command, DeleteVolume, Detach, EndJob, Flatten, OnVolume, RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -42,6 +44,7 @@ pub(super) fn look_at(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
     responses((status = 201, body = VolumeInfo)))]
 pub async fn create(call: Call, Body(request): Body<CreateVolume>) -> Result<Created<VolumeInfo>, Error> {
     call.check_room(|| format!("volume '{}' cannot be created", shown_name(&request.name)))?;
+    keys::prepare(&call, &request.name, &request.options).await?;
     let Answer(volume) = change(&call, request).await?;
     Ok(Created(format!("/v1/volumes/{}", volume.name), volume))
 }
@@ -59,21 +62,22 @@ pub struct Selection {
 /// List volumes, by name
 ///
 /// A page may have fewer items than `limit` although more follow: continue until `next` is absent.
-#[utoipa::path(get, path = "/v1/volumes", tag = "volumes", params(Paging, Selection),
+#[utoipa::path(get, path = "/v1/volumes", tag = "volumes", params(Paging, Labelled, Selection),
     operation_id = "list_volumes",
     responses((status = 200, body = Page<VolumeInfo>)))]
 pub async fn list(
     call: Call,
     Query(paging): Query<Paging>,
     Query(selection): Query<Selection>,
+    Query(labelled): Query<Labelled>,
 ) -> Result<Answer<Page<VolumeInfo>>, Error> {
-    let limit = paging.limit()?;
+    let (limit, selector) = (paging.limit()?, labelled.selector()?);
     call.barrier.pass().await?;
     let after = paging.after.as_deref().unwrap_or_default();
-    let mut volumes = call.replicated.read(|state| state.volumes_after(after, limit + 1));
+    let mut volumes = call.replicated.read(|state| state.volumes_in(call.scope(), after, limit + 1));
     fill(&call, &mut volumes);
     let mut page = page(volumes, limit, |v| v.name.clone());
-    page.items.retain(|volume| selection.images || !volume.image);
+    page.items.retain(|volume| (selection.images || !volume.image) && selector.matches(&volume.labels));
     Ok(Answer(page))
 }
 
@@ -86,7 +90,7 @@ pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeI
     Ok(Answer(look_at(&call, &name)?))
 }
 
-/// Set or remove labels of a volume
+/// Change the labels or the deletion protection of a volume
 #[utoipa::path(patch, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "update_volume",
     request_body = UpdateVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
@@ -98,12 +102,50 @@ pub async fn update(
     change(&call, OnVolume { name, request }).await
 }
 
-/// Delete a detached volume
+/// Rename a detached volume or an image
+///
+/// Its snapshots, clones and schedules follow. None of its snapshots may be attached.
+#[utoipa::path(post, path = "/v1/volumes/{name}/rename", tag = "volumes", operation_id = "rename_volume",
+    request_body = Rename, params(("name" = String, Path, description = "The volume")),
+    responses((status = 200, body = VolumeInfo)))]
+pub async fn rename(
+    call: Call,
+    Path(name): Path<String>,
+    Body(request): Body<Rename>,
+) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, OnVolume { name, request }).await
+}
+
+/// Whether a deletion is final.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Purging {
+    /// Skip the trash, so that the deletion cannot be undone.
+    #[serde(default)]
+    #[param(required = false)]
+    purge: bool,
+}
+
+impl Purging {
+    pub(super) async fn uses_trash(&self, call: &Call) -> Result<bool, Error> {
+        let has_trash = || call.replicated.read(State::trash_policy).retention_seconds > 0;
+        if !self.purge && !has_trash() {
+            // A new leader may not have applied yet that there is one.
+            call.barrier.pass().await?;
+        }
+        Ok(!self.purge && has_trash())
+    }
+}
+
+/// Delete a detached volume; it is kept in the trash for a while
 #[utoipa::path(delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "delete_volume",
-    params(("name" = String, Path, description = "The volume")), responses((status = 204)))]
-pub async fn delete(call: Call, Path(name): Path<String>) -> Result<StatusCode, Error> {
+    params(("name" = String, Path, description = "The volume"), Purging), responses((status = 204)))]
+pub async fn delete(call: Call, Path(name): Path<String>, Query(how): Query<Purging>) -> Result<StatusCode, Error> {
     check_not_image(&call, &name)?;
-    call.propose(DeleteVolume { name }).await?;
+    match how.uses_trash(&call).await? {
+        true => call.propose(TrashVolume { name }).await?,
+        false => call.propose(DeleteVolume { name }).await?,
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -56,7 +56,11 @@ impl WatchQuery {
     responses((status = 200, body = Changes)))]
 pub async fn watch(call: Call, Query(query): Query<WatchQuery>) -> Result<Answer<Changes>, Error> {
     let kinds = query.kinds()?;
-    let look = || call.replicated.changes_after(query.after, &kinds, MAX_CHANGES);
+    let is_wanted = |change: &Change| {
+        let is_visible = matches!(change.kind, ThingKind::Volume | ThingKind::Snapshot) || call.scope().0.is_none();
+        kinds.contains(&change.kind) && is_visible && call.scope().covers(&change.name)
+    };
+    let look = || call.replicated.changes_after(query.after, is_wanted, MAX_CHANGES);
     let wait = Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS));
     let mut moves = call.replicated.moves();
     let changed = async {

@@ -7,6 +7,7 @@
 
 mod condition;
 mod copies;
+mod keys;
 mod links;
 mod members;
 mod nodes;
@@ -42,6 +43,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     nodes::derive_disks(view, &mut all);
     copies::derive(view, &mut all);
     volumes::derive(view, &mut all);
+    keys::derive(view, &mut all);
     operations::derive(view, &mut all);
     for condition in &mut all {
         condition.since_ms = view.state.told_since(&condition.key());

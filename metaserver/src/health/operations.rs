@@ -4,10 +4,11 @@ use super::condition::{Doing, condition};
 use super::view::View;
 use crate::observed::fullness;
 use levee_proto::api::*;
-use levee_proto::units::show_time;
+use levee_proto::units::{counted, show_time};
 
 pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     all.extend(filling(view));
+    all.extend(trash_at_risk(view));
     for window in view.state.maintenance(view.now_ms).windows {
         let of = window.node.as_deref().unwrap_or("cluster");
         let left = show_time(window.until_ms.saturating_sub(view.now_ms) / 1000);
@@ -47,4 +48,19 @@ fn filling(view: &View<'_>) -> Option<Condition> {
         _ => (ConditionWord::Filling, Severity::Info),
     };
     Some(condition(EventKind::Capacity, "cluster", word, severity, what).doing(todo))
+}
+
+/// The early warning for the trash. With thin chunks, disks run out of places before they run out of bytes.
+fn trash_at_risk(view: &View<'_>) -> Option<Condition> {
+    let count = view.state.trash().len() as u64;
+    let percent = view.state.limits().warn_percent.filter(|_| count > 0)?;
+    let disks = view.state.disks().filter(|(_, disk)| disk.state() == DiskState::InService);
+    let (placed, slots) = disks.fold((0, 0), |(placed, slots), (_, disk)| (placed + disk.live(), slots + disk.slots()));
+    let is_filling = fullness::info(view.state, view.observed).level != CapacityLevel::Fine;
+    (is_filling || placed * 100 > slots * u64::from(percent)).then(|| {
+        let volumes = counted(count, "deleted volume", "deleted volumes");
+        let what = format!("the trash is at risk, because disks fill up: {volumes} may be purged early");
+        condition(EventKind::Capacity, "trash", ConditionWord::Filling, Severity::Info, what)
+            .doing("`levee trash list` shows them, and `levee trash empty` frees their space now")
+    })
 }

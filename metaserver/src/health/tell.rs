@@ -107,7 +107,8 @@ fn began(condition: &Condition) -> Option<Note> {
     let explained = matches!(word, Partitioned | Slow | Flapping | Unfit | Stalled);
     let why = doing.first().filter(|_| explained).map(|why| format!(": {why}")).unwrap_or_default();
     // The event names its subject before its text.
-    let names = ["node", "volume", "disk", "meta server"].map(|what| format!("{what} {subject}"));
+    let names = ["node", "volume", "disk", "meta server", "cluster"].map(|what| format!("{what} {subject}"));
+    let text = text.strip_prefix("the trash").unwrap_or(text);
     let rest =
         names.iter().find_map(|name| text.strip_prefix(name.as_str())).unwrap_or(text).trim_start_matches([' ', ':']);
     // What daemons say may be of several lines.
@@ -142,6 +143,7 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Node, Flapping) => "is stable again",
         (EventKind::Link, Cut) => "the two reach each other again",
         (EventKind::Disk, Failed) => "works again, or was declared dead",
+        (EventKind::Cluster, Failed) => "can be unwrapped again",
         (_, Full) => "has room again",
         (EventKind::Capacity, Filling) => "is below the warning level again",
         (EventKind::Volume, Down | Unserved) => "is served, or detached",

@@ -78,7 +78,17 @@ impl Scene {
         apply(&mut state, Command::Found(Found { cluster: Uuid::from_u128(7) }));
         (1..=3).for_each(|node| register(&mut state, node, node.into()));
         let (name, size) = ("v".to_string(), 4 * CHUNK_SIZE);
-        apply(&mut state, Command::CreateVolume(CreateVolume { name, size, copies: 3, min_copies: 2, class: None }));
+        apply(
+            &mut state,
+            Command::CreateVolume(CreateVolume {
+                name,
+                size,
+                copies: 3,
+                min_copies: 2,
+                class: None,
+                options: Default::default(),
+            }),
+        );
         let now = Instant::now();
         let members = (1..=3).map(|id| member(id, true)).collect();
         let members = Members { leader: 1, level: 4, last: 10_000, changing: false, members };

@@ -21,6 +21,8 @@ pub struct View<'a> {
     pub now_ms: u64,
     /// Why repair is suspended, if it is.
     pub held: Option<&'a str>,
+    /// The projects whose key provider fails, and why.
+    pub key_problems: BTreeMap<String, String>,
     /// Copies on each node's disks, once somebody has asked.
     copies: OnceCell<BTreeMap<NodeId, u64>>,
     /// What is known of nodes beside their states: each takes a look at all others.
@@ -30,7 +32,17 @@ pub struct View<'a> {
 impl<'a> View<'a> {
     /// `now_ms`: milliseconds since 1970.
     pub fn new(state: &'a State, observed: &'a Observed, policy: Policy, now: Instant, now_ms: u64) -> View<'a> {
-        View { state, observed, policy, now, now_ms, held: None, copies: OnceCell::new(), nodes: OnceCell::new() }
+        View {
+            state,
+            observed,
+            policy,
+            now,
+            now_ms,
+            held: None,
+            key_problems: BTreeMap::new(),
+            copies: OnceCell::new(),
+            nodes: OnceCell::new(),
+        }
     }
 
     /// What is known of the node beside its state.
@@ -79,10 +91,10 @@ impl<'a> View<'a> {
 
 /// Looks at the cluster as this member sees it, which leads.
 pub fn with_view<T>(app: &App, look: impl FnOnce(&View<'_>) -> T) -> T {
-    let held = app.repair_held();
+    let (held, key_problems) = (app.repair_held(), app.keys.problems());
     app.observed(|observed, now| {
         app.replicated.read(|state| {
-            look(&View { held: held.as_deref(), ..View::new(state, observed, app.policy, now, now_ms()) })
+            look(&View { held: held.as_deref(), key_problems, ..View::new(state, observed, app.policy, now, now_ms()) })
         })
     })
 }

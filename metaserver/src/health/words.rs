@@ -71,6 +71,9 @@ pub fn volume(view: &View<'_>, volume: &VolumeInfo) -> String {
     if volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import) {
         status.push_str(", import unfinished");
     }
+    if volume.encryption == Some(Encryption::KeyDeleted) {
+        status.push_str(", key deleted");
+    }
     if volume.read_only {
         status.push_str(", read-only");
     }

@@ -45,9 +45,9 @@ impl History {
         }
         let mut order: Vec<(VolumeId, u64)> = sums.into_iter().collect();
         order.sort_by_key(|(id, sum)| (std::cmp::Reverse(*sum), *id));
-        let volumes = order.into_iter().take(limit).filter_map(|(id, _)| {
+        let volumes = order.into_iter().filter_map(|(id, _)| Some((id, name(id)?))).take(limit).map(|(id, volume)| {
             let points = self.moments.iter().map(|m| m.volumes.get(&id).copied()).collect();
-            Some(VolumeHistory { volume: name(id)?, points })
+            VolumeHistory { volume, points }
         });
         LoadHistory {
             step_ms: u64::try_from(HISTORY_STEP.as_millis()).unwrap_or(u64::MAX),

@@ -1,6 +1,7 @@
 //! What daemons report, and what follows from it. In the leader's memory only: it is worthless after seconds.
 
 pub mod fullness;
+pub mod io_shares;
 pub mod load_history;
 pub mod node_condition;
 pub mod reports;

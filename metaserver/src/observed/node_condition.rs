@@ -126,6 +126,7 @@ mod tests {
         let links = links.iter().map(link).collect();
         let (volumes, deleted, locks) = (vec![], vec![], vec![]);
         Heartbeat {
+            demands: vec![],
             incarnation: Uuid::nil(),
             disks: vec![],
             volumes,

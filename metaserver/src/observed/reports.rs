@@ -4,6 +4,7 @@
 //! [condition](crate::observed::node_condition).
 
 use crate::limits::{LINK_PATIENCE, MAX_FLAPS};
+use crate::observed::io_shares::IoShares;
 use levee_meta_state::State;
 use levee_meta_state::limits::MAX_REASON;
 use levee_proto::api::*;
@@ -30,6 +31,16 @@ pub struct Observed {
     pub(crate) cuts: BTreeMap<(NodeId, NodeId), Instant>,
     /// Nodes in bad condition, as of the last look: nothing new is put there if it can be helped.
     pub(super) troubled: BTreeSet<NodeId>,
+    pub io_shares: IoShares,
+    /// When volumes were last refused places for copies.
+    pub(crate) unmet: BTreeMap<(VolumeId, Demand), Instant>,
+}
+
+/// What a volume needs places for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Demand {
+    NewChunks,
+    Repair,
 }
 
 /// The last word of one node.
@@ -68,6 +79,8 @@ impl Observed {
             views: BTreeMap::new(),
             cuts: BTreeMap::new(),
             troubled: BTreeSet::new(),
+            io_shares: IoShares::new(now),
+            unmet: BTreeMap::new(),
         }
     }
 

@@ -10,7 +10,7 @@ use super::{Entry, LogId, Membership, Meta, NodeError, Types, check_level};
 use anyhow::Context;
 use levee_meta_state::{Change, Frozen, Outcome, State, Thing};
 use levee_proto::NodeId;
-use levee_proto::api::{Changes, Intent, StateMark, ThingKind};
+use levee_proto::api::{Changes, Intent, StateMark};
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
 use std::collections::BTreeMap;
@@ -117,8 +117,13 @@ impl Replicated {
     }
 
     /// What changed after a revision, of what this member has applied.
-    pub fn changes_after(&self, after: Option<u64>, kinds: &[ThingKind], limit: usize) -> Changes {
-        self.changes().after(after, kinds, limit)
+    pub fn changes_after(
+        &self,
+        after: Option<u64>,
+        is_wanted: impl Fn(&levee_proto::api::Change) -> bool,
+        limit: usize,
+    ) -> Changes {
+        self.changes().after(after, is_wanted, limit)
     }
 
     /// Wakes whenever something was applied.

@@ -6,7 +6,7 @@
 
 use crate::limits::MAX_CHANGES_KEPT;
 use levee_meta_state::Thing;
-use levee_proto::api::{Change, Changes, ThingKind};
+use levee_proto::api::{Change, Changes};
 use std::collections::VecDeque;
 
 /// The changes of one member's state.
@@ -38,14 +38,14 @@ impl Ring {
         }
     }
 
-    /// What of these kinds changed after a revision; at most `limit`, but for those of one revision.
-    pub fn after(&self, after: Option<u64>, kinds: &[ThingKind], limit: usize) -> Changes {
+    /// The wanted changes after a revision; at most `limit`, but for those of one revision.
+    pub fn after(&self, after: Option<u64>, is_wanted: impl Fn(&Change) -> bool, limit: usize) -> Changes {
         let Some(after) = after.filter(|after| (self.floor..=self.newest).contains(after)) else {
             return Changes { revision: self.newest, reset: true, changes: Vec::new() };
         };
         let begin = self.kept.partition_point(|change| change.revision <= after);
         let mut answer = Changes { revision: self.newest, reset: false, changes: Vec::new() };
-        for change in self.kept.range(begin..).filter(|change| kinds.contains(&change.kind)) {
+        for change in self.kept.range(begin..).filter(|change| is_wanted(change)) {
             let last = answer.changes.last().map(|last| last.revision);
             if answer.changes.len() >= limit && last.is_some_and(|last| last != change.revision) {
                 answer.revision = last.unwrap_or(after);
@@ -60,13 +60,15 @@ impl Ring {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levee_proto::api::ChangeKind;
+    use levee_proto::api::{ChangeKind, ThingKind};
 
     fn volumes(names: &[&str]) -> Vec<Thing> {
         names.iter().map(|name| (ThingKind::Volume, name.to_string(), ChangeKind::Created)).collect()
     }
 
-    const VOLUMES: [ThingKind; 1] = [ThingKind::Volume];
+    fn is_volume(change: &Change) -> bool {
+        change.kind == ThingKind::Volume
+    }
 
     fn names(changes: &Changes) -> Vec<&str> {
         changes.changes.iter().map(|change| change.name.as_str()).collect()
@@ -78,13 +80,13 @@ mod tests {
         ring.note(11, volumes(&["a", "b"]));
         ring.note(12, vec![(ThingKind::Disk, "1".into(), ChangeKind::Changed)]);
         ring.note(13, volumes(&["c"]));
-        let all = ring.after(Some(10), &VOLUMES, 100);
+        let all = ring.after(Some(10), is_volume, 100);
         assert_eq!((names(&all), all.revision, all.reset), (vec!["a", "b", "c"], 13, false));
-        assert_eq!(names(&ring.after(Some(11), &VOLUMES, 100)), ["c"]);
-        let first = ring.after(Some(10), &VOLUMES, 1);
+        assert_eq!(names(&ring.after(Some(11), is_volume, 100)), ["c"]);
+        let first = ring.after(Some(10), is_volume, 1);
         assert_eq!((names(&first), first.revision), (vec!["a", "b"], 11), "a revision is not cut");
-        assert_eq!(names(&ring.after(Some(first.revision), &VOLUMES, 1)), ["c"]);
-        assert!(ring.after(Some(13), &VOLUMES, 1).changes.is_empty());
+        assert_eq!(names(&ring.after(Some(first.revision), is_volume, 1)), ["c"]);
+        assert!(ring.after(Some(13), is_volume, 1).changes.is_empty());
     }
 
     #[test]
@@ -92,13 +94,13 @@ mod tests {
         let mut ring = Ring::begin(10);
         ring.note(11, Vec::new());
         for after in [None, Some(9), Some(12)] {
-            assert_eq!(ring.after(after, &VOLUMES, 1), Changes { revision: 11, reset: true, changes: Vec::new() });
+            assert_eq!(ring.after(after, is_volume, 1), Changes { revision: 11, reset: true, changes: Vec::new() });
         }
         for revision in 12..12 + MAX_CHANGES_KEPT as u64 + 5 {
             ring.note(revision, volumes(&["v"]));
         }
         assert_eq!(ring.kept.len(), MAX_CHANGES_KEPT);
-        assert!(ring.after(Some(16 - 1), &VOLUMES, 1).reset);
-        assert!(!ring.after(Some(16), &VOLUMES, 1).reset);
+        assert!(ring.after(Some(16 - 1), is_volume, 1).reset);
+        assert!(!ring.after(Some(16), is_volume, 1).reset);
     }
 }

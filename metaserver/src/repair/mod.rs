@@ -14,12 +14,13 @@ pub mod planning;
 mod schedules;
 mod scrubs;
 mod stalled_moves;
+mod trash;
 mod unused_volumes;
 
 use crate::app::App;
 use crate::clock::now_ms;
 use crate::health::{self, Teller, View};
-use crate::limits::{MAX_BATCH, REPAIR_TICK};
+use crate::limits::{DEMAND_LIFE, MAX_BATCH, REPAIR_TICK};
 use crate::members;
 use crate::observed::fullness;
 use crate::origin::Origin;
@@ -38,6 +39,7 @@ struct Memory {
     moves: stalled_moves::Moves,
     jobs: abandoned_jobs::Jobs,
     schedules: schedules::Schedules,
+    trash: trash::Trash,
     teller: Teller,
     /// How full the cluster was said to be last.
     level: CapacityLevel,
@@ -72,9 +74,11 @@ fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
         app.replicated.read(|state| {
             observed.excuse(state.node_ids().filter(|node| state.node_is_maintained(*node, now_ms)));
             observed.look(now);
+            observed.unmet.retain(|_, at| now.saturating_duration_since(*at) < DEMAND_LIFE);
             let observed = &*observed;
             let view = View::new(state, observed, app.policy, now, now_ms);
             let held = memory.disks.judge(&view, &mut commands);
+            memory.trash.tend(&view, &mut commands);
             memory.volumes.tend(&view, &mut commands);
             memory.rate.share(&view, &mut commands);
             memory.moves.watch(&view, &mut commands);

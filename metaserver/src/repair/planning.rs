@@ -124,7 +124,7 @@ async fn sizes(app: &App) -> BTreeMap<ReplicaId, u64> {
 }
 
 /// What one daemon says, page by page.
-async fn sizes_at(http: &levee_client::DaemonHttp, name: &str, url: &str) -> anyhow::Result<Vec<(ReplicaId, u64)>> {
+pub async fn sizes_at(http: &levee_client::DaemonHttp, name: &str, url: &str) -> anyhow::Result<Vec<(ReplicaId, u64)>> {
     let (mut all, mut after) = (Vec::new(), String::new());
     loop {
         let request = http.node(reqwest::Method::GET, name, url, &format!("/v1/replicas{after}"));

@@ -238,7 +238,8 @@ mod tests {
         let alive = BTreeSet::from([NodeId(1)]);
         for i in 0..volumes {
             let name = format!("v{i}");
-            let create = CreateVolume { name: name.clone(), size: CHUNK_SIZE, copies: 1, min_copies: 1, class: None };
+            let (size, options) = (CHUNK_SIZE, Default::default());
+            let create = CreateVolume { name: name.clone(), size, copies: 1, min_copies: 1, class: None, options };
             apply(&mut state, Command::CreateVolume(create));
             let attached = Command::Attach(Attach { name: name.clone(), node: None, alive: alive.clone() });
             let Answer::Volume(info) = apply(&mut state, attached) else { panic!("not a volume") };

@@ -8,11 +8,15 @@ use crate::cluster::maintenance::EndMaintenance;
 use crate::cluster::meta_servers::{PinMember, ReleaseMember};
 use crate::gateway_calls::Of;
 use crate::keyed::Keyed;
-use crate::machine::{Answer, Change, FIRST_LEVEL, Key, Note, OnNode, OnVolume, Outcome, Placing, State, Thing};
+use crate::machine::{
+    Answer, Change, FIRST_LEVEL, Key, Note, OnNode, OnSnapshot, OnVolume, Outcome, Placing, State, Thing,
+};
 use crate::placement::deletions::ConfirmDeleted;
 use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+use crate::projects::manage::{DeleteProject, SetQuotas};
+use crate::projects::usage::RecordUsage;
 use crate::security::audit::{Audit, Audited};
 use crate::security::authorities::{ChangeTrust, Secure};
 use crate::security::certificates::{Certify, Invite};
@@ -24,10 +28,13 @@ use crate::snapshots::take::BeginSnapshots;
 use crate::volumes::accept_loss::AcceptLoss;
 use crate::volumes::attach::{Attach, Detach};
 use crate::volumes::delete::DeleteVolume;
+use crate::volumes::encryption::ChangeKey;
 use crate::volumes::eras::RecoverEpochs;
 use crate::volumes::flatten::Flatten;
 use crate::volumes::images::DeleteImage;
 use crate::volumes::jobs::{CleanUpJob, EndJob};
+use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
+use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
@@ -139,6 +146,26 @@ commands! {
     RevokeToken(RevokeToken),
     Audit(Audit),
     Audited(Audited<Command>),
+    CreateProject(CreateProject),
+    SetQuotas(SetQuotas),
+    DeleteProject(DeleteProject),
+    RecordUsage(RecordUsage),
+    TrashVolume(TrashVolume),
+    TrashVolumes(TrashVolumes),
+    Undelete(InTrash<UndeleteVolume>),
+    Purge(InTrash<PurgeVolumes>),
+    EvictTrash(EvictTrash),
+    SetTrashPolicy(TrashPolicy),
+    RenameVolume(OnVolume<Rename>),
+    RenameSnapshot(OnSnapshot<Rename>),
+    UpdateSnapshot(OnSnapshot<UpdateVolume>),
+    ChangeKey(ChangeKey),
+    CreateVolumeType(VolumeType),
+    UpdateVolumeType(UpdateVolumeType),
+    DeleteVolumeType(DeleteVolumeType),
+    Retype(OnVolume<RetypeVolume>),
+    SetVolumeQos(OnVolume<IoPolicy>),
+    SetProjectQos(SetProjectQos),
     ;
     CancelRebalance,
 }

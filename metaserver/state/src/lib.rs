@@ -22,6 +22,8 @@
 //! - a clone's parent is a snapshot that exists, of an older volume with the same geometry, which counts it; only what
 //!   has clones outlives its deletion;
 //! - an idempotency key is remembered once for each part of its request;
+//! - a volume belongs to a project that exists, and so does its parent, to the same one;
+//! - nothing that is protected is deleted; a volume in the trash has no user, and only deleted snapshots;
 //! - a command works on volumes that exist;
 //! - a snapshot that is attached for reading has one reader: a volume without chunks that is named as the snapshot,
 //!   exists while it is attached, and keeps the snapshot from being deleted.
@@ -36,6 +38,7 @@ mod keyed;
 pub mod limits;
 mod machine;
 mod placement;
+mod projects;
 mod security;
 mod snapshots;
 mod volumes;
@@ -52,16 +55,19 @@ pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
-    Answer, CALLERS, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, Frozen, Group, History, Key,
-    LEVEL, Member, Node, Note, OnNode, OnVolume, Outcome, Parent, Placing, Scheduled, Snapshot, Stage, State, Thing,
-    Volume, VolumeAttachment,
+    Answer, CALLERS, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, Frozen, Group, History, IoPools,
+    Key, LEVEL, Member, Node, Note, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits,
+    ProjectKey, ProviderKey, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
+pub use placement::choose_disks::lacks_room;
 pub use placement::deletions::ConfirmDeleted;
 pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 pub use placement::what_if::Surroundings;
+pub use projects::manage::{DeleteProject, SetQuotas};
+pub use projects::usage::{Reading, RecordUsage};
 pub use security::audit::{Audit, Audited};
 pub use security::authorities::{ChangeTrust, Secure};
 pub use security::certificates::{Certify, Invite, Proof};
@@ -73,8 +79,11 @@ pub use snapshots::take::BeginSnapshots;
 pub use volumes::accept_loss::AcceptLoss;
 pub use volumes::attach::{Attach, Detach};
 pub use volumes::delete::DeleteVolume;
+pub use volumes::encryption::{ChangeKey, KeyChange, Rewrapped};
 pub use volumes::eras::RecoverEpochs;
 pub use volumes::flatten::Flatten;
 pub use volumes::images::DeleteImage;
 pub use volumes::jobs::{CleanUpJob, EndJob};
+pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
+pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};

@@ -54,7 +54,11 @@ pub const KEY_LIFE_MS: u64 = 24 * 3600 * 1000;
 pub const MAX_PERCENT: u32 = 100;
 /// Refusals that the answer to a deletion of many volumes names.
 pub const MAX_REFUSALS: usize = 100;
-/// Labels of one volume.
+/// Volumes that are kept in the trash.
+pub const MAX_TRASH: usize = 100_000;
+/// For how long they are kept unless an operator sets another time, in seconds.
+pub const DEFAULT_RETENTION_S: u64 = 24 * 3600;
+/// Labels of one volume or snapshot.
 pub const MAX_LABELS: usize = 16;
 /// Events that are remembered.
 pub const MAX_EVENTS: usize = 10_000;
@@ -110,3 +114,24 @@ pub const MAX_AUDITED_CHANGES: usize = 50_000;
 pub const MAX_AUDITED_REFUSALS: usize = 5_000;
 /// Bytes of each text in an audit record.
 pub const MAX_AUDIT_TEXT: usize = 512;
+/// Projects, including deleted ones, whose names and usage are kept.
+pub const MAX_PROJECTS: usize = 100_000;
+/// Schedules of a project other than the default one, so that it cannot use up those of the cluster.
+pub const MAX_PROJECT_SCHEDULES: usize = 20;
+/// Measurements of usage in one command.
+pub const MAX_READINGS: usize = 1000;
+
+/// Bytes of a key as a provider has wrapped it.
+pub const MAX_WRAPPED_KEY: usize = 4096;
+/// Data keys that one command stores.
+pub const MAX_WRAPS: usize = 256;
+/// Volume types of a cluster.
+pub const MAX_VOLUME_TYPES: usize = 256;
+/// The lowest and highest limit on requests per second. Below it, one request would be more than 1 % of ten seconds.
+pub const IOPS_RANGE: (u64, u64) = (10, 1_000_000_000);
+/// The same for bytes per second.
+pub const BANDWIDTH_RANGE: (u64, u64) = (1 << 20, 1 << 40);
+/// The peak rate of a burst as a percentage of the limit, and its length in seconds.
+pub const MAX_BURST_PERCENT: u64 = 10_000;
+pub const MAX_BURST_SECONDS: u64 = 86_400;
+pub const MAX_IO_WEIGHT: u64 = 1000;

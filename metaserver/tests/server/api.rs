@@ -121,6 +121,9 @@ const WRONG: &[(&str, &str, &str, u16)] = &[
     ("DELETE", "/v1/maintenance?node=none", "", 404),
     ("POST", "/v1/schedules", r#"{"name":"a","volumes":["v"],"at":"soon","keep":{"last":1}}"#, 400),
     ("POST", "/v1/schedules", r#"{"name":"a","volumes":["v"],"at":"@daily","keep":{}}"#, 400),
+    ("POST", "/v1/volume-types", r#"{"name":"a","policy":{"limits":{"iops":0}}}"#, 400),
+    ("POST", "/v1/volume-types", r#"{"name":"a","policy":{"limits":{"ipos":100}}}"#, 400),
+    ("PUT", "/v1/projects/none/qos", "{}", 404),
     ("POST", "/v1/schedules/none/run", "", 404),
     ("POST", "/v1/schedules/none/backups", r#"{"run_at":"2026-01-01T00:00:00.000Z","complete":true}"#, 404),
     ("DELETE", "/v1/schedules/none", "", 404),
@@ -128,6 +131,12 @@ const WRONG: &[(&str, &str, &str, u16)] = &[
     ("GET", "/v1/disks/77", "", 404),
     ("GET", "/v1/volumes/none/snapshots", "", 404),
     ("DELETE", "/v1/images/none", "", 404),
+    ("GET", "/v1/trash?after=x", "", 400),
+    ("GET", "/v1/volumes?label=a=", "", 400),
+    ("POST", "/v1/trash/undelete", r#"{"id":99}"#, 404),
+    ("POST", "/v1/trash/purge", r#"{"ids":[]}"#, 400),
+    ("PATCH", "/v1/trash/policy", r#"{"retention_seconds":99999999999}"#, 400),
+    ("POST", "/v1/volumes/none/rename", r#"{"name":".trash-1"}"#, 400),
     // What is misspelt, or out of range, is not silently left out.
     ("POST", "/v1/volumes", r#"{"name":"v","size":4096,"min_copis":1}"#, 400),
     ("POST", "/v1/snapshots", r#"{"snapshots":[{"volume":"none","snapshot":"s","name":"s"}]}"#, 400),
@@ -178,6 +187,17 @@ const OPERATIONS: &[&str] = &[
     "delete /v1/disks/{id}",
     "delete /v1/images/{name}",
     "delete /v1/maintenance",
+    "delete /v1/projects/{name}",
+    "get /v1/projects",
+    "get /v1/projects/{name}",
+    "patch /v1/projects/{name}",
+    "post /v1/projects",
+    "delete /v1/projects/{name}/key",
+    "get /v1/keys",
+    "get /v1/projects/{name}/key",
+    "patch /v1/projects/{name}/key",
+    "post /v1/projects/{name}/key",
+    "post /v1/projects/{name}/key/rotate",
     "delete /v1/members/{id}",
     "delete /v1/nodes/{id}",
     "delete /v1/rebalance",
@@ -255,6 +275,23 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/rollback",
     "post /v1/volumes/{name}/sealed",
     "post /v1/what-if",
+    "post /v1/volume-types",
+    "get /v1/volume-types",
+    "get /v1/volume-types/{name}",
+    "put /v1/volume-types/{name}",
+    "delete /v1/volume-types/{name}",
+    "post /v1/volumes/{name}/retype",
+    "put /v1/volumes/{name}/qos",
+    "get /v1/projects/{name}/qos",
+    "put /v1/projects/{name}/qos",
+    "get /v1/trash",
+    "post /v1/trash/undelete",
+    "post /v1/trash/purge",
+    "get /v1/trash/policy",
+    "patch /v1/trash/policy",
+    "post /v1/volumes/{name}/rename",
+    "patch /v1/volumes/{name}/snapshots/{snapshot}",
+    "post /v1/volumes/{name}/snapshots/{snapshot}/rename",
     "get /v1/session",
     "get /v1/tokens",
     "post /v1/tokens",
@@ -370,7 +407,7 @@ async fn an_intent_is_waited_for_and_deletions_are_confirmed() {
     c.allocate("v", epoch, vec![0, 1]).await.unwrap();
     assert_eq!(c.delete("/v1/volumes/v").await.unwrap_err().kind, ProblemKind::Conflict);
     c.detach("v").await.unwrap();
-    c.delete("/v1/volumes/v").await.unwrap();
+    c.delete("/v1/volumes/v?purge=true").await.unwrap();
     let intent: Intent = c.get(&intent_path(woken.revision, 0)).await.unwrap();
     assert_eq!((intent.attach.len(), intent.deletes.len()), (0, 2));
 

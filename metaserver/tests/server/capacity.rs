@@ -105,10 +105,9 @@ async fn a_full_cluster_takes_nothing_new_and_lets_everything_else_go_on() {
     assert_eq!(metric(&group, "levee_capacity_level ").await, Some(2));
     refused(c.create("x", 1).await, "volume 'x' cannot be created: the cluster is full");
     let snapshot = |name: &str| SnapshotName { volume: "v".into(), snapshot: name.into() };
-    let request = CreateSnapshots { snapshots: vec![snapshot("s")], image: None };
+    let request = CreateSnapshots { snapshots: vec![snapshot("s")], ..Default::default() };
     refused(c.post::<CreatedSnapshots>("/v1/snapshots?wait_ms=0", &request).await, "snapshot v@s cannot be taken");
-    let names = Family { name: "c".into(), count: Some(2), first: 1 };
-    let clones = CreateClones { from: snapshot("s"), names, size: None, copies: None, min_copies: None, restore: None };
+    let clones = serde_json::json!({ "from": snapshot("s"), "name": "c", "count": 2 });
     refused(c.post::<CreatedClones>("/v1/clones", &clones).await, "the cluster is full");
     let resize = |size| ResizeVolume { size, allow_shrink: true };
     refused(c.post::<VolumeInfo>("/v1/volumes/other/resize", &resize(2 * GIB)).await, "volume 'other' cannot grow");

@@ -83,3 +83,29 @@ async fn a_patch_changes_only_the_labels_that_it_names() {
     }
     assert_eq!(json!(c.volume("v").await.labels), json!({"b": "4", "c": "3"}));
 }
+
+#[tokio::test]
+async fn lists_are_filtered_by_labels() {
+    let group = Group::start(1, &PATIENT).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    for (name, labels) in [("a", json!({"team": "db", "x": "1"})), ("b", json!({"team": "web"})), ("c", json!({}))] {
+        let volume = json!({"name": name, "size": 4096, "copies": 1, "min_copies": 1, "options": {"labels": labels}});
+        c.post::<Value>("/v1/volumes", &volume).await.unwrap();
+        c.delete(&format!("/v1/volumes/{name}")).await.unwrap();
+        c.post::<Value>("/v1/volumes", &volume).await.unwrap();
+        let snapshots = json!({"snapshots": [{"volume": name, "snapshot": name}], "labels": labels});
+        c.post::<Value>("/v1/snapshots", &snapshots).await.unwrap();
+    }
+    for list in ["volumes", "snapshots", "trash"] {
+        for (label, expected) in [("team", "ab"), ("team=web", "b"), ("team,x=1", "a"), ("team=web,x", "")] {
+            let (mut names, mut after) = (String::new(), Some(String::new()));
+            while let Some(next) = after {
+                let page: Value = c.get(&format!("/v1/{list}?label={label}&limit=1&after={next}")).await.unwrap();
+                names.extend(page["items"][0]["name"].as_str());
+                after = page["next"].as_str().map(String::from);
+            }
+            assert_eq!(names, expected, "{list} with {label}");
+        }
+    }
+}

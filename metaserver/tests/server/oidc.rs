@@ -35,6 +35,26 @@ fn wrong_tokens(key: &KeyPair) -> Vec<String> {
     changes.as_object().unwrap().iter().map(changed).chain(others).collect()
 }
 
+async fn roles_in_projects(admin: &Client, founder: &Founder, key: &KeyPair) {
+    admin.post::<Value>("/v1/projects", &json!({ "name": "a" })).await.unwrap();
+    for (groups, query, expected) in [
+        (["levee-viewer:a", "levee-operator:a"], "", Some((Role::Operator, Some("a")))),
+        (["levee-viewer", "levee-operator:a"], "", Some((Role::Viewer, None))),
+        (["levee-viewer", "levee-operator:a"], "project=a", Some((Role::Operator, Some("a")))),
+        (["levee-viewer:a", "levee-operator:default"], "project=a", Some((Role::Viewer, Some("a")))),
+        (["levee-viewer:a", "levee-operator:default"], "", None),
+        (["levee-admin:a", "levee-operator:"], "", None),
+        (["levee-operator:a", ""], "project=default", None),
+        (["levee-operator:absent", ""], "", None),
+    ] {
+        let mut claims = claims();
+        claims["groups"] = json!(groups);
+        let user = Client { http: bearer(founder, Some(&signed(key, &claims))), ..admin.clone() };
+        let found = user.get::<Session>(&format!("/v1/session?{query}")).await.ok();
+        assert_eq!(found.as_ref().map(|found| (found.role, found.project.as_deref())), expected, "{groups:?}");
+    }
+}
+
 #[tokio::test]
 async fn only_valid_tokens_of_the_provider_are_accepted() {
     let (key, file, founder) = (
@@ -58,7 +78,8 @@ async fn only_valid_tokens_of_the_provider_are_accepted() {
             Client { http: bearer(&founder, Some(token)), ..group.client(0) }.get::<Session>("/v1/session").await
         };
         let found = patiently("loading the keys", async || session(&signed(&key, &claims())).await.ok()).await;
-        assert_eq!(found, Session { name: "oidc/zoë".into(), role: Role::Operator });
+        assert_eq!(found, Session { name: "oidc/zoë".into(), role: Role::Operator, project: None });
+        roles_in_projects(&group.client(0), &founder, &key).await;
         for token in wrong_tokens(&key) {
             assert_eq!(session(&token).await.unwrap_err().kind, ProblemKind::Unauthenticated, "{token}");
         }

@@ -11,35 +11,41 @@ use tokio::task::JoinSet;
 
 /// The changes that only an admin may make, written out here so that moving one to another role takes two edits.
 const ADMIN_ONLY: &str = "accept_loss add_member create_join_token create_token enable_security get_token \
+    create_project delete_project update_project create_key delete_key rotate_key update_key \
+    create_volume_type delete_volume_type set_project_qos set_volume_qos update_volume_type \
     list_audit_records list_tokens recover_epochs remove_disk remove_member remove_node replace_member \
-    revoke_certificates revoke_token take_security_step transfer_leadership update_limits update_placement";
+    revoke_certificates revoke_token take_security_step transfer_leadership update_limits update_placement \
+    update_trash_policy";
 
-struct Secured {
+pub struct Secured {
     founder: Founder,
     _group: Group,
     /// Asks a follower, so that requests are forwarded.
-    admin: Client,
+    pub admin: Client,
 }
 
 impl Secured {
-    async fn start() -> Secured {
+    pub async fn start() -> Secured {
         let founder = Founder::new().unwrap();
         let group = Group::start_with(3, &["--down-after", "3600"], Some(&founder)).await;
         let leader = group.client(0).get::<Members>("/v1/members").await.unwrap().leader;
         Secured { founder, admin: group.client(leader as usize % 3), _group: group }
     }
 
-    fn with_token(&self, token: Option<&str>) -> Client {
+    pub fn with_token(&self, token: Option<&str>) -> Client {
         Client { http: bearer(&self.founder, token), ..self.admin.clone() }
     }
 
     async fn user(&self, name: &str, role: Role, seconds: Option<u64>) -> Client {
-        let made: CreatedToken =
-            self.admin.post("/v1/tokens", &CreateToken { name: name.into(), role, seconds }).await.unwrap();
+        let made: CreatedToken = self
+            .admin
+            .post("/v1/tokens", &CreateToken { name: name.into(), role, project: None, seconds })
+            .await
+            .unwrap();
         self.with_token(Some(&made.token.0))
     }
 
-    fn node(&self, name: &str) -> Client {
+    pub fn node(&self, name: &str) -> Client {
         let keys = Keys::new(self.founder.credentials(Principal::Node(name.into()), &[]).unwrap()).unwrap();
         let http = https_client(Duration::from_secs(120), Default::default(), keys.client(None));
         Client { http, url: internal_url(&self.admin.url) }

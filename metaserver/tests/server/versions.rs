@@ -15,7 +15,7 @@ fn at(text: &str) -> SnapshotName {
 }
 
 async fn snapshot(c: &Client, names: &[&str], wait_ms: u64) -> Result<Vec<SnapshotInfo>, Problem> {
-    let request = CreateSnapshots { snapshots: names.iter().map(|n| at(n)).collect(), image: None };
+    let request = CreateSnapshots { snapshots: names.iter().map(|n| at(n)).collect(), ..Default::default() };
     let answer: CreatedSnapshots = c.post(&format!("/v1/snapshots?wait_ms={wait_ms}"), &request).await?;
     Ok(answer.snapshots)
 }
@@ -90,7 +90,7 @@ async fn a_request_that_does_not_wait_says_that_they_are_pending() {
     let opened = served(&c, "v").await;
     c.create("w", 1).await.unwrap();
 
-    let body = CreateSnapshots { snapshots: vec![at("v@a"), at("w@a")], image: None };
+    let body = CreateSnapshots { snapshots: vec![at("v@a"), at("w@a")], ..Default::default() };
     let url = format!("{}/v1/snapshots?wait_ms=0", group.members[0].url);
     let response = group.http.post(&url).json(&body).send().await.unwrap();
     assert_eq!(response.status(), 202);
@@ -221,6 +221,7 @@ async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
         copies: None,
         min_copies: None,
         restore: None,
+        options: Default::default(),
     };
     let early = c.post::<CreatedClones>("/v1/clones", &request("c", Some(9))).await.unwrap_err();
     assert!(early.kind == ProblemKind::Conflict && early.detail.contains("not complete"), "{early}");
@@ -252,7 +253,7 @@ async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
 
     let family = |name: &str, count| Family { name: name.into(), count: Some(count), first: 1 };
     let volumes = vec![family("c", 5000), family("d", 4096)];
-    let deleted: DeletedVolumes = c.post("/v1/deletions", &DeleteVolumes { volumes }).await.unwrap();
+    let deleted: DeletedVolumes = c.post("/v1/deletions?purge=true", &DeleteVolumes { volumes }).await.unwrap();
     assert_eq!((deleted.deleted, deleted.refusals), (9095, 1));
     assert_eq!((&*deleted.refused[0].volume, deleted.refused[0].kind), ("c-17", ProblemKind::Conflict));
     assert_eq!(find(&c, "golden@s").await.unwrap().clones, 0);

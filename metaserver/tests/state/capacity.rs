@@ -86,6 +86,7 @@ fn clones_count_in_full_and_all_or_none_are_made() {
         copies: None,
         min_copies: None,
         restore: None,
+        options: Default::default(),
     };
     assert!(state.check_room_for(&request(11)).is_ok() && state.check_room_for(&request(12)).is_err());
     clone(&mut state, "golden@s", family(11)).unwrap();

@@ -94,6 +94,7 @@ fn what_cannot_be_cloned_is_said() {
         copies: None,
         min_copies: None,
         restore: None,
+        options: Default::default(),
     };
     let small = state.apply(&request.clone()).unwrap_err();
     assert_eq!(small.kind, ProblemKind::Invalid);

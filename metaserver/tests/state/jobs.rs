@@ -18,8 +18,11 @@ fn end(state: &mut State, name: &str, id: u64) {
 }
 
 fn snapshot(state: &mut State, name: &str, image: Option<ImageInfo>) -> Result<Vec<SnapshotInfo>, Problem> {
-    let request =
-        CreateSnapshots { snapshots: vec![SnapshotName { volume: name.into(), snapshot: "s".into() }], image };
+    let request = CreateSnapshots {
+        snapshots: vec![SnapshotName { volume: name.into(), snapshot: "s".into() }],
+        image,
+        ..Default::default()
+    };
     state.apply(&BeginSnapshots { request, created_ms: 1 })
 }
 

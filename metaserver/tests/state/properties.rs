@@ -80,19 +80,33 @@ fn newest_replica(state: &State) -> u64 {
 }
 
 /// A frozen version says the same for ever, and versions only grow.
-fn check_frozen(before: &State, after: &State) {
+fn check_frozen(before: &State, after: &State, command: &Command) {
     for (id, old, new) in (1..60).map(VolumeId).filter_map(|id| Some((id, before.volume(id)?, after.volume(id)?))) {
         assert!(new.version >= old.version, "the version of volume {id} went back");
         assert!(new.history().sealed >= old.history().sealed, "volume {id} is sealed no more");
         let now = &new.history().snapshots;
         for (version, was) in &old.history().snapshots {
             let same = now.get(version).is_none_or(|is| {
-                (&is.name, &is.hidden, is.size, is.created_ms) == (&was.name, &was.hidden, was.size, was.created_ms)
+                (is.name == was.name || matches!(command, Command::RenameSnapshot(_)))
+                    && (&is.hidden, is.size, is.created_ms) == (&was.hidden, was.size, was.created_ms)
             });
             assert!(same, "snapshot {id}@{version} is another: {was:?}, {:?}", now.get(version));
         }
         let added = now.keys().filter(|version| !old.history().snapshots.contains_key(*version));
         added.for_each(|version| assert_eq!(*version, old.version, "only what was written last is frozen"));
+    }
+}
+
+/// No command takes anything away that is protected. A snapshot is not there yet while its group can fail.
+fn check_protected(before: &State, after: &State) {
+    for (id, old) in before.volume_ids().filter_map(|id| Some((id, before.volume(id)?))) {
+        let new = after.volume(id);
+        let is_whole = new.is_some_and(|new| new.size >= old.size && new.history().hidden == old.history().hidden);
+        assert!(!old.protected || is_whole, "volume {id} was protected");
+        for (version, was) in old.history().snapshots.iter().filter(|(_, s)| s.state == SnapshotState::Done) {
+            let is_there = new.is_some_and(|new| new.history().snapshots.contains_key(version));
+            assert!(!was.protected || is_there, "snapshot {id}@{version} was protected");
+        }
     }
 }
 
@@ -179,7 +193,8 @@ fn run(start: fn() -> State, raw: Vec<Command>) -> Result<(), TestCaseError> {
             Err(_) => prop_assert_eq!(&before, &state, "a refusal changed the state: {:?}", command),
         }
         prop_assert_eq!(state.check(), Ok(()), "after {:?}", command);
-        check_frozen(&before, &state);
+        check_frozen(&before, &state, &command);
+        check_protected(&before, &state);
         for node in state.node_ids() {
             let (old, new) = (before.intent(node, 0), state.intent(node, 0));
             if let (Some(old), Some(new)) = (old, new) {

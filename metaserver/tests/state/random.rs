@@ -2,10 +2,11 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    Attach, AttachRepair, BeginSnapshots, Command, ConfirmDeleted, Decider, DeleteImage, DeleteSchedule,
-    DeleteSnapshot, DeleteVolume, Detach, DetachRepair, EndJob, EndMaintenance, Flatten, OnNode, OnVolume, Placing,
-    RemoveDisk, RemoveNode, Rollback, RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight, SkipMoves,
-    StartRebalance, State,
+    Attach, AttachRepair, BeginSnapshots, Command, ConfirmDeleted, Decider, DeleteImage, DeleteProject, DeleteSchedule,
+    DeleteSnapshot, DeleteVolume, DeleteVolumeType, Detach, DetachRepair, EndJob, EndMaintenance, EvictTrash, Eviction,
+    Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, RecordUsage, RemoveDisk, RemoveNode, Rollback,
+    RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight, SetProjectQos, SetQuotas, SkipMoves, StartRebalance, State,
+    TrashVolume, TrashVolumes, UpdateVolumeType,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -17,7 +18,9 @@ pub fn volume_name() -> impl Strategy<Value = String> {
     prop_oneof![
         9 => (0..4u8).prop_map(|n| format!("v{n}")),
         3 => (1..4u8).prop_map(|n| format!("c-{n}")),
+        1 => Just("p:v".to_string()),
         1 => (1..9u8).prop_map(|n| format!(".deleted-{n}")),
+        1 => (1..9u8).prop_map(|n| format!(".trash-{n}")),
         1 => (4..80u8).prop_map(|n| format!(".mirror-{n}")),
         1 => (0..4u8, 0..3u8).prop_map(|(v, s)| format!("v{v}@s{s}")),
     ]
@@ -38,7 +41,7 @@ pub fn version_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         6 => proptest::collection::vec(snapshot_name(), 1..3).prop_map(|snapshots| {
             Command::BeginSnapshots(BeginSnapshots {
-                request: CreateSnapshots { snapshots, image: None }, created_ms: 1,
+                request: CreateSnapshots { snapshots, ..Default::default() }, created_ms: 1,
             })
         }),
         8 => (volume_name(), back(), back()).prop_map(|(name, epoch, held)| {
@@ -52,13 +55,16 @@ pub fn version_command() -> impl Strategy<Value = Command> {
         }),
         3 => snapshot_name().prop_map(|name| Command::DeleteSnapshot(DeleteSnapshot(name))),
         1 => volume_name().prop_map(|name| Command::DeleteImage(DeleteImage { name })),
+        10 => trash_command(),
         4 => snapshot_name().prop_map(|name| Command::Rollback(Rollback(name))),
         5 => (snapshot_name(), family(), 0..9u8).prop_map(|(from, names, content)| {
             let source = RestoreSource {
                 repository: "r".into(), id: Uuid::nil(), content: content.to_string().repeat(64), size: 1 << 20,
             };
             let restore = (content < 3).then_some(source);
-            Command::CreateClones(CreateClones { from, names, size: None, copies: None, min_copies: None, restore })
+            Command::CreateClones(CreateClones {
+                from, names, size: None, copies: None, min_copies: None, restore, options: Default::default(),
+            })
         }),
         2 => proptest::collection::vec(family(), 1..2)
             .prop_map(|volumes| Command::DeleteVolumes(DeleteVolumes { volumes })),
@@ -73,6 +79,60 @@ pub fn version_command() -> impl Strategy<Value = Command> {
             Command::Resize(OnVolume { name, request: ResizeVolume { size: mib << 20, allow_shrink } })
         }),
     ]
+}
+
+/// The trash, protection and renaming.
+fn trash_command() -> impl Strategy<Value = Command> {
+    let id = || (1..8u64).prop_map(VolumeId);
+    let update = || any::<bool>().prop_map(|on| UpdateVolume { protected: Some(on), ..UpdateVolume::default() });
+    prop_oneof![
+        4 => volume_name().prop_map(|name| TrashVolume { name }.into()),
+        2 => family().prop_map(|family| TrashVolumes(DeleteVolumes { volumes: vec![family] }).into()),
+        4 => (id(), proptest::option::of(volume_name()))
+            .prop_map(|(id, name)| InTrash { project: None, request: UndeleteVolume { id, name } }.into()),
+        1 => id().prop_map(|id| InTrash { project: None, request: PurgeVolumes { ids: vec![id, id] } }.into()),
+        1 => proptest::collection::vec(id(), 1..4)
+            .prop_map(|ids| EvictTrash { ids, why: Eviction::NoSpace, chosen_ms: u64::MAX }.into()),
+        1 => (0..9u64).prop_map(|retention_seconds| TrashPolicy { retention_seconds }.into()),
+        2 => (volume_name(), update()).prop_map(|(name, request)| OnVolume { name, request }.into()),
+        2 => (snapshot_name(), update()).prop_map(|(name, request)| OnSnapshot { name, request }.into()),
+        2 => (volume_name(), volume_name())
+            .prop_map(|(name, new)| OnVolume { name, request: Rename { name: new } }.into()),
+        2 => (snapshot_name(), snapshot_name())
+            .prop_map(|(name, new)| OnSnapshot { name, request: Rename { name: new.snapshot } }.into()),
+    ]
+}
+
+fn create_command() -> impl Strategy<Value = Command> {
+    (volume_name(), 1..=3u8, 1..1200u64).prop_map(|(name, copies, mib)| {
+        let min_copies = copies.div_ceil(2);
+        Command::CreateVolume(CreateVolume {
+            name,
+            size: mib << 20,
+            copies,
+            min_copies,
+            class: None,
+            options: Default::default(),
+        })
+    })
+}
+
+fn qos_command() -> impl Strategy<Value = Command> {
+    (0..8u8, volume_name(), 0..2u8, proptest::option::of(0..100u64)).prop_map(|(kind, volume, number, iops)| {
+        let (name, limits) = (format!("t{number}"), IoRates { iops, ..IoRates::default() });
+        let policy = IoPolicy { limits, iops_per_gib: iops.map(|iops| iops / 2), ..IoPolicy::default() };
+        match kind {
+            0 => UpdateVolumeType(VolumeType { name, policy }).into(),
+            1 => DeleteVolumeType { name }.into(),
+            2 => OnVolume { name: volume, request: policy }.into(),
+            3 => {
+                let qos = ProjectQos { limits, burst: None, default_type: iops.map(|_| name) };
+                SetProjectQos { name: DEFAULT_PROJECT.into(), qos }.into()
+            }
+            4 | 5 => OnVolume { name: volume, request: RetypeVolume { volume_type: name } }.into(),
+            _ => VolumeType { name, policy }.into(),
+        }
+    })
 }
 
 pub fn alive() -> impl Strategy<Value = BTreeSet<NodeId>> {
@@ -117,12 +177,11 @@ fn change_command() -> impl Strategy<Value = Command> {
 pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         2 => register_command(),
-        6 => (volume_name(), 1..=3u8, 1..1200u64).prop_map(|(name, copies, mib)| {
-            let min_copies = copies.div_ceil(2);
-            Command::CreateVolume(CreateVolume { name, size: mib << 20, copies, min_copies, class: None })
-        }),
+        6 => create_command(),
         1 => volume_name().prop_map(|name| Command::DeleteVolume(DeleteVolume { name })),
         35 => version_command(),
+        6 => qos_command(),
+        5 => crate::encryption::command(),
         5 => (volume_name(), proptest::option::of((0..5u8).prop_map(|n| format!("n{n}"))), alive())
             .prop_map(|(name, node, alive)| Command::Attach(Attach { name, node, alive })),
         3 => volume_name().prop_map(|name| Command::Detach(Detach { name })),
@@ -165,10 +224,23 @@ pub fn command() -> impl Strategy<Value = Command> {
         }),
         1 => Just(Command::DeleteSchedule(DeleteSchedule { name: "often".into() })),
         12 => operator_command(),
+        3 => project_command(),
         2 => (0..400u32).prop_map(|percent| {
             let over_provision = Some(if percent < 200 { Limit::None } else { Limit::Percent(percent) });
             Command::SetLimits(ChangeLimits { over_provision, ..ChangeLimits::default() })
         }),
+    ]
+}
+
+fn project_command() -> impl Strategy<Value = Command> {
+    let quota = (proptest::sample::select(&Resource::ALL[..]), proptest::option::of(0..3u64));
+    prop_oneof![
+        4 => Just(CreateProject { name: "p".into(), quotas: Default::default() }.into()),
+        2 => quota.prop_map(|one| {
+            SetQuotas { name: "p".into(), request: UpdateProject { quotas: [one].into() } }.into()
+        }),
+        1 => (0..3u64).prop_map(|bytes| RecordUsage(vec![("p".into(), Reading::Stored(bytes))]).into()),
+        1 => Just(DeleteProject { name: "p".into() }.into()),
     ]
 }
 

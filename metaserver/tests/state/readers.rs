@@ -109,7 +109,7 @@ fn what_is_done_to_volumes_is_refused() {
         let before = state.clone();
         let name = || "golden@s".to_string();
         let of_it = || SnapshotName { volume: name(), snapshot: "t".into() };
-        let taken = CreateSnapshots { snapshots: vec![of_it()], image: None };
+        let taken = CreateSnapshots { snapshots: vec![of_it()], ..Default::default() };
         let request = ResizeVolume { size: 2 * GIB, allow_shrink: false };
         for command in [
             Command::DeleteVolume(DeleteVolume { name: name() }),
@@ -130,6 +130,7 @@ fn what_is_done_to_volumes_is_refused() {
             copies: None,
             min_copies: None,
             restore: None,
+            options: Default::default(),
         };
         assert_eq!(kind(state.apply(&clones)), ProblemKind::Invalid);
         assert_eq!(kind(create(&mut state, "golden@s", GIB, 1)), ProblemKind::Invalid);

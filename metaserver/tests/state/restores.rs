@@ -22,6 +22,7 @@ fn restore(state: &mut State, name: &str, copies: u8, content: char) -> Result<C
         copies: Some(copies),
         min_copies: None,
         restore: Some(source),
+        options: Default::default(),
     });
     state.check().expect("a sound state");
     created

@@ -80,7 +80,14 @@ fn volumes_are_checked_and_named_once() {
         ("v", GIB, 2, 3),
         ("v", GIB, 2, 0),
     ] {
-        let command = Command::CreateVolume(CreateVolume { name: name.into(), size, copies, min_copies, class: None });
+        let command = Command::CreateVolume(CreateVolume {
+            name: name.into(),
+            size,
+            copies,
+            min_copies,
+            class: None,
+            options: Default::default(),
+        });
         assert_eq!(kind(state.apply(&command)), ProblemKind::Invalid, "{command:?}");
     }
     let refused = create(&mut state, "v", GIB, 3).unwrap_err();

@@ -235,7 +235,7 @@ fn an_image_says_what_it_was_made_of() {
     let made_of = ImageInfo { format: "qcow2".into(), disk_size: 4096, data: 512, crc32c: Some(7) };
     let begin = |name: &str, image: &ImageInfo| {
         Command::BeginSnapshots(BeginSnapshots {
-            request: CreateSnapshots { snapshots: vec![at(name)], image: Some(image.clone()) },
+            request: CreateSnapshots { snapshots: vec![at(name)], image: Some(image.clone()), ..Default::default() },
             created_ms: 5,
         })
     };

@@ -10,6 +10,7 @@ use levee_perf::failover::{self, FailoverOptions};
 use levee_perf::load::{self, LoadOptions};
 use levee_perf::many::{self, ManyOptions};
 use levee_perf::moves::{self, MoveOptions};
+use levee_perf::qos::{self, QosOptions};
 use levee_perf::repair::{self, RepairOptions};
 use levee_perf::results::compare::{self, CompareOptions};
 use levee_perf::results::page::{self, ReportOptions};
@@ -35,7 +36,9 @@ use levee_perf::upkeep::{self, UpkeepOptions};
   levee-bench moves                                            rebalance to a new node, drain a node, remove a disk
   levee-bench api                                              measure how fast volumes are created
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
+  levee-bench qos --time 60                                    measure how exactly I/O limits hold
   levee-bench security                                         compare open, authenticated and encrypted clusters
+  levee-bench security --at-rest                               compare a plain and an encrypted volume
   levee-bench snapshots                                        take and delete a thousand snapshots under load
   levee-bench upkeep                                           scrub, take snapshots and compact under load"
 )]
@@ -71,6 +74,8 @@ enum Command {
     Moves(MoveOptions),
     /// Measure the effect of scrubbing, snapshots and compaction on guests
     Upkeep(UpkeepOptions),
+    /// Measure how exactly I/O limits and weights hold, and what they cost other volumes
+    Qos(QosOptions),
     /// Measure the cost of authenticated links, of encrypted links, and of authentication in the API
     Security(SecurityOptions),
 }
@@ -107,6 +112,7 @@ fn bench(args: Args) -> Result<()> {
         }
         Some(Command::Upkeep(options)) => (upkeep::run(&options)?, options.out),
         Some(Command::Security(options)) => (security::run(&options)?, options.out),
+        Some(Command::Qos(options)) => (qos::run(&options)?, options.out),
         Some(Command::Moves(options)) => (moves::run(&options)?, options.out),
         None => return measure(&args.load.context("--socket is missing: name the volume's socket")?, args.json),
     };

@@ -221,7 +221,7 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         versions_progress: 0,
         degraded: vec![],
         lost: vec![],
-        load: VolumeLoad { load, p50_us: 210, p99_us: 900, parts: parts.into(), hot },
+        load: VolumeLoad { load, p50_us: 210, p99_us: 900, parts: parts.into(), hot, throttled: None },
         front_end: FrontEndReport {
             connected: true,
             process: Some(4711),

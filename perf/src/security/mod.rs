@@ -1,4 +1,5 @@
-//! What security costs: an open cluster, one with authenticated links and one with encrypted links, side by side.
+//! What security costs: an open cluster, one with authenticated links and one with encrypted links, side by side; or a
+//! plain and an encrypted volume of one cluster.
 //!
 //! The differences are smaller than the drift of a shared machine. So the clusters take short turns in a rotating
 //! order, and each turn is compared with that of the open cluster in the same round.
@@ -36,6 +37,8 @@ const GATEWAY: &str = "node-1";
 /// A volume with three copies, and one with two copies that are not on the gateway's node.
 const LOCAL: &str = "local";
 const REMOTE: &str = "remote";
+/// Like the first, but encrypted at rest.
+const SECRET: &str = "secret";
 const VOLUME_SIZE: u64 = 128 << 20;
 const DISK_SIZE: u64 = 2 << 30;
 const BLOCK: usize = 4 << 10;
@@ -47,6 +50,9 @@ const API_REQUESTS: u64 = 2000;
 pub struct SecurityOptions {
     #[command(flatten)]
     pub place: Place,
+    /// Compare a plain and an encrypted volume instead
+    #[arg(long)]
+    pub at_rest: bool,
     /// Turns of each cluster with each load
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u32).range(1..=MAX_ROUNDS))]
     pub rounds: u32,
@@ -61,8 +67,32 @@ pub struct SecurityOptions {
 /// Measures, writes the file, and returns the table for people.
 pub fn run(options: &SecurityOptions) -> Result<String> {
     ensure!(!options.time.is_zero(), "--time must be more than 0");
+    let rows = if options.at_rest { of_volumes(options)? } else { of_clusters(options)? };
+    figures::write(&options.out, &rows)?;
+    Ok(table::show(&rows)
+        + if options.at_rest { "" } else { "Both secured clusters use TLS and a token for the API.\n" })
+}
+
+fn of_volumes(options: &SecurityOptions) -> Result<Vec<Row>> {
+    say("starting a cluster and writing volumes");
+    let mut scene = Scene::start(&options.place, 0, Security::Encrypted)?;
+    scene.sockets.extend([write(&scene.cluster, SECRET, "--encrypt")?]);
+    let (cases, mut rows) = ([("plain".into(), LOCAL), ("encrypted".into(), SECRET)], Vec::new());
+    for (name, pattern, _) in LOADS.into_iter().filter(|(.., volume)| *volume == LOCAL) {
+        for depth in DEPTHS {
+            let load = |volume: &&str| scene.load(volume, pattern, depth, options.time);
+            rows.extend(compare(&format!("4K {name}, depth {depth}"), &cases, options.rounds, load)?);
+        }
+    }
+    scene.cluster.destroy()?;
+    Ok(rows)
+}
+
+fn of_clusters(options: &SecurityOptions) -> Result<Vec<Row>> {
     say("starting three clusters and writing volumes in each");
-    let scenes = (0..).zip(CLUSTERS).map(|(number, security)| Scene::start(&options.place, number, security));
+    let scenes = (0..).zip(CLUSTERS).map(|(number, security)| {
+        Ok((format!("{security:?}").to_lowercase(), Scene::start(&options.place, number, security)?))
+    });
     let scenes = scenes.collect::<Result<Vec<_>>>()?;
     let mut rows = Vec::new();
     for (name, pattern, volume) in LOADS {
@@ -72,22 +102,34 @@ pub fn run(options: &SecurityOptions) -> Result<String> {
         }
     }
     rows.extend(compare(&format!("GET {SESSION}"), &scenes, options.rounds, Scene::call_api)?);
-    scenes.iter().try_for_each(|scene| scene.cluster.destroy())?;
-    figures::write(&options.out, &rows)?;
-    Ok(table::show(&rows))
+    scenes.iter().try_for_each(|(_, scene)| scene.cluster.destroy())?;
+    Ok(rows)
 }
 
-/// One row for each cluster.
-fn compare(name: &str, scenes: &[Scene], rounds: u32, measure: impl Fn(&Scene) -> Result<Turn>) -> Result<Vec<Row>> {
+/// One row for each of the named cases, compared with the first.
+fn compare<T>(
+    name: &str,
+    cases: &[(String, T)],
+    rounds: u32,
+    measure: impl Fn(&T) -> Result<Turn>,
+) -> Result<Vec<Row>> {
     say(name);
-    let mut turns = vec![Vec::new(); scenes.len()];
+    let mut turns = vec![Vec::new(); cases.len()];
     for round in 0..rounds as usize {
-        for at in (0..scenes.len()).map(|step| (round + step) % scenes.len()) {
-            turns[at].push(measure(&scenes[at])?);
+        for at in (0..cases.len()).map(|step| (round + step) % cases.len()) {
+            turns[at].push(measure(&cases[at].1)?);
         }
     }
-    let rows = CLUSTERS.iter().zip(&turns).map(|(security, own)| Row::of(name, *security, own, &turns[0]));
+    let rows = cases.iter().zip(&turns).map(|((case, _), own)| Row::of(name, case, own, &turns[0]));
     rows.collect::<Option<_>>().with_context(|| format!("no request of '{name}' completed: raise --time"))
+}
+
+/// Creates a volume with an option, and writes all of it.
+fn write(cluster: &Cluster, name: &'static str, option: &str) -> Result<(&'static str, PathBuf)> {
+    cluster.levee(&["volume", "create", name, "--size", &VOLUME_SIZE.to_string(), option])?;
+    let socket = cluster.attach_at(name, GATEWAY)?.socket;
+    load::fill(&socket, VOLUME_SIZE)?;
+    Ok((name, socket))
 }
 
 /// A cluster with volumes that are written in full.
@@ -102,17 +144,11 @@ impl Scene {
         let port = place.base_port.saturating_add(number * PORTS_PER_CLUSTER);
         let shape = Shape { security, ..Shape::new(port, 3, DISK_SIZE) };
         let cluster = Cluster::create_shaped(&place.dir.join(format!("security-{number}")), &shape)?;
-        let write = |name, copies| -> Result<_> {
-            cluster.levee(&["volume", "create", name, "--size", &VOLUME_SIZE.to_string(), "--copies", copies])?;
-            let socket = cluster.attach_at(name, GATEWAY)?.socket;
-            load::fill(&socket, VOLUME_SIZE)?;
-            Ok((name, socket))
-        };
         let disk = cluster.disk_of(GATEWAY)?["id"].as_u64().context("a disk has no id")?;
         cluster.levee(&["disk", "drain", &disk.to_string()])?;
-        let remote = write(REMOTE, "2")?;
+        let remote = write(&cluster, REMOTE, "--copies=2")?;
         cluster.undrain(disk)?;
-        let sockets = [remote, write(LOCAL, "3")?].into();
+        let sockets = [remote, write(&cluster, LOCAL, "--copies=3")?].into();
         let pids = cluster.daemons()?.iter().map(|daemon| daemon.pid).collect();
         Ok(Scene { cluster, sockets, pids })
     }

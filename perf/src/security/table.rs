@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::cluster::Security;
 use crate::spread::Spread;
 
-/// One short measurement of one cluster.
+/// One short measurement of one cluster or volume.
 #[derive(Clone, Copy)]
 pub struct Turn {
     pub requests: u64,
@@ -18,16 +17,16 @@ pub struct Turn {
     pub cpu: Duration,
 }
 
-/// All turns of one cluster with one load.
+/// All turns of one cluster or volume with one load.
 #[derive(Serialize)]
 pub struct Row {
     load: String,
-    cluster: Security,
+    case: String,
     per_second: Spread,
     p50_us: Spread,
-    /// Throughput over that of the open cluster in the same round.
+    /// Throughput over that of the first case in the same round.
     ratio: Spread,
-    /// Median latency less that of the open cluster in the same round.
+    /// Median latency less that of the first case in the same round.
     added_us: Spread,
     /// Processor time per request. It is taken over all turns, because the kernel counts in coarse ticks.
     cpu_us: f64,
@@ -35,12 +34,12 @@ pub struct Row {
 
 impl Row {
     /// None if nothing was measured.
-    pub fn of(load: &str, cluster: Security, own: &[Turn], open: &[Turn]) -> Option<Row> {
+    pub fn of(load: &str, case: &str, own: &[Turn], open: &[Turn]) -> Option<Row> {
         let spread = |of: fn(&Turn, &Turn) -> f64| Spread::of(own.iter().zip(open).map(|(own, open)| of(own, open)));
         let cpu: Duration = own.iter().map(|turn| turn.cpu).sum();
         Some(Row {
             load: load.into(),
-            cluster,
+            case: case.into(),
             per_second: spread(|own, _| own.per_second)?,
             p50_us: spread(|own, _| own.p50_us)?,
             ratio: spread(|own, open| own.per_second / open.per_second)?,
@@ -52,19 +51,19 @@ impl Row {
 
 pub fn show(rows: &[Row]) -> String {
     let mut out = String::from("Medians of the rounds (lowest to highest); CPU time of all daemons per request\n");
-    for Row { load, cluster, per_second, p50_us, ratio, added_us: added, cpu_us } in rows {
-        let (name, rate, p50) = (format!("{cluster:?}").to_lowercase(), per_second.median, p50_us.median);
-        let own = format!("  {name:<13} {rate:>7.0}/s, p50 {p50:>6.1} us, CPU {cpu_us:>5.1} us");
-        let _ = match cluster {
-            Security::Open => writeln!(out, "{load}\n{own}"),
-            _ => writeln!(
+    for Row { load, case, per_second, p50_us, ratio, added_us: added, cpu_us } in rows {
+        let (first, rate, p50) = (&rows[0].case, per_second.median, p50_us.median);
+        let own = format!("  {case:<13} {rate:>7.0}/s, p50 {p50:>6.1} us, CPU {cpu_us:>5.1} us");
+        let _ = match case == first {
+            true => writeln!(out, "{load}\n{own}"),
+            false => writeln!(
                 out,
-                "{own}: {:.2} of open ({:.2} to {:.2}), p50 {:+.1} us ({:+.0} to {:+.0})",
+                "{own}: {:.2} of {first} ({:.2} to {:.2}), p50 {:+.1} us ({:+.0} to {:+.0})",
                 ratio.median, ratio.min, ratio.max, added.median, added.min, added.max
             ),
         };
     }
-    out + "Both secured clusters use TLS and a token for the API.\n"
+    out
 }
 
 #[cfg(test)]
@@ -75,7 +74,7 @@ mod tests {
     fn drift_between_rounds_cancels_out() {
         let turn = |per_second, p50_us| Turn { requests: 100, per_second, p50_us, cpu: Duration::from_millis(1) };
         let (open, own) = ([turn(100.0, 10.0), turn(20.0, 50.0)], [turn(75.0, 13.0), turn(15.0, 53.0)]);
-        let row = Row::of("load", Security::Encrypted, &own, &open).unwrap();
-        assert!(show(&[row]).contains("CPU  10.0 us: 0.75 of open (0.75 to 0.75), p50 +3.0 us (+3 to +3)"));
+        let rows = [("open", open), ("own", own)].map(|(case, turns)| Row::of("load", case, &turns, &open).unwrap());
+        assert!(show(&rows).contains("CPU  10.0 us: 0.75 of open (0.75 to 0.75), p50 +3.0 us (+3 to +3)"));
     }
 }

@@ -17,6 +17,9 @@ pub struct Disk {
     pub size: u64,
     /// When the snapshot was taken, milliseconds since 1970.
     pub created_ms: u64,
+    /// The volume was encrypted, and so are those that are restored from the backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypted: bool,
 }
 
 /// A complete backup.

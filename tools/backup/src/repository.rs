@@ -301,6 +301,10 @@ impl Repository {
         self.settle().await
     }
 
+    pub fn is_encrypted(&self) -> bool {
+        self.key.is_some()
+    }
+
     /// Where it is, for other programs and hosts.
     pub fn address(&self) -> String {
         self.folder.as_ref().map_or_else(|| self.location.to_string(), |folder| folder.display().to_string())

@@ -27,7 +27,7 @@ async fn place() -> Place {
 }
 
 fn disk(version: u64, size: u64) -> Disk {
-    Disk { cluster: Uuid::nil(), volume: 1, version, size, created_ms: version }
+    Disk { cluster: Uuid::nil(), volume: 1, version, size, created_ms: version, encrypted: false }
 }
 
 /// Changes as a volume would tell them: of whole regions, or of the blocks in `parts`.

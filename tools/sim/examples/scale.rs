@@ -99,7 +99,14 @@ fn cluster() -> (State, BTreeSet<NodeId>) {
 }
 
 fn create(state: &mut State, i: u64) {
-    let volume = CreateVolume { name: format!("volume-{i:07}"), size: 1 << 40, copies: 3, min_copies: 2, class: None };
+    let volume = CreateVolume {
+        name: format!("volume-{i:07}"),
+        size: 1 << 40,
+        copies: 3,
+        min_copies: 2,
+        class: None,
+        options: Default::default(),
+    };
     state.apply(&ChangeLimits { over_provision: Some(Limit::None), ..Default::default() }).expect("set");
     state.apply(&volume).expect("created");
 }

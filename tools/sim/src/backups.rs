@@ -1,5 +1,6 @@
 //! Backups of snapshots, and volumes that are used while the one is restored that they begin with.
 
+use crate::encryption;
 use crate::faults;
 use crate::guest::Guest;
 use crate::snapshots;
@@ -61,6 +62,7 @@ pub async fn restore(world: &World, guest: &Guest) {
         copies: Some(volume.copies),
         min_copies: Some(volume.min_copies),
         restore: Some(RestoreSource { repository: "r".into(), id, content, size: volume.size }),
+        options: encryption::options(world),
     };
     match world.meta().apply(&create) {
         Ok(_) => reached!("volume restored from a backup"),

@@ -1,5 +1,6 @@
 //! Carries out what a daemon's [`Controller`] plans: the one that ships. No decision is taken here.
 
+use crate::encryption;
 use crate::gateway::Links;
 use crate::guest::Device;
 use crate::meta::MetaError;
@@ -85,7 +86,8 @@ impl Process {
     }
 
     async fn open(self: &Rc<Self>, world: &World, open: &Open) -> Result<Serving, NotServed> {
-        let opened = self.ask_to_open(world, open).await.map_err(|why| NotServed { epoch: None, why })?;
+        let mut opened = self.ask_to_open(world, open).await.map_err(|why| NotServed { epoch: None, why })?;
+        encryption::add_keys(world, &mut opened);
         if let Err(why) = levee_core::gateway::check(&opened) {
             world.fail("meta", &format!("the volume's description is refused: {why}"));
         }

@@ -23,6 +23,7 @@ pub const PLACES: &[&str] = &[
     "entries read from the log",
     "entry void at a takeover",
     "fence below the fence",
+    "gateway got a key",
     "group given up",
     "group of snapshots complete",
     "guest replays requests",

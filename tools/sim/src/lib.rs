@@ -26,6 +26,7 @@ pub mod check;
 pub mod control;
 pub mod coverage;
 pub mod damage;
+mod encryption;
 pub mod faults;
 pub mod gateway;
 pub mod guest;

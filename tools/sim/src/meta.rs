@@ -3,6 +3,7 @@
 //! A command whose answer is lost has taken effect all the same. Raft itself is not simulated: what it promises, one
 //! order of commands, is taken for granted here.
 
+use crate::encryption;
 use crate::process::Process;
 use crate::world::World;
 use levee_core::mutant;
@@ -55,6 +56,7 @@ impl Meta {
         let mut state = State::default();
         let founded = state.apply(&Found { cluster: Uuid::from_u128(1) });
         debug_assert!(founded.is_ok());
+        encryption::create_key(&mut state);
         Meta(Rc::new(Inner {
             state: RefCell::new(state),
             up: Cell::new(true),

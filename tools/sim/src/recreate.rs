@@ -1,5 +1,6 @@
 //! A volume is deleted and another created by the same name, while the gateway of the first one does not hear of it.
 
+use crate::encryption;
 use crate::faults;
 use crate::guest::Guest;
 use crate::meta::META;
@@ -92,6 +93,7 @@ async fn replace(world: &World, guest: Guest) -> Option<Guest> {
         copies: volume.copies,
         min_copies: volume.min_copies,
         class: None,
+        options: encryption::options(world),
     };
     let meta = world.meta();
     let detached = meta.apply(&Detach { name: name.clone() }).map(drop);

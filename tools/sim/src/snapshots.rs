@@ -8,6 +8,7 @@
 //! write was answered is in none of them if the answered one is not.
 
 use crate::backups;
+use crate::encryption;
 use crate::faults;
 use crate::guest::Guest;
 use crate::process::{Process, core_of_shard};
@@ -174,7 +175,7 @@ impl Snapshots {
 }
 
 fn begin(world: &World, snapshots: Vec<SnapshotName>) -> Result<Vec<SnapshotInfo>, Problem> {
-    let request = CreateSnapshots { snapshots, image: None };
+    let request = CreateSnapshots { snapshots, ..Default::default() };
     let made = world.meta().apply(&BeginSnapshots { request, created_ms: 0 })?;
     made.iter().for_each(|m| world.log(|| format!("{}@{} freezes version {}", m.volume, m.name, m.version)));
     Ok(made)
@@ -247,8 +248,15 @@ fn clone(world: &World, guest: &Guest) {
     let Some(shown) = taken.iter().find(|t| t.name == *name).and_then(Taken::begin_with) else { return };
     let names = Family::single(format!("c{}", world.guests().len()));
     let from = name_of(guest.name(), name);
-    let request =
-        CreateClones { from, names: names.clone(), size: None, copies: None, min_copies: None, restore: None };
+    let request = CreateClones {
+        from,
+        names: names.clone(),
+        size: None,
+        copies: None,
+        min_copies: None,
+        restore: None,
+        options: encryption::options(world),
+    };
     match world.meta().apply(&request) {
         Ok(_) => reached!("snapshot cloned"),
         // Not deeper than is allowed.
@@ -439,7 +447,7 @@ async fn read_one(
     let answered = levee_core::sync::timeout(world.rt(), Duration::from_secs(2), answered).await;
     match answered.flatten()? {
         (Reply::Read { entries, .. }, data) => match entries.first()?.kind {
-            BlockKind::Data => Some(data),
+            BlockKind::Data => encryption::decrypt(world, volume, chunk.index, block, data),
             _ => Some(Bytes::from(vec![0; BLOCK_SIZE])),
         },
         _ => None,

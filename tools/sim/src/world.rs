@@ -1,6 +1,7 @@
 //! The whole cluster: nodes and their disks, the network, the meta servers, the guests; and what has gone wrong so far.
 
 use crate::backups::Backups;
+use crate::encryption;
 use crate::guest::{Device, Guest};
 use crate::meta::Meta;
 use crate::net::Net;
@@ -199,6 +200,7 @@ impl World {
             copies: volume.copies,
             min_copies: volume.min_copies,
             class: None,
+            options: encryption::options(self),
         };
         let created = self.0.meta.apply(&create);
         let Ok(info) = created else { panic!("a volume cannot be created: {created:?}") };

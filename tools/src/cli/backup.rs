@@ -63,7 +63,7 @@ Examples:
         #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
         name: SnapshotName,
         /// Store it as an image template, under the name IMAGE@image
-        #[arg(long, value_name = "IMAGE", value_parser = values::name)]
+        #[arg(long, value_name = "IMAGE", value_parser = values::volume)]
         as_image: Option<String>,
         /// Read at most this much of the volume per second [default: as fast as possible]
         #[arg(long, value_name = "SIZE", value_parser = levee_proto::units::parse_size)]
@@ -86,7 +86,7 @@ Examples:
   levee backup run --scheduled")]
     Run {
         /// Names of volumes
-        #[arg(value_name = "VOLUME", value_parser = values::name)]
+        #[arg(value_name = "VOLUME", value_parser = values::volume)]
         #[arg(required_unless_present = "scheduled", requires = "Kept")]
         volumes: Vec<String>,
         /// Make the backups that are due for the cluster's schedules
@@ -185,7 +185,7 @@ pub struct Preheat {
     #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
     pub name: SnapshotName,
     /// Name of the image [default: VOLUME if an image was backed up, else VOLUME-NAME]
-    #[arg(value_parser = values::name)]
+    #[arg(value_parser = values::volume)]
     pub image: Option<String>,
     /// Copies of every block: more can serve more readers
     #[arg(long, visible_alias = "replicas", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]

@@ -17,7 +17,7 @@ Examples:
   levee image export debian-12 debian-12.raw --format raw")]
     Export {
         /// Name of the image
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         #[command(flatten)]
         target: TargetFile,
@@ -35,7 +35,7 @@ Examples:
   levee image delete debian-12")]
     Delete {
         /// Name of the image
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
     },
 }
@@ -53,7 +53,7 @@ pub struct ImageImport {
     #[command(flatten)]
     pub source: SourceFile,
     /// Name of the image
-    #[arg(value_parser = values::name)]
+    #[arg(value_parser = values::volume)]
     pub name: String,
     /// Size of the image [default: the virtual size of the file]
     #[arg(long, value_parser = values::volume_size)]
@@ -64,6 +64,9 @@ pub struct ImageImport {
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub min_copies: Option<u8>,
+    /// Encrypt the image, and with it all of its clones
+    #[arg(long)]
+    pub encrypt: bool,
     #[command(flatten)]
     pub place: Place,
 }

@@ -22,7 +22,7 @@ Examples:
   levee schedule create often 'db-*' --at '*/10 * * * *' --keep-last 12 --keep-hourly 24")]
     Create {
         /// Name of the schedule
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         /// Names of volumes; `db-*` matches all names with that prefix, including volumes created later
         #[arg(value_name = "VOLUME", required = true, requires = "Kept")]
@@ -43,13 +43,13 @@ Examples:
     /// Run a schedule now
     Run {
         /// Name of the schedule
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
     },
     /// Delete a schedule; its snapshots and backups are kept
     Delete {
         /// Name of the schedule
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
     },
 }

@@ -16,6 +16,7 @@ admin also adds and removes disks, nodes and meta servers, manages credentials, 
 
 Examples:
   levee token create alice --role operator
+  levee token create bob --role operator --project acme    sees and manages only what that project owns
   (umask 077; levee token create prometheus --role viewer --expires 365d > prometheus.token)")]
     Create {
         /// Identifies it in lists and in the audit log

@@ -1,6 +1,6 @@
 //! The grammar of `levee snapshot`.
 
-use super::{Listing, Measure, Place};
+use super::{Listing, Marks, Measure, Place};
 use crate::values;
 use clap::Subcommand;
 use levee_proto::api::SnapshotName;
@@ -24,6 +24,8 @@ Examples:
         /// How long to wait until the snapshot is complete on enough copies
         #[arg(long, value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
+        #[command(flatten)]
+        marks: Marks,
     },
     /// List the snapshots of a volume, or of all volumes
     #[command(after_help = "\
@@ -37,7 +39,7 @@ Examples:
     #[command(visible_alias = "ls")]
     List {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         volume: Option<String>,
         #[command(flatten)]
         measure: Measure,
@@ -90,14 +92,15 @@ Example:
   levee snapshot import-diff vm1 <monday")]
     ImportDiff {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         volume: String,
         #[command(flatten)]
         place: Place,
     },
     /// Delete snapshots; data that others share is kept
     #[command(after_help = "\
-A snapshot with clones stays in the state `deleting` until its last clone is deleted or flattened.
+A snapshot with clones stays in the state `deleting` until its last clone is purged or flattened. Snapshots do not \
+go to the trash.
 
 Examples:
   levee snapshot delete vm1@monday
@@ -106,6 +109,46 @@ Examples:
         /// Volume and name of the snapshot
         #[arg(value_name = "VOLUME@NAME", required = true, value_parser = values::snapshot)]
         names: Vec<SnapshotName>,
+    },
+    /// Set or remove labels of a snapshot
+    #[command(after_help = "Examples:
+  levee snapshot label vm1@monday release=1.2 tested-
+  levee snapshot list --filter labels=release=1.2")]
+    Label {
+        /// Volume and name of the snapshot
+        #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
+        name: SnapshotName,
+        /// KEY=VALUE sets a label, KEY- removes it
+        #[arg(value_name = "LABEL", required = true, value_parser = values::label)]
+        labels: Vec<(String, Option<String>)>,
+    },
+    /// Protect a snapshot from deletion, also by its schedule
+    #[command(after_help = "Example:\n  levee snapshot protect vm1@monday")]
+    Protect {
+        /// Volume and name of the snapshot
+        #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
+        name: SnapshotName,
+    },
+    /// Allow the deletion of a protected snapshot
+    #[command(after_help = "Example:\n  levee snapshot unprotect vm1@monday")]
+    Unprotect {
+        /// Volume and name of the snapshot
+        #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
+        name: SnapshotName,
+    },
+    /// Rename a snapshot; it must be detached
+    #[command(after_help = "\
+A schedule no longer deletes a snapshot that was renamed.
+
+Example:
+  levee snapshot rename vm1@monday before-upgrade")]
+    Rename {
+        /// Volume and name of the snapshot
+        #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
+        name: SnapshotName,
+        /// New name, without the volume
+        #[arg(value_parser = without_volume)]
+        new_name: String,
     },
     /// Roll a volume back to a snapshot; it must be detached
     #[command(after_help = "\
@@ -119,4 +162,8 @@ Example:
         #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
         name: SnapshotName,
     },
+}
+
+fn without_volume(text: &str) -> Result<String, String> {
+    if text.contains('@') { Err("give only the part after '@'".into()) } else { values::name(text) }
 }

@@ -4,7 +4,7 @@ use super::node::Class;
 use super::{Listing, Place, SourceFile, TargetFile};
 use crate::values;
 use clap::{Args, Subcommand};
-use levee_proto::api::{MAX_FAMILY, SnapshotName};
+use levee_proto::api::{MAX_FAMILY, SnapshotName, VolumeOptions};
 use std::time::Duration;
 
 #[derive(Subcommand)]
@@ -34,7 +34,7 @@ Space is counted in blocks of 4 KiB; the counts are exact while nothing is writt
 
 --latency also shows the mean latency of the guest's requests over the last seconds, broken down into:
   ring        taking the request from the guest's queue
-  queue       waiting for the volume's turn on its core
+  queue       waiting for the volume's turn on its core, or for an I/O limit
   copy        copying the data of a write from the guest, and computing its checksums
   order       waiting for requests to the same blocks, or for new chunks
   quorum      waiting until enough copies are reachable and have space
@@ -58,6 +58,16 @@ Examples:
         #[arg(long)]
         latency: bool,
     },
+    /// Change the type of a volume, also while it is in use
+    #[command(after_help = "Example:\n  levee volume retype vm1 gold")]
+    Retype {
+        /// Name of the volume
+        #[arg(value_parser = values::volume)]
+        name: String,
+        /// Name of the type, as in `levee type list`
+        #[arg(value_name = "TYPE", value_parser = values::name)]
+        volume_type: String,
+    },
     /// Show the slowest requests of a volume's guest, and what they waited for
     #[command(after_help = "\
 Shows at most 32 requests, from the last 30 to 60 minutes. LONGEST PARTS names three of the parts that \
@@ -74,13 +84,17 @@ Examples:
         #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "0s")]
         over: Duration,
     },
-    /// Delete volumes and their data; they must be detached, and have no snapshots
+    /// Move volumes to the trash; they must be detached, and have no snapshots
     #[command(after_help = "\
+The name is free at once. `levee volume undelete` brings a volume back until it is purged from the trash: after 24 \
+hours by default, or earlier if its space is needed.
+
 With several names or --count, each volume is deleted on its own; the exit status is 1 if any could not be deleted.
 
 Examples:
   levee volume delete vm1
   levee volume delete vm1 vm2
+  levee volume delete scratch --purge           free its space now
   levee volume delete desk --count 1000         desk-1 to desk-1000")]
     Delete {
         /// Names of the volumes
@@ -92,6 +106,69 @@ Examples:
         /// First number
         #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "count")]
         first: u32,
+        /// Skip the trash: the data is deleted at once, and for good
+        #[arg(long)]
+        purge: bool,
+    },
+    /// Bring a deleted volume back from the trash
+    #[command(after_help = "Examples:
+  levee volume undelete vm1
+  levee volume undelete vm1 --as vm1-old        if its name is in use again
+  levee volume undelete vm1 --id 17             an earlier volume of that name")]
+    Undelete {
+        /// Name that the volume had
+        #[arg(value_parser = values::volume)]
+        name: String,
+        /// Its id in `levee trash list` [default: the one that was deleted last]
+        #[arg(long)]
+        id: Option<u64>,
+        /// Give it this name instead
+        #[arg(long = "as", value_name = "NAME", value_parser = values::volume)]
+        new_name: Option<String>,
+    },
+    /// Delete volumes in the trash for good, and free their space
+    #[command(after_help = "Examples:
+  levee volume purge vm1 vm2
+  levee volume purge vm1 --id 17")]
+    Purge {
+        /// Names that the volumes had
+        #[arg(value_name = "NAME", required = true, value_parser = values::volume)]
+        names: Vec<String>,
+        /// Only the one with this id in `levee trash list` [default: all that had the name]
+        #[arg(long)]
+        id: Option<u64>,
+    },
+    /// Protect a volume or an image from deletion
+    #[command(after_help = "\
+A protected volume cannot be deleted, shrunk, rolled back, or overwritten by an import. Its guest can still write to it.
+
+Example:
+  levee volume protect vm1")]
+    Protect {
+        /// Name of the volume or image
+        #[arg(value_parser = values::volume)]
+        name: String,
+    },
+    /// Allow the deletion of a protected volume or image
+    #[command(after_help = "Example:\n  levee volume unprotect vm1")]
+    Unprotect {
+        /// Name of the volume or image
+        #[arg(value_parser = values::volume)]
+        name: String,
+    },
+    /// Rename a volume or an image; it and its snapshots must be detached
+    #[command(after_help = "\
+Its snapshots, clones and schedules follow. The path of its socket changes, so update the guest's configuration.
+
+Example:
+  levee volume rename vm1 web-1")]
+    Rename {
+        /// Name of the volume or image
+        #[arg(value_parser = values::volume)]
+        name: String,
+        /// New name, in the same project
+        #[arg(value_parser = values::volume)]
+        new_name: String,
     },
     /// Set or remove labels of a volume
     #[command(after_help = "Examples:
@@ -100,7 +177,7 @@ Examples:
   levee volume list --filter labels=team=db")]
     Label {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         /// KEY=VALUE sets a label, KEY- removes it
         #[arg(value_name = "LABEL", required = true, value_parser = values::label)]
@@ -113,7 +190,7 @@ Examples:
   levee volume resize vm1 --size 5G --allow-shrink      only if the end was never written")]
     Resize {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         /// New size, such as 10G, or how much larger, such as +10G: a multiple of 4 KiB
         #[arg(long, value_parser = values::new_size, allow_hyphen_values = true)]
@@ -131,7 +208,7 @@ Example:
   levee volume flatten vm2")]
     Flatten {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         /// How long to wait until it is done
         #[arg(long, value_parser = values::duration, default_value = "1h")]
@@ -146,7 +223,7 @@ Example:
   levee volume detach vm1 && levee volume recover-epochs vm1 && levee volume attach vm1")]
     RecoverEpochs {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
     },
     /// Put a volume back into use without the data that was lost with the meta servers
@@ -158,7 +235,7 @@ Example:
   levee volume accept-loss vm1")]
     AcceptLoss {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
     },
     /// Serve a volume on a node, and wait until it is ready for a virtual machine
@@ -207,7 +284,7 @@ Examples:
         #[command(flatten)]
         source: SourceFile,
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         volume: String,
         /// Overwrite the data in the volume
         #[arg(long)]
@@ -242,7 +319,7 @@ Examples:
   levee volume verify vm1 --json        exit status 1 if copies differ")]
     Verify {
         /// Name of the volume
-        #[arg(value_parser = values::name)]
+        #[arg(value_parser = values::volume)]
         name: String,
         /// How long to wait until the volume is served
         #[arg(long, value_parser = values::duration, default_value = "30s")]
@@ -259,6 +336,8 @@ the number.
 Examples:
   levee volume create vm1 --size 10G
   levee volume create scratch --size 512M --copies 2 --min-copies 1
+  levee volume create db --size 100G --label team=db --protect
+  levee volume create payroll --size 10G --encrypt
   levee volume create vm2 --from vm1@monday
   levee volume create vm3 --from debian-12 --size 20G
   levee volume create vm4 --from vm1@monday --repository s3://backups/levee
@@ -280,6 +359,12 @@ pub struct Create {
     /// Place data only on disks of this class [default: all disks]
     #[arg(long, conflicts_with = "from")]
     pub class: Option<Class>,
+    /// Encrypt all that is written to it; clones of encrypted snapshots always are
+    #[arg(long)]
+    pub encrypt: bool,
+    /// Volume type, which sets I/O limits [default: that of a clone's parent, else the project's default]
+    #[arg(long = "type", value_name = "TYPE", value_parser = values::name)]
+    pub volume_type: Option<String>,
     /// Snapshot or image to clone
     #[arg(long, value_name = "VOLUME@NAME|IMAGE", value_parser = values::origin)]
     pub from: Option<SnapshotName>,
@@ -294,6 +379,19 @@ pub struct Create {
     /// First number
     #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "count")]
     pub first: u32,
+    #[command(flatten)]
+    pub marks: super::Marks,
+}
+
+impl Create {
+    pub fn options(&self) -> VolumeOptions {
+        VolumeOptions {
+            encrypt: self.encrypt,
+            volume_type: self.volume_type.clone(),
+            labels: self.marks.labels(),
+            protected: self.marks.protect,
+        }
+    }
 }
 
 #[derive(Args)]

@@ -61,8 +61,12 @@ impl MetaClient {
         self.call(Method::POST, "/v1/clones", Some(request)).await
     }
 
-    pub async fn delete_volumes(&self, request: &DeleteVolumes) -> Result<DeletedVolumes> {
-        self.call(Method::POST, "/v1/deletions", Some(request)).await
+    pub async fn update_snapshot(&self, name: &SnapshotName, request: &UpdateVolume) -> Result<SnapshotInfo> {
+        self.call(Method::PATCH, &path(name), Some(request)).await
+    }
+
+    pub async fn rename_snapshot(&self, name: &SnapshotName, request: &Rename) -> Result<SnapshotInfo> {
+        self.call(Method::POST, &format!("{}/rename", path(name)), Some(request)).await
     }
 
     pub async fn resize(&self, name: &str, request: &ResizeVolume) -> Result<VolumeInfo> {

@@ -13,7 +13,7 @@ use crate::table::Columns;
 use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
 use levee_backup::{Backup, Change, Disk, Key, Repository};
-use levee_proto::api::{ByteRange, DiffVolume, IMAGE_SNAPSHOT, JobKind, SnapshotInfo, SnapshotName, VolumeInfo};
+use levee_proto::api::{ByteRange, DiffVolume, IMAGE_SNAPSHOT, JobKind, Scope, SnapshotInfo, SnapshotName, VolumeInfo};
 use levee_proto::units::show_size;
 use serde::Serialize;
 use serde_json::json;
@@ -37,11 +37,11 @@ impl Shown<'_> {
     }
 }
 
-pub async fn run(
-    command: &Command,
-    connect: impl FnOnce() -> anyhow::Result<MetaClient>,
-    out: &Output,
-) -> anyhow::Result<()> {
+pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyhow::Result<()> {
+    let (connect, scope) = (|| crate::cluster::connect(global), Scope(global.project.as_deref()));
+    let full = |names: &[SnapshotName]| -> Vec<SnapshotName> {
+        names.iter().map(|name| SnapshotName { volume: scope.full_name(&name.volume), ..name.clone() }).collect()
+    };
     match command {
         Command::Init { location, key } => init(location, key, out).await,
         Command::Create { name, as_image, rate, repository, place } => {
@@ -57,12 +57,12 @@ pub async fn run(
         }
         Command::List { repository, how } => {
             let repository = open(repository).await?;
-            shown(how, async || list(&repository, how, out).await).await
+            shown(how, async || list(&repository, scope, how, out).await).await
         }
         Command::Preheat(args) => backup_restore::preheat(&connect()?, &open(&args.repository).await?, args, out).await,
         Command::Restore(args) => backup_restore::restore(&connect()?, &open(&args.repository).await?, args, out).await,
-        Command::Verify { names, repository } => verify(&open(repository).await?, names, out).await,
-        Command::Delete { names, repository } => delete(&open(repository).await?, names, out).await,
+        Command::Verify { names, repository } => verify(&open(repository).await?, &full(names), out).await,
+        Command::Delete { names, repository } => delete(&open(repository).await?, &full(names), out).await,
         Command::Clean { repository } => clean(&open(repository).await?, out).await,
     }
 }
@@ -109,10 +109,18 @@ pub async fn make(
     place: &Place,
     out: &Output,
 ) -> anyhow::Result<Backup> {
+    let stored_as = &meta.full_name(stored_as).await?;
     ensure!(!repository.has(stored_as).await?, "the repository has a backup {stored_as} already");
     let snapshot = snapshot::complete(meta, name).await?;
     let volume = meta.volume(&name.volume).await?;
+    let encrypted = volume.encryption.is_some();
+    ensure!(
+        !encrypted || repository.is_encrypted(),
+        "volume '{}' is encrypted, and the repository is not: create one with `levee backup init --key-file FILE`",
+        volume.name
+    );
     let disk = Disk {
+        encrypted,
         cluster: meta.cluster().await?.cluster,
         volume: volume.id.0,
         version: snapshot.version.0.into(),
@@ -207,7 +215,7 @@ async fn store(
     }
 }
 
-async fn list(repository: &Repository, how: &cli::Listing, out: &Output) -> anyhow::Result<()> {
+async fn list(repository: &Repository, scope: Scope<'_>, how: &cli::Listing, out: &Output) -> anyhow::Result<()> {
     let columns = Columns { always: &["BACKUP", "SIZE", "READ", "ADDED", "SINCE", "TAKEN"], wide: &[] };
     let none = "No backups. `levee backup create VOLUME@SNAPSHOT` creates one.";
     let row = |Shown { backup, .. }: &Shown<'_>| {
@@ -220,7 +228,8 @@ async fn list(repository: &Repository, how: &cli::Listing, out: &Output) -> anyh
             local(backup.disk.created_ms),
         ]
     };
-    let backups = repository.backups().await?;
+    let mut backups = repository.backups().await?;
+    backups.retain(|backup| scope.covers(&backup.name));
     out.list(how, &backups.iter().map(Shown::of).collect::<Vec<_>>(), &columns, row, none)
 }
 

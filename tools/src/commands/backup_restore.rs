@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use levee_backup::{Backup, Repository};
 use levee_proto::api::{
     CreateClones, CreateVolume, CreatedClones, Family, IMAGE_SNAPSHOT, ImageInfo, JobKind, ProblemKind, RestoreSource,
-    SnapshotName, VolumeInfo,
+    SnapshotName, VolumeInfo, VolumeOptions, plain_name,
 };
 use levee_proto::units::show_size;
 use serde_json::json;
@@ -31,13 +31,20 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
     if args.lazy {
         return lazily(meta, repository, clones(&args.name, names, args.copies, min_copies), out).await;
     }
-    let backup = repository.backup(&args.name.to_string()).await?;
+    let backup = repository.backup(&meta.full_name(&args.name.to_string()).await?).await?;
     let name = args.volume.as_str();
     let (size, copies) = (backup.disk.size, args.copies);
-    let request = CreateVolume { name: name.into(), size, copies, min_copies, class: None };
+    let request = CreateVolume {
+        name: name.into(),
+        size,
+        copies,
+        min_copies,
+        class: None,
+        options: VolumeOptions { encrypt: backup.disk.encrypted, ..Default::default() },
+    };
     let volume = meta.create_volume(&request).await?;
     if let Err(e) = fill(meta, repository, &backup, &volume, &args.place, out).await {
-        let left = meta.delete_volume(name).await.err().map(|_| format!(", and volume {name} is left: delete it"));
+        let left = meta.discard_volume(name).await.err().map(|_| format!(", and volume {name} is left: delete it"));
         return Err(e.context(format!("{} is not restored{}", backup.name, left.unwrap_or_default())));
     }
     out.result(&json!({ "backup": backup.name, "volume": volume }), || {
@@ -47,7 +54,15 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
 
 fn clones(from: &SnapshotName, names: Family, copies: u8, min_copies: u8) -> CreateClones {
     let (copies, min_copies) = (Some(copies), Some(min_copies));
-    CreateClones { from: from.clone(), names, size: None, copies, min_copies, restore: None }
+    CreateClones {
+        from: from.clone(),
+        names,
+        size: None,
+        copies,
+        min_copies,
+        restore: None,
+        options: Default::default(),
+    }
 }
 
 /// Creates volumes from the backup that the request names. Storage daemons restore them while they are in use.
@@ -63,12 +78,21 @@ pub async fn lazily(
 }
 
 async fn begin(meta: &MetaClient, repository: &Repository, mut request: CreateClones) -> anyhow::Result<CreatedClones> {
-    let (id, backup) = repository.begin_restore(&request.from.to_string()).await?;
+    let (id, backup) = repository.begin_restore(&meta.full_name(&request.from.to_string()).await?).await?;
+    // The cluster only shows this name, and the backup may be of another project.
+    request.from.volume = plain_name(&request.from.volume).into();
     let (content, size) = (backup.content()?, backup.disk.size);
+    request.options.encrypt |= backup.disk.encrypted;
     request.restore = Some(RestoreSource { repository: repository.address(), id, content, size });
     let created = meta.create_clones(&request).await;
     // Whether it took effect is not always known. The repository forgets by itself what nobody goes on with.
-    let refusals = [ProblemKind::Exists, ProblemKind::Invalid, ProblemKind::NoSpace];
+    let refusals = [
+        ProblemKind::Exists,
+        ProblemKind::Invalid,
+        ProblemKind::NoSpace,
+        ProblemKind::OverQuota,
+        ProblemKind::Forbidden,
+    ];
     let is_needless = match &created {
         Ok(created) => created.restore != Some(id),
         Err(e) => refusals.iter().any(|kind| e.is(*kind)),
@@ -94,7 +118,7 @@ fn told(created: &CreatedClones, are_many: bool) -> String {
 
 pub async fn preheat(meta: &MetaClient, repository: &Repository, args: &Preheat, out: &Output) -> anyhow::Result<()> {
     let SnapshotName { volume, snapshot } = &args.name;
-    let backup = repository.backup(&args.name.to_string()).await?;
+    let backup = repository.backup(&meta.full_name(&args.name.to_string()).await?).await?;
     let name = args.image.clone().unwrap_or_else(|| match snapshot == IMAGE_SNAPSHOT {
         true => volume.clone(),
         false => format!("{volume}-{snapshot}"),

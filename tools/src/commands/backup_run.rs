@@ -10,6 +10,7 @@ use anyhow::{Context, ensure};
 use levee_backup::{Backup, Repository};
 use levee_proto::api::*;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
@@ -32,7 +33,7 @@ pub async fn run(
     for volume in volumes {
         let done = async {
             let backup = one(meta, repository, volume, rate, place, out).await?;
-            prune_backups(repository, volume, PREFIX, keep, &backup).await.context("old backups are left")?;
+            prune_backups(meta, repository, PREFIX, keep, &backup).await.context("old backups are left")?;
             prune_snapshots(meta, volume, &backup).await.context("old snapshots are left")?;
             Ok::<_, anyhow::Error>(backup)
         };
@@ -97,10 +98,11 @@ async fn of_run(
 ) -> anyhow::Result<()> {
     let (repository, cluster) = (backup::open(repository).await?, meta.cluster().await?.cluster);
     let (stamp, mut failed) = (stamped(&schedule.name, run_ms), vec![]);
-    for taken in meta.snapshots(None).await?.into_iter().filter(|snapshot| snapshot.name == stamp) {
+    let is_its = |taken: &SnapshotInfo| taken.name == stamp && owner_of(&taken.volume) == owner_of(&schedule.name);
+    for taken in meta.snapshots(None).await?.into_iter().filter(is_its) {
         let name = SnapshotName { volume: taken.volume.clone(), snapshot: stamp.clone() };
         let done = async {
-            let text = name.to_string();
+            let text = meta.full_name(&name.to_string()).await?;
             if !repository.has(&text).await? {
                 snapshot::wait_complete(meta, vec![taken], place.timeout).await?;
                 made.push(backup::make(meta, &repository, &name, &text, rate, place, out).await?);
@@ -109,7 +111,9 @@ async fn of_run(
             }
             let newest = repository.backup(&text).await?;
             ensure!(newest.disk.cluster == cluster, "the repository has a backup {text} of another cluster");
-            prune_backups(&repository, &name.volume, &schedule.name, &schedule.keep, &newest).await
+            let is_its_own = newest.disk.volume == meta.volume(&name.volume).await?.id.0;
+            ensure!(is_its_own, "the repository has a backup {text} of a volume that had this name before");
+            prune_backups(meta, &repository, &schedule.name, &schedule.keep, &newest).await
         };
         failed.extend(done.await.err().map(|e| format!("volume {}: {e:#}", name.volume)));
     }
@@ -139,7 +143,7 @@ async fn one(
 ) -> anyhow::Result<Backup> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let name = SnapshotName { volume: volume.into(), snapshot: stamped(PREFIX, now.as_millis() as u64) };
-    let request = CreateSnapshots { snapshots: vec![name.clone()], image: None };
+    let request = CreateSnapshots { snapshots: vec![name.clone()], ..Default::default() };
     if let Err(e) = snapshot::take(meta, &request, place.timeout).await {
         // One that is there is left of an attempt in this minute.
         meta.snapshot(&name).await.map_err(|_| e)?;
@@ -147,18 +151,25 @@ async fn one(
     backup::make(meta, repository, &name, &name.to_string(), rate, place, out).await
 }
 
-/// Deletes the backups of a volume that are named after `prefix`, and that no rule keeps.
+/// Deletes the backups of the same volume as `newest` that are named after `prefix`, and that no rule keeps.
+/// They include those under its former names, and those of deleted volumes that had its name.
 async fn prune_backups(
+    meta: &MetaClient,
     repository: &Repository,
-    volume: &str,
     prefix: &str,
     keep: &Keep,
     newest: &Backup,
 ) -> anyhow::Result<()> {
-    let is_own =
-        |name: &str| SnapshotName::parse(name).is_some_and(|s| s.volume == volume && is_stamped(&s.snapshot, prefix));
+    let volume = newest.name.split('@').next().unwrap_or_default();
+    let is_of_run = |name: &str| SnapshotName::parse(name).is_some_and(|s| is_stamped(&s.snapshot, prefix));
     let mut backups = repository.backups().await?;
-    backups.retain(|b| b.disk.cluster == newest.disk.cluster && is_own(&b.name));
+    backups.retain(|b| b.disk.cluster == newest.disk.cluster && is_of_run(&b.name));
+    let is_own = |backup: &Backup| backup.disk.volume == newest.disk.volume;
+    backups.retain(|b| is_own(b) || SnapshotName::parse(&b.name).is_some_and(|name| name.volume == volume));
+    if !backups.iter().all(is_own) {
+        let existing: BTreeSet<u64> = meta.volumes().await?.iter().map(|volume| volume.id.0).collect();
+        backups.retain(|b| is_own(b) || !existing.contains(&b.disk.volume));
+    }
     backups.sort_by_key(|b| std::cmp::Reverse(b.disk.created_ms));
     let times: Vec<u64> = backups.iter().map(|b| b.disk.created_ms).collect();
     for (old, _) in backups.iter().zip(keep.choose(&times)).filter(|(_, kept)| !kept) {
@@ -171,7 +182,7 @@ async fn prune_backups(
 async fn prune_snapshots(meta: &MetaClient, volume: &str, newest: &Backup) -> anyhow::Result<()> {
     let is_old = |s: &SnapshotInfo| u64::from(s.version.0) < newest.disk.version && s.state != SnapshotState::Deleting;
     for old in meta.snapshots(Some(volume)).await?.into_iter().filter(is_old) {
-        if is_stamped(&old.name, PREFIX) {
+        if is_stamped(&old.name, PREFIX) && !old.protected {
             let old = SnapshotName { volume: volume.into(), snapshot: old.name };
             // A run that was killed may have left it attached.
             meta.detach_unused(&old.to_string(), DETACH_PATIENCE).await?;

@@ -27,6 +27,7 @@ pub async fn create(meta: &MetaClient, args: &Create, from: &SnapshotName, out: 
         copies: args.copies,
         min_copies: args.min_copies,
         restore: None,
+        options: args.options(),
     };
     if let Some(location) = &args.repository {
         return backup_restore::lazily(meta, &backup::open_at(location, &args.key).await?, request, out).await;
@@ -65,15 +66,16 @@ pub async fn delete(
     names: &[String],
     count: Option<u32>,
     first: u32,
+    purge: bool,
     out: &Output,
 ) -> anyhow::Result<()> {
     if let ([name], None) = (names, count) {
         family(name, count, first)?;
-        return super::volume::delete(meta, name, out).await;
+        return super::volume::delete(meta, name, purge, out).await;
     }
     let volumes: Vec<Family> = names.iter().map(|name| family(name, count, first)).collect::<Result<_, _>>()?;
-    out.confirm(loss::volumes(meta, &volumes)).await?;
-    let deleted = meta.delete_volumes(&DeleteVolumes { volumes: volumes.clone() }).await?;
+    out.confirm(loss::volumes(meta, &volumes, purge)).await?;
+    let deleted = meta.delete_volumes(&DeleteVolumes { volumes: volumes.clone() }, purge).await?;
     out.result(&deleted, || done(&volumes, &deleted))?;
     if deleted.refusals == 0 {
         return Ok(());

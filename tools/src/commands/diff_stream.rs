@@ -146,7 +146,7 @@ pub async fn import(meta: &MetaClient, name: &str, place: &Place, out: &Output) 
     job.bar.finish_and_clear();
     received?;
     let taken = SnapshotName { volume: name.into(), snapshot: to };
-    let request = CreateSnapshots { snapshots: vec![taken.clone()], image: None };
+    let request = CreateSnapshots { snapshots: vec![taken.clone()], ..Default::default() };
     let taken_now = snapshot::take(meta, &request, place.timeout).await?;
     out.result(&json!({ "snapshots": taken_now }), || format!("Volume {name} is up to date with {taken}."))
 }

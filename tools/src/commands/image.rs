@@ -35,7 +35,14 @@ pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyh
         let (file, has) = (args.source.file.display(), show_size(disk_size));
         anyhow::bail!("the disk in {file} has {has}, more than --size {}", show_size(size));
     }
-    let request = CreateVolume { name: args.name.clone(), size, copies: args.copies, min_copies, class: None };
+    let request = CreateVolume {
+        name: args.name.clone(),
+        size,
+        copies: args.copies,
+        min_copies,
+        class: None,
+        options: VolumeOptions { encrypt: args.encrypt, ..Default::default() },
+    };
     let volume = create(meta, &request).await?;
     let filled = async {
         let moved = transfer::fill(meta, &mut signals, image, &volume, true, &args.place, out).await?;
@@ -72,7 +79,7 @@ async fn create(meta: &MetaClient, request: &CreateVolume) -> anyhow::Result<Vol
     // Refused while that import goes on.
     let _ours = Marked::begin(meta, &there, JobKind::Import).await?;
     meta.detach_unused(name, DETACH_PATIENCE).await?;
-    meta.delete_volume(name).await?;
+    meta.discard_volume(name).await?;
     Ok(meta.create_volume(request).await?)
 }
 
@@ -83,7 +90,7 @@ pub async fn seal(
     made_of: ImageInfo,
     timeout: Duration,
 ) -> anyhow::Result<SnapshotInfo> {
-    let request = CreateSnapshots { snapshots: vec![snapshot_of(name)], image: Some(made_of) };
+    let request = CreateSnapshots { snapshots: vec![snapshot_of(name)], image: Some(made_of), ..Default::default() };
     let taken = snapshot::take(meta, &request, timeout).await?;
     taken.into_iter().next().with_context(|| format!("no snapshot of volume '{name}' was taken"))
 }
@@ -95,7 +102,7 @@ pub async fn remove_half_made(meta: &MetaClient, made: &VolumeInfo, error: anyho
     if meta.snapshot(&snapshot_of(name)).await.is_ok() || !is_ours {
         return error;
     }
-    match meta.delete_volume(name).await {
+    match meta.discard_volume(name).await {
         Ok(()) => error.context(format!("image '{name}' was not created")),
         Err(_) => error.context(format!("image '{name}' was not created, and its volume '{name}' remains: delete it")),
     }
@@ -120,11 +127,12 @@ pub async fn export(
         copies: Some(1),
         min_copies: Some(1),
         restore: None,
+        options: Default::default(),
     };
     let mut signals = Signals::install()?;
     meta.create_clones(&request).await?;
     let exported = transfer::export_volume(meta, &mut signals, (&clone, JobKind::Copy), target, place, out).await;
-    let deleted = meta.delete_volume(&clone).await;
+    let deleted = meta.discard_volume(&clone).await;
     let moved = exported?;
     deleted.with_context(|| format!("the image is exported, but its clone {clone} cannot be deleted"))?;
     let told = Transferred::new(name, &target.file, transfer::format_of(target)?, &moved);

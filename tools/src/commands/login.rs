@@ -19,7 +19,7 @@ pub async fn login(global: &Global, out: &Output) -> anyhow::Result<()> {
         None => files::token_in(&prompt::read().context("cannot read the token")?, "standard input")?,
     };
     let access = given::access_with(global, token)?;
-    let meta = target.client(Some(&access));
+    let meta = target.client(Some(&access)).in_project(global.project.clone());
     let session = meta.session().await?;
     // A login during a rotation learns both authorities, and so outlasts it.
     let access = Access::new(access.token, &meta.security().await?.authorities);
@@ -47,5 +47,6 @@ pub async fn whoami(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
 }
 
 fn describe(session: &Session) -> String {
-    format!("{} with the role {}", session.name, session.role.name())
+    let project = session.project.as_ref().map(|project| format!(" in project {project}")).unwrap_or_default();
+    format!("{} with the role {}{project}", session.name, session.role.name())
 }

@@ -4,8 +4,8 @@ use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::local;
 use anyhow::ensure;
-use levee_proto::api::{DiskInfo, DiskState, Family, NodeInfo, SnapshotName, VolumeInfo};
-use levee_proto::units::{counted, show_size};
+use levee_proto::api::{DiskInfo, DiskState, Family, JobKind, NodeInfo, SnapshotName, VolumeInfo};
+use levee_proto::units::{counted, show_size, show_time};
 use std::collections::BTreeSet;
 
 /// Volumes that are looked at one by one.
@@ -16,22 +16,32 @@ pub fn allocated(volume: &VolumeInfo) -> u64 {
     (u64::from(volume.chunks) * levee_proto::CHUNK_SIZE).min(volume.size)
 }
 
-pub async fn volumes(meta: &MetaClient, families: &[Family]) -> anyhow::Result<String> {
+pub async fn volumes(meta: &MetaClient, families: &[Family], purge: bool) -> anyhow::Result<String> {
+    // Older meta servers have no trash.
+    let kept = if purge { 0 } else { meta.trash_policy().await.map_or(0, |policy| policy.retention_seconds) };
+    let mut undo = match kept {
+        0 => "That cannot be undone".into(),
+        _ => format!("`levee volume undelete` can undo that for up to {}", show_time(kept)),
+    };
     let all: usize = families.iter().map(|family| family.len() as usize).sum();
     if all > MAX_NAMED {
         let of = families.iter().map(|f| match f.len() {
             1 => f.name_at(0),
             count => format!("{} to {}", f.name_at(0), f.name_at(count - 1)),
         });
-        return Ok(format!("This deletes {all} volumes with their data: {}", of.collect::<Vec<_>>().join(", ")));
+        let names = of.collect::<Vec<_>>().join(", ");
+        return Ok(format!("This deletes {all} volumes with their data: {names}. {undo}"));
     }
     let mut what = Vec::new();
     for name in families.iter().flat_map(Family::names) {
         let volume = meta.volume(&name).await?;
         ensure!(!volume.image, "'{name}' is an image: delete it with `levee image delete {name}`");
+        if kept > 0 && volume.job.as_ref().is_some_and(|job| job.kind != JobKind::Export) {
+            undo = "Incomplete imports and temporary clones are not kept in the trash".into();
+        }
         what.push(content(&volume));
     }
-    Ok(format!("This deletes {}", what.join(", ")))
+    Ok(format!("This deletes {}. {undo}", what.join(", ")))
 }
 
 /// A volume and how much data it holds.

@@ -17,16 +17,20 @@ mod gateway;
 mod group;
 mod image;
 mod job;
+mod key;
 mod latency;
 mod lists;
 mod login;
 mod loss;
 mod maintenance;
+mod marks;
 mod meta;
 mod node;
 mod placement;
+mod project;
 mod qemu;
 mod qemu_probe;
+mod qos;
 mod rebalance;
 mod redundancy;
 mod schedule;
@@ -39,6 +43,7 @@ mod temporary_attach;
 mod token;
 mod top;
 mod transfer;
+mod trash;
 mod usage;
 mod verify;
 mod version;
@@ -55,7 +60,8 @@ use clap::CommandFactory;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
 use serde_json::json;
 
-pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
+pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
+    cli.global.project = cluster::project(&cli)?;
     let global = &cli.global;
     match &cli.command {
         Command::Up(args) => local::up::up(args, &cluster::local_dir(global), out).await,
@@ -67,10 +73,14 @@ pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Status => status::status(&cluster::connect(global)?, out).await,
         Command::Top(args) => top::top(&cluster::connect(global)?, args, out).await,
         Command::Volume(command) => run_volume(command, &cli, out).await,
+        Command::Trash(command) => trash::run(command, &cluster::connect(global)?, out).await,
         Command::Snapshot(command) => run_snapshot(command, &cli, out).await,
         Command::Schedule(command) => schedule::run(command, &cluster::connect(global)?, out).await,
+        Command::Project(command) => project::run(command, &cluster::connect(global)?, out).await,
+        Command::Type(command) => qos::types(command, &cluster::connect(global)?, out).await,
+        Command::Qos(command) => qos::run(command, &cluster::connect(global)?, out).await,
         Command::Image(command) => run_image(command, &cli, out).await,
-        Command::Backup(command) => backup::run(command, || cluster::connect(global), out).await,
+        Command::Backup(command) => backup::run(command, global, out).await,
         Command::Cluster(Cluster::Limits(limits)) => {
             capacity::limits(&cluster::connect(global)?, limits.change().as_ref(), out).await
         }
@@ -88,6 +98,7 @@ pub async fn run(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Whoami => login::whoami(&cluster::connect(global)?, out).await,
         Command::Token(command) => token::run(command, &cluster::connect(global)?, out).await,
         Command::Security(command) => security::run(command, global, out).await,
+        Command::Key(command) => key::run(command, &cluster::connect(global)?, out).await,
         Command::Audit { after } => audit::audit(&cluster::connect(global)?, *after, out).await,
         Command::Doctor => doctor::doctor(&cluster::connect(global)?, out).await,
         Command::Version => version::show(cluster::connect(global), out).await,
@@ -161,7 +172,7 @@ async fn run_maintenance(command: &Maintenance, cli: &Cli, out: &Output) -> anyh
 async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Result<()> {
     let meta = cluster::connect(&cli.global)?;
     match command {
-        Snapshot::Create { names, timeout } => snapshot::create(&meta, names, *timeout, out).await,
+        Snapshot::Create { names, timeout, marks } => snapshot::create(&meta, names, marks, *timeout, out).await,
         Snapshot::List { volume, measure, how } => {
             let list = async || snapshot::list(&meta, volume.as_deref(), measure.wait(), how, out).await;
             lists::shown(how, list).await
@@ -170,6 +181,10 @@ async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Re
         Snapshot::Diff { from, to, timeout } => diff::diff(&meta, from, to, *timeout, out).await,
         Snapshot::ExportDiff { names, after, place } => diff_stream::export(&meta, names, *after, place, out).await,
         Snapshot::ImportDiff { volume, place } => diff_stream::import(&meta, volume, place, out).await,
+        Snapshot::Label { name, labels } => marks::label(&meta, &name.to_string(), labels, out).await,
+        Snapshot::Protect { name } => marks::protect(&meta, &name.to_string(), true, out).await,
+        Snapshot::Unprotect { name } => marks::protect(&meta, &name.to_string(), false, out).await,
+        Snapshot::Rename { name, new_name } => marks::rename(&meta, &name.to_string(), new_name, out).await,
         Snapshot::Rollback { name } => snapshot::rollback(&meta, name, out).await,
     }
 }
@@ -193,9 +208,17 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         },
         Volume::List(how) => lists::shown(how, async || volume::list(&meta, how, out).await).await,
         Volume::Show { name, measure, latency } => volume::show(&meta, name, measure.wait(), *latency, out).await,
-        Volume::Label { name, labels } => volume::label(&meta, name, labels, out).await,
+        Volume::Label { name, labels } => marks::label(&meta, name, labels, out).await,
         Volume::Slow { name, over } => latency::slow(&meta, name, *over, out).await,
-        Volume::Delete { names, count, first } => clones::delete(&meta, names, *count, *first, out).await,
+        Volume::Delete { names, count, first, purge } => {
+            clones::delete(&meta, names, *count, *first, *purge, out).await
+        }
+        Volume::Undelete { name, id, new_name } => trash::undelete(&meta, name, *id, new_name.clone(), out).await,
+        Volume::Purge { names, id } => trash::purge(&meta, names, *id, out).await,
+        Volume::Protect { name } => marks::protect(&meta, name, true, out).await,
+        Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
+        Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,
+        Volume::Retype { name, volume_type } => qos::retype(&meta, name, volume_type, out).await,
         Volume::Resize { name, size, allow_shrink } => clones::resize(&meta, name, *size, *allow_shrink, out).await,
         Volume::RecoverEpochs { name } => volume::recover_epochs(&meta, name, out).await,
         Volume::Flatten { name, timeout } => clones::flatten(&meta, name, *timeout, out).await,

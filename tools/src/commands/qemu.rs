@@ -75,8 +75,8 @@ fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)
         Some(version) if version < FIRST_WITH_RECONNECT_MS => "reconnect=1",
         _ => "reconnect-ms=100",
     };
-    // QEMU takes no '@' in an id.
-    let id = format!("levee-{}", args.volume.replace('@', "."));
+    // QEMU takes neither '@' nor ':' in an id.
+    let id = format!("levee-{}", args.volume.replace(['@', ':'], "."));
     // Commas inside of a value are doubled.
     let path = socket.replace(',', ",,");
     let words = [

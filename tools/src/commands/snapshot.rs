@@ -1,7 +1,7 @@
 //! `levee snapshot create`, `list`, `delete` and `rollback`.
 
-use super::{loss, usage};
-use crate::cli::Listing;
+use super::{loss, marks, usage};
+use crate::cli::{Listing, Marks};
 use crate::client::{MetaClient, wait_for};
 use crate::errors::Found;
 use crate::limits::SNAPSHOT_WAIT;
@@ -14,8 +14,15 @@ use serde_json::json;
 use std::time::Duration;
 
 /// Takes them, and waits until all are complete.
-pub async fn create(meta: &MetaClient, names: &[SnapshotName], timeout: Duration, out: &Output) -> anyhow::Result<()> {
-    let request = CreateSnapshots { snapshots: names.to_vec(), image: None };
+pub async fn create(
+    meta: &MetaClient,
+    names: &[SnapshotName],
+    marks: &Marks,
+    timeout: Duration,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let request =
+        CreateSnapshots { snapshots: names.to_vec(), image: None, labels: marks.labels(), protected: marks.protect };
     let bar = out.spinner(format!("taking {}", joined(names)));
     let done = take(meta, &request, timeout).await;
     bar.finish_and_clear();
@@ -114,7 +121,13 @@ pub async fn list(
         Some(_) => &["SNAPSHOT", "SIZE", "STATE", "CLONES", "TAKEN", "EXCLUSIVE"],
         None => &["SNAPSHOT", "SIZE", "STATE", "CLONES", "TAKEN"],
     };
-    out.list(how, &snapshots, &Columns { always, wide: &["COPIES"] }, |s| row(s, volume.is_some()), &none)
+    out.list(
+        how,
+        &snapshots,
+        &Columns { always, wide: &["COPIES", "LABELS", "PROTECTED"] },
+        |s| row(s, volume.is_some()),
+        &none,
+    )
 }
 
 /// What snapshots of a volume need alone; where that is not known, a note says why.
@@ -143,7 +156,7 @@ fn row(Listed { snapshot: s, exclusive }: &Listed, measured: bool) -> Vec<String
         local(s.created_ms),
     ];
     row.extend(measured.then(|| exclusive.map_or("-".into(), show_size)));
-    row.push(s.read_copies.to_string());
+    row.extend([s.read_copies.to_string(), marks::labels(&s.labels, "-"), marks::protection(s.protected)]);
     row
 }
 
@@ -173,7 +186,7 @@ pub async fn delete(meta: &MetaClient, names: &[SnapshotName], out: &Output) -> 
         let mut lines: Vec<String> = deleted.iter().map(|name| format!("Snapshot {name} is deleted.")).collect();
         lines.extend(kept.iter().map(|s| {
             format!(
-                "{} stays in the state `deleting` until its {} clones are deleted or flattened.",
+                "{} stays in the state `deleting` until its {} clones are purged or flattened.",
                 name_of(s),
                 s.clones
             )

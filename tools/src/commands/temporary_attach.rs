@@ -8,7 +8,7 @@ use crate::limits::DETACH_PATIENCE;
 use crate::signals::Signals;
 use crate::transfer::Job;
 use anyhow::Context;
-use levee_proto::api::{AttachVolume, ByteRange, JobKind, NodeInfo, NodeState, VolumeInfo};
+use levee_proto::api::{AttachVolume, ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, VolumeInfo};
 use std::cell::Cell;
 use std::net::{IpAddr, TcpListener};
 use std::os::unix::fs::FileTypeExt;
@@ -124,7 +124,8 @@ impl Borrow<'_> {
     /// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
     async fn node_here(&self) -> anyhow::Result<Option<String>> {
         for node in self.meta.nodes().await?.into_iter().filter(is_here) {
-            if self.meta.admin(&node).status().await.is_ok() {
+            // A project's token may not ask, and has to rely on the node's state.
+            if self.meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden)) {
                 return Ok(Some(node.name));
             }
         }

@@ -8,12 +8,14 @@ use crate::table::Columns;
 use levee_proto::api::{CreateToken, Principal, TokenInfo};
 use serde_json::json;
 
-const COLUMNS: Columns<'_> = Columns { always: &["NAME", "ROLE", "CREATED", "EXPIRES"], wide: &[] };
+const COLUMNS: Columns<'_> = Columns { always: &["NAME", "ROLE", "PROJECT", "CREATED", "EXPIRES"], wide: &[] };
 
 pub async fn run(command: &Token, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     match command {
         Token::Create { name, role, expires } => {
-            let made = meta.create_token(&CreateToken { name: name.clone(), role: *role, seconds: *expires }).await?;
+            let project = meta.project().map(String::from);
+            let made =
+                meta.create_token(&CreateToken { name: name.clone(), role: *role, project, seconds: *expires }).await?;
             out.note(&format!("Token '{name}' is valid until {}. It is shown only once.", local(made.info.expires_ms)));
             out.result(&made, || made.token.0.clone())
         }
@@ -38,5 +40,6 @@ pub async fn join(meta: &MetaClient, daemon: Principal, seconds: Option<u64>, ou
 }
 
 fn row(token: &TokenInfo) -> Vec<String> {
-    vec![token.name.clone(), token.role.name().into(), local(token.created_ms), local(token.expires_ms)]
+    let project = token.project.clone().unwrap_or("-".into());
+    vec![token.name.clone(), token.role.name().into(), project, local(token.created_ms), local(token.expires_ms)]
 }

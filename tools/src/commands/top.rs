@@ -75,7 +75,7 @@ fn show(load: &ClusterLoad, args: &Top, out: &Output) -> String {
     };
     add(
         "Volumes",
-        &["VOLUME", "NODE", "READS/S", "WRITES/S", "BYTES/S", "P50", "P99", "MOSTLY", "STATE"],
+        &["VOLUME", "NODE", "READS/S", "WRITES/S", "BYTES/S", "P50", "P99", "MOSTLY", "THROTTLED", "STATE"],
         volumes(load),
     );
     add("Chunks", &["VOLUME", "CHUNK", "READS/S", "WRITES/S", "BYTES/S"], chunks(load));
@@ -119,7 +119,8 @@ fn volumes(load: &ClusterLoad) -> Vec<Vec<String>> {
         let mut cells = row([v.volume.clone(), v.node_name.clone()], rates(&v.load));
         let stalled = if v.stalled_ms > 0 { format!(" for {}", show_time(v.stalled_ms / 1000)) } else { String::new() };
         let mostly = v.parts.longest().map_or(String::new(), |(part, share)| format!("{part} {share} %"));
-        cells.extend([micros(v.p50_us), micros(v.p99_us), mostly, format!("{}{stalled}", v.status)]);
+        let throttled = v.throttled.as_ref().map_or("-".into(), |throttled| format!("{} %", throttled.percent));
+        cells.extend([micros(v.p50_us), micros(v.p99_us), mostly, throttled, format!("{}{stalled}", v.status)]);
         cells
     };
     load.volumes.iter().map(line).collect()

@@ -1,6 +1,6 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
-use super::{latency, loss, redundancy, usage};
+use super::{latency, loss, marks, qos, redundancy, usage};
 use crate::cli::{Create, Listing};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -8,8 +8,7 @@ use crate::limits::DETACH_GLANCE;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_proto::api::{
-    CreateVolume, Family, NodeInfo, ParentName, SnapshotInfo, UpdateVolume, VolumeInfo, VolumeLatency, VolumeReport,
-    VolumeUsage,
+    CreateVolume, Family, NodeInfo, ParentName, SnapshotInfo, VolumeInfo, VolumeLatency, VolumeReport, VolumeUsage,
 };
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
@@ -26,7 +25,14 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
     let copies = args.copies.unwrap_or(DEFAULT_COPIES);
     let min_copies = min_copies_for(copies, args.min_copies)?;
     let volume = meta
-        .create_volume(&CreateVolume { name: name.into(), size, copies, min_copies, class: args.class.map(Into::into) })
+        .create_volume(&CreateVolume {
+            name: name.into(),
+            size,
+            copies,
+            min_copies,
+            class: args.class.map(Into::into),
+            options: args.options(),
+        })
         .await?;
     out.result(&volume, || {
         format!("Volume {name} of {} is created; `levee volume attach {name}` serves it.", show_size(volume.size))
@@ -44,7 +50,7 @@ pub fn min_copies_for(copies: u8, wanted: Option<u8>) -> Result<u8, Usage> {
 
 const COLUMNS: Columns<'_> = Columns {
     always: &["VOLUME", "SIZE", "USED", "COPIES", "NODE", "GUEST", "STATE"],
-    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS"],
+    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED"],
 };
 
 /// Images have a list of their own.
@@ -77,23 +83,9 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
         volume.chunks.to_string(),
         volume.snapshots.to_string(),
         volume.parent.as_ref().map_or("-".into(), parent),
-        labels(volume).unwrap_or_else(|| "-".into()),
+        marks::labels(&volume.labels, "-"),
+        marks::protection(volume.protected),
     ]
-}
-
-fn labels(volume: &VolumeInfo) -> Option<String> {
-    let labels: Vec<String> = volume.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
-    (!labels.is_empty()).then(|| labels.join(", "))
-}
-
-pub async fn label(
-    meta: &MetaClient,
-    name: &str,
-    changes: &[(String, Option<String>)],
-    out: &Output,
-) -> anyhow::Result<()> {
-    let volume = meta.update_volume(name, &UpdateVolume { labels: changes.iter().cloned().collect() }).await?;
-    out.result(&volume, || format!("Labels of volume {name}: {}.", labels(&volume).as_deref().unwrap_or("none")))
 }
 
 /// Whether a guest has the volume.
@@ -190,7 +182,10 @@ fn head_of_snapshot(volume: &VolumeInfo) -> Vec<String> {
 fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo], nodes: &[NodeInfo]) -> String {
     let mut lines = if volume.read_only { head_of_snapshot(volume) } else { head(volume, used) };
     lines.extend(volume.job.iter().map(|job| format!("Job         {}, since {}", job.by, local(job.since_ms))));
-    lines.extend(labels(volume).map(|labels| format!("Labels      {labels}")));
+    lines.extend((!volume.labels.is_empty()).then(|| format!("Labels      {}", marks::labels(&volume.labels, ""))));
+    lines.extend(volume.protected.then(|| "Protection  cannot be deleted".into()));
+    lines.extend(volume.encryption.map(|_| "Encryption  AES-256-XTS".into()));
+    lines.extend(qos::lines(volume));
     lines.push(format!("State       {}", volume.status));
     if !snapshots.is_empty() {
         lines.push(snapshot_line(snapshots));
@@ -247,9 +242,9 @@ fn front_end_lines(report: &VolumeReport) -> Vec<String> {
     lines
 }
 
-pub async fn delete(meta: &MetaClient, name: &str, out: &Output) -> anyhow::Result<()> {
-    out.confirm(loss::volumes(meta, &[Family::single(name)])).await?;
-    meta.delete_volume(name).await?;
+pub async fn delete(meta: &MetaClient, name: &str, purge: bool, out: &Output) -> anyhow::Result<()> {
+    out.confirm(loss::volumes(meta, &[Family::single(name)], purge)).await?;
+    meta.delete_volume(name, purge).await?;
     out.result(&json!({ "volume": name, "deleted": true }), || format!("Volume {name} is deleted."))
 }
 

@@ -3,7 +3,7 @@
 use super::plan::{DiskSpec, Host, Plan};
 use crate::login::files::{CA_FILE, TOKEN_FILE};
 use levee_proto::api::Principal;
-use levee_trust::Founder;
+use levee_trust::{Founder, WrappingKey};
 use std::path::PathBuf;
 
 const META_SAMPLE: &str = include_str!("../../../packaging/levee-metad.toml");
@@ -11,6 +11,7 @@ const NODE_SAMPLE: &str = include_str!("../../../packaging/levee-stored.toml");
 pub const META_FILE: &str = "levee-metad.toml";
 pub const NODE_FILE: &str = "levee-stored.toml";
 pub const META_CREDENTIALS: &str = "levee-metad.credentials";
+pub const MASTER_KEY: &str = "levee-metad.key";
 pub const NODE_CREDENTIALS: &str = "levee-stored.credentials";
 /// Where the daemons of an installed host have their files.
 pub const CONFIG_DIR: &str = "/etc/levee";
@@ -36,14 +37,16 @@ impl File {
     }
 }
 
-/// The credentials of all daemons and of the admin, from a new certificate authority.
+/// The credentials of all daemons and of the admin, from a new certificate authority, and a new master key.
 pub fn credentials(plan: &Plan<'_>) -> anyhow::Result<Vec<File>> {
     let (founder, mut files) = (Founder::new()?, Vec::new());
+    let master_key = WrappingKey::generate().text().0 + "\n";
     for host in plan.hosts() {
         let folder = PathBuf::from(&host.name);
         if let Some(id) = host.member {
             let own = founder.credentials(Principal::Meta(id as u64), &[host.address.to_string()])?;
             files.push(File::secret(folder.join(META_CREDENTIALS), own.text().0));
+            files.push(File::secret(folder.join(MASTER_KEY), master_key.clone()));
         }
         if let Some(node) = host.node {
             let own = founder.credentials(Principal::Node(node.name.clone()), &[])?;
@@ -87,7 +90,11 @@ fn meta(plan: &Plan<'_>, host: &Host<'_>, id: usize) -> String {
     let peers: Vec<_> = plan.meta_urls().iter().enumerate().map(|(i, url)| format!("{}={url}", i + 1)).collect();
     let listen = text(&plan.member(host.address).to_string());
     let sample = with_credentials(plan, META_SAMPLE, META_CREDENTIALS);
-    fill(&sample, &[("id", id.to_string()), ("listen", listen), ("peers", list(&peers))])
+    let mut set = vec![("id", id.to_string()), ("listen", listen), ("peers", list(&peers))];
+    if !plan.args.insecure {
+        set.push(("key-provider", list(&[format!("file=file:{CONFIG_DIR}/{MASTER_KEY}")])));
+    }
+    fill(&sample, &set)
 }
 
 /// The sample with the option `credentials` set, or commented out for an open cluster.
@@ -126,7 +133,7 @@ mod tests {
     #[test]
     fn every_value_has_a_place_in_the_samples() {
         for (sample, keys) in [
-            (META_SAMPLE, &["id", "listen", "peers", "credentials"][..]),
+            (META_SAMPLE, &["id", "listen", "peers", "credentials", "key-provider"][..]),
             (NODE_SAMPLE, &["name", "meta", "admin", "data", "disk", "zone", "rack", "credentials"]),
         ] {
             for key in keys {

@@ -1,6 +1,6 @@
 //! The page that says what to do with the files.
 
-use super::files::{META_CREDENTIALS, META_USER, NODE_CREDENTIALS, NODE_USER};
+use super::files::{MASTER_KEY, META_CREDENTIALS, META_USER, NODE_CREDENTIALS, NODE_USER};
 use super::plan::{DiskSpec, Host, Plan, is_device};
 use levee_proto::api::INTERNAL_PORT_OFFSET;
 use std::fmt::Write;
@@ -50,6 +50,8 @@ const SECRETS: &str = "\n## 5. Secrets\n\n\
     Keep `admin.token` in a safe place, and give each person and program a token of its own: see\n\
     `levee token create --help`. The dashboard at each meta server's URL takes the same tokens; browsers and\n\
     Prometheus verify it with `ca.pem`.\n\n\
+    Move one copy of `levee-metad.key` to a safe place outside the cluster, and delete the others here. It is the\n\
+    master key: without it, no encrypted volume can be read.\n\n\
     Delete the `*.credentials` files here, and the copies that you made on the way to the hosts. Those of the meta\n\
     servers contain the key of the cluster's certificate authority. Hosts that are added later join with a token from\n\
     `levee node token` or `levee meta token`.\n";
@@ -63,7 +65,11 @@ fn installation(plan: &Plan<'_>) -> String {
     if plan.args.insecure {
         return text + "levee init check\n```\n\n";
     }
-    for (user, file, what) in [(META_USER, META_CREDENTIALS, "meta server"), (NODE_USER, NODE_CREDENTIALS, "node")] {
+    for (user, file, what) in [
+        (META_USER, META_CREDENTIALS, "meta server"),
+        (META_USER, MASTER_KEY, "meta server"),
+        (NODE_USER, NODE_CREDENTIALS, "node"),
+    ] {
         let _ = writeln!(text, "install -m 0600 -o {user} -t /etc/levee DIRECTORY/{file}    # on a {what}");
     }
     let (api, internal) = (plan.args.meta_port, plan.args.meta_port + INTERNAL_PORT_OFFSET);

@@ -9,7 +9,7 @@ use crate::login::files::{CA_FILE, TOKEN_FILE, pem, read_authorities, write_toke
 use crate::login::given;
 use anyhow::Context;
 use levee_proto::api::{Authority, CertificateState, DaemonSecurity, Secret, SecurityInfo, Trust};
-use levee_trust::{Credentials, Founder, Seed, Token, write_private};
+use levee_trust::{Credentials, Founder, Seed, Token, WrappingKey, write_private};
 
 /// Whether the cluster has no authority yet. The token is written last, so an interrupted [`found`] is repeated.
 pub fn is_new(layout: &Layout, file: &ClusterFile) -> bool {
@@ -26,6 +26,14 @@ pub fn found(layout: &Layout, daemons: &[Daemon]) -> anyhow::Result<()> {
         write_seed(layout, daemon, &founder.credentials(daemon.principal(), hosts)?.text())?;
     }
     save(layout, &founder.admin.text(), &[founder.founding.authority])
+}
+
+/// Creates the master key of encrypted volumes, unless there is one.
+pub fn ensure_master_key(layout: &Layout) -> anyhow::Result<()> {
+    if !layout.master_key().try_exists()? {
+        write_private(&layout.master_key(), &WrappingKey::generate().text().0).context("cannot write a master key")?;
+    }
+    Ok(())
 }
 
 /// Writes the files with which commands use the cluster.

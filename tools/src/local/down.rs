@@ -171,7 +171,8 @@ fn destroy(layout: &Layout, file: &ClusterFile, out: &Output) -> anyhow::Result<
         remove_tree(&folder)?;
     }
     let credentials = [TOKEN_FILE, CA_FILE, PROGRESS_FILE].map(|name| layout.root.join(name));
-    for path in credentials.into_iter().filter(|path| path.exists()).chain([layout.cluster_file()]) {
+    let secrets = credentials.into_iter().chain([layout.master_key()]);
+    for path in secrets.filter(|path| path.exists()).chain([layout.cluster_file()]) {
         std::fs::remove_file(&path).with_context(|| format!("cannot delete {}", path.display()))?;
     }
     match std::fs::remove_dir(&layout.root) {

@@ -61,6 +61,11 @@ impl Layout {
         std::fs::create_dir_all(&state).with_context(|| format!("cannot create {}", state.display()))
     }
 
+    /// The file of the meta servers' key provider.
+    pub fn master_key(&self) -> PathBuf {
+        self.root.join("master.key")
+    }
+
     /// The file for a daemon's option `--credentials`.
     pub fn seed(&self, daemon: &str) -> PathBuf {
         self.state(daemon).join("first.credentials")

@@ -150,6 +150,7 @@ fn meta_daemon(meta: &Meta, file: &ClusterFile, binaries: &Binaries, layout: &La
     let mut args: Vec<OsString> = ["--id".into(), meta.id.to_string().into()].into();
     args.extend(["--listen".into(), meta.listen().into()]);
     args.extend(["--dir".into(), layout.state(&meta.name).into()]);
+    args.extend(["--key-provider".into(), format!("file=file:{}", layout.master_key().display()).into()]);
     if file.metas.len() > 1 {
         let peers: Vec<_> = file.metas.iter().map(|peer| format!("{}={}", peer.id, file.url(&peer.listen()))).collect();
         args.extend(["--peers".into(), peers.join(",").into()]);

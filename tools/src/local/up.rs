@@ -136,6 +136,7 @@ async fn bring_up(
         bar.set_message(format!("formatting {}", disk.display()));
         disks::format(disk, &file, &binaries).await?;
     }
+    credentials::ensure_master_key(layout)?;
     let is_new = file.secured && credentials::is_new(layout, &file);
     if is_new {
         credentials::found(layout, &plan::daemons(&file, &binaries, layout))?;

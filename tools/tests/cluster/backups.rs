@@ -14,12 +14,14 @@ fn content(cluster: &Cluster, volume: &str, dir: &Path) -> Vec<u8> {
     std::fs::read(path).unwrap()
 }
 
-/// Its own old backups and snapshots go, others stay.
+/// Its own old backups and snapshots go, also those under a former name of the volume; others stay.
 fn run_by_timer(cluster: &Cluster, backup: impl Fn(&[&str]) -> Value) {
     cluster.ok(&["snapshot", "create", "vol@backup-2020-01-01-0300"]);
-    backup(&["create", "vol@backup-2020-01-01-0300"]);
+    cluster.ok(&["volume", "rename", "vol", "was"]);
+    backup(&["create", "was@backup-2020-01-01-0300"]);
+    cluster.ok(&["volume", "rename", "was", "vol"]);
     let ran = backup(&["run", "vol", "--keep-last", "1"]);
-    assert_eq!((&ran["backups"][0]["since"], &ran["failed"]), (&"vol@backup-2020-01-01-0300".into(), &json!([])));
+    assert_eq!((&ran["backups"][0]["since"], &ran["failed"]), (&"was@backup-2020-01-01-0300".into(), &json!([])));
     let names = |list: Value| list.as_array().unwrap().iter().map(|b| b["name"].clone()).collect::<Vec<_>>();
     let made = ran["backups"][0]["name"].clone();
     assert_eq!(names(backup(&["list"])), [json!("vol@tuesday"), json!("vol@wednesday"), made.clone()]);

@@ -24,7 +24,7 @@ fn delete_all(cluster: &Cluster, golden: &[u8], before: u64) {
     cluster.attach("desk-7", "node-2");
     let line = cluster.refused(&["volume", "delete", "desk-7"], 1);
     assert!(line.contains("attached to node 'node-2'") && line.contains("detach it first"), "{line}");
-    let ran = cluster.run(&["volume", "delete", "desk", "--count", "50"]).expect(1);
+    let ran = cluster.run(&["volume", "delete", "desk", "--count", "50", "--purge"]).expect(1);
     let said = ran.json();
     assert_eq!((&said["deleted"], &said["refused"][0]["volume"]), (&json!(49), &json!("desk-7")), "{said}");
     cluster.ok(&["volume", "detach", "desk-7"]);
@@ -34,7 +34,7 @@ fn delete_all(cluster: &Cluster, golden: &[u8], before: u64) {
     let line = cluster.refused(&["volume", "delete", "golden"], 1);
     assert!(line.contains("snapshot 'v1':") && line.contains("levee snapshot delete"), "{line}");
     assert!(exported(cluster, "desk-7") == golden);
-    cluster.ok(&["volume", "delete", "desk-7"]);
+    cluster.ok(&["volume", "delete", "desk-7", "--purge"]);
     cluster.ok(&["snapshot", "delete", "golden@v1"]);
     cluster.until("the clones' space comes back", |c| (used(c) < before + MIB).then_some(()));
 }
@@ -138,7 +138,7 @@ fn parents_stay_for_clones_until_these_are_gone_or_flattened() {
     assert_eq!(kept["kept_for_clones"][0]["state"], "deleting", "{kept}");
     let line = cluster.refused(&["volume", "create", "d", "--from", "a@s"], 1);
     assert!(line.contains("snapshot a@s was deleted") && line.contains("1 clone"), "{line}");
-    cluster.ok(&["volume", "delete", "a"]);
+    cluster.ok(&["volume", "delete", "a", "--purge"]);
     cluster.create("a", &["--size", "16M"]);
     assert_eq!(cluster.volume("b")["parent"]["volume"], Value::Null);
     assert!(exported(&cluster, "b") == b && exported(&cluster, "c") == c);
@@ -156,10 +156,10 @@ fn parents_stay_for_clones_until_these_are_gone_or_flattened() {
     cluster.ok(&["volume", "flatten", "b", "--timeout", "60s"]);
     assert!(exported(&cluster, "b") == b && exported(&cluster, "c") == c);
     cluster.verify_equal("b");
-    cluster.ok(&["volume", "delete", "b"]);
+    cluster.ok(&["volume", "delete", "b", "--purge"]);
     cluster.until("what a had comes back", |c| (used(c) + 3 * 8 * MIB <= with_a).then_some(()));
     assert!(exported(&cluster, "c") == c);
-    cluster.ok(&["volume", "delete", "c"]);
+    cluster.ok(&["volume", "delete", "c", "--purge"]);
     cluster.until("nothing is left", |c| (used(c) == 0).then_some(()));
     assert_eq!(a.len() as u64, 32 * MIB);
 }

@@ -32,7 +32,7 @@ fn many_clones_have_more_copies_to_read_and_give_them_back() {
     cluster.kill("node-2");
     assert!(exported(&cluster, "desk-4") == golden);
     cluster.up();
-    cluster.ok(&["volume", "delete", "desk", "--count", "64"]);
+    cluster.ok(&["volume", "delete", "desk", "--count", "64", "--purge"]);
     cluster.until("the space comes back", |c| (used(c) <= before).then_some(()));
     assert_eq!(snapshot(&cluster, "golden", "v1").unwrap()["read_copies"], 3);
 }

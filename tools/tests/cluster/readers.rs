@@ -99,6 +99,6 @@ fn a_snapshot_is_read_while_its_volume_is_written() {
     guest.close();
     cluster.verify_equal("vol");
     cluster.ok(&["volume", "detach", "vol"]);
-    cluster.ok(&["volume", "delete", "vol"]);
+    cluster.ok(&["volume", "delete", "vol", "--purge"]);
     cluster.until("nothing is left", |c| (used(c) == 0).then_some(()));
 }

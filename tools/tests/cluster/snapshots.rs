@@ -21,7 +21,7 @@ pub fn exported(cluster: &Cluster, volume: &str) -> Vec<u8> {
 pub fn held(cluster: &Cluster, snapshot: &str) -> Vec<u8> {
     cluster.create("look", &["--from", snapshot]);
     let bytes = exported(cluster, "look");
-    cluster.ok(&["volume", "delete", "look"]);
+    cluster.ok(&["volume", "delete", "look", "--purge"]);
     bytes
 }
 
@@ -105,7 +105,7 @@ fn snapshots_under_load_each_show_one_moment() {
     cluster.until("all space comes back", |c| (used(c) < COPIES * (REACH + MIB)).then_some(()));
     last.check(&exported(&cluster, "vol"));
     assert_eq!(cluster.ok(&["snapshot", "list", "vol"]), serde_json::json!([]));
-    cluster.ok(&["volume", "delete", "vol"]);
+    cluster.ok(&["volume", "delete", "vol", "--purge"]);
     cluster.until("nothing is left", |c| (used(c) == 0).then_some(()));
 }
 
@@ -257,5 +257,5 @@ fn what_cannot_be_done_with_snapshots_is_said() {
     let both = cluster.ok(&["snapshot", "create", "twin@both", "vol@both"]);
     assert!(both["snapshots"].as_array().unwrap().iter().all(|s: &Value| s["state"] == "done"), "{both}");
     cluster.ok(&["snapshot", "delete", "vol@empty", "vol@both"]);
-    cluster.ok(&["volume", "delete", "vol"]);
+    cluster.ok(&["volume", "delete", "vol", "--purge"]);
 }

@@ -85,6 +85,7 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     assert_eq!(guest.in_flight(), 1);
 
     cluster.ok(&["volume", "detach", "old"]);
+    // It goes to the trash, which gives way to the waiting write.
     cluster.ok(&["volume", "delete", "old"]);
     guest.finish();
     guest.check(0, REQUEST as u64);
@@ -96,6 +97,6 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     guest.close();
 
     cluster.ok(&["volume", "detach", "new"]);
-    cluster.ok(&["volume", "delete", "new"]);
+    cluster.ok(&["volume", "delete", "new", "--purge"]);
     cluster.until("all space is given back", |c| (used(c) == 0).then_some(()));
 }

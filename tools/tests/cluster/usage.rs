@@ -80,7 +80,7 @@ fn volumes_snapshots_and_clones_say_what_they_take_up() {
     assert_eq!(exclusive(&cluster, "vol"), [Some(4)], "2 that were overwritten, 1 more since `b` is gone, 1 discarded");
     cluster.ok(&["snapshot", "delete", "vol@a"]);
     assert_eq!(snapshot(&cluster, "vol", "a").unwrap()["exclusive"], json!(4 * MIB));
-    cluster.ok(&["volume", "delete", "clone"]);
+    cluster.ok(&["volume", "delete", "clone", "--purge"]);
     cluster.until("nothing but the head is left", |c| (figures(c, "vol") == [6, 6, 0, 6]).then_some(()));
     guest.close();
 }

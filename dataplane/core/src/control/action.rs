@@ -94,6 +94,11 @@ impl Open {
         if let Err(why) = gateway::check(opened) {
             return refuse(Some(epoch), format!("the meta server's description is refused: {why}"));
         }
+        let is_repair_only = self.want.repair && !opened.versions.flatten;
+        if let Some(encryption) = opened.encryption.as_ref().filter(|e| !e.has_keys() && !is_repair_only) {
+            let why = encryption.problem.as_deref().unwrap_or("the meta server has not sent its keys");
+            return refuse(Some(epoch), why.into());
+        }
         let (attachment, versions) = (self.want.attachment, opened.versions.number);
         Ok(Serving { attachment, epoch, versions, stopped: false })
     }

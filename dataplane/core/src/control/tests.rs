@@ -43,6 +43,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         sealed: Version(0),
         parent: None,
         restore: None,
+        encryption: None,
         versions,
         read_only: false,
     }

@@ -6,6 +6,7 @@ mod changes;
 mod clones;
 mod corruption;
 mod damage;
+mod encryption;
 mod epochs;
 mod frees;
 mod groups;

@@ -296,6 +296,8 @@ proptest! {
     #[test]
     fn every_version_is_what_a_plain_model_says(seed in 1..u64::MAX, ops in proptest::collection::vec(op(), 1..70)) {
         told(seed, 3, 2, |world| async move {
+            // All volumes are encrypted, or only the clones, or none.
+            world.encrypt_from(VolumeId([1, 2, u64::MAX][(seed % 3) as usize]));
             let mut story = Story::begin(world);
             for op in &ops {
                 story.step(op).await;

@@ -11,7 +11,7 @@ use levee_core::gateway::{Gateway, Options};
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
 use levee_core::store::{self, Shard};
-use levee_proto::api::{ChunkInfo, DiskState, RestoreSource, VolumeVersions};
+use levee_proto::api::{ChunkInfo, DiskState, OpenedVolume, RestoreSource, VolumeVersions};
 use levee_proto::wire::{Request, Status};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, Version, View, VolumeId};
 use levee_testing::{CrashStyle, MemDisk, TestRng, TestRuntime};
@@ -149,6 +149,8 @@ struct Inner {
     /// Replicas of which a fenced disk tells them at a time.
     page: Cell<u32>,
     pub backup: RefCell<Backup>,
+    /// This volume and all later ones are encrypted.
+    encrypted_from: Cell<VolumeId>,
     /// The newest of each volume.
     gateways: RefCell<BTreeMap<VolumeId, TestGateway>>,
 }
@@ -182,6 +184,7 @@ impl World {
             shared: RefCell::default(),
             page: Cell::new(PAGE),
             backup: RefCell::default(),
+            encrypted_from: Cell::new(VolumeId(u64::MAX)),
             gateways: RefCell::default(),
         }));
         for n in 1..=nodes {
@@ -322,18 +325,18 @@ impl World {
 
     /// Attaches any volume.
     pub fn attach_volume(&self, id: VolumeId) -> (TestGateway, u64) {
-        self.attach_with(id, Options::default())
+        self.attach_with(self.opened(id), Options::default())
     }
 
     /// As the cluster opens a volume that nobody uses.
     pub fn attach_unused(&self) -> TestGateway {
-        self.attach_with(VOLUME, Options { scrub_at_once: true, ..Options::default() }).0
+        self.attach_with(self.opened(VOLUME), Options { scrub_at_once: true, ..Options::default() }).0
     }
 
-    fn attach_with(&self, id: VolumeId, options: Options) -> (TestGateway, u64) {
+    pub fn attach_with(&self, opened: OpenedVolume, options: Options) -> (TestGateway, u64) {
         let number = self.0.next_gateway.get();
         self.0.next_gateway.set(number + 1);
-        let opened = self.opened(id);
+        let id = opened.id;
         levee_core::gateway::check(&opened).unwrap();
         let shared = self.0.shared.borrow().clone();
         let links = TestLinks { world: self.clone(), gateway: number, volume: id, epoch: opened.epoch, shared };

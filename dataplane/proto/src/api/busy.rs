@@ -1,5 +1,6 @@
 //! Who works most: the load of the whole cluster in one answer, and how that of volumes went on.
 
+use super::qos::Throttled;
 use super::{ChunkLoad, DiskLoad, DiskState, Load, NodeState, Parts};
 use crate::ids::*;
 use serde::{Deserialize, Serialize};
@@ -66,6 +67,9 @@ pub struct BusyVolume {
     /// As [`VolumeInfo::status`](super::VolumeInfo::status).
     #[serde(default)]
     pub status: String,
+    /// Present once an I/O limit has delayed a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttled: Option<Box<Throttled>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

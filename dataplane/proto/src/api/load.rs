@@ -2,6 +2,7 @@
 //! heartbeat.
 
 use super::Parts;
+use super::qos::Throttled;
 use crate::ids::*;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -67,6 +68,9 @@ pub struct VolumeLoad {
     /// Its busiest chunks, the busiest first; at most [`MAX_HOT_CHUNKS`].
     #[serde(default)]
     pub hot: Vec<ChunkLoad>,
+    /// Present once an I/O limit has delayed a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttled: Option<Box<Throttled>>,
 }
 
 /// The load of one chunk.

@@ -19,6 +19,8 @@ pub enum ProblemKind {
     Exists,
     /// The resource is in the wrong state: attached, detached, in use (409).
     Conflict,
+    /// A project's quota does not allow it (409).
+    OverQuota,
     /// A newer epoch or incarnation exists: the caller must stop (409).
     Fenced,
     /// Not enough nodes, disks or space (507).
@@ -39,7 +41,7 @@ impl ProblemKind {
             ProblemKind::Unauthenticated => 401,
             ProblemKind::Forbidden => 403,
             ProblemKind::NotFound => 404,
-            ProblemKind::Exists | ProblemKind::Conflict | ProblemKind::Fenced => 409,
+            ProblemKind::Exists | ProblemKind::Conflict | ProblemKind::OverQuota | ProblemKind::Fenced => 409,
             ProblemKind::NoSpace => 507,
             ProblemKind::Unavailable => 503,
             ProblemKind::TooMany => 429,
@@ -71,6 +73,7 @@ impl Problem {
             ProblemKind::Exists => "Already exists",
             ProblemKind::Conflict => "Wrong state",
             ProblemKind::Fenced => "Fenced",
+            ProblemKind::OverQuota => "Quota exceeded",
             ProblemKind::NoSpace => "Not enough space",
             ProblemKind::Unavailable => "Unavailable",
             ProblemKind::TooMany => "Too many requests",

@@ -1,6 +1,7 @@
 //! What daemons report with every heartbeat.
 
 use super::load::{DiskLoad, LinkReport, VolumeLoad};
+use super::qos::{IoDemand, IoShare};
 use super::versions::ByteRange;
 use crate::ids::{ChunkId, DiskId, Epoch, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,9 @@ pub struct Heartbeat {
     /// The last one: the daemon was asked to stop, and does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopping: bool,
+    /// One for each served volume that has I/O limits.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub demands: Vec<IoDemand>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -190,6 +194,9 @@ pub struct HeartbeatAck {
     /// Whoever leads now has not heard of the node's volumes: the next heartbeat is to name them all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tell_all: bool,
+    /// A volume that is not named keeps the share that it has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Vec<IoShare>,
 }
 
 /// A storage daemon about itself.

@@ -9,6 +9,7 @@
 //! | `POST /v1/schedules/{name}/backups` | [`BackupReport`] | [`ScheduleInfo`] |
 
 use super::MAX_NAME;
+use super::scope::plain_name;
 use crate::units::utc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -111,12 +112,12 @@ impl ScheduleInfo {
 pub fn stamped(name: &str, at_ms: u64) -> String {
     let time = utc(at_ms);
     let stamp = time.chars().take(16).filter(|c| *c != ':').map(|c| if c == ' ' { '-' } else { c });
-    format!("{name}-{}", stamp.collect::<String>())
+    format!("{}-{}", plain_name(name), stamp.collect::<String>())
 }
 
 /// Whether something was named by [`stamped`] for `name`.
 pub fn is_stamped(text: &str, name: &str) -> bool {
-    let stamp = text.strip_prefix(name).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
+    let stamp = text.strip_prefix(plain_name(name)).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
     let fits = |(c, form): (char, char)| if form == '0' { c.is_ascii_digit() } else { c == form };
     stamp.len() == STAMP.len() && stamp.chars().zip(STAMP.chars()).all(fits)
 }

@@ -37,6 +37,9 @@ pub struct CreateToken {
     /// Identifies it in lists and in the audit log.
     pub name: String,
     pub role: Role,
+    /// The only project that the role applies to; absent: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     /// How long it is valid; the default is 90 days, the limit ten years.
     #[serde(default)]
     pub seconds: Option<u64>,
@@ -47,6 +50,9 @@ pub struct CreateToken {
 pub struct TokenInfo {
     pub name: String,
     pub role: Role,
+    /// The only project that the role applies to; absent: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
     #[serde(rename = "created", with = "super::rfc3339")]
     #[schema(value_type = String, format = DateTime)]
     pub created_ms: u64,
@@ -69,4 +75,7 @@ pub struct Session {
     /// `token/NAME`, `oidc/SUBJECT`, or `anonymous` in an open cluster.
     pub name: String,
     pub role: Role,
+    /// The only project that the role applies to; absent: the whole cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
 }

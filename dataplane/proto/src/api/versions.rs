@@ -1,10 +1,13 @@
 //! Snapshots, clones, rollback and resizing, in the API's terms.
 
 use super::ChunkInfo;
+use super::options::VolumeOptions;
+use super::qos::VolumeQos;
 use crate::ids::*;
 use crate::units::Geometry;
 use crate::view::View;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -48,6 +51,12 @@ pub struct SnapshotInfo {
     /// Present if the snapshot is an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageInfo>,
+    /// Keys and values chosen by the user.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Deletion is refused while this is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protected: bool,
 }
 
 /// The name of the snapshot that makes an image of a volume.
@@ -78,7 +87,7 @@ impl SnapshotName {
     /// `VOLUME@NAME`; `None`: it is something else, such as the name of a volume.
     pub fn parse(text: &str) -> Option<SnapshotName> {
         let (volume, snapshot) = text.split_once('@')?;
-        let valid = super::is_valid_name(volume) && super::is_valid_name(snapshot);
+        let valid = super::is_valid_full_name(volume) && super::is_valid_name(snapshot);
         valid.then(|| SnapshotName { volume: volume.into(), snapshot: snapshot.into() })
     }
 }
@@ -90,13 +99,19 @@ impl std::fmt::Display for SnapshotName {
 }
 
 /// Takes snapshots of one or several volumes: all are recorded in one commit, or none.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreateSnapshots {
     /// At most 64, each of a different volume.
     pub snapshots: Vec<SnapshotName>,
     /// Makes images of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageInfo>,
+    /// Keys and values chosen by the user.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Deletion is refused while this is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protected: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -139,6 +154,8 @@ pub struct CreateClones {
     /// is read is fetched first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<RestoreSource>,
+    #[serde(default, skip_serializing_if = "VolumeOptions::is_default")]
+    pub options: VolumeOptions,
 }
 
 /// A backup that can be read while volumes that begin with it are in use.
@@ -338,6 +355,9 @@ pub struct VolumeVersions {
     /// ([`Moved`]): other volumes of a group may still be written at the versions that are to be frozen.
     #[serde(default)]
     pub hold: Option<Version>,
+    /// Its type and its I/O limits, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<Box<VolumeQos>>,
 }
 
 /// Asks a volume's gateway what differs between a snapshot of it and another one, or the volume as it is.

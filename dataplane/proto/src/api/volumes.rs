@@ -1,7 +1,10 @@
 //! Volumes: creating, attaching and opening them.
 
 use super::chunks::ChunkInfo;
+use super::encryption::{DataKey, Encryption};
 use super::jobs::VolumeJob;
+use super::options::VolumeOptions;
+use super::qos::VolumeQos;
 use super::report::VolumeReport;
 use super::topology::DiskClass;
 use super::versions::{ParentInfo, ParentName, RestoreSource, VolumeVersions};
@@ -27,6 +30,8 @@ pub struct CreateVolume {
     /// Restricts the volume to disks of this class.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<DiskClass>,
+    #[serde(default, skip_serializing_if = "VolumeOptions::is_default")]
+    pub options: VolumeOptions,
 }
 
 fn default_copies() -> u8 {
@@ -36,11 +41,22 @@ fn default_min_copies() -> u8 {
     2
 }
 
-/// Changes a volume.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// Changes a volume or a snapshot.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpdateVolume {
     /// Labels to set; null removes a label, and others are unchanged. Keys and values follow the rules for names.
+    #[serde(default)]
     pub labels: BTreeMap<String, Option<String>>,
+    /// Turns deletion protection on or off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protected: Option<bool>,
+}
+
+/// Renames a volume or a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Rename {
+    /// The new name. A volume stays in its project, and a snapshot with its volume.
+    pub name: String,
 }
 
 /// Where a volume is attached.
@@ -98,9 +114,18 @@ pub struct VolumeInfo {
     /// Keys and values chosen by the user.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Absent if it is not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Human-readable summary of its state, as lists show it.
     #[serde(default)]
     pub status: String,
+    /// Deletion is refused while this is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protected: bool,
+    /// Its type and its I/O limits, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<Box<VolumeQos>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -149,7 +174,48 @@ pub struct OpenedVolume {
     /// As of the commit of `epoch`; says the same of versions, views and size.
     #[serde(default)]
     pub versions: VolumeVersions,
+    /// Present if it or an ancestor is encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Box<OpenedEncryption>>,
     /// A snapshot that is attached for reading: all of it is the parent's, and chunks are refused.
     #[serde(default)]
     pub read_only: bool,
+}
+
+/// What a gateway has to encrypt and decrypt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OpenedEncryption {
+    /// Those of the volume and its ancestors that are encrypted.
+    pub volumes: Vec<VolumeId>,
+    /// Their keys in the same order, which the leader adds after the commit. A gateway that only repairs gets none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub keys: Vec<DataKey>,
+    /// Why keys are missing although the gateway needs them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+impl OpenedEncryption {
+    pub fn has_keys(&self) -> bool {
+        self.keys.len() == self.volumes.len()
+    }
+}
+
+/// The answer to an open. An encrypted volume has a shape that older daemons cannot parse: they would ignore a new
+/// field, and serve the volume without encryption.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(untagged)]
+pub enum OpenAnswer {
+    Plain(OpenedVolume),
+    Encrypted { encrypted: OpenedVolume },
+}
+
+impl From<OpenedVolume> for OpenAnswer {
+    fn from(volume: OpenedVolume) -> OpenAnswer {
+        if volume.encryption.is_some() {
+            OpenAnswer::Encrypted { encrypted: volume }
+        } else {
+            OpenAnswer::Plain(volume)
+        }
+    }
 }

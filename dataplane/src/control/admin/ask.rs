@@ -3,7 +3,9 @@
 use crate::core::Examine;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use levee_proto::api::{AddDisk, AddedDisk, DaemonStatus, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize};
+use levee_proto::api::{
+    AddDisk, AddedDisk, DaemonStatus, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize,
+};
 use levee_proto::{ChunkId, DiskId};
 use tokio::sync::{mpsc, oneshot};
 
@@ -14,6 +16,7 @@ const QUEUE: usize = 32;
 pub enum Ask {
     Status(oneshot::Sender<DaemonStatus>),
     Metrics(oneshot::Sender<String>),
+    Io(oneshot::Sender<NodeIo>),
     /// Answers whether the volume is served here.
     Examine {
         volume: String,

@@ -6,7 +6,7 @@ use crate::disks::ShardReport;
 use crate::stats::{IoSnapshot, KINDS};
 use crate::volume::VolumeStatus;
 use levee_core::shared::SharedReport;
-use levee_proto::api::{ChunkLoad, LinkReport, VolumeLoad};
+use levee_proto::api::{ChunkLoad, LinkReport, MEASURE_NAMES, Throttled, VolumeLoad};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::path::PathBuf;
@@ -19,6 +19,7 @@ pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: Share
     parts(&mut out, &volumes);
     copies(&mut out, &volumes);
     load(&mut out, &volumes);
+    limits(&mut out, &volumes);
     disks(&mut out, paths, cores, failed);
     shards(&mut out, paths, cores);
     links(&mut out, &seen(cores));
@@ -130,6 +131,22 @@ fn copies(out: &mut Text, volumes: &[&VolumeStatus]) {
     for (name, help, value) in counters {
         out.counter(&format!("levee_volume_{name}_total"), help, of(value));
     }
+}
+
+fn limits(out: &mut Text, volumes: &[&VolumeStatus]) {
+    let of = |value: fn(&Throttled) -> f64| {
+        volumes.iter().map(move |v| (volume_label(v), v.report.load.throttled.as_deref().map_or(0.0, value)))
+    };
+    let help = "Guest requests that an I/O limit delayed.";
+    out.counter("levee_volume_throttled_requests_total", help, of(|t| t.requests as f64));
+    let help = "Time during which at least one request waited for an I/O limit.";
+    out.counter("levee_volume_throttled_seconds_total", help, of(|t| t.total_ms as f64 / 1e3));
+    let rates = volumes.iter().flat_map(|v| {
+        let sample =
+            move |(name, rate): (&str, Option<u64>)| Some((format!("{},measure=\"{name}\"", volume_label(v)), rate?));
+        MEASURE_NAMES.into_iter().zip(v.limits.each()).filter_map(sample)
+    });
+    out.gauge("levee_volume_io_limit", "Requests or bytes per second that a volume may sustain now.", rates);
 }
 
 type Paths = BTreeMap<usize, PathBuf>;
@@ -284,7 +301,12 @@ mod tests {
             shards: vec![shard(number, number == 0)],
         };
         let cores: Vec<_> = (0..2)
-            .map(|n| CoreReport { volumes: vec![], disks: BTreeMap::from([(0, share(n))]), links: vec![] })
+            .map(|n| CoreReport {
+                volumes: vec![],
+                io: BTreeMap::new(),
+                disks: BTreeMap::from([(0, share(n))]),
+                links: vec![],
+            })
             .collect();
         let mut out = Text::default();
         let paths = BTreeMap::from([(0, PathBuf::from("/d"))]);

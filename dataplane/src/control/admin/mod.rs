@@ -21,7 +21,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use levee_core::shared::SharedBlocks;
-use levee_proto::api::{DaemonStatus, DiffVolume, ProblemKind, VolumeLatency};
+use levee_proto::api::{DaemonStatus, DiffVolume, NodeIo, ProblemKind, VolumeLatency};
 use levee_trust::tls::ClientCertificate;
 use serde::Serialize;
 use std::future::Future;
@@ -48,6 +48,7 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
     let (asks, questions) = ask::channel();
     let router = Router::new()
         .route("/v1/status", get(status))
+        .route("/v1/io", get(io))
         .route("/v1/volumes/{name}/verify", post(verify))
         .route("/v1/volumes/{name}/scrub", post(scrub))
         .route("/v1/volumes/{name}/diff", post(diff))
@@ -85,6 +86,9 @@ async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
             Ask::Status(answer) => {
                 let _ = answer.send(admin.reporter.status().await);
             }
+            Ask::Io(answer) => {
+                let _ = answer.send(admin.io().await);
+            }
             Ask::Metrics(answer) => {
                 let _ = answer.send(admin.metrics().await);
             }
@@ -107,6 +111,14 @@ async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
 }
 
 impl Admin {
+    async fn io(&self) -> NodeIo {
+        let mut io = NodeIo { incarnation: self.node.incarnation, projects: Default::default() };
+        for (project, totals) in self.node.cores.report().await.into_iter().flat_map(|core| core.io) {
+            *io.projects.entry(project).or_default() += totals;
+        }
+        io
+    }
+
     async fn metrics(&self) -> String {
         let cores = self.node.cores.report().await;
         let failed: Vec<bool> = self.reporter.disk_usage(&cores).iter().map(|disk| disk.failed.is_some()).collect();
@@ -127,6 +139,10 @@ impl Admin {
 
 async fn status(State(asks): State<Asks>) -> Result<axum::Json<DaemonStatus>, Response> {
     ask(&asks, Ask::Status).await.map(axum::Json)
+}
+
+async fn io(State(asks): State<Asks>) -> Result<axum::Json<NodeIo>, Response> {
+    ask(&asks, Ask::Io).await.map(axum::Json)
 }
 
 async fn show_metrics(State(asks): State<Asks>) -> Result<Response, Response> {

@@ -13,10 +13,11 @@ use crate::error::NotTheNode;
 use crate::links::merge;
 use levee_client::heartbeats::{News, Told};
 use levee_proto::NodeId;
-use levee_proto::api::{DaemonStatus, Heartbeat, LinkReport, ReplicaRef, VolumeReport};
+use levee_proto::api::{DaemonStatus, Heartbeat, IoDemand, LinkReport, ReplicaRef, VolumeReport};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::warn;
 
@@ -57,10 +58,11 @@ impl Reporter {
             let deleted = controller.borrow().deletes_to_confirm();
             let cores = self.node.cores.report().await;
             let links = seen(&cores);
+            let demands: Vec<_> = cores.iter().flat_map(|core| &core.volumes).filter_map(|v| v.demand).collect();
             self.follower.notice_stopped(&cores);
             let status = self.status_of(cores);
             self.share_background_rate(&status.volumes).await;
-            let pause = match self.tell(status, &deleted, links).await {
+            let pause = match self.tell(status, &deleted, links, &demands).await {
                 Ok(is_enough) => {
                     controller.borrow_mut().confirmed(&deleted);
                     if is_enough { HEARTBEAT } else { Duration::ZERO }
@@ -95,14 +97,29 @@ impl Reporter {
         status: DaemonStatus,
         deleted: &[ReplicaRef],
         links: Vec<LinkReport>,
+        demands: &[IoDemand],
     ) -> Result<bool, MetaError> {
         let (incarnation, disks, held) = (self.node.incarnation, status.disks, self.registration.locks());
         let news = self.told.borrow().news(status.volumes, Instant::now());
         for News { only_news, volumes, gone } in news {
             let (disks, deleted, links, locks) = (disks.clone(), deleted.to_vec(), links.clone(), held.clone());
-            let beat =
-                Heartbeat { incarnation, disks, volumes, only_news, gone, deleted, links, locks, stopping: false };
-            let answer = self.node.meta.heartbeat(self.node.id(), &beat).await?;
+            let beat = Heartbeat {
+                incarnation,
+                disks,
+                volumes,
+                only_news,
+                gone,
+                deleted,
+                links,
+                locks,
+                stopping: false,
+                demands: demands.to_vec(),
+            };
+            let mut answer = self.node.meta.heartbeat(self.node.id(), &beat).await?;
+            if !answer.shares.is_empty() {
+                let shares = Arc::new(std::mem::take(&mut answer.shares));
+                self.node.cores.tell_all(|| Command::Shares(shares.clone())).await;
+            }
             if !self.told.borrow_mut().answered(beat, &answer, Instant::now()) {
                 return Ok(false);
             }

@@ -163,7 +163,7 @@ async fn heartbeat(
         beat.volumes.extend(before.volumes.into_iter().filter(|v| !named.contains(&v.volume)));
     }
     told.heartbeat = Some(beat);
-    Ok(Json(HeartbeatAck { revision: 1, tell_all: false }))
+    Ok(Json(HeartbeatAck { revision: 1, tell_all: false, shares: vec![] }))
 }
 
 async fn intent(State(told): State<Shared>) -> Json<Intent> {

@@ -152,14 +152,6 @@ impl State {
         self.reattach(id);
     }
 
-    /// Whoever serves the volume is to do so again, with another epoch.
-    pub(crate) fn reattach(&mut self, id: VolumeId) {
-        let attachment = self.tables.volumes.get(&id).and_then(|volume| volume.attachment.clone());
-        if let Some(attachment) = attachment {
-            self.set_attachment(id, attachment.node, attachment.repair);
-        }
-    }
-
     /// A node that comes while volumes wait is waited for as well.
     pub(crate) fn await_node(&mut self, node: NodeId) {
         let recovery = &mut self.tables.recovery;

@@ -110,6 +110,13 @@ pub struct OnVolume<R> {
     pub request: R,
 }
 
+/// A request about a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OnSnapshot<R> {
+    pub name: SnapshotName,
+    pub request: R,
+}
+
 /// A request about a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OnNode<R> {

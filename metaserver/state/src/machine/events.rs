@@ -5,7 +5,7 @@
 
 use crate::limits::MAX_EVENTS;
 use crate::machine::state::State;
-use levee_proto::api::{Event, EventKind, EventPage, Severity};
+use levee_proto::api::{Event, EventKind, EventPage, Scope, Severity};
 
 impl State {
     pub(crate) fn note(
@@ -32,15 +32,22 @@ impl State {
 
     /// At most `limit` events after the one with this number.
     pub fn events_after(&self, after: u64, limit: usize) -> EventPage {
+        self.events_in(Scope::CLUSTER, after, limit)
+    }
+
+    /// The same within a scope.
+    pub fn events_in(&self, scope: Scope<'_>, after: u64, limit: usize) -> EventPage {
         let events = &self.tables.events;
         let skip = usize::try_from(after.saturating_add(1).saturating_sub(events.oldest())).unwrap_or(usize::MAX);
-        let page: Vec<Event> = events.kept.iter().skip(skip).take(limit).cloned().collect();
+        let later = events.kept.iter().skip(skip).filter(|event| scope.covers_subject(event.kind, &event.subject));
+        let page: Vec<Event> = later.take(limit).cloned().collect();
         let next = page.last().map_or(after.min(events.last), |event| event.seq);
         EventPage { events: page, next, oldest: events.oldest(), newest: events.last }
     }
 
-    /// The number of the newest event; 0: there was none.
-    pub fn newest_event(&self) -> u64 {
-        self.tables.events.last
+    /// The number after which the newest `count` events of a scope come.
+    pub fn before_newest_events(&self, scope: Scope<'_>, count: usize) -> u64 {
+        let mut own = self.tables.events.kept.iter().filter(|event| scope.covers_subject(event.kind, &event.subject));
+        own.nth_back(count).map_or(0, |event| event.seq)
     }
 }

@@ -9,9 +9,9 @@ use crate::machine::records::history::{Grouped, History, Parent, Snapshot};
 use crate::machine::records::keys::weight;
 use crate::machine::records::nodes::Decider;
 use crate::machine::records::recovery::Recovery;
-use crate::machine::records::volumes::{Chunk, Volume, hidden_name, mirror_name};
+use crate::machine::records::volumes::{Chunk, Volume, hidden_name, mirror_name, trash_name};
 use crate::machine::state::State;
-use levee_proto::api::{DiskState, RebalanceState, SnapshotState, is_valid_name};
+use levee_proto::api::{DiskState, RebalanceState, SnapshotState, is_valid_full_name, project_of};
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,19 +46,31 @@ impl State {
         let mut seen = Seen::default();
         for (id, volume) in self.tables.volumes.iter() {
             self.check_volume(*id, volume, &mut seen)?;
+            ensure!(self.has_sound_key(volume), "volume {id} lacks a key that it needs");
         }
         for (id, volume) in self.tables.volumes.iter() {
             self.check_snapshots(*id, volume, &seen)?;
         }
         self.check_groups_of_snapshots()?;
         self.check_moves()?;
-        let is_there = |id: &VolumeId| self.tables.volumes.get(id).is_some_and(|volume| !volume.history().deleted);
+        self.check_qos()?;
+        let is_there = |id: &VolumeId| self.tables.volumes.get(id).is_some_and(|volume| !volume.is_hidden());
         ensure!(self.tables.jobs.keys().all(is_there), "a command works on a volume that is not there");
         ensure!(self.tables.conditions.0.len() <= MAX_TOLD, "too many conditions are remembered");
         let mut schedules = self.tables.schedules.iter();
         ensure!(schedules.all(|(name, s)| *name == s.schedule.name), "a schedule is listed under another name");
         self.check_events()?;
         self.check_disks(&mut seen)
+    }
+
+    fn check_qos(&self) -> Result<(), Error> {
+        let qos = &self.tables.qos;
+        let defaults = qos.projects.values().filter_map(|project| project.default_type.as_deref());
+        for name in self.tables.volumes.values().filter_map(Volume::volume_type).chain(defaults) {
+            ensure!(qos.types.contains_key(name), "volume type '{name}' is used, but does not exist");
+        }
+        ensure!(qos.projects.keys().all(|name| self.check_project(name).is_ok()), "a deleted project has I/O limits");
+        Ok(())
     }
 
     fn check_keys(&self) -> Result<(), Error> {
@@ -168,11 +180,22 @@ impl State {
             ensure!(attachment.opened_by.is_none() || volume.epoch > Epoch(0), "volume {id} is open without an epoch");
         }
         self.check_parent(id, volume, seen)?;
+        check_deletion(id, volume)?;
+        self.check_owner(id, volume)?;
         let count = volume.chunk_count();
         for (index, chunk) in &volume.chunks {
             ensure!(*index < count, "volume {id} has a chunk {index} beyond its end");
             self.check_chunk(volume, chunk, seen)?;
         }
+        Ok(())
+    }
+
+    fn check_owner(&self, id: VolumeId, volume: &Volume) -> Result<(), Error> {
+        ensure!(self.check_project(volume.owner()).is_ok(), "volume {id} belongs to no project");
+        let is_named_so = volume.is_hidden() || project_of(&volume.name) == volume.project.as_deref();
+        ensure!(is_named_so, "volume {id} has a name of another project");
+        let source = volume.parent.or(volume.history().mirror).and_then(|of| self.tables.volumes.get(&of.volume));
+        ensure!(source.is_none_or(|of| of.project == volume.project), "volume {id} reads another project's data");
         Ok(())
     }
 
@@ -245,8 +268,8 @@ impl State {
             ensure!(!history.snapshots.is_empty(), "volume {id} is deleted, and kept for nothing");
             ensure!(volume.user().is_none(), "volume {id} is deleted and in use");
             ensure!(volume.name == hidden_name(id), "volume {id} is deleted and still has its name");
-        } else if !volume.read_only {
-            ensure!(is_valid_name(&volume.name), "volume {id} has a wrong name");
+        } else if !volume.read_only && volume.trashed.is_none() {
+            ensure!(is_valid_full_name(&volume.name), "volume {id} has a wrong name");
         }
         Ok(())
     }
@@ -300,12 +323,29 @@ impl State {
     }
 }
 
+/// Nothing that is protected is deleted, and nothing in the trash is in use.
+fn check_deletion(id: VolumeId, volume: &Volume) -> Result<(), Error> {
+    let history = volume.history();
+    let is_deleted = |snapshot: &Snapshot| snapshot.state == SnapshotState::Deleting;
+    ensure!(!(volume.protected && volume.is_hidden()), "volume {id} is protected and deleted");
+    let is_both = history.snapshots.values().any(|snapshot| snapshot.protected && is_deleted(snapshot));
+    ensure!(!is_both, "a snapshot of volume {id} is protected and deleted");
+    let Some(trashed) = &volume.trashed else { return Ok(()) };
+    ensure!(volume.name == trash_name(id), "volume {id} is in the trash and still has its name");
+    ensure!(project_of(&trashed.name) == volume.project.as_deref(), "volume {id} is in another project's trash");
+    ensure!(volume.user().is_none() && !history.deleted, "volume {id} is in the trash, and in use or purged");
+    ensure!(history.snapshots.values().all(is_deleted), "volume {id} is in the trash with a snapshot");
+    Ok(())
+}
+
 /// A volume that serves a snapshot for reading.
 fn check_reader(id: VolumeId, volume: &Volume, of: &Volume, snapshot: &Snapshot) -> Result<(), Error> {
     ensure!(volume.user().is_some(), "the reader {id} is not attached");
     ensure!(snapshot.state == SnapshotState::Done, "the reader {id} keeps a snapshot that was deleted");
     ensure!(volume.name == format!("{}@{}", of.name, snapshot.name), "the reader {id} is named '{}'", volume.name);
     ensure!(volume.chunks.is_empty() && volume.size == snapshot.size, "the reader {id} is not its snapshot");
-    ensure!(*volume.history() == History::default(), "the reader {id} has a history");
+    // The number moves when its I/O limits change.
+    let empty = History { number: volume.history().number, ..History::default() };
+    ensure!(*volume.history() == empty, "the reader {id} has a history");
     Ok(())
 }

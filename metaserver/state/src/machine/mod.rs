@@ -7,17 +7,24 @@ mod change;
 mod events;
 mod index;
 mod invariants;
+mod labels;
 mod level;
 mod node_infos;
 mod ordered_table;
 mod plain_text;
+mod qos_infos;
+mod quotas;
 mod records;
 mod refusals;
 mod snapshot_infos;
 mod state;
 mod state_file;
+mod tallies;
 mod volume_infos;
+mod volume_keys;
 mod volume_users;
 
-pub use {answers::*, change::*, level::*, records::*, state::*, state_file::*};
-pub(crate) use {index::*, plain_text::*, refusals::*, snapshot_infos::*, volume_users::*};
+pub use {answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*};
+pub(crate) use {
+    index::*, labels::*, plain_text::*, quotas::*, refusals::*, snapshot_infos::*, tallies::*, volume_users::*,
+};

@@ -2,7 +2,9 @@
 
 use crate::limits::{MAX_ADDRESS, MAX_REASON};
 use crate::machine::refusals::invalid;
-use levee_proto::api::{MAX_NAME, Problem, is_valid_name, shown_name};
+use levee_proto::api::{
+    DEFAULT_PROJECT, MAX_NAME, Problem, is_valid_full_name, is_valid_name, plain_name, project_of, shown_name,
+};
 
 pub(crate) fn validate_name(what: &str, name: &str) -> Result<(), Problem> {
     if is_valid_name(name) {
@@ -13,6 +15,28 @@ pub(crate) fn validate_name(what: &str, name: &str) -> Result<(), Problem> {
         "'{shown}' cannot name a {what}: use at most {MAX_NAME} letters, digits, '.', '_' and '-', the first a letter \
          or digit"
     )))
+}
+
+/// For what belongs to a project: `NAME` or `PROJECT:NAME`.
+pub(crate) fn validate_full_name(what: &str, name: &str) -> Result<(), Problem> {
+    validate_name(what, plain_name(name))?;
+    if is_valid_full_name(name) && project_of(name) != Some(DEFAULT_PROJECT) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "'{}' cannot name a {what}: use PROJECT:NAME of at most {MAX_NAME} characters together, or NAME alone in the \
+         default project",
+        shown_name(name)
+    )))
+}
+
+/// Nothing refers to something in another project, whose users would see its name.
+pub(crate) fn validate_same_project(one: &str, other: &str) -> Result<(), Problem> {
+    if project_of(one) == project_of(other) {
+        return Ok(());
+    }
+    let (one, other) = (shown_name(one), shown_name(other));
+    Err(invalid(format!("'{one}' and '{other}' are in different projects: use names of one project")))
 }
 
 pub(crate) fn validate_address(what: &str, text: &str) -> Result<(), Problem> {

@@ -20,6 +20,7 @@ kinds! {
     conflict => Conflict,
     fenced => Fenced,
     no_space => NoSpace,
+    over_quota => OverQuota,
     unavailable => Unavailable,
 }
 

@@ -5,7 +5,7 @@ use crate::machine::records::history::{Parent, Snapshot};
 use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::{conflict, not_found};
 use crate::machine::state::State;
-use levee_proto::api::{Problem, SnapshotInfo, SnapshotName, SnapshotState, shown_name};
+use levee_proto::api::{Problem, Scope, SnapshotInfo, SnapshotName, SnapshotState, shown_name};
 use levee_proto::{Version, View, VolumeId};
 
 impl State {
@@ -44,11 +44,22 @@ impl State {
         after: (VolumeId, Version),
         limit: usize,
     ) -> Result<Vec<(VolumeId, SnapshotInfo)>, Problem> {
+        self.snapshots_in(Scope::CLUSTER, volume, after, limit)
+    }
+
+    /// The same within a scope.
+    pub fn snapshots_in(
+        &self,
+        scope: Scope<'_>,
+        volume: Option<&str>,
+        after: (VolumeId, Version),
+        limit: usize,
+    ) -> Result<Vec<(VolumeId, SnapshotInfo)>, Problem> {
         let only = volume.map(|name| self.user_volume_id(name)).transpose()?;
         let first = only.unwrap_or(after.0).max(after.0);
         let ids = self.index.snapshotted.range(first..).filter(|id| only.is_none_or(|only| only == **id));
         let volumes = ids.filter_map(|id| Some((*id, self.tables.volumes.get(id)?))).filter(|(_, v)| !v.is_hidden());
-        let all = volumes.flat_map(|(id, v)| {
+        let all = volumes.filter(|(_, v)| scope.covers(&v.name)).flat_map(|(id, v)| {
             let rest = v.history().snapshots.iter().filter(move |(version, _)| (id, **version) > after);
             rest.map(move |(version, s)| (id, self.snapshot_info(v, *version, s)))
         });
@@ -67,6 +78,8 @@ impl State {
             clones: snapshot.children,
             read_copies: u32::from(of.copies) * (1 + mirrors as u32),
             image: snapshot.image.as_deref().cloned(),
+            labels: snapshot.labels.clone(),
+            protected: snapshot.protected,
         }
     }
 

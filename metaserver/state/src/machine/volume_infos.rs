@@ -4,7 +4,7 @@ use crate::machine::records::history::Parent;
 use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::no_volume;
 use crate::machine::state::State;
-use levee_proto::api::{Attachment, ChunkInfo, ParentName, Problem, SnapshotName, VolumeInfo};
+use levee_proto::api::{Attachment, ChunkInfo, ParentName, Problem, Scope, SnapshotName, VolumeInfo};
 use levee_proto::{Epoch, Version, VolumeId};
 use std::ops::Bound;
 
@@ -25,10 +25,21 @@ impl State {
 
     /// At most `limit` volumes whose names come after `after`, in order of name.
     pub fn volumes_after(&self, after: &str, limit: usize) -> Vec<VolumeInfo> {
-        // Names of deleted volumes begin with '.', all others come after '/'.
-        let above = (Bound::Excluded(after.max("/")), Bound::Unbounded);
-        let ids = self.index.volume_by_name.range::<str, _>(above).take(limit);
-        ids.filter_map(|(_, id)| self.volume_info(*id).ok()).collect()
+        self.volumes_in(Scope::CLUSTER, after, limit)
+    }
+
+    /// The same within a scope.
+    pub fn volumes_in(&self, scope: Scope<'_>, after: &str, limit: usize) -> Vec<VolumeInfo> {
+        self.ids_by_name(scope, after).take(limit).filter_map(|id| self.volume_info(id).ok()).collect()
+    }
+
+    /// The volumes in a scope that users see, after the name that the caller knows as `after`.
+    pub(crate) fn ids_by_name(&self, scope: Scope<'_>, after: &str) -> impl Iterator<Item = VolumeId> {
+        let prefix = scope.prefix();
+        // Names of hidden volumes begin with '.', all others come after '/'.
+        let above = (Bound::Excluded(format!("{prefix}{}", after.max("/"))), Bound::Unbounded);
+        let near = self.index.volume_by_name.range(above).take_while(move |(name, _)| name.starts_with(&prefix));
+        near.filter(move |(name, _)| scope.covers(name)).map(|(_, id)| *id)
     }
 
     pub fn volume_named(&self, name: &str) -> Result<VolumeInfo, Problem> {
@@ -43,7 +54,8 @@ impl State {
         let id = self.user_volume_id(&name.volume)?;
         let (_, snapshot) = self.snapshot(id, name)?;
         if let Some(reader) = snapshot.reader {
-            return self.volume_info(reader);
+            let (labels, protected) = (snapshot.labels.clone(), snapshot.protected);
+            return Ok(VolumeInfo { labels, protected, ..self.volume_info(reader)? });
         }
         let volume = &self.tables.volumes[&id];
         Ok(VolumeInfo {
@@ -65,8 +77,11 @@ impl State {
             class: volume.class,
             job: None,
             image: false,
-            labels: Default::default(),
+            labels: snapshot.labels.clone(),
+            protected: snapshot.protected,
+            encryption: self.encryption(id),
             status: String::new(),
+            qos: self.volume_qos(id),
         })
     }
 
@@ -99,7 +114,10 @@ impl State {
             job: self.job(id).cloned().map(Box::new),
             image: volume.is_image(),
             labels: volume.labels.clone(),
+            protected: volume.protected,
+            encryption: self.encryption(id),
             status: String::new(),
+            qos: self.volume_qos(id),
         })
     }
 
@@ -107,7 +125,7 @@ impl State {
         let Parent { volume: id, version } = volume.parent?;
         let parent = self.tables.volumes.get(&id)?;
         let snapshot = parent.history().snapshots.get(&version)?.name.clone();
-        Some(ParentName { volume: (!parent.history().deleted).then(|| parent.name.clone()), id, snapshot })
+        Some(ParentName { volume: (!parent.is_hidden()).then(|| parent.name.clone()), id, snapshot })
     }
 
     /// The chunks at these positions, in the order asked for.

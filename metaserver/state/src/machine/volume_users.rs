@@ -29,6 +29,14 @@ impl State {
         }
     }
 
+    /// Whoever serves the volume is to do so again, with another epoch.
+    pub(crate) fn reattach(&mut self, id: VolumeId) {
+        let attachment = self.tables.volumes.get(&id).and_then(|volume| volume.attachment.clone());
+        if let Some(attachment) = attachment {
+            self.set_attachment(id, attachment.node, attachment.repair);
+        }
+    }
+
     /// Attached volumes, also those that are attached for repair, and their nodes.
     pub fn attachments(&self) -> impl Iterator<Item = (NodeId, VolumeId)> + '_ {
         self.index.attached.iter().flat_map(|(node, volumes)| volumes.iter().map(|volume| (*node, *volume)))

@@ -10,6 +10,14 @@ use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The end of every refusal that is given because no disk can take a copy.
+pub(crate) const MAKE_ROOM: &str = "start the nodes that are down, or delete volumes";
+
+/// Whether a gateway's request was refused for that reason.
+pub fn lacks_room(refusal: &str) -> bool {
+    refusal.contains(MAKE_ROOM)
+}
+
 /// A share of used space. `total` is in hundredths, for weights.
 #[derive(Clone, Copy, Default)]
 struct Share {
@@ -89,6 +97,13 @@ pub(crate) struct Taken {
 pub(crate) type Crowd = (usize, usize);
 
 impl State {
+    /// How many copies a disk can hold before new chunks are refused: the rest is reserved for repairs.
+    pub fn unreserved_slots(&self, disk: &Disk) -> u64 {
+        // Older members know of no reserve.
+        let percent = if self.level() < 2 { 0 } else { self.tables.placement.reserve_percent };
+        disk.slots() - disk.slots() * u64::from(percent) / 100
+    }
+
     /// How close a copy on this node would be to those on others.
     pub(crate) fn crowd<'a>(&self, node: NodeId, others: impl Iterator<Item = &'a NodeId>) -> Crowd {
         let Some(node) = self.tables.nodes.get(&node) else { return (0, 0) };
@@ -140,10 +155,7 @@ impl<'a> Room<'a> {
 
     fn share(&self, disk: &Disk) -> Share {
         let all = disk.slots();
-        // Older members know of no reserve.
-        let percent =
-            if self.scope.reserve || self.state.level() < 2 { 0 } else { self.state.tables.placement.reserve_percent };
-        let slots = all - all * u64::from(percent) / 100;
+        let slots = if self.scope.reserve { all } else { self.state.unreserved_slots(disk) };
         Share { used: disk.placed, total: all * u64::from(disk.weight) * 100 / u64::from(FULL_WEIGHT), slots }
     }
 

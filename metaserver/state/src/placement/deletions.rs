@@ -2,7 +2,7 @@
 //! gone: only then is their place given out again.
 
 use crate::limits::MAX_DELETES;
-use crate::machine::{Change, Chunk, Parent, State, invalid};
+use crate::machine::{Change, Chunk, Claim, Parent, State, invalid};
 use levee_proto::api::{Problem, ReplicaPlace, ReplicaRef};
 use levee_proto::{ChunkId, DiskId, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -88,6 +88,7 @@ impl State {
         self.index.volume_by_name.remove(&volume.name);
         self.index.provisioned -= volume.promised();
         self.index.forget_history(id);
+        self.set_claim(volume.owner(), id, Claim::default());
         self.tables.recovery.lost.remove(&id);
         self.release(volume.chunks.values());
         volume.parent

@@ -10,7 +10,7 @@
 
 use crate::limits::MAX_ALLOCATE;
 use crate::machine::{Change, Chunk, Placing, State, invalid, no_space};
-use crate::placement::choose_disks::{Need, Room, Scope};
+use crate::placement::choose_disks::{MAKE_ROOM, Need, Room, Scope};
 use levee_proto::api::{AllocateChunks, AllocatedChunks, Problem, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -99,6 +99,6 @@ fn no_room(name: &str, need: Need, live: usize, all: usize) -> Problem {
     no_space(format!(
         "volume '{name}' needs {copies} nodes with room for a chunk, {min_copies} of them live; \
              {all} nodes have it, {live} of them live (a share of each disk is kept for repairs): \
-             add disks or nodes, start the nodes that are down, or delete volumes"
+             add disks or nodes, {MAKE_ROOM}"
     ))
 }

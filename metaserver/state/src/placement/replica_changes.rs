@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_CHANGES, MAX_COPIES};
 use crate::machine::{Change, Chunk, Placing, State, invalid, not_found};
-use crate::placement::choose_disks::{Room, Scope, Taken};
+use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -217,10 +217,9 @@ fn split(chunk: &Chunk, change: &ReplicaChange) -> Result<(Vec<ReplicaPlace>, Ve
 }
 
 fn no_place() -> Error {
-    Misplaced.because(
-        "no live node without a copy of it has a disk in service with room: \
-     add nodes or disks, start the nodes that are down, or delete volumes",
-    )
+    Misplaced.because(format!(
+        "no live node without a copy of it has a disk in service with room: add nodes or disks, {MAKE_ROOM}"
+    ))
 }
 
 /// The first refusal, and how many more there are.

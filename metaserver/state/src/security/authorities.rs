@@ -30,7 +30,7 @@ impl Change for Secure {
         }
         let created_ms = state.clock_ms();
         let expires_ms = created_ms.saturating_add(FIRST_TOKEN_LIFE_S * 1000);
-        let admin = TokenInfo { name: FIRST_TOKEN.into(), role: Role::Admin, created_ms, expires_ms };
+        let admin = TokenInfo { name: FIRST_TOKEN.into(), role: Role::Admin, project: None, created_ms, expires_ms };
         state.tables.security = Some(Box::new(Security {
             trust: Trust::first(self.authority.clone(), self.stage),
             keys: [(self.authority.id.clone(), self.key.clone())].into(),

@@ -1,8 +1,8 @@
 //! The tokens of operators and programs.
 
 use crate::limits::MAX_TOKENS;
-use crate::machine::{Change, SECURITY, State, conflict, exists, not_found, validate_name};
-use levee_proto::api::{Problem, TokenInfo, shown_name};
+use crate::machine::{Change, SECURITY, State, TENANTS, conflict, exists, invalid, not_found, validate_name};
+use levee_proto::api::{Problem, Role, TokenInfo, shown_name};
 use serde::{Deserialize, Serialize};
 
 /// Stores the hash of a new token, and forgets tokens that have expired.
@@ -18,11 +18,21 @@ impl Change for AddToken {
     // The secret is not stored, so an answer cannot be repeated.
     const TAKES_KEY: bool = false;
 
+    fn level(&self) -> u32 {
+        if self.info.project.is_some() { TENANTS } else { SECURITY }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
+        if self.info.project.is_some() && self.info.role == Role::Admin {
+            return Err(invalid(
+                "an admin manages the whole cluster: give a project's token the role operator or viewer",
+            ));
+        }
         validate_name("token", &self.info.name)
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        self.info.project.iter().try_for_each(|project| state.check_project(project))?;
         let (now_ms, tokens, name) = (state.clock_ms(), &mut state.security_mut()?.tokens, &self.info.name);
         if tokens.values().any(|other| other.name == *name && other.expires_ms > now_ms) {
             return Err(exists(format!("a token named '{name}' exists: choose another name, or revoke it first")));

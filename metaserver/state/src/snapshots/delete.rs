@@ -18,6 +18,11 @@ impl Change for DeleteSnapshot {
         let DeleteSnapshot(name) = self;
         let id = state.user_volume_id(&name.volume)?;
         let (version, snapshot) = state.snapshot(id, name)?;
+        if snapshot.protected {
+            return Err(conflict(format!(
+                "snapshot {name} is protected, so it cannot be deleted: run `levee snapshot unprotect {name}` first"
+            )));
+        }
         state.check_unread(name, snapshot)?;
         let Some(volume) = state.tables.volumes.get_mut(&id) else { return Ok(Vec::new()) };
         if let Some(snapshot) = volume.history_mut().snapshots.get_mut(&version).filter(|s| s.children > 0) {

@@ -21,6 +21,7 @@ impl State {
             sealed: history.sealed,
             pending: history.pending(),
             size: volume.size,
+            qos: self.volume_qos(id),
             prune: history.prune.is_some(),
             flatten: history.flatten,
             hold: history.group.filter(|g| !self.has_moved(g.group)).map(|g| g.version),
@@ -49,6 +50,7 @@ impl State {
         settle(volume);
         let node = volume.attachment.as_ref().map(|a| a.node);
         self.index.note_history(id, volume);
+        self.recount(id);
         if let Some(node) = node {
             self.touch(node);
         }

@@ -60,6 +60,7 @@ impl State {
             parent: Some(parent),
             history: Some(Box::new(History { flatten: true, mirror: Some(parent), number: 1, ..History::default() })),
             class: of.class,
+            project: of.project.clone(),
             ..Volume::new(mirror_name(id), size, of.copies, of.min_copies)
         };
         self.index.volume_by_name.insert(mirror.name.clone(), id);

@@ -1,6 +1,6 @@
 //! Going back to a snapshot.
 
-use crate::machine::{Change, Snapshot, State, conflict};
+use crate::machine::{Change, Snapshot, State, Volume, conflict};
 use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ impl Change for Rollback {
         let Rollback(name) = self;
         let id = state.user_volume_id(&name.volume)?;
         state.check_version_is_known()?;
+        state.tables.volumes[&id].check_unprotected("rolled back")?;
         state.check_detached(id, "rolled back")?;
         let (version, snapshot) = state.snapshot(id, name)?;
         let size = snapshot.size;
@@ -41,6 +42,9 @@ impl Change for Rollback {
         })?;
         let count = volume.geometry.chunk_count(size);
         state.check_beyond(id, name, count)?;
+        if size > volume.size {
+            state.check_quota(&Volume { size, ..volume.clone() }, Some(id))?;
+        }
         state.drop_attachment(id);
         state.tell(EventKind::Volume, &name.volume, format!("was rolled back to {name}"));
         let Some(volume) = state.tables.volumes.get_mut(&id) else { return state.volume_info(id) };

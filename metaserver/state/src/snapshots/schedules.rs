@@ -6,10 +6,10 @@
 //! Meta servers know neither repositories nor their credentials. A host backs the snapshots up and reports on it, so
 //! that a failure is visible, and so is a host that does nothing.
 
-use crate::limits::{MAX_REASON, MAX_SCHEDULED};
+use crate::limits::{MAX_PROJECT_SCHEDULES, MAX_REASON, MAX_SCHEDULED};
 use crate::machine::{
     Answer, BACKUPS, BackupsDue, Change, SCHEDULES, Scheduled, State, Thing, conflict, exists, invalid, not_found,
-    snapshot_thing, validate_name,
+    snapshot_thing, validate_full_name, validate_same_project,
 };
 use crate::snapshots::delete::DeleteSnapshot;
 use crate::snapshots::take::BeginSnapshots;
@@ -24,12 +24,15 @@ impl Change for Schedule {
     const OF_CLUSTER: bool = true;
 
     fn level(&self) -> u32 {
+        if self.volumes.iter().chain([&self.name]).any(|name| levee_proto::api::project_of(name).is_some()) {
+            return crate::machine::TENANTS;
+        }
         if self.backup { BACKUPS } else { SCHEDULES }
     }
 
     /// Whether its times are any is up to who asks for it.
     fn validate(&self) -> Result<(), Problem> {
-        validate_name("schedule", &self.name)?;
+        validate_full_name("schedule", &self.name)?;
         if self.name.len() > MAX_SCHEDULE_NAME {
             return Err(invalid(format!("the name of a schedule has at most {MAX_SCHEDULE_NAME} letters")));
         }
@@ -38,8 +41,9 @@ impl Change for Schedule {
         }
         for volume in &self.volumes {
             let beginning = volume.strip_suffix('*').unwrap_or(volume);
-            if volume != "*" {
-                validate_name("volume", beginning)?;
+            validate_same_project(&self.name, volume)?;
+            if plain_name(volume) != "*" {
+                validate_full_name("volume", beginning)?;
             }
         }
         if self.at.len() > MAX_REASON {
@@ -67,6 +71,14 @@ impl Change for Schedule {
             return Err(conflict(format!(
                 "the cluster has reached its limit of {MAX_SCHEDULES} schedules: delete some"
             )));
+        }
+        if let Some(project) = project_of(&self.name) {
+            state.check_project(project)?;
+            if state.tables.schedules.keys().filter(|name| owner_of(name) == project).count() >= MAX_PROJECT_SCHEDULES {
+                return Err(conflict(format!(
+                    "project '{project}' has reached its limit of {MAX_PROJECT_SCHEDULES} schedules: delete some"
+                )));
+            }
         }
         let new = Scheduled {
             schedule: self.clone(),
@@ -139,7 +151,7 @@ impl Change for RunSchedule {
         let created_ms = state.clock_ms();
         let (mut taken, mut problems) = (BTreeSet::new(), Vec::new());
         for name in &self.take {
-            let request = CreateSnapshots { snapshots: vec![name.clone()], image: None };
+            let request = CreateSnapshots { snapshots: vec![name.clone()], ..Default::default() };
             match state.apply(&BeginSnapshots { request, created_ms }) {
                 Ok(_) => _ = taken.insert(&name.volume),
                 Err(problem) => problems.push(problem.detail),
@@ -257,6 +269,7 @@ impl State {
             };
             let from = self.index.volume_by_name.range(beginning.to_string()..).map(|(name, _)| name);
             let all = from.take_while(|name| name.starts_with(beginning));
+            let all = all.filter(|name| owner_of(name) == owner_of(&schedule.name));
             // Neither what was deleted nor what serves a snapshot.
             found.extend(all.filter(|name| self.user_volume_id(name).is_ok()).cloned());
         }
@@ -275,7 +288,8 @@ impl State {
         let scheduled = self.tables.schedules.get(&schedule.name).filter(|_| schedule.backup);
         let runs = scheduled.into_iter().flat_map(|s| s.backed_up_ms.into_iter().chain([s.done_ms]));
         let bases: Vec<String> = runs.map(|run_ms| stamped(&schedule.name, run_ms)).collect();
-        let dropped = own.iter().zip(&kept[1..]).filter(|(s, kept)| !**kept && !bases.contains(&s.name));
+        let dropped =
+            own.iter().zip(&kept[1..]).filter(|(s, kept)| !**kept && !s.protected && !bases.contains(&s.name));
         dropped.map(|(s, _)| SnapshotName { volume: volume.into(), snapshot: s.name.clone() }).collect()
     }
 }

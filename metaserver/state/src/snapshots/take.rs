@@ -1,7 +1,10 @@
 //! Taking snapshots. Several volumes at once: see [`groups`].
 
 use crate::limits::MAX_SNAPSHOTS;
-use crate::machine::{Answer, Change, State, Thing, clones, conflict, exists, invalid, validate_name};
+use crate::machine::{
+    Answer, Change, Claim, Growth, LABEL_WEIGHT, Parent, State, TENANTS, Thing, clones, conflict, exists, invalid,
+    validate_labels, validate_name,
+};
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -18,6 +21,10 @@ impl Change for BeginSnapshots {
     type Answer = Vec<SnapshotInfo>;
     const LEVEL: u32 = 1;
 
+    fn level(&self) -> u32 {
+        if self.request.protected || !self.request.labels.is_empty() { TENANTS } else { Self::LEVEL }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         let r = &self.request;
         if r.snapshots.is_empty() || r.snapshots.len() > MAX_SNAPSHOT_GROUP {
@@ -27,6 +34,7 @@ impl Change for BeginSnapshots {
             )));
         }
         r.snapshots.iter().try_for_each(|s| validate_name("snapshot", &s.snapshot))?;
+        validate_labels(&r.labels)?;
         if let Some(image) = &r.image {
             validate_name("image format", &image.format)?;
         }
@@ -40,12 +48,13 @@ impl Change for BeginSnapshots {
     }
 
     fn weight(&self) -> usize {
-        self.request.snapshots.len() * 2 * (MAX_NAME + 32)
+        self.request.snapshots.len() * 2 * (MAX_NAME + 32) + LABEL_WEIGHT * self.request.labels.len()
     }
 
     fn apply(&self, state: &mut State) -> Result<Vec<SnapshotInfo>, Problem> {
         let BeginSnapshots { request, created_ms } = self;
         state.check_version_is_known()?;
+        let mut growth = Growth::new();
         let mut planned = Vec::with_capacity(request.snapshots.len());
         for wanted in &request.snapshots {
             let id = state.user_volume_id(&wanted.volume)?;
@@ -54,10 +63,14 @@ impl Change for BeginSnapshots {
             }
             planned.push((id, state.check_snapshot(id, wanted)?, &wanted.snapshot));
             state.check_groups(id, request)?;
+            state.check_part(&mut growth, owner_of(&wanted.volume), Claim { snapshots: 1, ..Claim::default() })?;
         }
         for (id, next, name) in &planned {
             if let Some(volume) = state.tables.volumes.get_mut(id) {
                 volume.freeze(*next, name, request.image.as_ref(), *created_ms);
+                if let Some(snapshot) = volume.history_mut().snapshots.values_mut().next_back() {
+                    (snapshot.labels, snapshot.protected) = (request.labels.clone(), request.protected);
+                }
             }
         }
         if planned.len() > 1 {
@@ -85,8 +98,14 @@ impl State {
     fn check_snapshot(&self, id: VolumeId, wanted: &SnapshotName) -> Result<Version, Problem> {
         let volume = &self.tables.volumes[&id];
         let history = volume.history();
-        if let Some((_, taken)) = history.named(&wanted.snapshot) {
+        if let Some((version, taken)) = history.named(&wanted.snapshot) {
+            let parent = Some(Parent { volume: id, version });
+            let mut trashed = self.index.trash.iter().map(|(_, id)| &self.tables.volumes[id]);
             let why = match taken.state {
+                SnapshotState::Deleting if trashed.any(|clone| clone.parent == parent) => format!(
+                    "snapshot {wanted} was deleted, but clones in the trash still need it: purge them, or free its \
+                     name with `levee snapshot rename`"
+                ),
                 SnapshotState::Deleting => format!(
                     "snapshot {wanted} was deleted, but {} still need it: delete or flatten them, or choose another \
                      name",

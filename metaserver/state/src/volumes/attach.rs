@@ -35,6 +35,7 @@ impl Change for Attach {
             return state.attach_snapshot(&snapshot, node, alive);
         }
         let id = state.user_volume_id(name)?;
+        state.check_decryptable(id)?;
         if let Some(node) = state.free_node(name, Some(id), node, alive)? {
             state.set_attachment(id, node, false);
             state.tell(EventKind::Volume, name, format!("was attached to node '{}'", state.node_name(node)));

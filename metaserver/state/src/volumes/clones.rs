@@ -6,7 +6,8 @@
 
 use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, Parent, RESTORES, State, Thing, Volume, exists, invalid, no_space, snapshot_thing, validate_name,
+    Answer, Change, LABEL_WEIGHT, Parent, RESTORES, State, TENANTS, Thing, Volume, exists, invalid, no_space,
+    snapshot_thing, validate_full_name, validate_labels, validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::validate_source;
@@ -18,12 +19,18 @@ impl Change for CreateClones {
     const LEVEL: u32 = 1;
 
     fn level(&self) -> u32 {
+        if !self.options.is_default() || levee_proto::api::project_of(&self.names.name).is_some() {
+            return TENANTS;
+        }
         if self.restore.is_some() { RESTORES } else { 1 }
     }
 
     fn validate(&self) -> Result<(), Problem> {
         let name = &self.names.name;
         validate_family(&self.names)?;
+        validate_labels(&self.options.labels)?;
+        // The number must not be part of the project's name.
+        validate_same_project(name, &self.names.name_at(0))?;
         self.restore.as_ref().map_or(Ok(()), validate_source)?;
         self.size.map_or(Ok(()), |size| validate_size(name, size))?;
         validate_copies(name, self.copies.unwrap_or(MAX_COPIES), self.min_copies.unwrap_or(1))
@@ -32,7 +39,8 @@ impl Change for CreateClones {
     /// The work counts, not the bytes.
     fn weight(&self) -> usize {
         let source = self.restore.as_ref().map_or(0, |source| source.repository.len());
-        VOLUME_WEIGHT.saturating_mul(self.names.len() as usize).saturating_add(source)
+        let labels = LABEL_WEIGHT * self.options.labels.len();
+        VOLUME_WEIGHT.saturating_mul(self.names.len() as usize).saturating_add(source + labels)
     }
 
     fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
@@ -48,14 +56,16 @@ impl Change for CreateClones {
             )));
         }
         let promise = pattern.promised().saturating_mul(u128::from(family.len()));
-        state.check_provision(|| cannot_be_cloned(self), promise)?;
+        state.check_room_for_clones(self, &pattern)?;
         state.index.provisioned += promise;
         let parent = parent.unwrap_or_else(|| state.add_backup(self, &pattern));
         pattern.parent = Some(parent);
+        (pattern.labels, pattern.protected) = (self.options.labels.clone(), self.options.protected);
         for name in family.names() {
             let id = state.tables.last.next_volume();
             state.index.volume_by_name.insert(name.clone(), id);
             state.tables.volumes.insert(id, Volume { name, ..pattern.clone() });
+            state.recount(id);
         }
         if let Some(snapshot) = state.snapshot_mut(parent) {
             snapshot.children += u64::from(family.len());
@@ -100,7 +110,12 @@ fn cannot_be_cloned(request: &CreateClones) -> String {
 impl State {
     /// Refuses clones that are more than may be promised: for requests that take several commands.
     pub fn check_room_for(&self, request: &CreateClones) -> Result<(), Problem> {
-        let all = self.pattern(request)?.0.promised().saturating_mul(u128::from(request.names.len()));
+        self.check_room_for_clones(request, &self.pattern(request)?.0)
+    }
+
+    fn check_room_for_clones(&self, request: &CreateClones, pattern: &Volume) -> Result<(), Problem> {
+        self.check_growth(pattern.owner(), self.growth_of(pattern, None).times(request.names.len()))?;
+        let all = pattern.promised().saturating_mul(u128::from(request.names.len()));
         self.check_provision(|| cannot_be_cloned(request), all)
     }
 
@@ -112,6 +127,7 @@ impl State {
             return self.pattern_of_backup(request, source);
         }
         let id = self.user_volume_id(&from.volume)?;
+        validate_same_project(&from.volume, &request.names.name)?;
         let (version, snapshot) = self.snapshot(id, from)?;
         self.check_usable(from, snapshot)?;
         let volume = &self.tables.volumes[&id];
@@ -128,10 +144,13 @@ impl State {
         let name = request.names.name_at(0);
         validate_copies(&name, copies, min_copies)?;
         self.check_copies(&name, copies, volume.class)?;
+        self.check_decryptable(id)?;
+        let key = self.new_key(&name, request.options.encrypt || volume.key.is_some())?;
+        let qos = self.qos_of_new(&name, &request.options, Some(volume))?;
         let Volume { geometry, class, .. } = *volume;
         let parent = Parent { volume: id, version };
         let pattern = Volume::new(name, size, copies, min_copies);
-        Ok((Volume { geometry, class, ..pattern }, Some(parent)))
+        Ok((Volume { geometry, class, key, qos, ..pattern }, Some(parent)))
     }
 }
 
@@ -148,5 +167,5 @@ pub(crate) fn validate_family(family: &Family) -> Result<(), Problem> {
             u32::MAX
         )));
     }
-    validate_name("volume", &family.name_at(count - 1))
+    validate_full_name("volume", &family.name_at(count - 1))
 }

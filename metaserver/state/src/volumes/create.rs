@@ -1,7 +1,10 @@
 //! Creating volumes, one or many.
 
 use crate::limits::{MAX_BATCH_VOLUMES, MAX_COPIES, MAX_VOLUMES, VOLUME_WEIGHT};
-use crate::machine::{Answer, Change, Disk, State, Thing, Volume, exists, invalid, no_space, promised, validate_name};
+use crate::machine::{
+    Answer, Change, Disk, Growth, LABEL_WEIGHT, State, TENANTS, Thing, Volume, exists, invalid, no_space, promised,
+    validate_full_name, validate_labels,
+};
 use levee_proto::api::*;
 use levee_proto::units::{MAX_VOLUME_SIZE, show_size};
 use levee_proto::{BLOCK_SIZE, DiskId};
@@ -12,12 +15,20 @@ impl Change for CreateVolume {
     const LEVEL: u32 = 1;
 
     fn validate(&self) -> Result<(), Problem> {
-        validate_name("volume", &self.name)?;
+        validate_full_name("volume", &self.name)?;
+        validate_labels(&self.options.labels)?;
         validate_size(&self.name, self.size)?;
         validate_copies(&self.name, self.copies, self.min_copies)
     }
 
+    fn weight(&self) -> usize {
+        LABEL_WEIGHT * self.options.labels.len()
+    }
+
     fn level(&self) -> u32 {
+        if !self.options.is_default() || project_of(&self.name).is_some() {
+            return TENANTS;
+        }
         if self.class.is_some() { 2 } else { 1 }
     }
 
@@ -45,9 +56,13 @@ impl Change for CreateVolumes {
         Err(invalid(format!("{count} volumes in one batch: 1 to {MAX_BATCH_VOLUMES} are allowed")))
     }
 
+    fn level(&self) -> u32 {
+        self.volumes.iter().map(Change::level).fold(Self::LEVEL, u32::max)
+    }
+
     /// The work counts, not the bytes.
     fn weight(&self) -> usize {
-        VOLUME_WEIGHT.saturating_mul(self.volumes.len())
+        self.volumes.iter().map(|volume| VOLUME_WEIGHT + volume.weight()).sum()
     }
 
     fn apply(&self, state: &mut State) -> Result<Vec<CreatedVolume>, Problem> {
@@ -87,13 +102,16 @@ impl State {
     fn check_all(&self, volumes: &[CreateVolume]) -> Result<(), Problem> {
         let mut names = BTreeSet::new();
         let mut promise = 0_u128;
+        let mut growth = Growth::new();
         for (i, volume) in volumes.iter().enumerate() {
             let checked = volume.validate().and_then(|()| {
                 promise = promise.saturating_add(promised(volume.size, volume.copies));
                 if !names.insert(&volume.name) {
                     return Err(exists(format!("volume '{}' is named twice", volume.name)));
                 }
-                self.check_creation(volume, i, promise)
+                self.check_creation(volume, i, promise)?;
+                let new = self.new_volume(volume)?;
+                self.check_part(&mut growth, new.owner(), self.growth_of(&new, None))
             });
             checked.map_err(|problem| {
                 let detail = format!("nothing was created, because of item {i}: {}", problem.detail);
@@ -103,15 +121,26 @@ impl State {
         Ok(())
     }
 
+    /// The record of a volume that is about to be created.
+    fn new_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
+        let CreateVolume { name, size, copies, min_copies, class, .. } = request;
+        let key = self.new_key(name, request.options.encrypt)?;
+        let qos = self.qos_of_new(name, &request.options, None)?;
+        Ok(Volume { class: *class, qos, key, ..Volume::new(name.clone(), *size, *copies, *min_copies) })
+    }
+
     fn add_volume(&mut self, request: &CreateVolume) -> Result<VolumeInfo, Problem> {
-        let CreateVolume { name, size, copies, min_copies, class } = request;
+        let CreateVolume { name, size, copies, .. } = request;
         let promise = promised(*size, *copies);
         self.check_creation(request, 0, promise)?;
+        let volume = self.new_volume(request)?;
+        self.check_quota(&volume, None)?;
         let id = self.tables.last.next_volume();
-        let volume = Volume { class: *class, ..Volume::new(name.clone(), *size, *copies, *min_copies) };
-        self.tables.volumes.insert(id, volume);
+        let (labels, protected) = (request.options.labels.clone(), request.options.protected);
+        self.tables.volumes.insert(id, Volume { labels, protected, ..volume });
         self.index.volume_by_name.insert(name.clone(), id);
         self.index.provisioned += promise;
+        self.recount(id);
         self.volume_info(id)
     }
 

@@ -1,10 +1,14 @@
-//! Deleting volumes.
+//! Deleting volumes for good. What users delete goes through [`crate::volumes::trash`] first.
 
 use crate::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS, VOLUME_WEIGHT};
-use crate::machine::{Answer, Change, State, Thing, Volume, conflict, hidden_name, invalid, named, volume_thing};
+use crate::machine::{
+    Answer, Change, State, TENANTS, Thing, Volume, conflict, hidden_name, invalid, named, volume_thing,
+};
 use crate::volumes::clones::validate_family;
 use levee_proto::VolumeId;
-use levee_proto::api::{DeleteVolumes, DeletedVolumes, EventKind, Family, Problem, RefusedVolume, SnapshotState};
+use levee_proto::api::{
+    DeleteVolumes, DeletedVolumes, EventKind, Family, Problem, RefusedVolume, SnapshotState, project_of,
+};
 use serde::{Deserialize, Serialize};
 
 /// The volume is gone at once; its replicas wait on their disks' delete lists. What clones need stays.
@@ -33,6 +37,11 @@ impl Change for DeleteVolumes {
     type Answer = DeletedVolumes;
     const LEVEL: u32 = 1;
 
+    /// Older members would refuse all of the names.
+    fn level(&self) -> u32 {
+        if self.volumes.iter().any(|family| project_of(&family.name).is_some()) { TENANTS } else { Self::LEVEL }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         let count = members(self);
         if count == 0 || count > u64::from(MAX_FAMILY_PER_COMMAND) {
@@ -47,10 +56,29 @@ impl Change for DeleteVolumes {
     }
 
     fn apply(&self, state: &mut State) -> Result<DeletedVolumes, Problem> {
+        Ok(state.delete_each(self, State::delete_one))
+    }
+
+    fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
+        self.volumes.iter().flat_map(Family::names).map(|name| volume_thing(&name, state)).collect()
+    }
+}
+
+/// How many volumes are named.
+fn members(r: &DeleteVolumes) -> u64 {
+    r.volumes.iter().map(|family| u64::from(family.len())).sum()
+}
+
+impl State {
+    pub(crate) fn delete_each(
+        &mut self,
+        request: &DeleteVolumes,
+        delete: fn(&mut State, &str) -> Result<(), Problem>,
+    ) -> DeletedVolumes {
         let mut deleted = DeletedVolumes::default();
         let mut last = String::new();
-        for name in self.volumes.iter().flat_map(Family::names) {
-            match state.delete_one(&name) {
+        for name in request.volumes.iter().flat_map(Family::names) {
+            match delete(self, &name) {
                 Ok(()) => {
                     deleted.deleted += 1;
                     last = name;
@@ -65,26 +93,22 @@ impl Change for DeleteVolumes {
         }
         match deleted.deleted {
             0 => {}
-            1 => state.tell(EventKind::Volume, last, "was deleted"),
-            more => state.tell(EventKind::Volume, last, format!("was deleted, with {} others", more - 1)),
+            1 => self.tell(EventKind::Volume, last, "was deleted"),
+            more => self.tell(EventKind::Volume, last, format!("was deleted, with {} others", more - 1)),
         }
-        Ok(deleted)
+        deleted
     }
 
-    fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
-        self.volumes.iter().flat_map(Family::names).map(|name| volume_thing(&name, state)).collect()
-    }
-}
-
-/// How many volumes are named.
-fn members(r: &DeleteVolumes) -> u64 {
-    r.volumes.iter().map(|family| u64::from(family.len())).sum()
-}
-
-impl State {
     pub(crate) fn delete_one(&mut self, name: &str) -> Result<(), Problem> {
+        self.destroy(self.deletable(name)?);
+        Ok(())
+    }
+
+    /// The volume of that name, if it may be deleted.
+    pub(crate) fn deletable(&self, name: &str) -> Result<VolumeId, Problem> {
         let id = self.user_volume_id(name)?;
         let volume = &self.tables.volumes[&id];
+        volume.check_unprotected("deleted")?;
         if let Some(user) = volume.user() {
             return Err(conflict(format!(
                 "volume '{name}' is attached to node '{}': detach it first",
@@ -98,6 +122,10 @@ impl State {
                 last.name
             )));
         }
+        Ok(id)
+    }
+
+    pub(crate) fn destroy(&mut self, id: VolumeId) {
         self.drop_attachment(id);
         if history_is_needed(&self.tables.volumes[&id]) {
             self.hide_volume(id);
@@ -105,7 +133,6 @@ impl State {
             let parent = self.remove_volume(id);
             self.leave_parent(parent);
         }
-        Ok(())
     }
 
     /// Its snapshots are deleted, too, but have clones: only what these need is kept, under a name that users cannot

@@ -32,6 +32,12 @@ impl Change for Flatten {
             )));
         }
         if !volume.history().flatten {
+            state.check_stored(volume.owner())?;
+            state.check_decryptable(id)?;
+            if volume.key.is_some() && volume.user().is_none() {
+                // A gateway that repairs it has no keys. The next one gets them.
+                state.drop_attachment(id);
+            }
             if let Some(volume) = state.tables.volumes.get_mut(&id) {
                 volume.history_mut().flatten = true;
             }

@@ -3,15 +3,15 @@
 use crate::machine::{Answer, Change, IMAGES, Snapshot, State, Thing, conflict, not_found, volume_thing};
 use crate::snapshots::delete::DeleteSnapshot;
 use levee_proto::VolumeId;
-use levee_proto::api::{EventKind, IMAGE_SNAPSHOT, Problem, SnapshotInfo, SnapshotName, SnapshotState, shown_name};
+use levee_proto::api::{
+    EventKind, IMAGE_SNAPSHOT, Problem, Scope, SnapshotInfo, SnapshotName, SnapshotState, shown_name,
+};
 use serde::{Deserialize, Serialize};
-use std::ops::Bound;
 
 impl State {
     /// At most `limit` images whose names come after `after`, in order of name.
-    pub fn images_after(&self, after: &str, limit: usize) -> Vec<SnapshotInfo> {
-        let ids = self.index.volume_by_name.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
-        ids.filter_map(|(_, id)| self.image(*id)).take(limit).collect()
+    pub fn images_in(&self, scope: Scope<'_>, after: &str, limit: usize) -> Vec<SnapshotInfo> {
+        self.ids_by_name(scope, after).filter_map(|id| self.image(id)).take(limit).collect()
     }
 
     pub fn image_named(&self, name: &str) -> Result<SnapshotInfo, Problem> {
@@ -47,6 +47,7 @@ impl Change for DeleteImage {
             let name = shown_name(name);
             return Err(not_found(format!("volume '{name}' is not an image: `levee image list` shows them")));
         }
+        volume.check_unprotected("deleted")?;
         if let Some(user) = volume.user() {
             let node = state.node_name(user.node);
             return Err(conflict(format!("image '{name}' is attached to node '{node}': detach it first")));

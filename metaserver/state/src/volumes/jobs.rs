@@ -32,6 +32,11 @@ impl Change for OnVolume<BeginJob> {
             state.check_filled(id)?;
         }
         let volume = &state.tables.volumes[&id];
+        let holds_data = !volume.chunks.is_empty() || volume.parent.is_some();
+        // An import that has begun may go on, or start over: what the volume held before is lost already.
+        if request.kind == JobKind::Import && holds_data && state.check_filled(id).is_ok() {
+            volume.check_unprotected("overwritten")?;
+        }
         if let (Some(user), None) = (volume.user(), state.tables.jobs.get(&id)) {
             return Err(conflict(format!(
                 "volume '{name}' is attached to node '{0}': `levee volume detach {name}` first",
@@ -90,9 +95,9 @@ impl Change for CleanUpJob {
         let name = state.tables.volumes[&volume].name.clone();
         if state.tables.volumes[&volume].user().is_some() {
             Detach { name }.apply(state)?;
-        } else if kind == JobKind::Copy {
+        } else if kind == JobKind::Copy && !state.tables.volumes[&volume].protected {
             DeleteVolume { name }.apply(state)?;
-        } else if kind == JobKind::Export {
+        } else if kind != JobKind::Import {
             state.tables.jobs.remove(&volume);
         }
         Ok(())

@@ -54,7 +54,7 @@ impl Change for OnVolume<OpenVolume> {
         let mut room = MapRoom::new();
         let opened = opened(id, volume, state.versions(id), room.take(volume));
         let (parent, era) = (state.parent_info_within(volume, &mut room), state.era(id));
-        Ok(OpenedVolume { parent, era, ..opened })
+        Ok(OpenedVolume { parent, era, encryption: state.opened_encryption(id), ..opened })
     }
 }
 
@@ -93,6 +93,7 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         snapshots: versions.snapshots.clone(),
         sealed: versions.sealed,
         parent: None,
+        encryption: None,
         restore: volume.history().restore.clone().filter(|_| volume.history().flatten),
         versions,
         read_only: volume.read_only,

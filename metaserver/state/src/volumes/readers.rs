@@ -55,6 +55,7 @@ impl State {
         let id = self.user_volume_id(&name.volume)?;
         let (version, snapshot) = self.snapshot(id, name)?;
         self.check_usable(name, snapshot)?;
+        self.check_decryptable(id)?;
         if let Some(node) = self.free_node(&name.to_string(), snapshot.reader, node, alive)? {
             let reader = self.create_reader(name, Parent { volume: id, version })?;
             self.set_attachment(reader, node, false);

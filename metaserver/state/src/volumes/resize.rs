@@ -30,12 +30,14 @@ impl Change for OnVolume<ResizeVolume> {
                     volume.size, request.size
                 )));
             }
+            volume.check_unprotected("made smaller")?;
             state.check_detached(id, "made smaller")?;
             check_shrink(volume, request.size)?;
         }
         let (before, after) = (volume.promised(), promised(request.size, volume.copies));
         state.check_provision(|| format!("volume '{name}' cannot grow"), after.saturating_sub(before))?;
         if request.size != volume.size {
+            state.check_quota(&Volume { size: request.size, ..volume.clone() }, Some(id))?;
             state.index.provisioned = state.index.provisioned - before + after;
             if let Some(volume) = state.tables.volumes.get_mut(&id) {
                 volume.size = request.size;

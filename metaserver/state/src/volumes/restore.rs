@@ -7,7 +7,7 @@
 use crate::limits::MAX_ADDRESS;
 use crate::machine::{BACKUPS, History, Parent, Snapshot, State, Volume, hidden_name, invalid};
 use crate::volumes::create::{validate_copies, validate_size};
-use levee_proto::api::{CreateClones, Problem, RestoreSource, SnapshotState};
+use levee_proto::api::{CreateClones, Encryption, Problem, RestoreSource, SnapshotState};
 use levee_proto::{Version, VolumeId};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -46,17 +46,26 @@ impl State {
         let min_copies = request.min_copies.unwrap_or(MIN_COPIES.min(copies));
         validate_copies(&name, copies, min_copies)?;
         self.check_copies(&name, copies, None)?;
-        let pattern = Volume::new(name, size, copies, min_copies);
-        Ok((pattern, self.find_backup(source, copies, min_copies)))
+        let pattern = Volume {
+            key: self.new_key(&name, request.options.encrypt)?,
+            qos: self.qos_of_new(&name, &request.options, None)?,
+            ..Volume::new(name, size, copies, min_copies)
+        };
+        let found = self.find_backup(source, &pattern);
+        Ok((pattern, found))
     }
 
-    /// The same backup, with at least as many copies.
-    fn find_backup(&self, source: &RestoreSource, copies: u8, min_copies: u8) -> Option<Parent> {
+    /// The same backup, with at least as many copies. Projects share none: knowing its hash must not give access to it.
+    fn find_backup(&self, source: &RestoreSource, pattern: &Volume) -> Option<Parent> {
+        let Volume { copies, min_copies, .. } = *pattern;
         let is_it = |id: &&VolumeId| {
             let volume = &self.tables.volumes[*id];
             let holds = volume.history().restore.as_ref().is_some_and(|has| has.content == source.content);
             let has_more = self.level() >= BACKUPS && volume.copies >= copies && volume.min_copies >= min_copies;
-            holds && (has_more || (volume.copies, volume.min_copies) == (copies, min_copies))
+            holds
+                && volume.project == pattern.project
+                && self.encryption(**id) == pattern.key.as_ref().map(|_| Encryption::Encrypted)
+                && (has_more || (volume.copies, volume.min_copies) == (copies, min_copies))
         };
         let found = self.index.backups.iter().find(is_it);
         found.map(|id| Parent { volume: *id, version: Version::FIRST })
@@ -76,14 +85,20 @@ impl State {
             children: 0,
             reader: None,
             mirrors: Vec::new(),
+            labels: BTreeMap::new(),
+            protected: false,
             image: None,
         };
         let snapshots = BTreeMap::from([(Version::FIRST, snapshot)]);
         let history =
             History { number: 1, flatten: true, deleted: true, restore: source, snapshots, ..History::default() };
         let Volume { copies, min_copies, .. } = *pattern;
-        let volume =
-            Volume { history: Some(Box::new(history)), ..Volume::new(hidden_name(id), size, copies, min_copies) };
+        let volume = Volume {
+            history: Some(Box::new(history)),
+            project: pattern.project.clone(),
+            key: pattern.key.clone(),
+            ..Volume::new(hidden_name(id), size, copies, min_copies)
+        };
         self.index.volume_by_name.insert(volume.name.clone(), id);
         self.index.note_history(id, &volume);
         self.tables.volumes.insert(id, volume);

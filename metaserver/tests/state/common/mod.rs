@@ -56,7 +56,7 @@ pub fn register(state: &mut State, request: &RegisterNode) -> Result<Registered,
 
 pub fn create(state: &mut State, name: &str, size: u64, copies: u8) -> Result<VolumeInfo, Problem> {
     let min_copies = copies.min(2);
-    state.apply(&CreateVolume { name: name.into(), size, copies, min_copies, class: None })
+    state.apply(&CreateVolume { name: name.into(), size, copies, min_copies, class: None, options: Default::default() })
 }
 
 pub fn everyone(state: &State) -> BTreeSet<NodeId> {
@@ -134,7 +134,7 @@ pub fn at(text: &str) -> SnapshotName {
 
 /// Takes snapshots, all in one.
 pub fn snapshot(state: &mut State, names: &[&str]) -> Result<Vec<SnapshotInfo>, Problem> {
-    let request = CreateSnapshots { snapshots: names.iter().map(|name| at(name)).collect(), image: None };
+    let request = CreateSnapshots { snapshots: names.iter().map(|name| at(name)).collect(), ..Default::default() };
     state.apply(&BeginSnapshots { request, created_ms: 5 })
 }
 
@@ -156,7 +156,15 @@ pub fn pruned(state: &mut State, name: &str, epoch: Epoch, number: u64) -> Resul
 }
 
 pub fn clone(state: &mut State, from: &str, names: Family) -> Result<CreatedClones, Problem> {
-    let request = CreateClones { from: at(from), names, size: None, copies: None, min_copies: None, restore: None };
+    let request = CreateClones {
+        from: at(from),
+        names,
+        size: None,
+        copies: None,
+        min_copies: None,
+        restore: None,
+        options: Default::default(),
+    };
     state.apply(&request)
 }
 

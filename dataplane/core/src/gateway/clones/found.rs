@@ -1,6 +1,7 @@
 //! What has been found of a range of blocks that is read from several layers.
 
 use crate::bitmap::BlockSet;
+use crate::gateway::volume::ChunkCipher;
 use crate::shared::Content;
 use bytes::{Bytes, BytesMut};
 use levee_proto::BLOCKS_PER_CHUNK;
@@ -27,41 +28,44 @@ impl Found {
         Found { bytes: BytesMut::zeroed(blocks.len() * BLOCK_SIZE), blocks, missing }
     }
 
-    /// Takes in what a layer has. `data`: that of entries of kind Data, in order.
-    pub fn take(&mut self, entries: &[BlockEntry], data: &[u8]) {
+    /// Takes in what a layer has, and decrypts it. `data`: that of entries of kind Data, in order.
+    pub fn take(&mut self, entries: &[BlockEntry], data: &[u8], cipher: ChunkCipher<'_>) {
         let mut data = data.chunks_exact(BLOCK_SIZE);
         for e in entries.iter().filter(|e| e.kind != BlockKind::Absent) {
             let block = if e.kind == BlockKind::Data { data.next() } else { None };
-            self.take_block(e.block, block);
+            self.take_block(e.block, block, cipher);
         }
     }
 
-    /// The same of a run of blocks, of which all is known; no data: they are zeros.
+    /// The same of a run of plain blocks, of which all is known; no data: they are zeros.
     pub fn take_run(&mut self, run: Range<u32>, data: &[u8]) {
+        let cipher = ChunkCipher::PLAIN;
         if data.is_empty() {
-            return run.for_each(|block| self.take_block(block, None));
+            return run.for_each(|block| self.take_block(block, None, cipher));
         }
-        run.zip(data.chunks_exact(BLOCK_SIZE)).for_each(|(block, data)| self.take_block(block, Some(data)));
+        run.zip(data.chunks_exact(BLOCK_SIZE)).for_each(|(block, data)| self.take_block(block, Some(data), cipher));
     }
 
     /// The same of one block, as it is remembered.
-    pub fn take_content(&mut self, block: u32, content: &Content) {
+    pub fn take_content(&mut self, block: u32, content: &Content, cipher: ChunkCipher<'_>) {
         match content {
-            Content::Data(data) => self.take_block(block, Some(data)),
-            Content::Zero => self.take_block(block, None),
+            Content::Data(data) => self.take_block(block, Some(data), cipher),
+            Content::Zero => self.take_block(block, None, cipher),
             Content::Absent | Content::Presence(_) => {}
         }
     }
 
     /// A layer has an entry of a block; `None`: zeros.
-    fn take_block(&mut self, block: u32, data: Option<&[u8]>) {
+    fn take_block(&mut self, block: u32, data: Option<&[u8]>, cipher: ChunkCipher<'_>) {
         if !self.missing.contains(block) {
             return;
         }
         self.missing.remove(block);
         let at = (block - self.blocks.start) as usize * BLOCK_SIZE;
         if let Some(data) = data {
-            self.bytes[at..at + BLOCK_SIZE].copy_from_slice(data);
+            let place = &mut self.bytes[at..at + BLOCK_SIZE];
+            place.copy_from_slice(data);
+            cipher.decrypt_block(block, place);
         }
     }
 

@@ -81,7 +81,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         }
         for read in join_all(runs.iter().map(|run| self.read_blocks(layer, index, run))).await {
             if let Some((entries, data)) = read? {
-                found.take(&entries, &data);
+                found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
             }
         }
         Ok(())

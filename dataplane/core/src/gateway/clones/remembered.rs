@@ -42,15 +42,16 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         found: &mut Found,
     ) -> Result<(), Unread> {
         let source = layer.source(index);
+        let cipher = self.volume.ciphers.of(layer.volume, index);
         while !runs.is_empty() {
             let LookUp { known, claims, waits } = shared.look_up(source, &runs);
-            known.iter().for_each(|(block, content)| found.take_content(*block, content));
+            known.iter().for_each(|(block, content)| found.take_content(*block, content, cipher));
             self.read_claimed(layer, index, claims, found).await?;
             runs.clear();
             for wait in waits {
                 let blocks = wait.blocks();
                 match self.wait_for(shared, source, wait).await? {
-                    Waited::Found(all) => blocks.zip(&all).for_each(|(b, content)| found.take_content(b, content)),
+                    Waited::Found(all) => blocks.zip(&all).for_each(|(b, one)| found.take_content(b, one, cipher)),
                     Waited::GaveUp => runs.push(blocks),
                     Waited::TooLong(claim) => self.read_claimed(layer, index, vec![claim], found).await?,
                 }
@@ -76,7 +77,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         };
         for read in join_all(claims.into_iter().map(read)).await {
             if let Some((entries, data)) = read? {
-                found.take(&entries, &data);
+                found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
             }
         }
         Ok(())

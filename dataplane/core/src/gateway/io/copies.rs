@@ -18,7 +18,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Blocks that the caller holds; what has no data reads as zeros.
     pub(super) async fn read_own(&self, chunk: &Rc<Chunk>, blocks: Range<u32>, trace: &Trace) -> Result<Bytes, Unread> {
         let (entries, data) = self.read_entries(chunk, blocks, trace).await?;
-        Ok(with_zeros(&entries, data))
+        Ok(with_zeros(&entries, self.volume.ciphers.own(chunk.index).decrypt(&entries, data)))
     }
 
     /// What the volume itself has of blocks that the caller holds. Asks one copy after the other, each once.

@@ -3,7 +3,7 @@
 use super::{BLOCK, Reader};
 use crate::gateway::clones::LOST;
 use crate::gateway::cluster::Cluster;
-use crate::gateway::volume::{Failure, Trace};
+use crate::gateway::volume::{ChunkCipher, Failure, Trace};
 use crate::ports::Runtime;
 use crate::sync::timeout;
 use bytes::{Bytes, BytesMut};
@@ -27,7 +27,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             return refuse(Status::Invalid, "a range that no clone reads");
         }
         match timeout(&self.volume.rt, LOST, self.read(at, len, &Trace::default())).await {
-            Some(Ok(pieces)) => describe(blocks, &pieces.concat()),
+            Some(Ok(pieces)) => describe(blocks, &pieces.concat().into(), self.volume.ciphers.own(index)),
             Some(Err(Failure::Lost)) => refuse(Status::Corrupt, "no copy can read it"),
             Some(Err(Failure::Stopped(why))) => refuse(Status::Unavailable, &why.0),
             None => refuse(Status::Unavailable, "the repository has not answered yet"),
@@ -35,15 +35,18 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     }
 }
 
-/// As a replica would answer.
-fn describe(blocks: Range<u32>, bytes: &[u8]) -> (Reply, Bytes) {
+/// As a replica would answer: encrypted, if the volume is.
+fn describe(blocks: Range<u32>, bytes: &Bytes, cipher: ChunkCipher<'_>) -> (Reply, Bytes) {
+    let cipher = if crate::mutant!("clones of a backup are sent plaintext") { ChunkCipher::PLAIN } else { cipher };
     let mut data = BytesMut::with_capacity(bytes.len());
     let entry = |(block, content): (u32, &[u8])| {
-        let is_zero = content.iter().all(|byte| *byte == 0);
-        let (kind, crc) = if is_zero { (BlockKind::Zero, 0) } else { (BlockKind::Data, crc32c::crc32c(content)) };
-        if !is_zero {
-            data.extend_from_slice(content);
-        }
+        let (kind, crc) = if content.iter().all(|byte| *byte == 0) {
+            (BlockKind::Zero, 0)
+        } else {
+            let stored = cipher.encrypt(block, bytes.slice_ref(content));
+            data.extend_from_slice(&stored);
+            (BlockKind::Data, crc32c::crc32c(&stored))
+        };
         BlockEntry { block, kind, version: Version::FIRST, seq: Seq::ZERO, crc }
     };
     let entries = blocks.zip(bytes.chunks_exact(BLOCK_SIZE)).map(entry).collect();

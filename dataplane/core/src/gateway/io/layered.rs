@@ -33,7 +33,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             let missing = chunk.presence.missing(&blocks);
             if let Some(own) = own_part(&blocks, missing.as_ref()) {
                 let (entries, data) = self.read_entries(chunk, own, trace).await?;
-                found.take(&entries, &data);
+                found.take(&entries, &data, self.volume.ciphers.own(index));
             }
         }
         self.ancestors.read(index, &mut found).await?;

@@ -1,7 +1,7 @@
 //! Writes of a part of one block: the rest is read and merged with it, while the block keeps its place in the order.
 
 use super::{BLOCK, Writer, blocks_of};
-use crate::gateway::chunk::{Chunk, Held, Mode, Payload};
+use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace, Unread};
 use crate::ports::Runtime;
@@ -46,7 +46,8 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
                         held = self.volume.hold(index, &blocks, Mode::Exclusive).await.1;
                     }
                     chunk.traffic.write(e.len);
-                    self.write_held(&chunk, blocks, Payload::data(whole), held).await?;
+                    let payload = self.payload(index, blocks.start, whole);
+                    self.write_held(&chunk, blocks, payload, held).await?;
                     return Ok(());
                 }
                 Err(unread) => {

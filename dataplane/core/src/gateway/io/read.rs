@@ -15,6 +15,7 @@ use std::rc::Rc;
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// See [`crate::gateway::Gateway::read`].
     pub async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<Vec<Bytes>, Failure> {
+        self.volume.check_keys()?;
         if len == 0 {
             self.volume.check_stopped()?;
             return Ok(vec![]);

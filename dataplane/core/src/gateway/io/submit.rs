@@ -17,6 +17,11 @@ use std::time::Duration;
 const FULL_RETRY: Duration = Duration::from_millis(200);
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
+    /// What replicas store for whole blocks, from the block `first` of the chunk at `index` on.
+    pub fn payload(&self, index: u32, first: u32, data: Bytes) -> Payload {
+        Payload::data(self.volume.ciphers.own(index).encrypt(first, data))
+    }
+
     /// Writes whole blocks that are held exclusively, and are until the write is answered: also if the caller
     /// does not wait for that, nobody may see it before. Returns the last acknowledgement that it needed.
     pub async fn write_held(

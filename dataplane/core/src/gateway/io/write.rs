@@ -1,7 +1,7 @@
 //! Writes of guests: cut into parts that are ordered by themselves.
 
 use super::{Writer, blocks_of, is_aligned, parts_of};
-use crate::gateway::chunk::{Mode, Payload};
+use crate::gateway::chunk::Mode;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace};
 use crate::ports::Runtime;
@@ -54,7 +54,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
 
     async fn write_whole(self: &Rc<Self>, e: Extent, data: Bytes, trace: &Trace) -> Result<(), Failure> {
         let (index, blocks) = (e.chunk_index, blocks_of(&e));
-        let payload = Payload::data(data);
+        let payload = self.payload(index, blocks.start, data);
         trace.copied.set(Some(self.volume.rt.now()));
         if crate::mutant!("the order begins with the chunk") {
             self.allocated(index).await?;

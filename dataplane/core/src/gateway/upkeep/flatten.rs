@@ -5,7 +5,7 @@
 //! wait for no more than a write.
 
 use crate::bitmap::BlockSet;
-use crate::gateway::chunk::{Chunk, Held, Mode, Payload};
+use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::clones::{Ancestors, Found, Priority};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::io::{Reader, Writer};
@@ -39,7 +39,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
         let versions = &self.volume.versions;
         while !self.volume.is_stopped() && !self.ancestors.is_empty() {
             let changed = self.volume.changed.listen();
-            if !versions.told().flatten {
+            if !versions.told().flatten || self.volume.ciphers.is_locked {
                 changed.await;
                 continue;
             }
@@ -128,7 +128,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
             let Some(held) = self.hold_lacking(&chunk, &mut wanted, &run).await? else { continue };
             let at = (run.start - blocks.start) as usize * BLOCK_SIZE;
             let data = bytes.slice(at..at + run.len() * BLOCK_SIZE);
-            self.writer.write_held(&chunk, run.clone(), Payload::data(data), held).await?;
+            self.writer.write_held(&chunk, run.clone(), self.writer.payload(index, run.start, data), held).await?;
             copied += run.len() as u32;
             wanted.remove_range(run);
         }

@@ -2,6 +2,7 @@
 
 mod block_order;
 mod check;
+mod ciphers;
 mod failure;
 mod health;
 mod load;
@@ -10,6 +11,7 @@ mod trace;
 mod versions;
 
 pub use check::{Invalid, check_chunks, check_size};
+pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
 pub use trace::Trace;
@@ -18,6 +20,7 @@ pub use versions::{Versions, check_versions, live_views};
 use super::chunk::{Chunk, ChunkTable, Leaving, Sampled};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, timeout};
+use ciphers::Ciphers;
 use levee_proto::api::OpenedVolume;
 use levee_proto::units::Extent;
 use levee_proto::wire::MAX_SUMMARIES;
@@ -88,6 +91,7 @@ pub struct Volume<R: Runtime> {
     pub options: Options,
     pub chunks: ChunkTable,
     pub versions: Versions,
+    pub ciphers: Ciphers,
     /// Replicas that are to be put elsewhere.
     pub leaving: RefCell<Leaving>,
     pub pace: Pace<R>,
@@ -106,6 +110,7 @@ impl<R: Runtime> Volume<R> {
         let volume = Volume {
             chunks: ChunkTable::default(),
             versions: Versions::new(&opened),
+            ciphers: Ciphers::new(&opened),
             leaving: RefCell::default(),
             pace: Pace::new(rt.clone()),
             counters: Counters::default(),
@@ -172,7 +177,16 @@ impl<R: Runtime> Volume<R> {
         if self.opened.read_only && !crate::mutant!("a snapshot is written to") {
             return Err(Stopped(format!("{} is read-only", self.name())));
         }
+        self.check_keys()?;
         self.check_stopped()
+    }
+
+    /// Without its keys, an encrypted volume would return ciphertext and store plaintext.
+    pub fn check_keys(&self) -> Result<(), Stopped> {
+        if self.ciphers.is_locked {
+            return Err(Stopped(format!("{} was opened without its keys", self.name())));
+        }
+        Ok(())
     }
 
     pub fn check_stopped(&self) -> Result<(), Stopped> {

@@ -8,8 +8,8 @@ use levee_core::replica::MAX_EPOCH_GAP;
 use levee_core::store::NewReplica;
 use levee_core::sync::join_all;
 use levee_proto::api::{
-    ChangedReplicas, ChunkInfo, DiskState, MirrorInfo, OpenedVolume, ParentInfo, ReplicaChange, ReplicaPlace,
-    RestoreSource, Restoring, VolumeVersions,
+    ChangedReplicas, ChunkInfo, DataKey, DiskState, MirrorInfo, OpenedEncryption, OpenedVolume, ParentInfo,
+    ReplicaChange, ReplicaPlace, RestoreSource, Restoring, VolumeVersions,
 };
 use levee_proto::wire::Request;
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Era, Geometry, NodeId, ReplicaId, Version, View, VolumeId};
@@ -73,7 +73,20 @@ impl World {
             restore: volume.restore.clone().filter(|_| volume.versions.flatten),
             versions: VolumeVersions { epoch: Epoch(volume.epoch), ..volume.versions.clone() },
             read_only: volume.read_only,
+            encryption: self.encryption(id),
         }
+    }
+
+    /// Encrypts a volume that was never opened, and all later ones, each with a key of its own.
+    pub fn encrypt_from(&self, first: VolumeId) {
+        self.0.encrypted_from.set(first);
+    }
+
+    fn encryption(&self, id: VolumeId) -> Option<Box<OpenedEncryption>> {
+        let chain = std::iter::successors(Some(id), |id| Some(self.0.volumes.borrow()[id].parent.as_ref()?.0));
+        let volumes: Vec<_> = chain.filter(|id| *id >= self.0.encrypted_from.get()).collect();
+        let keys = volumes.iter().map(|id| DataKey { data: [id.0 as u8; 32], tweak: [!id.0 as u8; 32] }).collect();
+        (!volumes.is_empty()).then(|| Box::new(OpenedEncryption { volumes, keys, problem: None }))
     }
 
     /// From now on the volume has another size, and a fenced disk tells of as many replicas at a time as a message has

@@ -79,6 +79,12 @@ pub struct Snapshot {
     /// What it was made of, if it is an image.
     #[serde(default)]
     pub image: Option<Box<ImageInfo>>,
+    /// Keys and values chosen by the user.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Deletion is refused while this is set.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub protected: bool,
 }
 
 /// The snapshot that a volume continues from.

@@ -1,11 +1,14 @@
 //! The records that make up the state. Their serialised form is the snapshot: fields are only added, with a serde
 //! default.
 
+pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod history;
 pub(super) mod keys;
 pub(super) mod maintenance;
 pub(super) mod nodes;
+pub(super) mod projects;
+pub(super) mod qos;
 pub(super) mod rebalance;
 pub(super) mod recovery;
 pub(super) mod schedules;
@@ -13,5 +16,5 @@ pub(super) mod security;
 pub(super) mod tables;
 pub(super) mod volumes;
 
-pub use {events::*, history::*, keys::*, nodes::*, schedules::*, volumes::*};
-pub(crate) use {maintenance::*, rebalance::*, recovery::*, security::*, tables::*};
+pub use {encryption::*, events::*, history::*, keys::*, nodes::*, qos::*, schedules::*, volumes::*};
+pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, security::*, tables::*};

@@ -2,11 +2,14 @@
 
 use crate::machine::level::Level;
 use crate::machine::ordered_table::Table;
+use crate::machine::records::encryption::ProjectKey;
 use crate::machine::records::events::{Events, Told};
 use crate::machine::records::history::Group;
 use crate::machine::records::keys::Keys;
 use crate::machine::records::maintenance::Windows;
 use crate::machine::records::nodes::{Disk, Node};
+use crate::machine::records::projects::Projects;
+use crate::machine::records::qos::QosTables;
 use crate::machine::records::rebalance::Rebalance;
 use crate::machine::records::recovery::Recovery;
 use crate::machine::records::schedules::Schedules;
@@ -68,9 +71,19 @@ pub(crate) struct Tables {
     pub conditions: Told,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub schedules: Schedules,
+    #[serde(default, skip_serializing_if = "Projects::is_empty")]
+    pub projects: Projects,
+    /// By project.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub project_keys: BTreeMap<String, ProjectKey>,
     /// None in an open cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<Box<Security>>,
+    /// For how long deleted volumes are kept, in seconds; none: the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trash_retention_s: Option<u64>,
+    #[serde(default, skip_serializing_if = "QosTables::is_empty")]
+    pub qos: QosTables,
 }
 
 /// The largest id of each kind that was ever given out.

@@ -1,8 +1,12 @@
 //! Volumes and their chunks.
 
+use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
-use crate::machine::refusals::fenced;
-use levee_proto::api::{ChunkInfo, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState};
+use crate::machine::records::qos::QosChoice;
+use crate::machine::refusals::{conflict, fenced};
+use levee_proto::api::{
+    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState,
+};
 use levee_proto::{ChunkId, ConfigNo, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
@@ -37,6 +41,29 @@ pub struct Volume {
     pub class: Option<DiskClass>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: BTreeMap<String, String>,
+    /// Its owner; none: the default project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub project: Option<String>,
+    /// Present if it is encrypted. Readers and mirrors have none: they use the key of their snapshot's volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<Box<VolumeKey>>,
+    /// What would destroy its data is refused.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub protected: bool,
+    /// Present while it is in the trash: see [`crate::volumes::trash`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trashed: Option<Box<Trashed>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qos: Option<Box<QosChoice>>,
+}
+
+/// What is remembered of the deletion of a volume that is in the trash.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trashed {
+    /// The name that it had.
+    pub name: String,
+    /// Milliseconds since 1970.
+    pub since_ms: u64,
 }
 
 fn is_false(flag: &bool) -> bool {
@@ -47,6 +74,7 @@ impl Volume {
     /// An empty one that nobody uses.
     pub(crate) fn new(name: String, size: u64, copies: u8, min_copies: u8) -> Volume {
         Volume {
+            project: levee_proto::api::project_of(&name).map(String::from),
             name,
             size,
             copies,
@@ -60,8 +88,17 @@ impl Volume {
             history: None,
             read_only: false,
             class: None,
+            qos: None,
+            key: None,
             labels: BTreeMap::new(),
+            protected: false,
+            trashed: None,
         }
+    }
+
+    /// The name of its project.
+    pub fn owner(&self) -> &str {
+        self.project.as_deref().unwrap_or(DEFAULT_PROJECT)
     }
 
     pub fn history(&self) -> &History {
@@ -70,6 +107,10 @@ impl Volume {
 
     pub(crate) fn history_mut(&mut self) -> &mut History {
         self.history.get_or_insert_default()
+    }
+
+    pub(crate) fn volume_type(&self) -> Option<&str> {
+        self.qos.as_ref()?.volume_type.as_deref()
     }
 
     /// What the head sees.
@@ -95,7 +136,18 @@ impl Volume {
 
     /// Whether users do not see it.
     pub(crate) fn is_hidden(&self) -> bool {
-        self.history().deleted || self.history().mirror.is_some()
+        self.history().deleted || self.history().mirror.is_some() || self.trashed.is_some()
+    }
+
+    /// Refuses to destroy data of a protected volume. `what` is a participle, such as "deleted".
+    pub(crate) fn check_unprotected(&self, what: &str) -> Result<(), Problem> {
+        if !self.protected {
+            return Ok(());
+        }
+        Err(conflict(format!(
+            "volume '{0}' is protected, so it cannot be {what}: run `levee volume unprotect {0}` first",
+            self.name
+        )))
     }
 
     /// What it may come to take of the disks, bytes; see [`crate::placement::capacity`].
@@ -124,6 +176,8 @@ impl Volume {
             children: 0,
             reader: None,
             mirrors: Vec::new(),
+            labels: BTreeMap::new(),
+            protected: false,
             image: image.cloned().map(Box::new),
         };
         history.snapshots.insert(version, snapshot);
@@ -143,6 +197,11 @@ pub(crate) fn hidden_name(id: VolumeId) -> String {
 /// No valid name, so it is in nobody's way; but it fits into a URL, which its gateway needs.
 pub(crate) fn mirror_name(id: VolumeId) -> String {
     format!(".mirror-{id}")
+}
+
+/// The same for a volume in the trash.
+pub(crate) fn trash_name(id: VolumeId) -> String {
+    format!(".trash-{id}")
 }
 
 /// Where a volume should be served.

@@ -1,0 +1,133 @@
+//! The keys of projects. No route for users returns a key, wrapped or not.
+
+use super::call::Call;
+use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
+use crate::data_keys;
+use crate::error::Error;
+use axum::http::StatusCode;
+use levee_meta_state::{ChangeKey, KeyChange, ProviderKey, State};
+use levee_proto::api::*;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+/// Gives the project of a new volume a key, if the volume asks for encryption and is the first to do so.
+pub async fn prepare(call: &Call, volume: &str, options: &VolumeOptions) -> Result<(), Error> {
+    let project = owner_of(volume);
+    let is_ready = || !options.encrypt || call.replicated.read(|state| state.project_keys().contains_key(project));
+    if is_ready() {
+        return Ok(());
+    }
+    let created = async {
+        let key = generate(call, project, None).await?;
+        Ok(data_keys::commit(call, project, KeyChange::Create(key)).await?)
+    };
+    // Another request may have been faster.
+    created.await.or_else(|error| if is_ready() { Ok(()) } else { Err(error) })
+}
+
+async fn generate(call: &Call, project: &str, provider: Option<&str>) -> Result<ProviderKey, Error> {
+    call.barrier.pass().await?;
+    call.replicated.read(|state| state.check_project(project))?;
+    let names = call.keys.providers.names();
+    let Some(first) = names.first() else {
+        let detail = "encryption needs a key provider: set key-provider in the configuration of all meta servers";
+        return Err(Error::new(ProblemKind::Conflict, detail));
+    };
+    let provider = provider.unwrap_or(first);
+    if !names.contains(&provider) {
+        let detail = format!("there is no key provider '{}': use {}", shown_name(provider), names.join(" or "));
+        return Err(Error::new(ProblemKind::NotFound, detail));
+    }
+    call.keys.providers.generate(provider, project).await.map_err(|e| {
+        Error::new(ProblemKind::Conflict, format!("key provider '{provider}' cannot protect a new key: {e:#}"))
+    })
+}
+
+fn infos(call: &Call) -> impl Iterator<Item = KeyInfo> {
+    let problems = call.keys.problems();
+    let complete = move |info: KeyInfo| KeyInfo { provider_failing: problems.contains_key(&info.project), ..info };
+    call.replicated.read(State::key_infos).into_iter().map(complete)
+}
+
+fn info(call: &Call, project: &str) -> Result<KeyInfo, Error> {
+    call.replicated.read(|state| state.project_key(project).map(drop))?;
+    let deleted = || Error::new(ProblemKind::NotFound, format!("the key of project '{project}' was just deleted"));
+    infos(call).find(|info| info.project == project).ok_or_else(deleted)
+}
+
+async fn change(call: &Call, project: &str, change: KeyChange) -> Result<KeyInfo, Error> {
+    call.propose(ChangeKey { project: project.into(), change }).await?;
+    info(call, project)
+}
+
+/// List the keys of projects
+#[utoipa::path(get, path = "/v1/keys", tag = "security", operation_id = "list_keys", params(Paging),
+    responses((status = 200, body = Page<KeyInfo>)))]
+pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<KeyInfo>>, Error> {
+    call.barrier.pass().await?;
+    let visible = infos(&call).filter(|info| call.scope().covers(&format!("{}:", info.project)));
+    let keys = visible.filter(|info| Some(&info.project) > paging.after.as_ref()).collect();
+    Ok(Answer(page(keys, paging.limit()?, |info| info.project.clone())))
+}
+
+/// Get the state of a project's key
+#[utoipa::path(get, path = "/v1/projects/{name}/key", tag = "security", operation_id = "get_key",
+    params(("name" = String, Path, description = "The project")), responses((status = 200, body = KeyInfo)))]
+pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<KeyInfo>, Error> {
+    call.barrier.pass().await?;
+    info(&call, &name).map(Answer)
+}
+
+/// Create a project's key
+///
+/// The project's first encrypted volume does the same with the default provider.
+#[utoipa::path(post, path = "/v1/projects/{name}/key", tag = "security", operation_id = "create_key",
+    request_body = NewKey, params(("name" = String, Path, description = "The project")),
+    responses((status = 201, body = KeyInfo)))]
+pub async fn create(call: Call, Path(name): Path<String>, Body(new): Body<NewKey>) -> Result<Created<KeyInfo>, Error> {
+    let key = generate(&call, &name, new.provider.as_deref()).await?;
+    Ok(Created(format!("/v1/projects/{name}/key"), change(&call, &name, KeyChange::Create(key)).await?))
+}
+
+/// Choose whether all new volumes of a project are encrypted
+#[utoipa::path(patch, path = "/v1/projects/{name}/key", tag = "security", operation_id = "update_key",
+    request_body = UpdateKey, params(("name" = String, Path, description = "The project")),
+    responses((status = 200, body = KeyInfo)))]
+pub async fn update(call: Call, Path(name): Path<String>, Body(to): Body<UpdateKey>) -> Result<Answer<KeyInfo>, Error> {
+    change(&call, &name, KeyChange::EncryptByDefault(to.encrypt_by_default)).await.map(Answer)
+}
+
+/// Replace a project's key
+///
+/// The keys of its volumes are wrapped again in the background; `rotating` is false when that is done.
+#[utoipa::path(post, path = "/v1/projects/{name}/key/rotate", tag = "security", operation_id = "rotate_key",
+    request_body = NewKey, params(("name" = String, Path, description = "The project")),
+    responses((status = 200, body = KeyInfo)))]
+pub async fn rotate(call: Call, Path(name): Path<String>, Body(new): Body<NewKey>) -> Result<Answer<KeyInfo>, Error> {
+    call.barrier.pass().await?;
+    let old = call.replicated.read(|state| state.project_key(&name).cloned())?.current;
+    // Without the old key, the rotation could not end.
+    call.keys.get(&name, &old).await?;
+    let key = generate(&call, &name, Some(new.provider.as_ref().unwrap_or(&old.provider))).await?;
+    change(&call, &name, KeyChange::Rotate(key)).await.map(Answer)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Consent {
+    /// Delete the key even if volumes need it. Their data can never be read again.
+    destroy_data: Option<bool>,
+}
+
+/// Delete a project's key, which destroys the data of its encrypted volumes
+#[utoipa::path(delete, path = "/v1/projects/{name}/key", tag = "security", operation_id = "delete_key",
+    params(("name" = String, Path, description = "The project"), Consent), responses((status = 204)))]
+pub async fn delete(
+    call: Call,
+    Path(project): Path<String>,
+    Query(given): Query<Consent>,
+) -> Result<StatusCode, Error> {
+    let change = KeyChange::Delete { destroy_data: given.destroy_data == Some(true) };
+    call.propose(ChangeKey { project, change }).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,165 @@
+//! Renaming volumes and snapshots.
+//!
+//! Clones and backups refer to ids and versions, and schedules are changed along with the name. Everything else that
+//! knows a name has to end first: a guest reconnects to a socket that is named after its volume, and commands that
+//! import, export or wait for a snapshot ask for it by name.
+
+use crate::machine::{
+    Answer, Change, OnSnapshot, OnVolume, Parent, Snapshot, State, TENANTS, Thing, Volume, conflict, exists, invalid,
+    snapshot_thing, validate_full_name, validate_name, volume_thing,
+};
+use levee_proto::VolumeId;
+use levee_proto::api::*;
+
+impl Change for OnVolume<Rename> {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = TENANTS;
+
+    fn validate(&self) -> Result<(), Problem> {
+        validate_full_name("volume", &self.request.name)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let old = &self.name;
+        let id = state.user_volume_id(old)?;
+        let volume = &state.tables.volumes[&id];
+        let new = state.free_name(volume, &self.request.name)?;
+        state.check_detached(id, "renamed")?;
+        state.check_filled(id)?;
+        if let Some(VolumeJob { by, .. }) = state.job(id) {
+            return Err(conflict(format!("volume '{old}' is in use by {by}: rename it when that has finished")));
+        }
+        volume.history().snapshots.values().try_for_each(|snapshot| state.check_idle(old, snapshot))?;
+        let lists = state.schedules().map(|scheduled| renamed_in(&scheduled.schedule, old, &new));
+        let lists = lists.collect::<Result<Vec<_>, _>>()?;
+        for (scheduled, volumes) in state.tables.schedules.values_mut().zip(lists) {
+            scheduled.schedule.volumes = volumes;
+        }
+        state.tell(EventKind::Volume, &new, format!("was renamed from '{old}'"));
+        state.set_name(id, new);
+        state.volume_info(id)
+    }
+
+    fn things(&self, answer: &Answer, state: &State) -> Vec<Thing> {
+        let Answer::Volume(VolumeInfo { id, name, .. }) = answer else { return Vec::new() };
+        let mut things = vec![volume_thing(&self.name, state), (ThingKind::Volume, name.clone(), ChangeKind::Created)];
+        for snapshot in state.volume(*id).iter().flat_map(|volume| volume.history().snapshots.values()) {
+            let of = |volume: &String| SnapshotName { volume: volume.clone(), snapshot: snapshot.name.clone() };
+            things.extend(snapshot_things(&of(&self.name), &of(name), state));
+        }
+        things
+    }
+}
+
+/// A deleted snapshot that is kept for its clones can be renamed too, which frees its name.
+impl Change for OnSnapshot<Rename> {
+    type Answer = Vec<SnapshotInfo>;
+    const LEVEL: u32 = TENANTS;
+
+    fn validate(&self) -> Result<(), Problem> {
+        validate_name("snapshot", &self.request.name)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<Vec<SnapshotInfo>, Problem> {
+        let (old, new) = (&self.name, self.new_name());
+        let volume = state.user_volume_id(&old.volume)?;
+        let (version, snapshot) = state.snapshot(volume, old)?;
+        if snapshot.image.is_some() {
+            return Err(conflict(format!("{old} is an image: rename it with `levee volume rename {}`", old.volume)));
+        }
+        if state.snapshot(volume, &new).is_ok() {
+            return Err(exists(format!("there is a snapshot {new} already: choose another name")));
+        }
+        state.check_idle(&old.volume, snapshot)?;
+        state.check_unscheduled(old, &new)?;
+        if let Some(snapshot) = state.snapshot_mut(Parent { volume, version }) {
+            snapshot.name.clone_from(&new.snapshot);
+        }
+        state.tell(EventKind::Snapshot, new.to_string(), format!("was renamed from {old}"));
+        Ok(vec![state.snapshot_named(&new)?])
+    }
+
+    fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
+        snapshot_things(&self.name, &self.new_name(), state).into()
+    }
+}
+
+impl OnSnapshot<Rename> {
+    fn new_name(&self) -> SnapshotName {
+        SnapshotName { volume: self.name.volume.clone(), snapshot: self.request.name.clone() }
+    }
+}
+
+fn snapshot_things(old: &SnapshotName, new: &SnapshotName, state: &State) -> [Thing; 2] {
+    [snapshot_thing(old, state), (ThingKind::Snapshot, new.to_string(), ChangeKind::Created)]
+}
+
+fn covers(schedule: &Schedule, volume: &str) -> bool {
+    let fits = |entry: &String| entry.strip_suffix('*').map_or(entry == volume, |prefix| volume.starts_with(prefix));
+    schedule.volumes.iter().any(|entry| project_of(entry) == project_of(volume) && fits(entry))
+}
+
+/// The volumes of a schedule after a rename, which must not silently end a volume's snapshots and backups.
+fn renamed_in(schedule: &Schedule, old: &str, new: &str) -> Result<Vec<String>, Problem> {
+    let mut volumes = schedule.volumes.clone();
+    volumes.retain(|entry| entry != old);
+    if covers(schedule, old) && !covers(schedule, new) {
+        volumes.push(new.into());
+    }
+    if volumes.len() > MAX_SCHEDULE_VOLUMES {
+        return Err(conflict(format!(
+            "schedule '{}' covers volume '{old}', and has no room for another name: split the schedule first",
+            schedule.name
+        )));
+    }
+    Ok(volumes)
+}
+
+impl State {
+    /// The full form of a new name for the volume, if it is in the volume's project and not taken.
+    pub(crate) fn free_name(&self, volume: &Volume, wanted: &str) -> Result<String, Problem> {
+        let own = volume.owner();
+        let name = Scope(Some(own)).full_name(wanted);
+        if owner_of(&name) != own {
+            return Err(invalid(format!("a volume cannot leave its project '{own}': give a name without a project")));
+        }
+        // With its project, it may be too long.
+        validate_full_name("volume", &name)?;
+        if self.index.volume_by_name.contains_key(&name) {
+            return Err(exists(format!("there is a volume named '{name}' already: choose another name")));
+        }
+        Ok(name)
+    }
+
+    /// A repair that is under way goes on with a new gateway, because gateways name their volume in every call.
+    pub(crate) fn set_name(&mut self, id: VolumeId, name: String) {
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        self.index.volume_by_name.remove(&volume.name);
+        self.index.volume_by_name.insert(name.clone(), id);
+        volume.name = name;
+        self.reattach(id);
+    }
+
+    /// Refuses a snapshot that somebody reads or waits for.
+    fn check_idle(&self, volume: &str, snapshot: &Snapshot) -> Result<(), Problem> {
+        let name = SnapshotName { volume: volume.into(), snapshot: snapshot.name.clone() };
+        match snapshot.state {
+            SnapshotState::Pending => self.check_usable(&name, snapshot),
+            _ => self.check_unread(&name, snapshot),
+        }
+    }
+
+    /// Schedules recognize their snapshots by name.
+    fn check_unscheduled(&self, old: &SnapshotName, new: &SnapshotName) -> Result<(), Problem> {
+        for scheduled in self.schedules().filter(|scheduled| covers(&scheduled.schedule, &old.volume)) {
+            let name = &scheduled.schedule.name;
+            if is_stamped(&new.snapshot, name) {
+                return Err(conflict(format!("schedule '{name}' would delete {new} as its own: choose another name")));
+            }
+            if scheduled.backups_due.is_some() && old.snapshot == stamped(name, scheduled.done_ms) {
+                return Err(conflict(format!("schedule '{name}' has not backed {old} up yet: rename it afterwards")));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,78 @@
+//! Changing the labels and the deletion protection of volumes and snapshots.
+
+use crate::machine::{
+    Answer, Change, LABEL_WEIGHT, LABELS, OnSnapshot, OnVolume, Parent, State, TENANTS, Thing, changed_labels,
+    snapshot_thing, validate_label_changes,
+};
+use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
+
+impl Change for OnVolume<UpdateVolume> {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = LABELS;
+
+    fn level(&self) -> u32 {
+        if self.request.protected.is_some() { TENANTS } else { LABELS }
+    }
+
+    fn volume(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn validate(&self) -> Result<(), Problem> {
+        validate_label_changes(&self.request.labels)
+    }
+
+    fn weight(&self) -> usize {
+        LABEL_WEIGHT * self.request.labels.len()
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let id = state.user_volume_id(&self.name)?;
+        if let Some(volume) = state.tables.volumes.get_mut(&id) {
+            volume.labels = changed_labels(&volume.labels, &self.request.labels)?;
+            if let Some(text) = protect(&mut volume.protected, self.request.protected) {
+                state.tell(EventKind::Volume, &self.name, text);
+            }
+        }
+        state.volume_info(id)
+    }
+}
+
+impl Change for OnSnapshot<UpdateVolume> {
+    type Answer = Vec<SnapshotInfo>;
+    const LEVEL: u32 = TENANTS;
+
+    fn validate(&self) -> Result<(), Problem> {
+        validate_label_changes(&self.request.labels)
+    }
+
+    fn weight(&self) -> usize {
+        LABEL_WEIGHT * self.request.labels.len()
+    }
+
+    fn apply(&self, state: &mut State) -> Result<Vec<SnapshotInfo>, Problem> {
+        let OnSnapshot { name, request } = self;
+        let volume = state.user_volume_id(&name.volume)?;
+        let (version, snapshot) = state.snapshot(volume, name)?;
+        if snapshot.state != SnapshotState::Pending {
+            state.check_usable(name, snapshot)?;
+        }
+        if let Some(snapshot) = state.snapshot_mut(Parent { volume, version }) {
+            snapshot.labels = changed_labels(&snapshot.labels, &request.labels)?;
+            if let Some(text) = protect(&mut snapshot.protected, request.protected) {
+                state.tell(EventKind::Snapshot, name.to_string(), text);
+            }
+        }
+        Ok(vec![state.snapshot_named(name)?])
+    }
+
+    fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
+        vec![snapshot_thing(&self.name, state)]
+    }
+}
+
+/// Returns the text of the event, if the protection changes.
+fn protect(protected: &mut bool, wanted: Option<bool>) -> Option<&'static str> {
+    *protected = wanted.filter(|wanted| wanted != protected)?;
+    Some(if *protected { "is protected from deletion" } else { "is no longer protected from deletion" })
+}

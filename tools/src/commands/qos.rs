@@ -1,0 +1,109 @@
+//! `levee type`, `levee qos` and `levee volume retype`.
+
+use super::lists::shown;
+use crate::cli::{Qos, Type};
+use crate::client::MetaClient;
+use crate::errors::Usage;
+use crate::output::Output;
+use crate::table::Columns;
+use levee_proto::api::*;
+use levee_proto::units::{counted, show_size, show_time};
+use serde_json::json;
+
+const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS"], wide: &[] };
+const NONE: &str = "No volume types. `levee type create` creates one.";
+
+pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    let changed = match command {
+        Type::Create { name, policy } => {
+            meta.create_volume_type(&VolumeType { name: name.clone(), policy: policy.request() }).await?
+        }
+        Type::Update { name, policy } => meta.update_volume_type(name, &policy.request()).await?,
+        Type::List(how) => {
+            let row = |one: &VolumeType| vec![one.name.clone(), describe(&one.policy)];
+            return shown(how, async || out.list(how, &meta.volume_types().await?, &COLUMNS, row, NONE)).await;
+        }
+        Type::Delete { name } => {
+            meta.delete_volume_type(name).await?;
+            return out.result(&json!({ "deleted": name }), || format!("Volume type {name} is deleted."));
+        }
+    };
+    out.result(&changed, || format!("Volumes of type {} have {}.", changed.name, describe(&changed.policy)))
+}
+
+pub async fn run(command: &Qos, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    match command {
+        Qos::Set { name, policy } => volume(&meta.set_volume_qos(name, &given(policy.request(), "clear")?).await?, out),
+        Qos::Clear { name } => volume(&meta.set_volume_qos(name, &IoPolicy::default()).await?, out),
+        Qos::SetProject { name, rates, default_type } => {
+            let qos = ProjectQos { limits: rates.limits(), burst: rates.burst(), default_type: default_type.clone() };
+            project(name, &meta.set_project_qos(name, &given(qos, "clear-project")?).await?, out)
+        }
+        Qos::ShowProject { name } => project(name, &meta.project_qos(name).await?, out),
+        Qos::ClearProject { name } => project(name, &meta.set_project_qos(name, &ProjectQos::default()).await?, out),
+    }
+}
+
+pub async fn retype(meta: &MetaClient, name: &str, volume_type: &str, out: &Output) -> anyhow::Result<()> {
+    volume(&meta.retype(name, &RetypeVolume { volume_type: volume_type.into() }).await?, out)
+}
+
+/// A command without options must not remove limits by accident.
+fn given<T: Default + PartialEq>(settings: T, clear: &str) -> Result<T, Usage> {
+    if settings == T::default() {
+        return Err(Usage(format!("no limit is given: add one, such as --iops 1000, or use `levee qos {clear}`")));
+    }
+    Ok(settings)
+}
+
+fn volume(volume: &VolumeInfo, out: &Output) -> anyhow::Result<()> {
+    let qos = volume.qos.clone().unwrap_or_default();
+    out.result(volume, || format!("Volume {} has {}.", volume.name, effective(&qos)))
+}
+
+fn project(name: &str, qos: &ProjectQos, out: &Output) -> anyhow::Result<()> {
+    let limits = describe(&IoPolicy { limits: qos.limits, burst: qos.burst, ..IoPolicy::default() });
+    let default = qos.default_type.as_ref().map_or(String::new(), |name| format!("; its default type is {name}"));
+    out.result(qos, || format!("Project {name} has {limits}{default}."))
+}
+
+/// The lines of `levee volume show`.
+pub fn lines(volume: &VolumeInfo) -> Vec<String> {
+    let Some(qos) = &volume.qos else { return Vec::new() };
+    let mut lines: Vec<String> = qos.volume_type.iter().map(|name| format!("Type        {name}")).collect();
+    lines.push(format!("Limits      {}", effective(qos)));
+    let throttled = volume.attachment.as_ref().and_then(|a| a.report.as_ref()?.load.throttled.as_deref());
+    lines.extend(throttled.map(|Throttled { requests, total_ms, percent }| {
+        let (requests, time) = (counted(*requests, "request", "requests"), show_time(total_ms.div_ceil(1000)));
+        format!("Throttled   {percent} % of the last second; {requests} and {time} since the volume was opened")
+    }));
+    lines
+}
+
+fn effective(&VolumeQos { limits, burst, weight, project_limits, .. }: &VolumeQos) -> String {
+    let own = describe(&IoPolicy { limits, burst, weight, ..IoPolicy::default() });
+    let shared = rates(&project_limits).join(", ");
+    if shared.is_empty() { own } else { format!("{own}; its project has {shared}") }
+}
+
+fn describe(policy: &IoPolicy) -> String {
+    let mut parts = rates(&policy.limits);
+    parts.extend(policy.iops_per_gib.map(|rate| format!("{rate} IOPS per GiB")));
+    parts.extend(policy.bandwidth_per_gib.map(|rate| format!("{}/s per GiB", show_size(rate))));
+    if parts.is_empty() {
+        parts.push("no limits".into());
+    }
+    parts.extend(
+        policy.burst.map(|burst| format!("bursts of {} % for {}", burst.percent, show_time(burst.seconds.into()))),
+    );
+    parts.extend(policy.weight.map(|weight| format!("weight {weight}")));
+    parts.join(", ")
+}
+
+fn rates(limits: &IoRates) -> Vec<String> {
+    let units = [" IOPS", " read IOPS", " write IOPS", "/s", "/s of reads", "/s of writes"];
+    let show = |(unit, rate): (&str, Option<u64>)| {
+        Some(if unit.ends_with("IOPS") { rate?.to_string() } else { show_size(rate?) } + unit)
+    };
+    units.into_iter().zip(limits.each()).filter_map(show).collect()
+}
