@@ -34,7 +34,8 @@ cluster_daemons() {
     done
 }
 
-daemon_pid() { cluster_daemons | awk -v folder="$CLUSTER_DIR/$1" '$3 == folder { print $1; exit }'; }
+# awk reads to the end: a closed pipe would fail the caller.
+daemon_pid() { cluster_daemons | awk -v folder="$CLUSTER_DIR/$1" '$3 == folder && !found++ { print $1 }'; }
 
 kill_daemon() {
     local pid
