@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -98,6 +98,15 @@ backup-short: build deps
 
 backup-faults: build deps ## Make backups while everything that they need is killed: ROUNDS, 100 if nothing else is said
 	scripts/demo-backup $(or $(ROUNDS),100)
+
+nbd-short: build deps
+	scripts/nbd-test
+
+export-faults: build deps ## Verify I/O through every kind of export while its storage daemon is killed ROUNDS times (20)
+	KILLS=$(or $(ROUNDS),20) scripts/nbd-test
+
+bench-export: build deps ## Compare reads through every kind of export with those from the vhost-user socket
+	scripts/nbd-test --bench
 
 fuzz-api: build deps ## Ask a meta server all that its OpenAPI description allows, and use a generated client (5 minutes)
 	EXAMPLES=200 scripts/fuzz-api 300

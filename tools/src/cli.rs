@@ -9,6 +9,7 @@ mod init;
 mod key;
 mod listing;
 mod meta;
+mod nbd;
 mod node;
 mod operate;
 mod project;
@@ -30,6 +31,7 @@ pub use key::{Encrypt, Key};
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
 pub use meta::Meta;
+pub use nbd::Nbd;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
 pub use project::Project;
@@ -224,6 +226,8 @@ Examples:
     },
     /// Print or run a QEMU command line for a volume
     Qemu(Qemu),
+    /// Serve volumes and snapshots to NBD clients
+    Nbd(Nbd),
     /// Show the versions of this program and of the cluster's daemons
     #[command(after_help = "Example:
   levee version")]

@@ -97,3 +97,8 @@ pub const DISK_HEAD: usize = 1 << 20;
 pub const DETACH_PATIENCE: Duration = Duration::from_secs(5);
 pub const DETACH_GLANCE: Duration = Duration::from_millis(500);
 pub const DETACH_RETRY: Duration = Duration::from_millis(100);
+
+/// How long a volume or a device that is in use is watched before it is refused: its user may just be leaving.
+pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
+/// Most connections that an NBD server can be told to allow.
+pub const MAX_NBD_CONNECTIONS: u16 = 4096;

@@ -53,7 +53,7 @@ pub struct TargetFile {
 }
 
 /// Where a volume is attached for the time of a command.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub struct Place {
     /// Node on this machine that serves the volume during the command [default: detected]
     #[arg(long, value_parser = values::name)]

@@ -44,7 +44,7 @@ pub async fn diff(
     detached.map_err(Found::after_document)
 }
 
-async fn version(meta: &MetaClient, of: &Moment) -> anyhow::Result<Option<Version>> {
+pub async fn version(meta: &MetaClient, of: &Moment) -> anyhow::Result<Option<Version>> {
     let Some(snapshot) = of.snapshot.clone() else { return Ok(None) };
     let name = SnapshotName { volume: of.volume.clone(), snapshot };
     Ok(Some(meta.snapshot(&name).await?.version))

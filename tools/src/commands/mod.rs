@@ -15,6 +15,7 @@ mod events;
 mod forecast;
 mod gateway;
 mod group;
+mod hold;
 mod image;
 mod job;
 mod key;
@@ -25,6 +26,7 @@ mod loss;
 mod maintenance;
 mod marks;
 mod meta;
+mod nbd;
 mod node;
 mod placement;
 mod project;
@@ -106,6 +108,7 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
             let script = levee_options::pages::completion(Cli::command(), *shell);
             out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
         }
+        Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
 }

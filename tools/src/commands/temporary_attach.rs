@@ -116,20 +116,9 @@ impl Borrow<'_> {
         let name = self.volume;
         let node = match self.node {
             Some(node) => Some(node.to_string()),
-            None => self.node_here().await?,
+            None => node_here(self.meta).await?,
         };
         Ok(self.meta.attach(name, &AttachVolume { node, job: marked.map(Marked::id) }).await?)
-    }
-
-    /// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
-    async fn node_here(&self) -> anyhow::Result<Option<String>> {
-        for node in self.meta.nodes().await?.into_iter().filter(is_here) {
-            // A project's token may not ask, and has to rely on the node's state.
-            if self.meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden)) {
-                return Ok(Some(node.name));
-            }
-        }
-        Ok(None)
     }
 
     async fn borrowed(&self, volume: &VolumeInfo, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
@@ -181,6 +170,17 @@ async fn finish<T: Send + 'static>(
         }
     };
     outcome.context("the transfer was interrupted")?
+}
+
+/// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
+pub async fn node_here(meta: &MetaClient) -> anyhow::Result<Option<String>> {
+    for node in meta.nodes().await?.into_iter().filter(is_here) {
+        // A project's token may not ask, and has to rely on the node's state.
+        if meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden)) {
+            return Ok(Some(node.name));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether a node runs on this machine: only here can its address be listened at.

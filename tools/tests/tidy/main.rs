@@ -53,6 +53,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "levee-backup",
             "levee-client",
+            "levee-export",
             "levee-frontend",
             "levee-image",
             "levee-options",
@@ -63,6 +64,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-options", &[]),
     ("levee-image", &[]),
     ("levee-backup", &[]),
+    ("levee-export", &["levee-frontend"]),
     ("levee-frontend", &[]),
     ("levee-sim", &["levee-core", "levee-meta-state", "levee-proto", "levee-testing"]),
     ("levee-perf", &["levee-client", "levee-frontend", "levee-proto", "levee-trust"]),

@@ -2,10 +2,12 @@
 
 use std::os::fd::AsFd;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::eventfd::EventFd;
 
 use crate::layout::Layout;
 use crate::limits::{MAX_QUEUES, MAX_SLOT_DATA, RECONNECT_PAUSE, SLOT_DESCRIPTORS, SLOTS_PER_QUEUE};
@@ -73,6 +75,7 @@ pub struct FrontEnd {
     reconnects: Vec<Reconnect>,
     /// Polls until the daemon's own messages are looked at next, however busy the queues are.
     until_notices: u32,
+    bell: Option<Arc<EventFd>>,
 }
 
 impl FrontEnd {
@@ -111,7 +114,13 @@ impl FrontEnd {
             last_error: None,
             reconnects: Vec::new(),
             until_notices: NOTICES_EVERY,
+            bell: None,
         })
+    }
+
+    /// Lets other threads end the wait of [`FrontEnd::poll`] by writing to `bell`.
+    pub fn wake_on(&mut self, bell: Arc<EventFd>) {
+        self.bell = Some(bell);
     }
 
     /// What the device last said about itself; its capacity may grow while it is in use.
@@ -272,6 +281,8 @@ impl FrontEnd {
         for doorbell in &session.doorbells {
             fds.push(PollFd::new(doorbell.call.as_fd(), PollFlags::POLLIN));
         }
+        fds.extend(self.bell.iter().map(|bell| PollFd::new(bell.as_fd(), PollFlags::POLLIN)));
+        let notices = fds.len();
         fds.extend(session.notices().map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         let timeout = PollTimeout::try_from(timeout).unwrap_or(PollTimeout::MAX);
         match poll(&mut fds, timeout) {
@@ -282,9 +293,12 @@ impl FrontEnd {
             // Empty where the queue was not called.
             let _ = doorbell.call.read();
         }
+        if let Some(bell) = self.bell.as_ref().filter(|_| fds[notices - 1].any().unwrap_or(false)) {
+            let _ = bell.read();
+        }
         // The daemon says nothing unasked here, so anything on the socket is its end.
         let lost = fds[0].any().unwrap_or(false);
-        let said = fds.get(1 + session.doorbells.len()).is_some_and(|fd| fd.any().unwrap_or(false));
+        let said = fds.get(notices).is_some_and(|fd| fd.any().unwrap_or(false));
         if said && !lost {
             self.take_notices()?;
         }

@@ -1,0 +1,12 @@
+//! Volumes for users that do not speak vhost-user.
+//!
+//! Everything here translates requests for a [`Disk`], which uses a volume's socket as a guest does. So there is no
+//! second data path, and a restart of the storage daemon is only a pause. This crate knows nothing about clusters.
+#![deny(unsafe_code)]
+
+mod disk;
+pub mod limits;
+pub mod nbd;
+mod pump;
+
+pub use disk::Disk;

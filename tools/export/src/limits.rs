@@ -1,0 +1,36 @@
+//! Every bound of this crate, in one place.
+
+use std::time::Duration;
+
+/// Offsets and lengths are multiples of this, bytes.
+pub const SECTOR: u64 = 512;
+/// The smallest write that needs no read first, bytes.
+pub const BLOCK: u32 = 4096;
+/// Most data in one request to the storage daemon, bytes. Longer reads and writes are split.
+pub const PIECE: usize = 256 << 10;
+/// How long a disk's thread sleeps if nothing wakes it.
+pub const IDLE_POLL: Duration = Duration::from_secs(1);
+
+/// Connections that have not authenticated yet, and how long each may take for it.
+pub const MAX_STRANGERS: usize = 128;
+pub const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
+/// How long an authenticated client may take to choose an export, including the time to attach it.
+pub const NEGOTIATION_TIME: Duration = Duration::from_secs(120);
+/// Longest option of the handshake, bytes. The protocol allows names of 4096 bytes.
+pub const MAX_OPTION: u32 = 8192;
+/// Metadata contexts that one connection may select.
+pub const MAX_CONTEXTS: usize = 8;
+/// Longest read or write, and the most data of one connection in memory, bytes. Clients assume it without asking.
+pub const MAX_PAYLOAD: u32 = 32 << 20;
+/// What a request counts at least against [`MAX_PAYLOAD`], which allows 256 in flight.
+pub const MIN_CHARGE: u32 = 128 << 10;
+/// Extents of one context in one reply, so that the reply stays within [`MIN_CHARGE`].
+pub const MAX_EXTENTS: usize = 2000;
+/// A connection's buffer for each direction, bytes.
+pub const STREAM_BUFFER: usize = 128 << 10;
+/// How long an export stays open without clients, at most. Tools often connect several times in a row.
+pub const LINGER: Duration = Duration::from_millis(500);
+/// Silence after which a TCP client is probed, and the pause between probes. A dead one must not keep its volume.
+pub const KEEPALIVE: Duration = Duration::from_secs(10);
+/// Pause after a failure to accept a connection, such as a lack of file descriptors.
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,0 +1,84 @@
+//! Opens an export for its first client, and closes it after its last.
+//!
+//! One task per export does both in turn. So they never overlap, and a client that leaves cannot interrupt them.
+
+use super::catalog::{Catalog, Opened};
+use crate::disk::Disk;
+use crate::limits::LINGER;
+use anyhow::{Context, Result};
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+type Client = oneshot::Sender<Result<Rc<Disk>>>;
+
+struct Keeper {
+    clients: mpsc::UnboundedSender<Client>,
+    task: JoinHandle<()>,
+}
+
+pub struct Exports {
+    pub catalog: Rc<dyn Catalog>,
+    keepers: RefCell<HashMap<String, Keeper>>,
+}
+
+impl Exports {
+    pub fn new(catalog: Rc<dyn Catalog>) -> Exports {
+        Exports { catalog, keepers: RefCell::default() }
+    }
+
+    /// The export stays open for as long as the result is held.
+    pub async fn open(&self, name: &str) -> Result<Rc<Disk>> {
+        let (client, answer) = oneshot::channel();
+        self.enqueue(name, client);
+        answer.await.context("the server is shutting down")?
+    }
+
+    fn enqueue(&self, name: &str, client: Client) {
+        let mut keepers = self.keepers.borrow_mut();
+        keepers.retain(|_, keeper| !keeper.clients.is_closed());
+        let keeper = keepers.entry(name.into()).or_insert_with(|| {
+            let (clients, queue) = mpsc::unbounded_channel();
+            Keeper { clients, task: tokio::task::spawn_local(keep(self.catalog.clone(), name.into(), queue)) }
+        });
+        let _ = keeper.clients.send(client);
+    }
+
+    pub async fn close(&self) {
+        let tasks: Vec<_> = self.keepers.take().into_values().map(|keeper| keeper.task).collect();
+        for task in tasks {
+            let _ = task.await;
+        }
+    }
+}
+
+async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::UnboundedReceiver<Client>) {
+    while let Ok(first) = queue.try_recv() {
+        if first.is_closed() {
+            continue;
+        }
+        let (disk, release) = match catalog.open(&name).await {
+            Ok(Opened { disk, release }) => (Rc::new(disk), release),
+            Err(error) => {
+                let _ = first.send(Err(error));
+                continue;
+            }
+        };
+        let _ = first.send(Ok(disk.clone()));
+        loop {
+            tokio::select! {
+                client = queue.recv() => match client {
+                    Some(client) => drop(client.send(Ok(disk.clone()))),
+                    None => break,
+                },
+                () = tokio::time::sleep(LINGER) => if Rc::strong_count(&disk) == 1 { break },
+                () = disk.ended() => break,
+            }
+        }
+        if let Err(error) = release.await {
+            eprintln!("levee: {error:#}");
+        }
+    }
+}

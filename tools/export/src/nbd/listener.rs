@@ -1,0 +1,95 @@
+//! Where clients connect. A unix socket is guarded by its permissions, and a TCP port by client certificates.
+
+use super::handshake::Stream;
+use crate::limits::{KEEPALIVE, MAX_STRANGERS};
+use anyhow::{Context, Result};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use socket2::{Domain, SockAddr, SockRef, Socket, TcpKeepalive, Type};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio_rustls::TlsAcceptor;
+
+pub enum Listener {
+    Unix(UnixListener, PathBuf),
+    Tcp(TcpListener, TlsAcceptor),
+}
+
+pub(super) struct Accepted {
+    pub stream: Box<dyn Stream>,
+    pub address: Option<IpAddr>,
+    pub tls: Option<TlsAcceptor>,
+}
+
+impl Listener {
+    /// Creates a socket that only its owner can use. It replaces one that a dead server has left.
+    pub async fn unix(path: &Path) -> Result<Listener> {
+        if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket())
+            && UnixStream::connect(path).await.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+        {
+            std::fs::remove_file(path)?;
+        }
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.bind(&SockAddr::unix(path)?)?;
+        // Nobody can connect before `listen`.
+        std::fs::set_permissions(path, PermissionsExt::from_mode(0o600))?;
+        socket.listen(MAX_STRANGERS as i32)?;
+        socket.set_nonblocking(true)?;
+        Ok(Listener::Unix(UnixListener::from_std(socket.into())?, path.into()))
+    }
+
+    /// The files in `certificates` have the names that QEMU and nbdkit use.
+    pub async fn tcp(address: SocketAddr, certificates: &Path) -> Result<Listener> {
+        let tls = acceptor(certificates)?;
+        Ok(Listener::Tcp(TcpListener::bind(address).await?, tls))
+    }
+
+    pub(super) async fn accept(&self) -> io::Result<Accepted> {
+        match self {
+            Listener::Unix(listener, _) => {
+                Ok(Accepted { stream: Box::new(listener.accept().await?.0), address: None, tls: None })
+            }
+            Listener::Tcp(listener, tls) => {
+                let (stream, peer) = listener.accept().await?;
+                stream.set_nodelay(true)?;
+                let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
+                SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+                Ok(Accepted { stream: Box::new(stream), address: Some(peer.ip()), tls: Some(tls.clone()) })
+            }
+        }
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if let Listener::Unix(_, path) = self {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+fn acceptor(dir: &Path) -> Result<TlsAcceptor> {
+    let unreadable = |name: &str| format!("cannot read {}", dir.join(name).display());
+    let certificates = |name: &str| -> Result<Vec<_>> {
+        CertificateDer::pem_file_iter(dir.join(name)).and_then(Iterator::collect).with_context(|| unreadable(name))
+    };
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(certificates("ca-cert.pem")?);
+    #[expect(deprecated, reason = "ring lacks post-quantum algorithms, which SECURITY.md says")]
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build();
+    let key = PrivateKeyDer::from_pem_file(dir.join("server-key.pem")).with_context(|| unreadable("server-key.pem"))?;
+    let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_client_cert_verifier(clients.with_context(|| unreadable("ca-cert.pem"))?)
+        .with_single_cert(certificates("server-cert.pem")?, key)
+        .context("server-cert.pem and server-key.pem are not a valid pair")?;
+    // A resumed session would outlive the expiry of its certificate.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config).into())
+}

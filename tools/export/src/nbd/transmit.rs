@@ -1,0 +1,193 @@
+//! The transmission phase: requests go to the disk as they arrive, and replies leave as they are ready.
+//!
+//! A request is charged to its connection's budget before memory is taken for it, until its reply is sent. So a client
+//! that does not read its replies stalls only itself.
+
+use super::handshake::Stream;
+use super::status::Status;
+use crate::disk::Disk;
+use crate::limits::{MAX_EXTENTS, MAX_PAYLOAD, MIN_CHARGE, STREAM_BUFFER};
+use crate::pump::{Command, Kind, Outcome};
+use anyhow::{Result, ensure};
+use bytes::{Buf, BufMut};
+use nix::errno::Errno;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+const REQUEST_MAGIC: u32 = 0x2560_9513;
+const SIMPLE_MAGIC: u32 = 0x6744_6698;
+const CHUNK_MAGIC: u32 = 0x668e_33ef;
+const REQUEST_LEN: usize = 28;
+
+const CMD_READ: u16 = 0;
+const CMD_WRITE: u16 = 1;
+const CMD_DISCONNECT: u16 = 2;
+const CMD_FLUSH: u16 = 3;
+const CMD_TRIM: u16 = 4;
+const CMD_WRITE_ZEROES: u16 = 6;
+const CMD_BLOCK_STATUS: u16 = 7;
+
+const FUA: u16 = 1;
+const NO_HOLE: u16 = 1 << 1;
+const DONT_FRAGMENT: u16 = 1 << 2;
+const ONE_EXTENT: u16 = 1 << 3;
+
+const CHUNK_DATA: u16 = 1;
+const CHUNK_STATUS: u16 = 5;
+const CHUNK_ERROR: u16 = (1 << 15) + 1;
+
+const HAS_FLAGS: u16 = 1;
+const READ_ONLY: u16 = 1 << 1;
+const CAN_FLUSH: u16 = 1 << 2;
+const CAN_FUA: u16 = 1 << 3;
+const CAN_TRIM: u16 = 1 << 5;
+const CAN_ZERO: u16 = 1 << 6;
+const CAN_DONT_FRAGMENT: u16 = 1 << 7;
+const CAN_MULTI_CONN: u16 = 1 << 8;
+
+pub fn export_flags(read_only: bool, structured: bool) -> u16 {
+    let writing = if read_only { READ_ONLY } else { CAN_FLUSH | CAN_FUA | CAN_TRIM | CAN_ZERO };
+    HAS_FLAGS | CAN_MULTI_CONN | writing | if structured { CAN_DONT_FRAGMENT } else { 0 }
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    flags: u16,
+    command: u16,
+    cookie: u64,
+    offset: u64,
+    len: u32,
+}
+
+impl Request {
+    fn parse(mut bytes: &[u8]) -> Result<Request> {
+        ensure!(bytes.get_u32() == REQUEST_MAGIC, "a request has a wrong magic number");
+        let (flags, command) = (bytes.get_u16(), bytes.get_u16());
+        Ok(Request { flags, command, cookie: bytes.get_u64(), offset: bytes.get_u64(), len: bytes.get_u32() })
+    }
+
+    fn charge(&self) -> u32 {
+        if matches!(self.command, CMD_READ | CMD_WRITE) { self.len.clamp(MIN_CHARGE, MAX_PAYLOAD) } else { MIN_CHARGE }
+    }
+
+    /// `None` if the request is not valid.
+    fn for_disk(&self, data: Vec<u8>) -> Option<Command> {
+        let kind = match (self.command, self.flags & !FUA) {
+            (CMD_READ, 0 | DONT_FRAGMENT) if self.len <= MAX_PAYLOAD => Kind::Read,
+            (CMD_WRITE, 0) => return Some(Command::write(self.offset, data)),
+            (CMD_FLUSH, 0) => return Some(Command::new(Kind::Flush, 0, 0)),
+            (CMD_TRIM, 0) => Kind::Discard,
+            (CMD_WRITE_ZEROES, flags @ (0 | NO_HOLE)) => Kind::Zero { unmap: flags == 0 },
+            _ => return None,
+        };
+        Some(Command::new(kind, self.offset, self.len.into()))
+    }
+
+    fn put_chunk_header(&self, out: &mut Vec<u8>, kind: u16, is_last: bool, len: usize) {
+        out.put_u32(CHUNK_MAGIC);
+        out.put_u16(is_last.into());
+        out.put_u16(kind);
+        out.put_u64(self.cookie);
+        out.put_u32(len as u32);
+    }
+
+    /// Writes what precedes the outcome's data. The protocol's error numbers are those of Linux.
+    fn put_reply_header(&self, out: &mut Vec<u8>, outcome: &Outcome, structured: bool) {
+        match (outcome, self.command) {
+            (Ok(_), CMD_BLOCK_STATUS) => {}
+            (Ok(data), CMD_READ) if structured => {
+                self.put_chunk_header(out, CHUNK_DATA, true, 8 + data.len());
+                out.put_u64(self.offset);
+            }
+            (Err(errno), _) if structured => {
+                self.put_chunk_header(out, CHUNK_ERROR, true, 6);
+                out.put_u32(*errno as u32);
+                out.put_u16(0);
+            }
+            _ => {
+                out.put_u32(SIMPLE_MAGIC);
+                out.put_u32(outcome.as_ref().err().map_or(0, |errno| *errno as u32));
+                out.put_u64(self.cookie);
+            }
+        }
+    }
+
+    /// The whole reply, with its headers.
+    async fn block_status(&self, disk: &Disk, status: &mut Status) -> Outcome {
+        let end = self.offset.checked_add(self.len.into()).filter(|end| self.len > 0 && *end <= disk.size());
+        let most = if self.flags & ONE_EXTENT == 0 { MAX_EXTENTS } else { 1 };
+        let payloads = status.describe(disk, self.offset..end.ok_or(Errno::EINVAL)?, most).await?;
+        let mut reply = Vec::new();
+        for (index, payload) in payloads.iter().enumerate() {
+            self.put_chunk_header(&mut reply, CHUNK_STATUS, index + 1 == payloads.len(), payload.len());
+            reply.put_slice(payload);
+        }
+        Ok(reply)
+    }
+}
+
+/// Returns when the client has left and all its requests have ended, so that it counts for as long as it uses memory.
+pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, structured: bool, status: Option<Status>) -> Result<()> {
+    let (input, output) = tokio::io::split(stream);
+    let (sender, mut replies) = unbounded_channel();
+    let budget = Semaphore::new(MAX_PAYLOAD as usize);
+    let receiving = receive(BufReader::with_capacity(STREAM_BUFFER, input), disk, status, &budget, sender);
+    let sending = async {
+        let sent = send(BufWriter::with_capacity(STREAM_BUFFER, output), structured, &budget, &mut replies).await;
+        budget.close();
+        while replies.recv().await.is_some() {}
+        sent
+    };
+    let (received, sent) = tokio::join!(receiving, sending);
+    sent.and(received)
+}
+
+async fn receive(
+    mut input: impl AsyncRead + Unpin,
+    disk: &Disk,
+    mut status: Option<Status>,
+    budget: &Semaphore,
+    replies: UnboundedSender<(Request, Outcome)>,
+) -> Result<()> {
+    loop {
+        let mut header = [0; REQUEST_LEN];
+        input.read_exact(&mut header).await?;
+        let request = Request::parse(&header)?;
+        budget.acquire_many(request.charge()).await?.forget();
+        let mut data = Vec::new();
+        if request.command == CMD_WRITE {
+            ensure!(request.len <= MAX_PAYLOAD, "a write has {} bytes, more than {MAX_PAYLOAD}", request.len);
+            data = vec![0; request.len as usize];
+            input.read_exact(&mut data).await?;
+        }
+        let replies = replies.clone();
+        let done = move |outcome| drop(replies.send((request, outcome)));
+        match (request.command, request.for_disk(data), &mut status) {
+            (CMD_DISCONNECT, ..) => return Ok(()),
+            (CMD_BLOCK_STATUS, _, Some(status)) => done(request.block_status(disk, status).await),
+            (_, Some(command), _) => disk.submit(command, done),
+            _ => done(Err(Errno::EINVAL)),
+        }
+    }
+}
+
+async fn send(
+    mut output: impl AsyncWrite + Unpin,
+    structured: bool,
+    budget: &Semaphore,
+    replies: &mut UnboundedReceiver<(Request, Outcome)>,
+) -> Result<()> {
+    let mut header = Vec::new();
+    while let Some((request, outcome)) = replies.recv().await {
+        header.clear();
+        request.put_reply_header(&mut header, &outcome, structured);
+        output.write_all(&header).await?;
+        output.write_all(&outcome.unwrap_or_default()).await?;
+        budget.add_permits(request.charge() as usize);
+        if replies.is_empty() {
+            output.flush().await?;
+        }
+    }
+    Ok(output.shutdown().await?)
+}

@@ -1,0 +1,152 @@
+//! Splits commands into requests that fit the front end's slots, and joins their results.
+//!
+//! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
+
+use crate::limits::{IDLE_POLL, PIECE};
+use levee_frontend::limits::SLOTS_PER_QUEUE;
+use levee_frontend::{Completion, FrontEnd, Operation, Shape};
+use nix::errno::Errno;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Read,
+    Write,
+    Discard,
+    Zero { unmap: bool },
+    Flush,
+}
+
+impl Kind {
+    pub fn modifies(self) -> bool {
+        !matches!(self, Kind::Read | Kind::Flush)
+    }
+}
+
+/// What a user asks of a disk. There is no FUA flag, because every acknowledged write is durable.
+pub struct Command {
+    pub kind: Kind,
+    pub offset: u64,
+    pub len: u64,
+    /// What is to be written, or has been read.
+    pub data: Vec<u8>,
+}
+
+impl Command {
+    pub fn new(kind: Kind, offset: u64, len: u64) -> Command {
+        Command { kind, offset, len, data: Vec::new() }
+    }
+
+    pub fn write(offset: u64, data: Vec<u8>) -> Command {
+        Command { kind: Kind::Write, offset, len: data.len() as u64, data }
+    }
+}
+
+/// The data of a read; empty for other commands.
+pub type Outcome = Result<Vec<u8>, Errno>;
+
+/// A command on its way. Dropping it gives the answer, which is an error unless all of its pieces have succeeded.
+pub struct Job {
+    command: Command,
+    /// It starts only when all earlier jobs have ended.
+    is_barrier: bool,
+    /// Bytes that have been handed to the daemon; `None` once all have.
+    started: Option<u64>,
+    /// Pieces that are in flight or have failed.
+    unconfirmed: usize,
+    done: Option<Box<dyn FnOnce(Outcome) + Send>>,
+}
+
+impl Job {
+    pub fn new(command: Command, is_barrier: bool, done: Box<dyn FnOnce(Outcome) + Send>) -> Job {
+        Job { command, is_barrier, started: Some(0), unconfirmed: 0, done: Some(done) }
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        let Some(done) = self.done.take() else { return };
+        done(match (self.started, self.unconfirmed, self.command.kind) {
+            (None, 0, Kind::Read) => Ok(std::mem::take(&mut self.command.data)),
+            (None, 0, _) => Ok(Vec::new()),
+            _ => Err(Errno::EIO),
+        });
+    }
+}
+
+#[derive(Clone)]
+struct Piece {
+    job: Rc<RefCell<Job>>,
+    /// Bytes from the start of the command.
+    at: usize,
+    len: usize,
+}
+
+pub struct Pump {
+    /// Dropped first, so that the daemon is disconnected before unfinished jobs are reported as failed.
+    pub front: FrontEnd,
+    waiting: VecDeque<Rc<RefCell<Job>>>,
+    slots: Vec<Option<Piece>>,
+    completions: Vec<Completion>,
+}
+
+impl Pump {
+    pub fn new(front: FrontEnd) -> Pump {
+        Pump { front, waiting: VecDeque::new(), slots: vec![None; SLOTS_PER_QUEUE], completions: Vec::new() }
+    }
+
+    /// Starts what has room, sleeps until something happens, and answers what has ended.
+    pub fn turn(&mut self, arrived: impl Iterator<Item = Job>) -> anyhow::Result<()> {
+        self.waiting.extend(arrived.map(|job| Rc::new(RefCell::new(job))));
+        while self.start_piece().is_some() {}
+        self.front.kick();
+        self.front.poll(IDLE_POLL, &mut self.completions)?;
+        for Completion { tag, status } in self.completions.drain(..) {
+            let Some(piece) = self.slots[tag.slot].take().filter(|_| status == 0) else { continue };
+            let mut job = piece.job.borrow_mut();
+            job.unconfirmed -= 1;
+            if job.command.kind == Kind::Read {
+                self.front.take_data(tag, 0, &mut job.command.data[piece.at..][..piece.len]);
+            }
+        }
+        Ok(())
+    }
+
+    fn start_piece(&mut self) -> Option<()> {
+        let (tag, shared) = (self.front.free_slot(0)?, self.waiting.front()?.clone());
+        let mut job = shared.borrow_mut();
+        let at = job.started?;
+        if job.is_barrier && at == 0 && self.slots.iter().any(Option::is_some) {
+            return None;
+        }
+        let most = match job.command.kind {
+            Kind::Discard => self.front.config().max_discard,
+            Kind::Zero { .. } => self.front.config().max_write_zeroes,
+            Kind::Read | Kind::Write | Kind::Flush => PIECE as u64,
+        };
+        // Cuts are at multiples of the limit, never inside a block: that could tear it.
+        let offset = job.command.offset + at;
+        let len = (job.command.len - at).min(most - offset % most);
+        let piece = Piece { job: shared.clone(), at: at as usize, len: len as usize };
+        let operation = match job.command.kind {
+            Kind::Read => Operation::Read { offset, len: piece.len },
+            Kind::Write => {
+                self.front.put_data(tag, 0, &job.command.data[piece.at..][..piece.len]);
+                Operation::Write { offset, len: piece.len }
+            }
+            Kind::Discard => Operation::Discard { offset, len },
+            Kind::Zero { unmap } => Operation::WriteZeroes { offset, len, unmap },
+            Kind::Flush => Operation::Flush,
+        };
+        self.front.submit(tag, operation, Shape::default());
+        self.slots[tag.slot] = Some(piece);
+        job.unconfirmed += 1;
+        job.started = Some(at + len).filter(|started| *started < job.command.len);
+        if job.started.is_none() {
+            self.waiting.pop_front();
+        }
+        Some(())
+    }
+}

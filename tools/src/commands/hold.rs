@@ -1,0 +1,79 @@
+//! Uses a volume on this host for an unlimited time, as a guest does. It is left attached or detached, as it was found.
+
+use super::attach::{Unserved, wait_served};
+use super::redundancy;
+use super::temporary_attach::node_here;
+use crate::cli::Place;
+use crate::client::{MetaClient, wait_for};
+use crate::limits::{DETACH_PATIENCE, HOLD_PATIENCE};
+use anyhow::{Context, Result};
+use indicatif::ProgressBar;
+use levee_export::Disk;
+use levee_proto::api::{AttachVolume, ProblemKind, VolumeInfo};
+
+pub struct Held {
+    pub disk: Disk,
+    /// The attachment that was made for this, if any.
+    pub attachment: Option<u64>,
+}
+
+pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place) -> Result<Held> {
+    let mut volume = unused(meta, name).await?;
+    let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
+    if redundancy::user(&volume).is_none() {
+        let node = match &place.node {
+            Some(node) => node.clone(),
+            None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --node")?,
+        };
+        volume = meta.attach(name, &AttachVolume { node: Some(node), job: None }).await?;
+        (attachment, unserved) = (attachment_of(&volume), Unserved::IsDetached);
+    }
+    let connect = async {
+        let served = wait_served(meta, &volume, place.timeout, &ProgressBar::hidden(), unserved).await?;
+        if attachment.is_none() {
+            // If the daemon has just restarted, a guest may be about to reconnect. It must get there first.
+            tokio::time::sleep(HOLD_PATIENCE).await;
+        }
+        Disk::connect(served.socket.into(), read_only || served.read_only).await.with_context(|| {
+            format!("cannot use volume '{name}' on {}, which must run on this host and have no other user", served.node)
+        })
+    };
+    let disk = connect.await;
+    if disk.is_err() {
+        // The first error is the one to tell.
+        let _ = release(meta, name, attachment).await;
+    }
+    Ok(Held { disk: disk?, attachment })
+}
+
+/// Ends that attachment, but none that somebody has made since.
+pub async fn release(meta: &MetaClient, name: &str, attachment: Option<u64>) -> Result<()> {
+    if attachment.is_none() {
+        return Ok(());
+    }
+    let detached = match meta.volume(name).await {
+        Ok(volume) if attachment_of(&volume) == attachment => meta.detach_unused(name, DETACH_PATIENCE).await.map(drop),
+        Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
+        _ => Ok(()),
+    };
+    detached.with_context(|| format!("volume '{name}' stays attached until you run `levee volume detach {name}`"))
+}
+
+/// Tells systemd that a service is ready, if this process is one.
+pub fn notify_ready() -> Result<()> {
+    sd_notify::notify(&[sd_notify::NotifyState::Ready]).context("cannot notify systemd")
+}
+
+fn attachment_of(volume: &VolumeInfo) -> Option<u64> {
+    redundancy::user(volume).map(|user| user.attachment)
+}
+
+async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
+    let found = wait_for(HOLD_PATIENCE, async || {
+        let volume = meta.volume(name).await?;
+        let report = redundancy::user(&volume).and_then(|user| user.report.as_ref());
+        let is_used = volume.job.is_some() || report.is_some_and(|report| report.front_end.connected);
+        anyhow::Ok((!is_used).then_some(volume))
+    });
+    found.await?.with_context(|| format!("volume '{name}' is in use: `levee volume show {name}` shows by whom"))
+}
