@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -102,11 +102,19 @@ backup-faults: build deps ## Make backups while everything that they need is kil
 nbd-short: build deps
 	scripts/nbd-test
 
+map-short: build deps
+	scripts/map-test loop
+
 export-faults: build deps ## Verify I/O through every kind of export while its storage daemon is killed ROUNDS times (20)
 	KILLS=$(or $(ROUNDS),20) scripts/nbd-test
+	KILLS=$(or $(ROUNDS),20) scripts/map-test loop
+	KILLS=$(or $(ROUNDS),20) scripts/guest-map ublk nbd
+	scripts/guest-map --outage ublk nbd loop
 
 bench-export: build deps ## Compare reads through every kind of export with those from the vhost-user socket
 	scripts/nbd-test --bench
+	scripts/map-test --bench loop
+	scripts/guest-map --bench ublk nbd loop
 
 fuzz-api: build deps ## Ask a meta server all that its OpenAPI description allows, and use a generated client (5 minutes)
 	EXAMPLES=200 scripts/fuzz-api 300

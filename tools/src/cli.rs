@@ -8,6 +8,7 @@ mod image;
 mod init;
 mod key;
 mod listing;
+mod map;
 mod meta;
 mod nbd;
 mod node;
@@ -30,6 +31,7 @@ pub use key::{Encrypt, Key};
 #[cfg(test)]
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
+pub use map::{Map, Unmap};
 pub use meta::Meta;
 pub use nbd::Nbd;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
@@ -226,6 +228,13 @@ Examples:
     },
     /// Print or run a QEMU command line for a volume
     Qemu(Qemu),
+    /// Make a volume or a snapshot a block device of this host
+    Map(Map),
+    /// Remove a block device that `levee map` has made
+    Unmap(Unmap),
+    /// List the volumes that are block devices of this host
+    #[command(after_help = "Examples:\n  levee mapped\n  levee mapped --json")]
+    Mapped,
     /// Serve volumes and snapshots to NBD clients
     Nbd(Nbd),
     /// Show the versions of this program and of the cluster's daemons

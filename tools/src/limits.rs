@@ -102,3 +102,7 @@ pub const DETACH_RETRY: Duration = Duration::from_millis(100);
 pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
 /// Most connections that an NBD server can be told to allow.
 pub const MAX_NBD_CONNECTIONS: u16 = 4096;
+/// How long the page cache may take to be written before a mapped device is removed.
+pub const MAP_FLUSH_TIME: Duration = Duration::from_secs(30);
+/// How long the process of a mapped device may take to create it, or to end.
+pub const MAP_TIME: Duration = Duration::from_secs(80);

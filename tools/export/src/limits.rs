@@ -34,3 +34,10 @@ pub const LINGER: Duration = Duration::from_millis(500);
 pub const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Pause after a failure to accept a connection, such as a lack of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Requests that the kernel may have in flight on a ublk device or a FUSE file.
+pub const DEVICE_DEPTH: u16 = 64;
+/// Longest discard or write of zeros on a ublk device, sectors.
+pub const MAX_ZERO_SECTORS: u32 = 1 << 21;
+/// Longest netlink message that is expected from the kernel, bytes.
+pub const MAX_NETLINK_MESSAGE: usize = 8192;

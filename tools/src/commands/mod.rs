@@ -24,6 +24,8 @@ mod lists;
 mod login;
 mod loss;
 mod maintenance;
+mod map;
+mod map_record;
 mod marks;
 mod meta;
 mod nbd;
@@ -108,6 +110,9 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
             let script = levee_options::pages::completion(Cli::command(), *shell);
             out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
         }
+        Command::Map(args) => map::map(args, global, out).await,
+        Command::Unmap(args) => map::unmap(args, global, out).await,
+        Command::Mapped => map::mapped(out),
         Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }

@@ -19,3 +19,4 @@ mod start;
 pub mod up;
 
 pub use place::Network;
+pub use spawn::rerun_detached;

@@ -26,6 +26,15 @@ pub fn detached(program: &Path, args: &[OsString], log: &Path, namespace: Option
     command.spawn()
 }
 
+/// Starts this very command again, detached, with the environment variable `flag` set and its errors going to `log`.
+pub fn rerun_detached(flag: &str, log: File) -> io::Result<Child> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(std::env::args_os().skip(1)).env(flag, "true").env_remove("NOTIFY_SOCKET");
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+    // SAFETY: `leave_parent` makes two system calls and nothing else between fork and exec.
+    unsafe { command.pre_exec(leave_parent) }.spawn()
+}
+
 /// Does something in the network namespace of a file, on a thread of its own.
 pub fn within<T: Send>(namespace: &Path, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     let namespace = open_namespace(namespace)?;

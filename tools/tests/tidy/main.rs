@@ -140,6 +140,8 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("rdma/src/verbs/cm.rs", "calls of librdmacm"),
     ("rdma/src/verbs/memory.rs", "memory that devices use, and calls of libibverbs"),
     ("rdma/src/verbs/pair.rs", "calls of libibverbs"),
+    ("tools/export/src/device/ublk.rs", "commands whose buffers the kernel writes to"),
+    ("tools/export/src/device/ublk_queue.rs", "descriptors and buffers shared with the kernel, and a prctl"),
     ("tools/src/init/check/uring.rs", "asks the kernel for an io_uring"),
     ("tools/src/local/spawn.rs", "setsid between fork and exec"),
     ("tools/src/login/prompt.rs", "turns off the terminal's echo while a token is typed"),

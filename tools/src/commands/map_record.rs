@@ -1,0 +1,109 @@
+//! What this host knows about its mapped volumes: a record, a log and a link for each.
+//!
+//! The serving process holds a POSIX lock on the record. So the kernel tells whether that process lives, and its id.
+//! Closing any descriptor of the file would release the lock: its holder must not open the record a second time.
+
+use anyhow::{Context, Result, ensure};
+use levee_export::device::Device;
+use nix::fcntl::{FcntlArg, fcntl};
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{BufReader, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+/// Not below `/run/levee`, which the storage daemon can write to.
+const RECORDS: &str = "/run/levee-map";
+const LINKS: &str = "/dev/levee";
+const WHOLE_FILE: libc::flock = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
+
+#[derive(Serialize, Deserialize)]
+pub struct Record {
+    pub device: Device,
+    pub read_only: bool,
+    /// The attachment that ends with the mapping, and the meta servers that know it by this number.
+    pub attachment: Option<u64>,
+    pub cluster: Vec<String>,
+}
+
+/// Checks the privilege that everything here needs, and creates the directories.
+pub fn prepare() -> Result<()> {
+    ensure!(nix::unistd::geteuid().is_root(), "only root can manage block devices: use sudo");
+    [(RECORDS, 0o700), (LINKS, 0o755)].into_iter().try_for_each(|(dir, mode)| {
+        fs::DirBuilder::new().recursive(true).mode(mode).create(dir).with_context(|| format!("cannot create {dir}"))
+    })
+}
+
+pub fn file(name: &str, extension: &str) -> PathBuf {
+    Path::new(RECORDS).join(format!("{name}.{extension}"))
+}
+
+pub fn link(name: &str) -> String {
+    format!("{LINKS}/{name}")
+}
+
+pub fn names() -> Result<Vec<String>> {
+    let files = fs::read_dir(RECORDS).with_context(|| format!("cannot read {RECORDS}"))?.flatten();
+    let mut names: Vec<_> =
+        files.filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".json")?.to_string())).collect();
+    names.sort();
+    Ok(names)
+}
+
+/// `None` until the device exists.
+pub fn read(name: &str) -> Option<Record> {
+    serde_json::from_slice(&fs::read(file(name, "json")).ok()?).ok()
+}
+
+/// The process that has claimed the name. Its id is 0 if it is in another namespace.
+pub fn process(name: &str) -> Option<i32> {
+    let mut lock = WHOLE_FILE;
+    fcntl(File::open(file(name, "json")).ok()?, FcntlArg::F_GETLK(&mut lock)).ok()?;
+    (i32::from(lock.l_type) != libc::F_UNLCK).then_some(lock.l_pid)
+}
+
+/// The sole right to map or unmap a name.
+pub struct Claim<'a> {
+    name: &'a str,
+    file: File,
+    pub record: Option<Record>,
+}
+
+impl<'a> Claim<'a> {
+    pub fn take(name: &'a str) -> Result<Claim<'a>> {
+        let path = file(name, "json");
+        let file = File::options().read(true).write(true).create(true).truncate(false).open(&path);
+        let file = file.with_context(|| format!("cannot write {}", path.display()))?;
+        let is_ours = fcntl(&file, FcntlArg::F_SETLK(&WHOLE_FILE)).is_ok() && file.metadata()?.nlink() > 0;
+        ensure!(is_ours, "'{name}' is mapped by another process: see `levee mapped`");
+        Ok(Claim { name, record: serde_json::from_reader(BufReader::new(&file)).ok(), file })
+    }
+
+    /// The link comes first, so that whoever finds the record can use it.
+    pub fn publish(&mut self, record: Record) -> Result<()> {
+        let (record, link) = (self.record.insert(record), link(self.name));
+        std::os::unix::fs::symlink(record.device.path(), &link).with_context(|| format!("cannot create {link}"))?;
+        self.file.write_all_at(&serde_json::to_vec(record)?, 0).with_context(|| format!("cannot write to {RECORDS}"))
+    }
+
+    /// Removes the link, and then the device, whose number may be reused at once. Returns what was recorded.
+    pub fn clear(&mut self) -> Result<Option<Record>> {
+        match fs::remove_file(link(self.name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed.with_context(|| format!("cannot remove {}", link(self.name)))?,
+        }
+        if let Some(record) = &self.record {
+            record.device.remove()?;
+        }
+        self.file.set_len(0)?;
+        Ok(self.record.take())
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        if self.record.is_none() {
+            let _ = fs::remove_file(file(self.name, "json"));
+        }
+    }
+}
