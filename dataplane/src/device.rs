@@ -4,7 +4,8 @@ use crate::stats::IoStats;
 use bytes::Bytes;
 use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;
-use levee_vhost::{Answered, BlockDevice, IoError};
+use levee_proto::wire::Crcs;
+use levee_vhost::{Answered, BlockDevice, IoError, ReadData};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
 
     /// Counts a request as waiting until it has ended.
     async fn waited<T>(&self, io: Pin<&mut impl Future<Output = Result<T, Failure>>>) -> Result<T, IoError> {
-        let _pending = self.stats.begin(Instant::now());
+        let _pending = self.stats.begin(self.clock.recently());
         io.await.map_err(|failure| match failure {
             Failure::Stopped(_) => IoError::Stopped,
             Failure::Lost => IoError::Failed,
@@ -70,13 +71,17 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         self.clock.now()
     }
 
-    async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<Vec<Bytes>, IoError> {
+    async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<ReadData, IoError> {
         self.waited(pin!(self.gateway.read_traced(offset, len, trace))).await
     }
 
-    async fn write(&self, offset: u64, data: Bytes, trace: &Trace) -> Result<(), IoError> {
+    fn wants_checksums(&self) -> bool {
+        !self.gateway.is_encrypted()
+    }
+
+    async fn write(&self, offset: u64, data: Bytes, crcs: Option<Crcs>, trace: &Trace) -> Result<(), IoError> {
         self.check_writable()?;
-        self.waited(pin!(self.gateway.write_traced(offset, data, trace))).await
+        self.waited(pin!(self.gateway.write_traced(offset, data, crcs, trace))).await
     }
 
     fn answered(&self, request: &Answered, trace: &Trace) {

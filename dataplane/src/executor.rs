@@ -2,6 +2,8 @@
 
 use crate::watchdog::{self, IDLE_TICKS, Pulse};
 use glommio::{LocalExecutorBuilder, Placement};
+use levee_reactor::Ring;
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use std::future::Future;
 use std::io;
 use std::thread::JoinHandle;
@@ -31,6 +33,7 @@ where
                 std::process::exit(1);
             }
         };
+        crate::allocator::count_this_thread();
         let pulse = Pulse::default();
         if let Err(e) = watchdog::watch(&pulse) {
             tracing::error!("cannot watch over an executor: {e}");
@@ -38,6 +41,7 @@ where
         }
         let beating = pulse.clone();
         executor.run(async move {
+            register_buffers();
             // Keeps the executor awake: see `watchdog`.
             levee_reactor::spawn_local(async move {
                 let mut before = 0;
@@ -54,4 +58,15 @@ where
         });
         pulse.end();
     })
+}
+
+/// Buffers are not registered at the expense of a limit on locked memory: rings and RDMA links need that memory more.
+/// Root may be exempt from its limit, and can safely try if the limit is too low to be used up by this.
+fn register_buffers() {
+    let limit = getrlimit(Resource::RLIMIT_MEMLOCK).map_or(0, |(limit, _)| limit);
+    if (limit == RLIM_INFINITY || nix::unistd::geteuid().is_root() && limit < levee_reactor::arena().1 as u64)
+        && let Err(e) = Ring::of_executor().and_then(|ring| ring.register_buffers())
+    {
+        tracing::info!("buffers cannot be registered with io_uring, so disk I/O takes slightly more CPU time: {e}");
+    }
 }

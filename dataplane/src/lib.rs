@@ -5,6 +5,7 @@
 //! so a guest's request never changes threads. The control thread (`control/`, tokio) talks to the
 //! meta server and the operator.
 
+mod allocator;
 pub mod args;
 mod backups;
 mod control;
@@ -23,6 +24,7 @@ mod stats;
 mod volume;
 mod watchdog;
 
+pub use crate::allocator::Allocator;
 use crate::backups::Backups;
 use crate::control::{Cores, Disks, FromCores};
 use crate::core::CoreConfig;

@@ -6,7 +6,7 @@ use crate::meta_requests::{Asks, Attached};
 use crate::open_links::OpenLinks;
 use bytes::Bytes;
 use levee_client::heartbeats;
-use levee_core::gateway::{Accomplished, Cluster, Done, LinkDown, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Cluster, LinkDown, NotDone};
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{
     AttachmentId, ByteRange, ChangedReplicas, ChunkInfo, LinkReport, OpenedVolume, ParentInfo, PeerInfo, ReplicaChange,
@@ -150,7 +150,11 @@ impl Cluster for VolumeLinks {
         core_of_shard((chunk.0 % u64::from(shards)) as u16, peer.cores.len())
     }
 
-    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: Done) {
+    fn is_own_core(&self, node: NodeId, core: u16) -> bool {
+        (node, core) == (self.links.0.me.node, self.links.0.me.core)
+    }
+
+    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
         match self.links.client(node, core) {
             Some(client) => {
                 client.call_as(self.volume.caller.volume, request, data, move |answer| {

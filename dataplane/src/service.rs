@@ -29,6 +29,6 @@ impl Service for CoreLink {
             levee_reactor::spawn_local(read).detach();
             return;
         }
-        self.replicas.handle(request, data, Box::new(move |answer, data| reply.send(answer, data)));
+        self.replicas.handle(request, data, move |answer, data| reply.send(answer, data));
     }
 }

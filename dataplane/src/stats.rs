@@ -7,6 +7,7 @@ use hdrhistogram::Histogram;
 use levee_core::gateway::Trace;
 use levee_core::load::{Rates, Totals};
 use levee_proto::api::{ChunkLoad, IoTotals, Parts, VolumeLatency, VolumeLoad};
+use levee_reactor::clock;
 use levee_vhost::Answered;
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
@@ -88,12 +89,12 @@ impl Drop for Pending<'_> {
 /// many.
 #[derive(Default)]
 struct Begun {
-    slots: Vec<Option<Instant>>,
+    slots: Vec<Option<Duration>>,
     free: Vec<usize>,
 }
 
 impl Begun {
-    fn begin(&mut self, at: Instant) -> usize {
+    fn begin(&mut self, at: Duration) -> usize {
         match self.free.pop() {
             Some(slot) => {
                 self.slots[slot] = Some(at);
@@ -113,7 +114,8 @@ impl Begun {
 
     /// How many are at least so old, and the age of the oldest.
     fn older_than(&self, age: Duration) -> Option<(usize, Duration)> {
-        let old = || self.slots.iter().flatten().map(Instant::elapsed).filter(|a| *a >= age);
+        let now = clock::now();
+        let old = || self.slots.iter().flatten().map(|begun| now.saturating_sub(*begun)).filter(|a| *a >= age);
         Some((old().count(), old().max()?))
     }
 }
@@ -155,8 +157,8 @@ impl IoStats {
         }))
     }
 
-    /// A request begins.
-    pub fn begin(&self, at: Instant) -> Pending<'_> {
+    /// A request begins, at a time of [`clock`].
+    pub fn begin(&self, at: Duration) -> Pending<'_> {
         Pending { stats: self, slot: self.0.borrow_mut().pending.begin(at) }
     }
 
@@ -241,7 +243,7 @@ mod tests {
 
     #[test]
     fn requests_that_wait_are_counted_by_their_age() {
-        let (stats, now) = (IoStats::new(), Instant::now());
+        let (stats, now) = (IoStats::new(), clock::now());
         let ago = |seconds| now.checked_sub(Duration::from_secs(seconds)).unwrap();
         assert_eq!(stats.waiting(Duration::ZERO), None);
         let old = stats.begin(ago(9));

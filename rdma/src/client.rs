@@ -57,16 +57,16 @@ impl Client {
     /// Sends a request with the data beside it, which is not copied. `done` gets the answer, once, on a
     /// later turn of the executor and never inside this call.
     pub fn call(&self, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
-        self.call_boxed(None, request, data, Box::new(done));
+        self.submit(None, request, data, Done::new(done));
     }
 
     /// The same as the gateway of a volume, whose grant is presented if the link is secured. A request that no grant
     /// allows fails with [`LinkError::Down`].
     pub fn call_as(&self, gateway: VolumeId, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
-        self.call_boxed(Some(gateway), request, data, Box::new(done));
+        self.submit(Some(gateway), request, data, Done::new(done));
     }
 
-    fn call_boxed(&self, gateway: Option<VolumeId>, request: Request, data: Bytes, done: Done) {
+    fn submit(&self, gateway: Option<VolumeId>, request: Request, data: Bytes, done: Done) {
         match &*self.0 {
             Handle::Remote(peer) => match invalid(&request, &data) {
                 Some(why) => peer.fail_later(done, LinkError::Invalid(why)),

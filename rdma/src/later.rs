@@ -7,31 +7,39 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-type Job = Box<dyn FnOnce()>;
+/// Something that is done later.
+pub(crate) trait Job: 'static {
+    fn run(self);
+}
 
 /// A queue of jobs that run on a later turn. Jobs may queue more.
 ///
 /// One task runs them, from the first job until the queue is dropped and empty: queueing a job wakes it
 /// and no more, so that jobs can also be queued while an executor is being torn down.
-#[derive(Default)]
-pub(crate) struct Later {
-    queue: Rc<Queue>,
+pub(crate) struct Later<J: Job> {
+    queue: Rc<Queue<J>>,
     started: Cell<bool>,
 }
 
-#[derive(Default)]
-struct Queue {
-    jobs: RefCell<VecDeque<Job>>,
+struct Queue<J> {
+    jobs: RefCell<VecDeque<J>>,
     /// The task, while it waits for jobs.
     runner: RefCell<Option<Waker>>,
     /// No more jobs will come.
     ended: Cell<bool>,
 }
 
-impl Later {
+impl<J: Job> Default for Later<J> {
+    fn default() -> Self {
+        let queue = Queue { jobs: RefCell::default(), runner: RefCell::default(), ended: Cell::default() };
+        Later { queue: Rc::new(queue), started: Cell::default() }
+    }
+}
+
+impl<J: Job> Later<J> {
     /// Runs `job` soon, after those queued before, and never inside this call.
-    pub fn push(&self, job: impl FnOnce() + 'static) {
-        self.queue.jobs.borrow_mut().push_back(Box::new(job));
+    pub fn push(&self, job: J) {
+        self.queue.jobs.borrow_mut().push_back(job);
         self.queue.wake();
         if !self.started.replace(true) {
             spawn_local(self.queue.clone().drain()).detach();
@@ -39,14 +47,14 @@ impl Later {
     }
 }
 
-impl Drop for Later {
+impl<J: Job> Drop for Later<J> {
     fn drop(&mut self) {
         self.queue.ended.set(true);
         self.queue.wake();
     }
 }
 
-impl Queue {
+impl<J: Job> Queue<J> {
     fn wake(&self) {
         let waker = self.runner.borrow_mut().take();
         waker.into_iter().for_each(Waker::wake);
@@ -58,7 +66,7 @@ impl Queue {
         while let Some(round) = self.next_round().await {
             for _ in 0..round {
                 let job = self.jobs.borrow_mut().pop_front();
-                job.into_iter().for_each(|job| job());
+                job.into_iter().for_each(J::run);
             }
             if !self.jobs.borrow().is_empty() {
                 turn().await;

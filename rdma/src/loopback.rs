@@ -5,7 +5,7 @@ use crate::errors::LinkError;
 use crate::later::Later;
 use crate::limits::ClientLimits;
 use crate::pending::Done;
-use crate::responder::{Responder, Service};
+use crate::responder::{LocalCall, LocalJob, Responder, Service};
 use bytes::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::Request;
@@ -16,7 +16,7 @@ pub(crate) struct Loopback {
     from: NodeId,
     service: Rc<dyn Service>,
     /// Requests to handle and answers to deliver: neither happens inside the call that causes it.
-    later: Rc<Later>,
+    later: Rc<Later<LocalJob>>,
     credits: Rc<RefCell<Credits>>,
 }
 
@@ -31,15 +31,10 @@ impl Loopback {
     pub fn call(&self, request: Request, data: Bytes, done: Done) {
         let cost = cost(&request, data.len());
         if !self.credits.borrow_mut().take(cost) {
-            return self.later.push(move || done(Err(LinkError::Overloaded)));
+            return self.later.push(LocalJob::Answer(LocalCall { done, credits: None }, Err(LinkError::Overloaded)));
         }
-        let credits = self.credits.clone();
-        let done = Box::new(move |answer| {
-            credits.borrow_mut().release(cost);
-            done(answer);
-        });
-        let responder = Responder::local(self.later.clone(), done);
-        let (service, from) = (self.service.clone(), self.from);
-        self.later.push(move || service.handle(from, request, data, responder));
+        let call = LocalCall { done, credits: Some((self.credits.clone(), cost)) };
+        let responder = Responder::local(self.later.clone(), call);
+        self.later.push(LocalJob::Request { service: self.service.clone(), from: self.from, request, data, responder });
     }
 }

@@ -10,7 +10,7 @@ use crate::credits::{Credits, cost};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
-use crate::later::Later;
+use crate::later::{Job, Later};
 use crate::limits::{MAX_FRAME, MAX_HELLO_FRAME};
 use crate::link::{Link, receive, receive_one, transmit};
 use crate::pending::{Done, Pending, Table};
@@ -43,7 +43,7 @@ pub(crate) struct Peer {
     address: RefCell<String>,
     state: RefCell<State>,
     /// Failures found inside `call` are delivered from here.
-    later: Rc<Later>,
+    later: Later<(Done, LinkError)>,
     pinging: Cell<bool>,
     latency: Latency,
     presented: RefCell<Presented>,
@@ -82,6 +82,12 @@ struct Waiting {
 /// Requests taken out of the state, to be failed once no borrow is held.
 type Failed = Vec<(Done, LinkError)>;
 
+impl Job for (Done, LinkError) {
+    fn run(self) {
+        self.0.tell(Err(self.1));
+    }
+}
+
 impl Peer {
     pub fn new(config: ClientConfig) -> Rc<Peer> {
         let state = State {
@@ -96,7 +102,7 @@ impl Peer {
             config,
             address,
             state: RefCell::new(state),
-            later: Rc::default(),
+            later: Later::default(),
             pinging: Cell::new(false),
             latency: Latency::default(),
             presented: RefCell::default(),
@@ -114,7 +120,7 @@ impl Peer {
     }
 
     pub fn fail_later(&self, done: Done, error: LinkError) {
-        self.later.push(move || done(Err(error)));
+        self.later.push((done, error));
     }
 
     pub fn is_up(&self) -> bool {
@@ -187,17 +193,13 @@ impl Peer {
 
     fn fail_all(&self, reason: &Reason) {
         let failed = self.state.borrow_mut().take_all(&LinkError::Down(reason.clone()));
-        for (done, error) in failed {
-            done(Err(error));
-        }
+        failed.into_iter().for_each(Job::run);
     }
 
     /// Sends what waits, as far as the credits go.
     fn pump(&self) {
         let failed = self.state.borrow_mut().pump(self);
-        for (done, error) in failed {
-            done(Err(error));
-        }
+        failed.into_iter().for_each(Job::run);
     }
 
     /// Takes one reply.
@@ -222,16 +224,16 @@ impl Peer {
         match Reply::decode(kind, frame.header.status.get(), frame.meta, frame.data.len()) {
             // Only the meta servers and fences end a gateway. To it, this is a node that it cannot use for now.
             Ok(Reply::Error { status: Status::Denied, detail }) => {
-                (pending.done)(Err(LinkError::Down(format!("{} refuses: {detail}", self.name()).into())));
+                pending.done.tell(Err(LinkError::Down(format!("{} refuses: {detail}", self.name()).into())));
                 Ok(())
             }
             Ok(reply) => {
-                (pending.done)(Ok((reply.with_spent(frame.header.spent), frame.data)));
+                pending.done.tell(Ok((reply.with_spent(frame.header.spent), frame.data)));
                 Ok(())
             }
             Err(e) => {
                 let reason: Reason = e.to_string().into();
-                (pending.done)(Err(LinkError::Down(reason.clone())));
+                pending.done.tell(Err(LinkError::Down(reason.clone())));
                 Err(reason)
             }
         }

@@ -1,9 +1,22 @@
 //! Requests in flight on a link, by the id in their frames.
 
 use crate::Answer;
+use smallbox::{SmallBox, smallbox, space::S4};
 
-/// What takes the answer to one request.
-pub(crate) type Done = Box<dyn FnOnce(Answer)>;
+/// What takes the answer to one request. A closure of up to four words needs no allocation.
+pub(crate) struct Done(SmallBox<dyn FnMut(Answer), S4>);
+
+impl Done {
+    pub fn new(done: impl FnOnce(Answer) + 'static) -> Done {
+        let mut done = Some(done);
+        let once = move |answer: Answer| done.take().map_or((), |done| done(answer));
+        Done(smallbox!(once))
+    }
+
+    pub fn tell(mut self, answer: Answer) {
+        (self.0)(answer);
+    }
+}
 
 /// A request that the peer owes an answer to.
 pub(crate) struct Pending {
@@ -61,7 +74,7 @@ mod tests {
     use super::*;
 
     fn pending(cost: usize) -> Pending {
-        Pending { kind: 1, cost, done: Box::new(|_| {}) }
+        Pending { kind: 1, cost, done: Done::new(|_| {}) }
     }
 
     #[test]

@@ -4,6 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
 
+use levee_proto::BLOCK_SIZE;
+use levee_proto::wire::Crcs;
 use vm_memory::{GuestAddress, GuestAddressSpace};
 
 use crate::device::{Answered, Arrival, BlockDevice, IoError};
@@ -33,11 +35,21 @@ pub(crate) struct Job<D> {
 }
 
 impl<D: BlockDevice> Job<D> {
-    pub fn new(queue: Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival) -> Rc<Self> {
+    pub fn new(queue: &Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival) -> Rc<Self> {
         let Request { piece, status_at } = request;
         let operation = piece.operation;
         let (rest, running, outcome) = (RefCell::new(Some(piece)), Cell::new(0), Cell::new(Ok(0)));
-        Rc::new(Job { queue, head, status_at, operation, arrival, rest, running, has_begun: Cell::new(false), outcome })
+        queue.spare_jobs.make(Job {
+            queue: queue.clone(),
+            head,
+            status_at,
+            operation,
+            arrival,
+            rest,
+            running,
+            has_begun: Cell::new(false),
+            outcome,
+        })
     }
 
     /// Notes how a piece, or the wish to begin one, has ended; answers the request if it was the last.
@@ -67,14 +79,14 @@ impl<D: BlockDevice> Work for Job<D> {
         self.has_begun.get()
     }
 
-    fn begin(self: Rc<Self>) {
+    fn begin(mut self: Rc<Self>) {
         let Some(mut piece) = self.rest.take() else { return };
         self.has_begun.set(true);
         let cost = piece.cost(PIECE_LEN);
         self.rest.replace(piece.split_off(PIECE_LEN));
         self.running.set(self.running.get() + 1);
-        levee_reactor::spawn_local(async move {
-            let queue = &self.queue;
+        levee_reactor::spawn(async move {
+            let queue = self.queue.clone();
             let outcome = {
                 let work = pin!(queue.carry_out(&piece, self.arrival));
                 queue.cancel.unless_cancelled(work).await
@@ -84,8 +96,8 @@ impl<D: BlockDevice> Work for Job<D> {
             if let Some(cost) = cost {
                 queue.share.release(cost);
             }
-        })
-        .detach();
+            queue.spare_jobs.keep(&mut self, |_| {});
+        });
     }
 
     fn is_left(&self) -> bool {
@@ -128,11 +140,14 @@ impl<D: BlockDevice> Queue<D> {
 
     async fn write(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
         let (begun, trace) = (self.device.now(), D::Trace::default());
-        let data = request::gather(&self.ring.memory.memory(), &piece.data, len).ok_or(IoError::Failed)?;
+        let is_whole = offset.is_multiple_of(BLOCK_SIZE as u64) && len.is_multiple_of(BLOCK_SIZE);
+        let mut crcs = (is_whole && self.device.wants_checksums()).then(Crcs::none);
+        let data =
+            request::gather(&self.ring.memory.memory(), &piece.data, len, crcs.as_mut()).ok_or(IoError::Failed)?;
         if self.ring.breakage.is_broken() {
             return Err(IoError::Stopped);
         }
-        self.device.write(offset, data, &trace).await?;
+        self.device.write(offset, data, crcs, &trace).await?;
         let done = self.device.now();
         self.device.answered(&Answered { is_write: true, offset, len, arrival, begun, returned: done, done }, &trace);
         Ok(0)

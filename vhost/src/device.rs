@@ -4,6 +4,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
+use levee_proto::wire::Crcs;
+use smallvec::SmallVec;
+
+/// The data of a read, in pieces that follow each other.
+pub type ReadData = SmallVec<[Bytes; 1]>;
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,10 +87,21 @@ pub trait BlockDevice: 'static {
     }
 
     /// Reads `len` bytes: pieces that together are exactly that long.
-    fn read(&self, offset: u64, len: usize, trace: &Self::Trace) -> impl Future<Output = Result<Vec<Bytes>, IoError>>;
+    fn read(&self, offset: u64, len: usize, trace: &Self::Trace) -> impl Future<Output = Result<ReadData, IoError>>;
 
-    /// Writes `data`.
-    fn write(&self, offset: u64, data: Bytes, trace: &Self::Trace) -> impl Future<Output = Result<(), IoError>>;
+    /// Whether the checksums of writes should be computed while their data is copied from the guest.
+    fn wants_checksums(&self) -> bool {
+        false
+    }
+
+    /// Writes `data`. It comes with checksums if they are wanted and it consists of whole, aligned blocks.
+    fn write(
+        &self,
+        offset: u64,
+        data: Bytes,
+        crcs: Option<Crcs>,
+        trace: &Self::Trace,
+    ) -> impl Future<Output = Result<(), IoError>>;
 
     /// Hears of each read and write that has succeeded.
     fn answered(&self, _request: &Answered, _trace: &Self::Trace) {}

@@ -21,7 +21,7 @@ use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
 use levee_proto::api::{DEFAULT_IO_WEIGHT, io_amounts};
-use levee_reactor::{spawn_local, turn};
+use levee_reactor::{clock, spawn, spawn_local, turn};
 
 use crate::limits::{
     COMPETES_FOR, COMPETING_DEPTH, CONTESTED_WINDOW, DESCRIPTOR_TIME, MAX_OVERDRAFT, MAX_OWED, PIECE_LEN, QUANTUM,
@@ -93,7 +93,7 @@ struct Core {
     /// Volumes with a lane that is held. While there are any, a task waits for the next tick.
     held: RefCell<Vec<Weak<Share>>>,
     /// The volumes that are used, and when they were counted.
-    users: Cell<Option<(Instant, Users)>>,
+    users: Cell<Option<(Duration, Users)>>,
     pumping: Cell<bool>,
     /// Bytes begun since the executor's other tasks had a turn.
     begun: Cell<u64>,
@@ -109,9 +109,9 @@ thread_local! {
 const COUNTED: Duration = Duration::from_millis(1);
 
 impl Core {
-    fn users(&self, now: Instant) -> Users {
+    fn users(&self, now: Duration) -> Users {
         if let Some((at, users)) = self.users.get()
-            && now.saturating_duration_since(at) < COUNTED
+            && now.saturating_sub(at) < COUNTED
         {
             return users;
         }
@@ -120,7 +120,7 @@ impl Core {
         let mut users = Users::default();
         for share in shares.iter().filter_map(Weak::upgrade).filter(|share| share.is_used(now)) {
             users.count += 1;
-            if share.competed_at.get().is_some_and(|at| now.saturating_duration_since(at) < COMPETES_FOR) {
+            if share.competed_at.get().is_some_and(|at| now.saturating_sub(at) < COMPETES_FOR) {
                 users.weight = users.weight.max(share.weight.get());
             }
         }
@@ -139,13 +139,12 @@ impl Core {
         // Small requests share one such task.
         if self.begun.get() >= TURN_BYTES / 4 && !self.goes_on.replace(true) {
             let core = self.clone();
-            spawn_local(async move {
+            spawn(async move {
                 turn().await;
                 core.begun.set(0);
                 core.goes_on.set(false);
                 core.pump();
-            })
-            .detach();
+            });
         }
     }
 
@@ -200,10 +199,10 @@ pub(crate) struct Share {
     /// Queues that are being stopped.
     stopping: Cell<usize>,
     weight: Cell<u64>,
-    competed_at: Cell<Option<Instant>>,
-    used_at: Cell<Option<Instant>>,
+    competed_at: Cell<Option<Duration>>,
+    used_at: Cell<Option<Duration>>,
     /// Until when the volume has used the executor's time in advance.
-    owed_until: Cell<Option<Instant>>,
+    owed_until: Cell<Option<Duration>>,
 }
 
 impl Share {
@@ -248,7 +247,7 @@ impl Share {
 
     /// Begins the pieces of `work`, now or when there is room for them.
     pub fn submit(self: &Rc<Self>, work: Rc<dyn Work>) {
-        self.used_at.set(Some(Instant::now()));
+        self.used_at.set(Some(clock::recently()));
         let Some(cost) = work.cost() else { return work.begin() };
         self.lanes[cost.lane as usize].waiting.borrow_mut().push_back(work);
         self.list();
@@ -261,7 +260,7 @@ impl Share {
         lane.bytes.set(lane.bytes.get() - cost.bytes);
         lane.pieces.set(lane.pieces.get() - 1);
         self.core.in_flight.set(self.core.in_flight.get() - cost.memory());
-        self.used_at.set(Some(Instant::now()));
+        self.used_at.set(Some(clock::recently()));
         self.core.pump();
     }
 
@@ -283,7 +282,7 @@ impl Share {
 
     /// Charges what a batch of requests cost to take.
     pub fn charge(&self, requests: usize, descriptors: usize) {
-        let now = Instant::now();
+        let now = clock::recently();
         self.used_at.set(Some(now));
         let units = descriptors + requests * REQUEST_DESCRIPTORS;
         let from = self.owed_until.get().map_or(now, |until| until.max(now));
@@ -294,8 +293,8 @@ impl Share {
     /// time while others are used.
     pub fn pause(&self) -> Option<Duration> {
         let until = self.owed_until.get()?;
-        let now = Instant::now();
-        let owed = until.saturating_duration_since(now);
+        let now = clock::recently();
+        let owed = until.saturating_sub(now);
         if owed < MAX_OWED {
             return None;
         }
@@ -306,8 +305,8 @@ impl Share {
         Some(owed)
     }
 
-    fn is_used(&self, now: Instant) -> bool {
-        self.used_at.get().is_some_and(|at| now.saturating_duration_since(at) < RECENT)
+    fn is_used(&self, now: Duration) -> bool {
+        self.used_at.get().is_some_and(|at| now.saturating_sub(at) < RECENT)
     }
 
     /// Asks for a turn, if there is something to begin.
@@ -403,7 +402,7 @@ impl Share {
         if lane.bytes.get() == 0 {
             return true;
         }
-        let (users, weight) = (self.core.users(Instant::now()), self.weight.get());
+        let (users, weight) = (self.core.users(clock::recently()), self.weight.get());
         let mut most = self.budget.volume;
         if users.count > 1 {
             most = most.min(CONTESTED_WINDOW / users.count);

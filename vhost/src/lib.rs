@@ -56,7 +56,7 @@ mod socket;
 mod throttle;
 mod vring;
 
-pub use device::{Answered, Arrival, BlockDevice, IoError};
+pub use device::{Answered, Arrival, BlockDevice, IoError, ReadData};
 pub use front_end::{Connected, FrontEnd};
 pub use server::{ServerConfig, ServerHandle, serve};
 pub use socket::{Access, ServeError};

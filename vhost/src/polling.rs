@@ -1,9 +1,9 @@
 //! Whether a queue looks for requests by itself or waits for a kick.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use levee_reactor::{Habit, is_awake};
+use levee_reactor::{Habit, clock, is_awake};
 
 use crate::limits::ON_ITS_WAY;
 
@@ -11,14 +11,14 @@ use crate::limits::ON_ITS_WAY;
 /// that waits for each answer sends nothing meanwhile, so what is expected beside requests in flight is learned apart.
 pub(crate) struct Polling {
     time: Duration,
-    busy_at: Cell<Instant>,
+    busy_at: Cell<Duration>,
     in_flight: Habit,
     alone: Habit,
 }
 
 impl Polling {
     pub fn new(time: Duration) -> Polling {
-        Polling { time, busy_at: Cell::new(Instant::now()), in_flight: Habit::default(), alone: Habit::default() }
+        Polling { time, busy_at: Cell::new(clock::recently()), in_flight: Habit::default(), alone: Habit::default() }
     }
 
     fn habit(&self, in_flight: bool) -> &Habit {
@@ -26,7 +26,7 @@ impl Polling {
     }
 
     fn is_within(&self, time: Duration) -> bool {
-        self.busy_at.get().elapsed() < time
+        clock::recently().saturating_sub(self.busy_at.get()) < time
     }
 
     /// Requests came; `in_flight`: others were.
@@ -39,7 +39,7 @@ impl Polling {
 
     /// The guest was told of something, or has told.
     pub fn answered(&self) {
-        self.busy_at.set(Instant::now());
+        self.busy_at.set(clock::recently());
     }
 
     /// Whether to go on looking.
@@ -68,7 +68,7 @@ mod tests {
         let polling = Polling::new(Duration::from_secs(3600));
         polling.in_flight.learn(false);
         let is_expected = |in_flight| {
-            polling.busy_at.set(Instant::now() - ON_ITS_WAY);
+            polling.busy_at.set(clock::recently() - ON_ITS_WAY);
             polling.goes_on(in_flight)
         };
         assert!(is_expected(false) && !is_expected(true));

@@ -20,6 +20,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::os::fd::OwnedFd;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -28,6 +29,7 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use glommio::timer::sleep;
+use levee_ports::Spares;
 use levee_reactor::{Signal, spawn_local, turn};
 use virtio_bindings::bindings::virtio_blk::{VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_OK};
 use vm_memory::{Bytes as _, GuestAddress, GuestAddressSpace};
@@ -147,6 +149,8 @@ pub(crate) async fn run<D: BlockDevice>(
     queue.share.overdraw_during(queue.drain(pace.drain)).await;
     queue.end();
     queue.cancel().await;
+    // They refer to the queue, and would keep it and the guest's memory alive.
+    queue.spare_jobs.clear();
     publisher.await;
     // Only fails if the thread that started the queue no longer waits.
     let _ = ended.send(());
@@ -170,6 +174,7 @@ pub(crate) struct Queue<D> {
     detached: Cell<bool>,
     ended: Cell<bool>,
     pub cancel: Cancel,
+    pub spare_jobs: Spares<Job<D>>,
 }
 
 impl<D: BlockDevice> Queue<D> {
@@ -198,6 +203,7 @@ impl<D: BlockDevice> Queue<D> {
             detached: Cell::new(false),
             ended: Cell::new(false),
             cancel: Cancel::default(),
+            spare_jobs: Spares::default(),
         }
     }
 
@@ -205,6 +211,8 @@ impl<D: BlockDevice> Queue<D> {
         let mut batch = Batch::default();
         self.resume(&mut batch).await?;
         self.ring.disable_kicks()?;
+        // It outlasts kicks, because each new wait for another thread allocates and locks.
+        let mut changed = pin!(self.control.changed());
         while self.is_serving() {
             if let Some(pause) = self.share.pause() {
                 sleep(pause).await;
@@ -225,7 +233,12 @@ impl<D: BlockDevice> Queue<D> {
                 self.ring.disable_kicks()?;
                 turn().await;
             } else {
-                self.wait_for_kick(kick).await?;
+                let told = async {
+                    changed.as_mut().await;
+                    changed.set(self.control.changed());
+                    Ok(())
+                };
+                or(kick.wait(), told).await.map_err(|e| Broken::Kick(e.to_string()))?;
                 self.ring.disable_kicks()?;
             }
         }
@@ -252,14 +265,6 @@ impl<D: BlockDevice> Queue<D> {
         Ok(())
     }
 
-    async fn wait_for_kick(&self, kick: &Kick) -> Result<(), Broken> {
-        let end = async {
-            self.control.changed().await;
-            Ok(())
-        };
-        or(kick.wait(), end).await.map_err(|e| Broken::Kick(e.to_string()))
-    }
-
     /// Starts every request in order, and publishes what was completed at once.
     fn start_all(self: &Rc<Self>, batch: &mut Batch, seen: Duration) {
         self.share.charge(batch.taken.len(), batch.descriptors);
@@ -278,7 +283,7 @@ impl<D: BlockDevice> Queue<D> {
 
     fn start(self: &Rc<Self>, head: u16, request: Request, arrival: Arrival) {
         self.outstanding.set(self.outstanding.get() + 1);
-        self.share.submit(Job::new(self.clone(), head, request, arrival));
+        self.share.submit(Job::new(self, head, request, arrival));
     }
 
     fn is_serving(&self) -> bool {

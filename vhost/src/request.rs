@@ -5,7 +5,10 @@
 //! is the last writable byte.
 
 use bytes::Bytes;
+use levee_proto::BLOCK_SIZE;
+use levee_proto::wire::Crcs;
 use levee_reactor::Buffer;
+use smallvec::SmallVec;
 use virtio_bindings::bindings::virtio_blk::{
     VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_UNSUPP, VIRTIO_BLK_T_DISCARD, VIRTIO_BLK_T_FLUSH, VIRTIO_BLK_T_GET_ID,
     VIRTIO_BLK_T_IN, VIRTIO_BLK_T_OUT, VIRTIO_BLK_T_WRITE_ZEROES,
@@ -24,6 +27,9 @@ const RANGE_LEN: usize = 16;
 /// The only flag of a range: write-zeroes may unmap.
 const RANGE_UNMAP: u32 = 1;
 
+/// The guest's memory for a request. Four pages and the status need no allocation.
+type Segments = SmallVec<[Segment; 5]>;
+
 /// What the guest wants done. Offsets and lengths are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -40,7 +46,7 @@ pub(crate) enum Operation {
 pub(crate) struct Piece {
     pub operation: Operation,
     /// Where the data is, or goes to.
-    pub data: Vec<Segment>,
+    pub data: Segments,
 }
 
 impl Piece {
@@ -77,7 +83,7 @@ impl Piece {
 }
 
 /// Cuts `data`, which is longer, after `most` bytes, and returns what follows.
-fn split_segments(data: &mut Vec<Segment>, most: usize) -> Vec<Segment> {
+fn split_segments(data: &mut Segments, most: usize) -> Segments {
     let mut left = most;
     let whole = data.iter().take_while(|segment| {
         let fits = segment.len as usize <= left;
@@ -85,7 +91,7 @@ fn split_segments(data: &mut Vec<Segment>, most: usize) -> Vec<Segment> {
         fits
     });
     let whole = whole.count();
-    let mut rest = data.split_off(whole);
+    let mut rest: Segments = data.drain(whole..).collect();
     if left > 0
         && let Some(first) = rest.first_mut()
     {
@@ -189,10 +195,10 @@ fn read_request(
             let (offset, len) = data_range(sector, &outgoing, capacity)?;
             (Operation::Write { offset, len }, outgoing)
         }
-        VIRTIO_BLK_T_FLUSH => (Operation::Flush, Vec::new()),
+        VIRTIO_BLK_T_FLUSH => (Operation::Flush, Segments::new()),
         VIRTIO_BLK_T_GET_ID => (Operation::GetId, incoming),
-        VIRTIO_BLK_T_DISCARD => (discard(mem, &outgoing, capacity)?, Vec::new()),
-        VIRTIO_BLK_T_WRITE_ZEROES => (write_zeroes(mem, &outgoing, capacity)?, Vec::new()),
+        VIRTIO_BLK_T_DISCARD => (discard(mem, &outgoing, capacity)?, Segments::new()),
+        VIRTIO_BLK_T_WRITE_ZEROES => (write_zeroes(mem, &outgoing, capacity)?, Segments::new()),
         _ => return unsupported("unknown request type"),
     };
     Ok(Request { piece: Piece { operation, data }, status_at })
@@ -216,8 +222,8 @@ fn check_segments(mem: &GuestRegions, chain: &[Segment]) -> Result<(), Fault> {
 }
 
 /// Fills `front` with the first bytes of `segments` and returns what is left, or `None` if they are too short.
-fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Option<Vec<Segment>> {
-    let mut rest = Vec::with_capacity(segments.len());
+fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Option<Segments> {
+    let mut rest = Segments::with_capacity(segments.len().saturating_sub(1));
     let mut filled = 0;
     for segment in segments {
         let taken = (segment.len as usize).min(front.len() - filled);
@@ -232,8 +238,8 @@ fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Opt
 }
 
 /// The writable pieces without their last byte.
-fn without_status(writable: &[Segment]) -> Vec<Segment> {
-    let mut data = writable.to_vec();
+fn without_status(writable: &[Segment]) -> Segments {
+    let mut data = Segments::from_slice(writable);
     if let Some(last) = data.last_mut() {
         last.len -= 1;
         if last.len == 0 {
@@ -308,30 +314,24 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     field
 }
 
-/// Data of a write from which on it goes into memory that is used again: fresh pages would have to be cleared.
-const LARGE: usize = 16 << 10;
-
 /// Copies a write's data out of guest memory; `None` if the memory is gone.
-pub(crate) fn gather(mem: &GuestRegions, data: &[Segment], len: usize) -> Option<Bytes> {
-    if len >= LARGE {
-        return gather_large(mem, data, len);
-    }
-    let mut bytes = Vec::with_capacity(len);
+///
+/// The checksums of whole blocks go to `crcs`. Each is computed right after its block was copied, from the processor's
+/// first-level cache, and from the copy, because the guest may change its pages.
+pub(crate) fn gather(mem: &GuestRegions, data: &[Segment], len: usize, mut crcs: Option<&mut Crcs>) -> Option<Bytes> {
+    let (mut buffer, mut filled) = (Buffer::new(len), 0);
     for segment in data {
-        mem.write_all_volatile_to(segment.addr, &mut bytes, segment.len as usize).ok()?;
+        for at in (0..segment.len as usize).step_by(BLOCK_SIZE) {
+            let end = filled + BLOCK_SIZE.min(segment.len as usize - at);
+            mem.read_slice(buffer.get_mut(filled..end)?, segment.addr.unchecked_add(at as u64)).ok()?;
+            filled = end;
+            if let Some(crcs) = &mut crcs {
+                crcs.extend_to(&buffer[..filled]);
+            }
+        }
     }
-    (bytes.len() == len).then(|| Bytes::from(bytes))
-}
-
-fn gather_large(mem: &GuestRegions, data: &[Segment], len: usize) -> Option<Bytes> {
-    let mut buffer = Buffer::new(len);
-    let mut room = &mut buffer[..];
-    for segment in data {
-        let (part, rest) = room.split_at_mut_checked(segment.len as usize)?;
-        mem.read_slice(part, segment.addr).ok()?;
-        room = rest;
-    }
-    room.is_empty().then(|| buffer.into())
+    // A few sectors must not hold on to a whole page, which the volume's memory budget does not count.
+    (filled == len).then(|| if len < BLOCK_SIZE { Bytes::copy_from_slice(&buffer) } else { buffer.into() })
 }
 
 /// Copies `pieces` into guest memory and returns how many bytes; `None` if they do not fill `data` exactly or the

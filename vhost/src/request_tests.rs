@@ -30,8 +30,19 @@ fn header_split_and_data_in_its_last_piece() {
     let chain = [segment(0, 7, false), segment(7, 9 + 500, false), segment(0x3000, 12, false), STATUS];
     let request = parse(&mem, &chain, CAPACITY).unwrap();
     assert_eq!(request.piece.operation, Operation::Write { offset: 2048, len: 512 });
-    assert_eq!(request.piece.data, [segment(16, 500, false), segment(0x3000, 12, false)]);
+    assert_eq!(request.piece.data[..], [segment(16, 500, false), segment(0x3000, 12, false)]);
     assert_eq!(request.status_at, STATUS.addr);
+}
+
+#[test]
+fn checksums_are_those_of_blocks_wherever_the_descriptors_end() {
+    let mem = memory(VIRTIO_BLK_T_IN, 1);
+    let data = [segment(0x100, 100, true), segment(0x1000, 9000, true), segment(0x4000, 3188, true)];
+    let content: Vec<u8> = (0..3 * BLOCK_SIZE).map(|at| (at % 251) as u8).collect();
+    scatter(&mem, &data, [&content[..]]).unwrap();
+    let mut crcs = Crcs::none();
+    assert_eq!(gather(&mem, &data, content.len(), Some(&mut crcs)).unwrap(), content);
+    assert!(crcs.verify(&content));
 }
 
 #[test]
@@ -40,7 +51,7 @@ fn status_is_the_last_byte_of_the_data() {
     let chain = [segment(0, 16, false), segment(0x2000, 512, true), segment(0x4000, 513, true)];
     let request = parse(&mem, &chain, CAPACITY).unwrap();
     assert_eq!(request.piece.operation, Operation::Read { offset: 512, len: 1024 });
-    assert_eq!(request.piece.data, [segment(0x2000, 512, true), segment(0x4000, 512, true)]);
+    assert_eq!(request.piece.data[..], [segment(0x2000, 512, true), segment(0x4000, 512, true)]);
     assert_eq!(request.status_at, GuestAddress(0x4200));
 }
 
@@ -99,10 +110,10 @@ fn scatter_fills_exactly() {
     let data = [segment(0x100, 3, true), segment(0x200, 5, true)];
     let pieces: [&[u8]; 3] = [b"ab", b"cdef", b"gh"];
     assert_eq!(scatter(&mem, &data, pieces), Some(8));
-    assert_eq!(gather(&mem, &data, 8).unwrap(), "abcdefgh");
+    assert_eq!(gather(&mem, &data, 8, None).unwrap(), "abcdefgh");
     assert_eq!(scatter(&mem, &data, [&b"too short"[..7]]), None);
     assert_eq!(scatter(&mem, &data, [&b"too long."[..]]), None);
-    assert_eq!(gather(&mem, &data, 9), None);
+    assert_eq!(gather(&mem, &data, 9, None), None);
 }
 
 #[test]
@@ -110,9 +121,9 @@ fn serial_is_cut_and_padded() {
     let mem = memory(0, 0);
     let data = [segment(0x100, 4, true), segment(0x200, 30, true)];
     assert_eq!(scatter_serial(&mem, &data, "a serial number that is far too long"), Some(20));
-    assert_eq!(gather(&mem, &data, 34).unwrap()[..21], *b"a serial number that\0");
+    assert_eq!(gather(&mem, &data, 34, None).unwrap()[..21], *b"a serial number that\0");
     assert_eq!(scatter_serial(&mem, &data[..1], "xy"), Some(4));
-    assert_eq!(gather(&mem, &data[..1], 4).unwrap(), "xy\0\0");
+    assert_eq!(gather(&mem, &data[..1], 4, None).unwrap(), "xy\0\0");
 }
 
 fn any_segment() -> impl Strategy<Value = Segment> {

@@ -21,7 +21,7 @@ mod reply;
 mod request;
 mod spent;
 
-pub use block::{BlockEntry, Crcs, Digest, mix};
+pub use block::{BlockEntry, Crcs, Digest, ReadEntries, mix};
 pub use codes::{BlockKind, Status};
 pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;

@@ -1,7 +1,7 @@
 //! Memory for direct I/O: aligned, and used again.
 //!
-//! Devices that read the memory of programs have to know it before. Where there are some, large buffers come from an
-//! [`arena`] that is there for good, so that it is made known once.
+//! Buffers come from an [`arena`] that is there for good, so that it is registered once, with `io_uring` and with RDMA
+//! devices. When it is used up, they are ordinary memory.
 
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -22,10 +22,12 @@ struct Page([u8; PAGE]);
 
 /// Bytes of the arena.
 const ARENA: usize = 32 << 20;
-/// Smallest buffer that comes from the arena, as a power of two of pages: 16 KiB. Copying less costs hardly anything.
-const LEAST_OF_ARENA: usize = 2;
+/// Buffers below this power of two of pages, 16 KiB, are small.
+const LEAST_LARGE: usize = 2;
+/// Most pages of the arena that become small buffers. They never merge again, and large ones gain more from it.
+const SMALL_PAGES: usize = ARENA / PAGE / 8;
 
-/// Memory of the process for large buffers of all threads.
+/// Memory of the process for buffers of all threads.
 struct Arena {
     start: usize,
     free: Mutex<Free>,
@@ -35,19 +37,24 @@ struct Arena {
 struct Free {
     /// Was never used.
     fresh: &'static mut [Page],
+    /// Pages that may still become small buffers.
+    small: usize,
     /// By size.
     returned: [Vec<&'static mut [Page]>; LARGEST + 1],
 }
 
 static SHARED: OnceLock<Arena> = OnceLock::new();
 
-/// Address and length of the memory that buffers of 16 KiB and more come from, from now on and as long as there is
+/// Address and length of the memory that buffers come from, from now on and as long as there is
 /// some. It is made when it is first asked for, and stays where it is.
 pub fn arena() -> (usize, usize) {
     let make = || {
         let fresh = vec![Page([0; PAGE]); ARENA / PAGE].leak();
         let start = fresh.as_ptr().expose_provenance();
-        Arena { start, free: Mutex::new(Free { fresh, returned: [const { Vec::new() }; LARGEST + 1] }) }
+        Arena {
+            start,
+            free: Mutex::new(Free { fresh, small: SMALL_PAGES, returned: [const { Vec::new() }; LARGEST + 1] }),
+        }
     };
     (SHARED.get_or_init(make).start, ARENA)
 }
@@ -59,6 +66,9 @@ impl Free {
         }
         if self.fresh.len() < 1 << class {
             return None;
+        }
+        if class < LEAST_LARGE {
+            self.small = self.small.checked_sub(1 << class)?;
         }
         let (pages, rest) = std::mem::take(&mut self.fresh).split_at_mut(1 << class);
         self.fresh = rest;
@@ -75,7 +85,7 @@ enum Pages {
 impl Pages {
     fn new(count: usize) -> Pages {
         let class = count.trailing_zeros() as usize;
-        if (LEAST_OF_ARENA..=LARGEST).contains(&class)
+        if class <= LARGEST
             && let Some(arena) = SHARED.get()
             && let Some(pages) = arena.free.lock().unwrap_or_else(PoisonError::into_inner).take(class)
         {
@@ -140,6 +150,10 @@ impl Buffer {
         let kept = KEPT.with_borrow_mut(|kept| kept.get_mut(class).and_then(Vec::pop));
         Buffer { pages: kept.unwrap_or_else(|| Pages::new(1 << class)), len }
     }
+
+    pub(crate) fn is_of_arena(&self) -> bool {
+        matches!(self.pages, Pages::OfArena(_))
+    }
 }
 
 impl Deref for Buffer {
@@ -200,7 +214,9 @@ mod tests {
         let (start, len) = arena();
         let is_there = |buffer: &Buffer| (start..start + len).contains(&buffer.as_ptr().addr());
         let place = |class: usize| Buffer::new(PAGE << class).as_ptr();
-        assert!(!is_there(&Buffer::new(PAGE)) && !is_there(&second) && is_there(&Buffer::new(PAGE << 5)));
+        assert!(is_there(&Buffer::new(PAGE)) && is_there(&Buffer::new(PAGE << 5)));
+        let small: Vec<Buffer> = (0..=SMALL_PAGES).map(|_| Buffer::new(PAGE)).collect();
+        assert!(!small.iter().all(is_there));
         let there = std::thread::spawn(move || place(LARGEST).addr()).join().expect("ends");
         assert_eq!(place(LARGEST).addr(), there);
         let all: Vec<Buffer> = (0..2 * ARENA / (PAGE << LARGEST)).map(|_| Buffer::new(PAGE << LARGEST)).collect();

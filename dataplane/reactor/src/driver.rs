@@ -98,15 +98,16 @@ impl Driver {
     fn round(&mut self, ring: &Ring) -> io::Result<Next> {
         let was_reading = ring.is_reading();
         let has_completed = ring.reap();
+        let now = Instant::now();
         if has_completed {
-            let took = self.since.elapsed();
+            let took = now - self.since;
             if was_reading {
                 self.reads_are_quick.learn(took < READ_SPIN);
             }
             self.all_is_quick.learn(took < SPIN);
-            self.since = Instant::now();
+            self.since = now;
         }
-        let idle_for = self.since.elapsed();
+        let idle_for = now - self.since;
         let expects_soon = ring.is_reading() && self.reads_are_quick.pays() && idle_for < READ_SPIN
             || self.all_is_quick.pays() && idle_for < SPIN;
         let has_run = std::mem::replace(&mut self.runs, runs()) != runs();

@@ -11,11 +11,13 @@
 //!  timers, other threads ──▶ glommio's reactor        ▲ an eventfd, while it sleeps
 //! ```
 //!
-//! Tasks are to be started with [`spawn_local`] here: the driver has to know whether any has run. One that goes on
-//! without waiting for anything gives way with [`turn`].
+//! Tasks are to be started with [`spawn`] or [`spawn_local`] here: the driver has to know whether any has run. One that
+//! goes on without waiting for anything gives way with [`turn`].
 
 mod buffer;
+pub mod clock;
 mod driver;
+mod reuse;
 mod ring;
 mod run;
 mod signal;
@@ -23,6 +25,7 @@ mod timer;
 mod turn;
 
 pub use buffer::{Buffer, arena};
+pub use reuse::{boxed, spawn};
 pub use ring::Ring;
 pub use run::run;
 pub use signal::Signal;

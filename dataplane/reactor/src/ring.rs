@@ -3,7 +3,7 @@
 //! A buffer belongs to the kernel from the submission to the completion, whether anybody still waits or not: until then
 //! the ring holds it, and the open file.
 
-use crate::buffer::Buffer;
+use crate::buffer::{Buffer, arena};
 use crate::signal::Signal;
 use io_uring::{IoUring, opcode, squeue, types};
 use nix::errno::Errno;
@@ -33,6 +33,8 @@ pub struct Ring {
     queued: RefCell<VecDeque<squeue::Entry>>,
     /// Operations on disks that read and have not completed.
     reads: Cell<usize>,
+    /// The arena is registered, as buffer 0.
+    has_arena: Cell<bool>,
     /// Something was asked for, or has completed while the driver slept.
     pub(crate) work: Signal,
     #[cfg(test)]
@@ -76,16 +78,35 @@ impl Ring {
             operations: RefCell::default(),
             queued: RefCell::default(),
             reads: Cell::default(),
+            has_arena: Cell::default(),
             work: Signal::default(),
             #[cfg(test)]
             system_calls: Cell::default(),
         })
     }
 
+    /// Registers the [`arena`], which saves pinning pages for each read and write. It counts as locked memory,
+    /// once per ring. If this fails, everything works as before.
+    pub fn register_buffers(&self) -> io::Result<()> {
+        let (start, iov_len) = arena();
+        let arena = libc::iovec { iov_base: std::ptr::with_exposed_provenance_mut(start), iov_len };
+        // SAFETY: the arena is never freed.
+        unsafe { self.uring.borrow().submitter().register_buffers(&[arena]) }?;
+        self.has_arena.set(true);
+        Ok(())
+    }
+
+    fn is_registered(&self, buffer: &Buffer) -> bool {
+        self.has_arena.get() && buffer.is_of_arena()
+    }
+
     /// Reads into the whole buffer.
     pub async fn read(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, mut buffer: Buffer) -> io::Result<Buffer> {
         let (fd, len) = (types::Fd(file.as_raw_fd()), buffer.len());
-        let entry = opcode::Read::new(fd, buffer.as_mut_ptr(), len as u32).offset(pos).build();
+        let entry = match self.is_registered(&buffer) {
+            true => opcode::ReadFixed::new(fd, buffer.as_mut_ptr(), len as u32, 0).offset(pos).build(),
+            false => opcode::Read::new(fd, buffer.as_mut_ptr(), len as u32).offset(pos).build(),
+        };
         match self.start(entry, file, Some(buffer), Kind::DiskRead).await? {
             (done, Some(buffer)) if done as usize == len => Ok(buffer),
             (done, _) => {
@@ -99,7 +120,10 @@ impl Ring {
     pub async fn write(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, buffer: Buffer, durable: bool) -> io::Result<()> {
         let (fd, len) = (types::Fd(file.as_raw_fd()), buffer.len());
         let flags = if durable { libc::RWF_DSYNC } else { 0 };
-        let entry = opcode::Write::new(fd, buffer.as_ptr(), len as u32).offset(pos).rw_flags(flags).build();
+        let entry = match self.is_registered(&buffer) {
+            true => opcode::WriteFixed::new(fd, buffer.as_ptr(), len as u32, 0).offset(pos).rw_flags(flags).build(),
+            false => opcode::Write::new(fd, buffer.as_ptr(), len as u32).offset(pos).rw_flags(flags).build(),
+        };
         match self.start(entry, file, Some(buffer), Kind::DiskWrite).await?.0 {
             done if done as usize == len => Ok(()),
             done => Err(io::Error::new(io::ErrorKind::WriteZero, format!("wrote {done} of {len} bytes at {pos}"))),

@@ -90,9 +90,13 @@ impl<F: Future> Future for Counted<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        RUNS.set(RUNS.get() + 1);
-        self.project().task.poll(cx)
+        count_run();
+        crate::clock::in_task(|| self.project().task.poll(cx))
     }
+}
+
+pub(crate) fn count_run() {
+    RUNS.set(RUNS.get() + 1);
 }
 
 /// How often tasks have run. If a task that has given way finds it unchanged, no other is ready: they run in the order

@@ -191,9 +191,9 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
     /// Runs an operation on the disk; `Err` at once if it is taken out of service.
     async fn run<T: 'static>(&self, operation: impl Future<Output = io::Result<T>> + 'static) -> io::Result<T> {
         self.alive()?;
-        let slot = self.watch.begin(self.rt.now());
+        let slot = self.watch.begin(self.rt.recently());
         let (watch, rt) = (self.watch.clone(), self.rt.clone());
-        Outstanding { operation: Some(Box::pin(operation)), slot, watch, rt }.await
+        Outstanding { operation: Some(levee_reactor::boxed(operation)), slot, watch, rt }.await
     }
 
     fn alive(&self) -> io::Result<()> {
@@ -227,23 +227,23 @@ fn given_up(why: &str) -> io::Error {
 }
 
 /// An operation on its way. If the disk is taken out of service meanwhile, it goes on by itself.
-struct Outstanding<T: 'static, R: Runtime> {
-    operation: Option<Pin<Box<dyn Future<Output = io::Result<T>>>>>,
+struct Outstanding<F: Future + Unpin + 'static, R: Runtime> {
+    operation: Option<F>,
     slot: usize,
     watch: Watch,
     rt: R,
 }
 
 /// Nothing in it is pinned in place.
-impl<T: 'static, R: Runtime> Unpin for Outstanding<T, R> {}
+impl<F: Future + Unpin + 'static, R: Runtime> Unpin for Outstanding<F, R> {}
 
-impl<T: 'static, R: Runtime> Future for Outstanding<T, R> {
+impl<T, F: Future<Output = io::Result<T>> + Unpin + 'static, R: Runtime> Future for Outstanding<F, R> {
     type Output = io::Result<T>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         let this = &mut *self;
         let Some(operation) = &mut this.operation else { return Poll::Ready(Err(given_up("polled again"))) };
-        if let Poll::Ready(result) = operation.as_mut().poll(cx) {
+        if let Poll::Ready(result) = Pin::new(operation).poll(cx) {
             this.operation = None;
             this.watch.end(this.slot);
             return Poll::Ready(result);
@@ -257,7 +257,7 @@ impl<T: 'static, R: Runtime> Future for Outstanding<T, R> {
     }
 }
 
-impl<T: 'static, R: Runtime> Outstanding<T, R> {
+impl<F: Future + Unpin + 'static, R: Runtime> Outstanding<F, R> {
     /// Lets the operation run to its end with nobody waiting for it.
     fn leave(&mut self) {
         let Some(operation) = self.operation.take() else { return };

@@ -1,7 +1,7 @@
 //! Time and tasks of a glommio executor.
 
 use levee_core::ports::Runtime;
-use nix::time::{ClockId, clock_gettime};
+use levee_reactor::clock;
 use std::future::Future;
 use std::time::Duration;
 
@@ -13,8 +13,11 @@ pub struct GlommioRuntime;
 
 impl Runtime for GlommioRuntime {
     fn now(&self) -> Duration {
-        // It always works: the clock exists, and so does the memory for the answer.
-        clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default()
+        clock::now()
+    }
+
+    fn recently(&self) -> Duration {
+        clock::recently()
     }
 
     async fn sleep(&self, time: Duration) {
@@ -22,6 +25,6 @@ impl Runtime for GlommioRuntime {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        levee_reactor::spawn_local(task).detach();
+        levee_reactor::spawn(task);
     }
 }

@@ -85,7 +85,7 @@ impl Service for Blocks {
             Request::Write { crcs, .. } if crcs.verify(&data) => reply.send(written(), Bytes::new()),
             Request::Read { block, count, .. } => {
                 let entry = |block| BlockEntry { kind: BlockKind::Data, crc: 1, ..BlockEntry::absent(block) };
-                let entries = (block..block + count).map(entry).collect();
+                let entries: Vec<_> = (block..block + count).map(entry).collect();
                 reply.send(Reply::read(entries), read_data(block, count));
             }
             _ => reply.send(Reply::error(Status::BadChecksum, "damaged on the way"), Bytes::new()),

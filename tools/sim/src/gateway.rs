@@ -5,7 +5,7 @@ use crate::process::{Process, core_of_shard};
 use crate::world::World;
 use bytes::Bytes;
 use levee_core::control::refusal;
-use levee_core::gateway::{Accomplished, Cluster, Done, Gateway, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Cluster, Done, Gateway, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_meta_state::{Change, OnVolume, Placing};
@@ -52,7 +52,8 @@ impl Cluster for Links {
         core_of_shard(shard, self.world.setup().cores)
     }
 
-    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: Done) {
+    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
+        let done: Done = Box::new(done);
         self.world.net().call(&self.process, node, core, request, data, done);
     }
 

@@ -54,6 +54,7 @@ struct Pipe<T> {
 }
 
 /// What a caller sends over a link.
+#[expect(clippy::large_enum_variant, reason = "half of all messages are requests")]
 enum Sent {
     Hello,
     Enter(Ticket),

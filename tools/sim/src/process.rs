@@ -10,7 +10,7 @@ use crate::world::World;
 use bytes::Bytes;
 use levee_core::control::{Controller, Leaving};
 use levee_core::ports::Runtime;
-use levee_core::replica::{DiskShards, ReplicaService, ReplyFn};
+use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
 use levee_core::store::{self, Shard, Superblock};
 use levee_proto::api::{RegisterDisk, RegisterNode, Registered};
@@ -101,7 +101,7 @@ impl Process {
     }
 
     /// Takes a request from a link.
-    pub fn handle(&self, core: u16, request: Request, data: Bytes, reply: ReplyFn) {
+    pub fn handle(&self, core: u16, request: Request, data: Bytes, reply: impl FnOnce(Reply, Bytes) + 'static) {
         if let Request::ReadRestoring { volume, index, block, count } = request
             && let Some(gateway) = self.served.borrow().get(&volume).map(|served| served.gateway.clone())
         {

@@ -5,6 +5,7 @@ use crate::support::{Ran, built, careful, levee};
 use levee_perf::http::Endpoint;
 use levee_perf::process::daemons_of;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -138,6 +139,13 @@ impl Cluster {
 
     pub fn meta_url(&self, id: u16) -> String {
         format!("https://127.0.0.1:{}", self.ports.base + id - 1)
+    }
+
+    /// Values of a node's metrics, by name and labels.
+    pub fn metric_values(&self, node: &str) -> BTreeMap<String, f64> {
+        let text = self.metrics(Some(node));
+        let lines = text.lines().filter_map(|line| line.rsplit_once(' '));
+        lines.filter_map(|(name, value)| Some((name.to_string(), value.parse().ok()?))).collect()
     }
 
     /// The metrics of a node, or else of the first meta server.

@@ -133,7 +133,7 @@ impl Guest {
         (0..len).step_by(REQUEST).flat_map(|at| self.read(at, REQUEST)).collect()
     }
 
-    fn read(&mut self, offset: u64, len: usize) -> Vec<u8> {
+    pub fn read(&mut self, offset: u64, len: usize) -> Vec<u8> {
         let tag = self.front.free_slot(0).expect("nothing is in flight");
         self.submit(tag, Operation::Read { offset, len });
         self.finish();

@@ -1,6 +1,7 @@
 //! Whole clusters of the real daemons, as `levee up` starts them, with verified load on a volume: what an
 //! operator does, does wrong, and lives through. Needs the daemons beside `levee` (`cargo build --release`).
 
+mod allocations;
 mod backups;
 mod bit_rot;
 mod clones;

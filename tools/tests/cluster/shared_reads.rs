@@ -12,13 +12,6 @@ const CLONES: usize = 16;
 /// What the snapshot has, from the beginning.
 const DATA: u64 = 2 * MIB;
 
-/// Values of a daemon's metrics, by name and labels.
-fn metrics(cluster: &Cluster, node: &str) -> BTreeMap<String, f64> {
-    let text = cluster.metrics(Some(node));
-    let lines = text.lines().filter_map(|line| line.rsplit_once(' '));
-    lines.filter_map(|(name, value)| Some((name.to_string(), value.parse().ok()?))).collect()
-}
-
 fn blocks(metrics: &BTreeMap<String, f64>, outcome: &str) -> f64 {
     metrics[&format!("levee_shared_cache_blocks_total{{outcome=\"{outcome}\"}}")]
 }
@@ -48,7 +41,7 @@ fn what_clones_have_in_common_is_read_once() {
         }
     });
     println!("read by all after {:?}", begun.elapsed());
-    let metrics = metrics(&cluster, "node-1");
+    let metrics = cluster.metric_values("node-1");
     let (hits, waits, misses) = (blocks(&metrics, "hit"), blocks(&metrics, "wait"), blocks(&metrics, "miss"));
     println!("{hits} blocks remembered, {waits} waited for, {misses} read");
     assert_eq!(misses, (DATA + MIB) as f64 / BLOCK as f64);

@@ -27,7 +27,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-listener", &["levee-proto", "levee-trust"]),
     ("levee-meta-state", &["levee-proto"]),
     ("levee-reactor", &[]),
-    ("levee-vhost", &["levee-proto", "levee-reactor"]),
+    ("levee-vhost", &["levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
@@ -131,6 +131,7 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 const UNSAFE_FILES: &[(&str, &str)] = &[
     ("dataplane/reactor/src/ring.rs", "buffers that the kernel writes to"),
     ("dataplane/reactor/src/driver.rs", "an eventfd is handed to glommio"),
+    ("dataplane/src/allocator.rs", "calls of the allocator are counted and passed on"),
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
     ("perf/src/load/driver.rs", "buffers handed to the user-space block driver"),

@@ -11,7 +11,8 @@ use crate::common::Served;
 use crate::common::ram::RamDisk;
 use bytes::Bytes;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape};
-use levee_vhost::{BlockDevice, IoError};
+use levee_proto::wire::Crcs;
+use levee_vhost::{BlockDevice, IoError, ReadData};
 
 const BEFORE: u64 = 1 << 20;
 const AFTER: u64 = 4 << 20;
@@ -33,12 +34,12 @@ impl BlockDevice for Growing {
         self.disk.id()
     }
 
-    async fn read(&self, offset: u64, len: usize, _trace: &()) -> Result<Vec<Bytes>, IoError> {
+    async fn read(&self, offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
         self.disk.read(offset, len, &()).await
     }
 
-    async fn write(&self, offset: u64, data: Bytes, _trace: &()) -> Result<(), IoError> {
-        self.disk.write(offset, data, &()).await
+    async fn write(&self, offset: u64, data: Bytes, _crcs: Option<Crcs>, _trace: &()) -> Result<(), IoError> {
+        self.disk.write(offset, data, None, &()).await
     }
 
     async fn discard(&self, offset: u64, len: u64) -> Result<(), IoError> {

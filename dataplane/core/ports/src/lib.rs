@@ -5,7 +5,10 @@
 //! [`sync`].
 #![forbid(unsafe_code)]
 
+mod spares;
 pub mod sync;
+
+pub use spares::Spares;
 
 use bytes::Bytes;
 use std::future::Future;
@@ -99,6 +102,11 @@ pub fn is_no_space(e: &io::Error) -> bool {
 pub trait Runtime: Clone + 'static {
     /// Time since some fixed moment; never goes back.
     fn now(&self) -> Duration;
+
+    /// A cheaper [`Runtime::now`] that may repeat an earlier answer, but none from before the calling task last waited.
+    fn recently(&self) -> Duration {
+        self.now()
+    }
 
     /// Completes after `time`. Background work that has nothing to wait for ends each slice with a
     /// short sleep, so that foreground I/O is not starved.

@@ -2,7 +2,7 @@
 //!
 //! Single-threaded (`Rc`), without a runtime, and deterministic: waiters wake in the order they came.
 
-use crate::Runtime;
+use crate::{Runtime, Spares};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -17,16 +17,50 @@ struct Slot<T> {
     waker: Option<Waker>,
 }
 
+impl<T> Slot<T> {
+    fn empty() -> RefCell<Slot<T>> {
+        RefCell::new(Slot { value: None, closed: false, waker: None })
+    }
+}
+
 /// The giving end of [`oneshot`]. Dropped unused, the receiver gets `None`.
 pub struct Sender<T>(Rc<RefCell<Slot<T>>>);
 
 /// The waiting end of [`oneshot`].
-pub struct Receiver<T>(Rc<RefCell<Slot<T>>>);
+pub struct Receiver<T> {
+    slot: Rc<RefCell<Slot<T>>>,
+    home: Option<Oneshots<T>>,
+}
 
 /// A place for one value, and a future for it.
 pub fn oneshot<T>() -> (Sender<T>, Receiver<T>) {
-    let slot = Rc::new(RefCell::new(Slot { value: None, closed: false, waker: None }));
-    (Sender(slot.clone()), Receiver(slot))
+    let slot = Rc::new(Slot::empty());
+    (Sender(slot.clone()), Receiver { slot, home: None })
+}
+
+/// Makes [`oneshot`] channels out of earlier ones.
+pub struct Oneshots<T>(Rc<Spares<RefCell<Slot<T>>>>);
+
+impl<T> Default for Oneshots<T> {
+    fn default() -> Self {
+        Oneshots(Rc::default())
+    }
+}
+
+impl<T> Oneshots<T> {
+    /// A channel, which comes back if its receiver outlives its sender.
+    pub fn make(&self) -> (Sender<T>, Receiver<T>) {
+        let slot = self.0.make(Slot::empty());
+        (Sender(slot.clone()), Receiver { slot, home: Some(Oneshots(self.0.clone())) })
+    }
+}
+
+impl<T> Drop for Receiver<T> {
+    fn drop(&mut self) {
+        if let Some(home) = &self.home {
+            home.0.keep(&mut self.slot, |slot| *slot = Slot::empty());
+        }
+    }
 }
 
 impl<T> Sender<T> {
@@ -53,7 +87,7 @@ impl<T> Future for Receiver<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut slot = self.0.borrow_mut();
+        let mut slot = self.slot.borrow_mut();
         if slot.value.is_some() || slot.closed {
             return Poll::Ready(slot.value.take());
         }
@@ -82,8 +116,8 @@ impl Event {
     /// Wakes all current waiters.
     pub fn notify(&self) {
         self.0.round.set(self.0.round.get() + 1);
-        let waiters = std::mem::take(&mut *self.0.waiters.borrow_mut());
-        waiters.into_values().for_each(Waker::wake);
+        // Emptied one by one, the map keeps its memory for the next waiter.
+        std::iter::from_fn(|| self.0.waiters.borrow_mut().pop_first()).for_each(|(_, waker)| waker.wake());
     }
 
     /// Completes at the first [`Event::notify`] after this call (not after the first poll).

@@ -51,8 +51,13 @@ pub trait Cluster: 'static {
     /// The core of `node` that holds `chunk` on `disk`.
     fn core_of(&self, node: NodeId, disk: DiskId, chunk: ChunkId) -> u16;
 
+    /// Whether that is the calling core, whose answers cross no link.
+    fn is_own_core(&self, _node: NodeId, _core: u16) -> bool {
+        false
+    }
+
     /// Sends a request. `done` is never called from inside. Requests to one core arrive in call order.
-    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: Done);
+    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static);
 
     /// Asks the meta server for other replica sets, or (all members leave, none comes) to free chunks, or (no changes)
     /// whether the epoch is the newest. What is answered twice takes effect once.

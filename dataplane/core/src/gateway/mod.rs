@@ -43,9 +43,11 @@ use bytes::Bytes;
 use clones::Ancestors;
 use io::{Reader, Writer};
 use levee_proto::api::{ChunkLoad, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions};
+use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
 use peers::{PeerEvent, Peers};
+use smallvec::SmallVec;
 use snapshots::Snapshots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -186,11 +188,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// # Panics
     /// If the range reaches beyond the volume.
     pub async fn read(&self, offset: u64, len: usize) -> Result<Vec<Bytes>, Failure> {
-        self.read_traced(offset, len, &Trace::default()).await
+        self.read_traced(offset, len, &Trace::default()).await.map(SmallVec::into_vec)
     }
 
     /// As [`Gateway::read`], with notes of how it went on.
-    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<Vec<Bytes>, Failure> {
+    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<SmallVec<[Bytes; 1]>, Failure> {
         self.0.reader.read(offset, len, trace).await
     }
 
@@ -201,12 +203,23 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// # Panics
     /// If the range reaches beyond the volume.
     pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), Failure> {
-        self.write_traced(offset, data, &Trace::default()).await
+        self.write_traced(offset, data, None, &Trace::default()).await
     }
 
-    /// As [`Gateway::write`], with notes of how it went on.
-    pub async fn write_traced(&self, offset: u64, data: Bytes, trace: &Trace) -> Result<(), Failure> {
-        self.0.writer.write(offset, data, trace).await
+    /// As [`Gateway::write`], with notes of how it went on. `crcs`: those of `data`, if the caller has them.
+    pub async fn write_traced(
+        &self,
+        offset: u64,
+        data: Bytes,
+        crcs: Option<Crcs>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
+        self.0.writer.write(offset, data, crcs, trace).await
+    }
+
+    /// Whether writes are encrypted, so that checksums of their plain data are of no use.
+    pub fn is_encrypted(&self) -> bool {
+        self.0.volume.ciphers.encrypts()
     }
 
     /// Zeroes a range (bytes, multiples of 512); its space is given back. Where nothing was ever written the meta

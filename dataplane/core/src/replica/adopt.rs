@@ -1,7 +1,7 @@
 //! What is said of many replicas at once: adoption, the last durable step of a takeover, and commit points.
 
 use super::admit::not_served;
-use super::{ReplicaService, ReplyFn, refuse, store_refusal};
+use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{CommitPoint, Shard};
 use crate::sync::join_all;
@@ -16,7 +16,7 @@ pub(super) type Named = (DiskId, ChunkId, ReplicaId);
 pub(super) type ByShard<D, R, T> = BTreeMap<(DiskId, u16), (Shard<D, R>, Vec<T>)>;
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    pub(super) fn adopt(&self, volume: VolumeId, epoch: Epoch, replicas: Vec<Named>, reply: ReplyFn) {
+    pub(super) fn adopt(&self, volume: VolumeId, epoch: Epoch, replicas: Vec<Named>, reply: impl Respond) {
         let by_shard = match self.admit_list(volume, epoch, replicas, |r| *r) {
             Ok(by_shard) => by_shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -38,7 +38,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         volume: VolumeId,
         epoch: Epoch,
         points: Vec<(DiskId, ChunkId, ReplicaId, Seq)>,
-        reply: ReplyFn,
+        reply: impl Respond,
     ) {
         if points.iter().any(|(.., seq)| seq.epoch() > epoch) {
             return refuse(reply, Status::Invalid, "commit point of a later epoch");

@@ -13,7 +13,7 @@
 
 use super::admit::not_served;
 use super::disks::ServedDisk;
-use super::{ReplicaService, ReplyFn, store_refusal};
+use super::{ReplicaService, Respond, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use crate::sync::{join_all, timeout};
@@ -36,7 +36,7 @@ const MAX_FENCED_VOLUMES: usize = 1 << 21;
 type Fenced<D, R> = Vec<(DiskId, Rc<ServedDisk<D, R>>)>;
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    pub(super) fn fence(&self, volume: VolumeId, fence: Fence, names: &[DiskId], reply: ReplyFn) {
+    pub(super) fn fence(&self, volume: VolumeId, fence: Fence, names: &[DiskId], reply: impl Respond) {
         if let Err(refusal) = self.admit_fence(volume, fence) {
             return reply(refusal, Bytes::new());
         }

@@ -37,7 +37,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Called once with the answer.
-pub type ReplyFn = Box<dyn FnOnce(Reply, Bytes)>;
+trait Respond: FnOnce(Reply, Bytes) + 'static {}
+
+impl<F: FnOnce(Reply, Bytes) + 'static> Respond for F {}
 
 /// All replicas of one core. A cheap handle.
 pub struct ReplicaService<D: Disk, R: Runtime>(Rc<Inner<D, R>>);
@@ -73,11 +75,14 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     /// Answers one request through `reply`, now or later. Hello and Ping belong to the link.
-    pub fn handle(&self, request: Request, data: Bytes, reply: ReplyFn) {
+    pub fn handle(&self, request: Request, data: Bytes, reply: impl FnOnce(Reply, Bytes) + 'static) {
         match request {
             Request::Write { .. } => self.write(request, data, reply),
             Request::Read { target, block, count, view, reconcile } => {
                 self.read(target, block..block + count, view, reconcile, reply);
+            }
+            Request::ReadShared { volume, chunk, replica, disk, view, block, count } => {
+                self.read_shared(volume, (disk, chunk, replica), view, block..block + count, reply);
             }
             Request::Repair { .. } => self.repair(request, data, reply),
             Request::Fence { volume, era, epoch, disks } => self.fence(volume, Fence::new(era, epoch), &disks, reply),
@@ -96,9 +101,6 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             Request::Hello(_) | Request::Enter { .. } => refuse(reply, Status::Invalid, "hello on an open link"),
             Request::Prune { volume, epoch, keep, replicas } => self.prune(volume, epoch, &keep, replicas, reply),
             Request::Seal { volume, epoch, version, replicas } => self.seal(volume, epoch, version, replicas, reply),
-            Request::ReadShared { volume, chunk, replica, disk, view, block, count } => {
-                self.read_shared(volume, (disk, chunk, replica), view, block..block + count, reply);
-            }
             Request::Presence { volume, chunk, replica, disk, view, only_data } => {
                 self.presence(volume, (disk, chunk, replica), view, only_data, reply);
             }
@@ -106,9 +108,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         }
     }
 
-    fn write(&self, request: Request, data: Bytes, reply: ReplyFn) {
+    fn write(&self, request: Request, data: Bytes, reply: impl Respond) {
         let Request::Write { target, kind, version, seq, block, count, crcs } = request else { unreachable!() };
-        let arrived = self.0.rt.now();
+        let arrived = self.0.rt.recently();
         let shard = match self.admit(&target) {
             Ok((shard, _)) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -127,7 +129,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         self.answer_with(durable, move || Reply::Written { spent: shard.spent_since(arrived) }, reply);
     }
 
-    fn repair(&self, request: Request, data: Bytes, reply: ReplyFn) {
+    fn repair(&self, request: Request, data: Bytes, reply: impl Respond) {
         let Request::Repair { target, scope, entries } = request else { unreachable!() };
         let shard = match self.admit(&target) {
             Ok((shard, _)) => shard,
@@ -153,7 +155,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     /// Handles a request again once it is known what its blocks have.
-    fn when_loaded(&self, shard: Shard<D, R>, blocks: Range<u32>, request: Request, data: Bytes, reply: ReplyFn) {
+    fn when_loaded(&self, shard: Shard<D, R>, blocks: Range<u32>, request: Request, data: Bytes, reply: impl Respond) {
         let (Request::Write { target, .. } | Request::Repair { target, .. }) = &request else { unreachable!() };
         let (this, chunk) = (self.clone(), target.chunk);
         self.0.rt.spawn(async move {
@@ -173,12 +175,12 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         Ok(shard)
     }
 
-    fn read(&self, target: Target, blocks: Range<u32>, view: View, reconcile: bool, reply: ReplyFn) {
+    fn read(&self, target: Target, blocks: Range<u32>, view: View, reconcile: bool, reply: impl Respond) {
         let shard = match self.admit_read(&target, reconcile) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
-        let (rt, arrived) = (self.0.rt.clone(), self.0.rt.now());
+        let (rt, arrived) = (self.0.rt.clone(), self.0.rt.recently());
         self.0.rt.spawn(async move {
             match shard.read(target.chunk, blocks.start, blocks.end - blocks.start, &view).await {
                 Ok(_) if has_lost_entries(&shard, target.chunk, false) => refuse_lost(reply),
@@ -190,7 +192,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         });
     }
 
-    fn list(&self, target: Target, (block, version): (u32, Version), max: u32, above: Seq, reply: ReplyFn) {
+    fn list(&self, target: Target, (block, version): (u32, Version), max: u32, above: Seq, reply: impl Respond) {
         let (shard, meta) = match self.admit(&target) {
             Ok(admitted) => admitted,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -208,7 +210,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         });
     }
 
-    fn create(&self, target: Target, adopted: bool, reply: ReplyFn) {
+    fn create(&self, target: Target, adopted: bool, reply: impl Respond) {
         let shard = match self.admit_volume(&target) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -247,7 +249,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         }
     }
 
-    fn answer_when_done(&self, durable: impl Future<Output = Result<(), StoreError>> + 'static, reply: ReplyFn) {
+    fn answer_when_done(&self, durable: impl Future<Output = Result<(), StoreError>> + 'static, reply: impl Respond) {
         self.answer_with(durable, || Reply::Done, reply);
     }
 
@@ -255,7 +257,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         &self,
         durable: impl Future<Output = Result<(), StoreError>> + 'static,
         success: impl FnOnce() -> Reply + 'static,
-        reply: ReplyFn,
+        reply: impl Respond,
     ) {
         self.0.rt.spawn(async move {
             match durable.await {
@@ -272,7 +274,7 @@ fn has_lost_entries<D: Disk, R: Runtime>(shard: &Shard<D, R>, chunk: ChunkId, be
     !before && shard.replica(chunk).is_some_and(|r| r.damaged)
 }
 
-fn refuse_lost(reply: ReplyFn) {
+fn refuse_lost(reply: impl Respond) {
     refuse(reply, Status::NotAdopted, "the replica has just been found to lack entries");
 }
 
@@ -286,7 +288,7 @@ fn names_twice(entries: &[BlockEntry]) -> bool {
     !entries.iter().all(|e| seen.insert(named(e)))
 }
 
-fn refuse(reply: ReplyFn, status: Status, detail: &str) {
+fn refuse(reply: impl Respond, status: Status, detail: &str) {
     reply(Reply::error(status, detail), Bytes::new());
 }
 

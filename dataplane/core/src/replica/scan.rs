@@ -3,7 +3,7 @@
 //! Scans of a disk take turns, slice by slice: however many there are, a guest's read waits for one slice at most (of
 //! each core that has a part of the disk).
 
-use super::{ReplicaService, ReplyFn, has_lost_entries, refuse, refuse_lost};
+use super::{ReplicaService, Respond, has_lost_entries, refuse, refuse_lost};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Shard, StoreError};
 use crate::sync::Event;
@@ -50,7 +50,7 @@ impl Drop for Taken<'_> {
 }
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    pub(super) fn scan(&self, target: Target, range: Range<u32>, reply: ReplyFn) {
+    pub(super) fn scan(&self, target: Target, range: Range<u32>, reply: impl Respond) {
         let (shard, meta) = match self.admit(&target) {
             Ok(admitted) => admitted,
             Err(refusal) => return reply(refusal, Bytes::new()),

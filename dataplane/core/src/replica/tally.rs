@@ -1,6 +1,6 @@
 //! Telling a gateway how many blocks its volume's views read here, and which of them nobody else reads.
 
-use super::{ReplicaService, ReplyFn};
+use super::{ReplicaService, Respond};
 use crate::ports::{Disk, Runtime};
 use crate::store::Tally;
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_micros(1);
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    pub(super) fn tally(&self, target: Target, views: Vec<View>, reply: ReplyFn) {
+    pub(super) fn tally(&self, target: Target, views: Vec<View>, reply: impl Respond) {
         let this = self.clone();
         self.0.rt.spawn(async move {
             let answer = this.count(&target, &views).await;

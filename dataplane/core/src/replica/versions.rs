@@ -6,7 +6,7 @@
 
 use super::admit::not_served;
 use super::adopt::Named;
-use super::{ReplicaService, ReplyFn, refuse, store_refusal};
+use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Seal, Shard};
 use crate::sync::join_all;
@@ -21,7 +21,14 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_micros(1);
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    pub(super) fn prune(&self, volume: VolumeId, epoch: Epoch, keep: &[View], replicas: Vec<Named>, reply: ReplyFn) {
+    pub(super) fn prune(
+        &self,
+        volume: VolumeId,
+        epoch: Epoch,
+        keep: &[View],
+        replicas: Vec<Named>,
+        reply: impl Respond,
+    ) {
         let by_shard = match self.admit_list(volume, epoch, replicas, |r| *r) {
             Ok(by_shard) => by_shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -70,7 +77,14 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         Ok(dropped)
     }
 
-    pub(super) fn seal(&self, volume: VolumeId, epoch: Epoch, version: Version, replicas: Vec<Named>, reply: ReplyFn) {
+    pub(super) fn seal(
+        &self,
+        volume: VolumeId,
+        epoch: Epoch,
+        version: Version,
+        replicas: Vec<Named>,
+        reply: impl Respond,
+    ) {
         let by_shard = match self.admit_list(volume, epoch, replicas, |r| *r) {
             Ok(by_shard) => by_shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -87,7 +101,14 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         self.answer_when_done(async move { join_all(durable).await.into_iter().collect() }, reply);
     }
 
-    pub(super) fn read_shared(&self, volume: VolumeId, named: Named, view: View, blocks: Range<u32>, reply: ReplyFn) {
+    pub(super) fn read_shared(
+        &self,
+        volume: VolumeId,
+        named: Named,
+        view: View,
+        blocks: Range<u32>,
+        reply: impl Respond,
+    ) {
         let shard = match self.admit_shared(volume, named, &view) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -106,7 +127,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         });
     }
 
-    pub(super) fn presence(&self, volume: VolumeId, named: Named, view: View, only_data: bool, reply: ReplyFn) {
+    pub(super) fn presence(&self, volume: VolumeId, named: Named, view: View, only_data: bool, reply: impl Respond) {
         let shard = match self.admit_shared(volume, named, &view) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),

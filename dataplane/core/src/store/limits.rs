@@ -113,3 +113,6 @@ pub const PACKED_PERCENT: u64 = 97;
 pub const COMPACT_PAUSE_US: u64 = 200;
 /// How often a shard that is short of space looks whether reads have let go of segments.
 pub const SHORT_OF_SPACE_POLL_MS: u64 = 5;
+
+/// A shard with room for so many more blocks (256 MiB) counts each queued block as new, until it is written.
+pub const AMPLE_BLOCKS: u32 = 1 << 16;

@@ -19,7 +19,7 @@ use std::time::Duration;
 use zerocopy::IntoBytes;
 
 enum Step {
-    Write(Batch, OpenSegment, BatchId),
+    Write(OpenSegment, BatchId),
     Allocate(u32),
     Wait,
     Stop,
@@ -27,14 +27,16 @@ enum Step {
 
 /// Runs until the shard stops or fails.
 pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
+    let mut batch = Batch::default();
     loop {
+        batch.clear();
         let work = inner.work.listen();
-        let step = next_step(&mut inner.state.borrow_mut());
+        let step = next_step(&mut inner.state.borrow_mut(), &mut batch);
         let result = match step {
-            Step::Write(batch, open, id) => {
+            Step::Write(open, id) => {
                 read_ahead(&inner, &batch);
                 match write_with_patience(&inner, &batch, open, id).await {
-                    Ok(len) => bring_back(&inner, &batch).await.map(|()| finish(&inner, batch, open, len)),
+                    Ok(len) => bring_back(&inner, &batch).await.map(|()| finish(&inner, &batch, open, len)),
                     Err(e) => Err(e),
                 }
             }
@@ -78,7 +80,7 @@ fn stored_for(index: &Index, batch: &Batch) -> Vec<StoredPage> {
     StoredPage::each_once(batch.items.iter().flat_map(|item| index.stored_for(&item.record)))
 }
 
-fn next_step(s: &mut State) -> Step {
+fn next_step(s: &mut State, batch: &mut Batch) -> Step {
     loop {
         if s.failed.is_some() || s.stopping {
             return Step::Stop;
@@ -87,10 +89,10 @@ fn next_step(s: &mut State) -> Step {
             return Step::Wait;
         }
         if let Some(open) = s.open {
-            let batch = fill(s, open);
+            fill(s, open, batch);
             if !batch.is_empty() {
                 let id = BatchId { generation: open.generation, number: s.next_batch, first_record: s.next_record };
-                return Step::Write(batch, open, id);
+                return Step::Write(open, id);
             }
         }
         s.segments.reclaim_released();
@@ -106,14 +108,12 @@ fn next_step(s: &mut State) -> Step {
 }
 
 /// Foreground requests first; compaction gets what is left, and the reserve for itself.
-fn fill(s: &mut State, open: OpenSegment) -> Batch {
-    let mut batch = Batch::default();
+fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch) {
     let room = open.room(&s.geometry);
     if !open.reserved || s.foreground_may_open() {
         batch.foreground_done = batch.fill(&mut s.foreground, room);
     }
     batch.moves_done = batch.fill(&mut s.moves, room);
-    batch
 }
 
 fn open_segment(s: &mut State, segment: u32) {
@@ -197,7 +197,7 @@ fn encode<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, id: BatchId, 
 }
 
 /// The batch is durable: its records take effect and its requests complete.
-fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: Batch, open: OpenSegment, len: u32) {
+fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, open: OpenSegment, len: u32) {
     let (foreground, moves) = {
         let s = &mut *inner.state.borrow_mut();
         let data_at = open.offset + len - batch.data_len() as u32;
@@ -213,7 +213,7 @@ fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: Batch, open: OpenSegm
         if let Some(o) = &mut s.open {
             o.offset += len;
             o.recent_data = batch.data_len();
-            o.fresh_from = o.fresh_from.max(o.offset + zeros_behind(inner, &batch, open, len));
+            o.fresh_from = o.fresh_from.max(o.offset + zeros_behind(inner, batch, open, len));
         }
         (s.foreground.tickets(), s.moves.tickets())
     };

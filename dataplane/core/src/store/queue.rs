@@ -95,6 +95,12 @@ impl Batch {
         self.items.is_empty()
     }
 
+    /// Empties the batch; its memory serves the next one.
+    pub fn clear(&mut self) {
+        self.items.clear();
+        *self = Batch { items: std::mem::take(&mut self.items), ..Batch::default() };
+    }
+
     pub fn record_len(&self) -> usize {
         self.record_len
     }

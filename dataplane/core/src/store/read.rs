@@ -11,9 +11,13 @@ use super::slot::{Place, Slot};
 use crate::ports::{Disk, Runtime};
 use crate::sync::join_all;
 use bytes::{Bytes, BytesMut};
-use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::wire::{BlockEntry, BlockKind, ReadEntries};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version, View};
+use smallvec::{SmallVec, smallvec};
 use std::ops::Deref;
+
+/// A list that mostly has one item, and then needs no allocation.
+type Few<T> = SmallVec<[T; 1]>;
 
 /// Blocks that lie one after the other on the disk.
 struct Run {
@@ -25,8 +29,8 @@ struct Run {
 
 /// What a read found in the index.
 struct Plan {
-    entries: Vec<BlockEntry>,
-    runs: Vec<Run>,
+    entries: ReadEntries,
+    runs: Few<Run>,
     /// Which entries' data is known to be gone, or not to be readable now.
     lost: Vec<usize>,
 }
@@ -48,7 +52,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         block: u32,
         count: u32,
         view: &View,
-    ) -> Result<(Vec<BlockEntry>, Bytes), StoreError> {
+    ) -> Result<(ReadEntries, Bytes), StoreError> {
         if count == 0 || block.checked_add(count).is_none_or(|end| end > BLOCKS_PER_CHUNK) {
             return Err(StoreError::Invalid("block range of a read"));
         }
@@ -62,7 +66,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         &self,
         chunk: ChunkId,
         wanted: &[(u32, Version)],
-    ) -> Result<(Vec<BlockEntry>, Bytes), StoreError> {
+    ) -> Result<(ReadEntries, Bytes), StoreError> {
         if wanted.len() > MAX_CALL_ENTRIES || wanted.iter().any(|(b, _)| *b >= BLOCKS_PER_CHUNK) {
             return Err(StoreError::Invalid("blocks of a read"));
         }
@@ -75,7 +79,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.fetch(chunk, plan).await
     }
 
-    async fn fetch(&self, chunk: ChunkId, plan: Plan) -> Result<(Vec<BlockEntry>, Bytes), StoreError> {
+    async fn fetch(&self, chunk: ChunkId, plan: Plan) -> Result<(ReadEntries, Bytes), StoreError> {
         let mut check = Check::new(&plan);
         match &plan.runs[..] {
             [] => {}
@@ -103,15 +107,15 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 
     /// Reads a run in one piece, or, if that fails, block by block: a bad sector costs its block, and a cable that
     /// shook nothing.
-    async fn read_run(&self, run: &Run) -> Result<Vec<Piece<D>>, StoreError> {
+    async fn read_run(&self, run: &Run) -> Result<Few<Piece<D>>, StoreError> {
         let inner = self.inner();
         let read =
             |location: u32, count: u32| inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK);
         match read(run.location, run.count).await {
-            Ok(buf) => return Ok(vec![Piece::Stored(buf)]),
+            Ok(buf) => return Ok(smallvec![Piece::Stored(buf)]),
             Err(e) => self.check_disk(&e)?,
         }
-        let mut pieces = Vec::with_capacity(run.count as usize);
+        let mut pieces = Few::with_capacity(run.count as usize);
         for location in run.location..run.location + run.count {
             pieces.push(match read(location, 1).await {
                 Ok(buf) => Piece::Stored(buf),
@@ -142,8 +146,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             return Err(e.clone());
         }
         let r = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?;
-        let mut plan = Plan { entries: Vec::with_capacity(max), runs: Vec::new(), lost: Vec::new() };
-        let now = self.inner().rt.now();
+        let mut plan = Plan { entries: ReadEntries::with_capacity(max), runs: Few::new(), lost: Vec::new() };
+        let now = self.inner().rt.recently();
         find(r, &mut |block, slot| {
             if slot.place == Place::LOST || s.unreadable.knows(&slot, now) {
                 plan.lost.push(plan.entries.len());
@@ -174,7 +178,7 @@ impl Plan {
 }
 
 /// What was read, in one piece: as it came if it was one.
-fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: Vec<B>) -> Bytes {
+fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: Few<B>) -> Bytes {
     if stored.len() <= 1 {
         return stored.pop().map(Into::into).unwrap_or_default();
     }
@@ -188,7 +192,7 @@ struct Check<'a, D: Disk> {
     plan: &'a Plan,
     /// The next entry.
     at: usize,
-    stored: Vec<D::ReadBuf>,
+    stored: Few<D::ReadBuf>,
     bad: Vec<u32>,
     /// Where, and whose data it was.
     unreadable: Vec<(u32, Seq)>,
@@ -196,7 +200,7 @@ struct Check<'a, D: Disk> {
 
 impl<'a, D: Disk> Check<'a, D> {
     fn new(plan: &'a Plan) -> Check<'a, D> {
-        Check { plan, at: 0, stored: Vec::with_capacity(plan.runs.len()), bad: Vec::new(), unreadable: Vec::new() }
+        Check { plan, at: 0, stored: Few::with_capacity(plan.runs.len()), bad: Vec::new(), unreadable: Vec::new() }
     }
 
     fn take(&mut self, piece: Piece<D>) {

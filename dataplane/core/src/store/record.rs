@@ -282,7 +282,7 @@ impl Record {
                 let is_page = (first as usize).is_multiple_of(PAGE_SLOTS) && first < BLOCKS_PER_CHUNK;
                 let is_whole = crcs.len() / 4 == (len as usize).div_ceil(BLOCK) && len > 0;
                 (is_page && is_whole).then_some(())?;
-                let crcs = Crcs::from_le_bytes(bytes::Bytes::copy_from_slice(crcs))?;
+                let crcs = Crcs::from_le_bytes(crcs)?;
                 Some(Record::Page { chunk: ChunkId(p.chunk.get()), first, len, crc, crcs })
             }
             other => Self::decode_small(other, head.sub, body),
@@ -341,7 +341,7 @@ impl Record {
         let in_chunk = count > 0 && block.checked_add(count).is_some_and(|end| end <= BLOCKS_PER_CHUNK);
         (in_chunk && crcs.len() == blocks * 4).then_some(())?;
         let (chunk, version, seq) = (ChunkId(w.chunk.get()), Version(w.version.get()), Seq(w.seq.get()));
-        let crcs = Crcs::from_le_bytes(bytes::Bytes::copy_from_slice(crcs))?;
+        let crcs = Crcs::from_le_bytes(crcs)?;
         Some(Record::Write { chunk, kind, version, seq, block, count, crcs })
     }
 

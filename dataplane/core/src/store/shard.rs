@@ -277,11 +277,11 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             crate::reached!("repeated write joined the first");
             return first;
         }
-        let growth =
-            match self.admit(chunk, |s| if blocks == 0 { 0 } else { s.index.growth(chunk, version, block, count) }) {
-                Ok(growth) => growth,
-                Err(e) => return Ticket::refused(e),
-            };
+        let growth = match self.admit(chunk, |s| if blocks == 0 { 0 } else { growth(s, chunk, version, block, count) })
+        {
+            Ok(growth) => growth,
+            Err(e) => return Ticket::refused(e),
+        };
         self.note_taken(chunk, seq);
         let record = Record::Write { chunk, kind, version, seq, block, count, crcs };
         self.enqueue([Item { record, data, growth, last: true }])
@@ -472,6 +472,11 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.0.work.notify();
         ticket
     }
+}
+
+/// Blocks that a write may add, at most. Only a shard that is nearly full asks its index which of them are new.
+fn growth(s: &State, chunk: ChunkId, version: Version, block: u32, count: u32) -> u32 {
+    if s.has_room_for(count + AMPLE_BLOCKS) { count } else { s.index.growth(chunk, version, block, count) }
 }
 
 /// Cuts a repair into records that fit a batch.

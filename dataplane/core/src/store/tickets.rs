@@ -94,16 +94,12 @@ impl Tickets {
 
     /// Completes the next `count` requests.
     pub fn complete(&self, count: u64) {
-        let mut woken = Vec::new();
-        {
-            let q = &mut *self.0.borrow_mut();
-            q.done += count;
-            let n = (count as usize).min(q.waiting.len());
-            woken.extend(q.waiting.drain(..n).filter_map(|w| w.waker));
-            let done = q.done;
-            woken.extend(q.others.extract_if(.., |(number, _)| *number <= done).map(|(_, w)| w));
-        }
-        woken.into_iter().for_each(Waker::wake);
+        // Waking only schedules a task, so the queue can stay borrowed.
+        let q = &mut *self.0.borrow_mut();
+        q.done += count;
+        let (n, done) = ((count as usize).min(q.waiting.len()), q.done);
+        q.waiting.drain(..n).filter_map(|w| w.waker).for_each(Waker::wake);
+        q.others.extract_if(.., |(number, _)| *number <= done).for_each(|(_, waker)| waker.wake());
     }
 
     /// Fails all requests that are not done, now and later.

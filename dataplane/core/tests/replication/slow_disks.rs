@@ -167,14 +167,14 @@ fn a_request_says_which_disk_it_waited_for() {
         let (gateway, _) = world.attach();
         let (written, read) = (Trace::default(), Trace::default());
         let data = Bytes::from(content(1));
-        gateway.write_traced(0, data.clone(), &written).await.unwrap();
-        assert_eq!(gateway.read_traced(0, data.len(), &read).await.unwrap(), [data]);
+        gateway.write_traced(0, data.clone(), None, &written).await.unwrap();
+        assert_eq!(gateway.read_traced(0, data.len(), &read).await.unwrap()[..], [data]);
         assert!(written.last_copy.get().is_some());
         assert_eq!(read.last_copy.get().unwrap().disk, DiskId(1), "the copy on its own node is asked");
         // The quorum needs one of two slow disks, which reports the time as its own.
         let slow = Duration::from_millis(40);
         set_pace(&world, 2..=3, slow);
-        gateway.write_traced(0, content(2).into(), &written).await.unwrap();
+        gateway.write_traced(0, content(2).into(), None, &written).await.unwrap();
         let trip = written.last_copy.get().unwrap();
         assert!(trip.disk != DiskId(1) && trip.spent.disk() >= slow / 2, "{trip:?}");
         assert!(trip.spent.disk() + trip.spent.waiting() <= trip.replied.unwrap() - trip.sent, "{trip:?}");

@@ -3,7 +3,7 @@
 use super::codes::BlockKind;
 use crate::ids::{Seq, Version};
 use crate::units::BLOCK_SIZE;
-use bytes::Bytes;
+use smallvec::SmallVec;
 
 /// The state of one block of a replica, 24 bytes on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,9 @@ impl BlockEntry {
         BlockEntry { block, kind: BlockKind::Absent, version: Version(0), seq: Seq::ZERO, crc: 0 }
     }
 }
+
+/// The entries that answer a read. Up to 16 KiB they need no allocation.
+pub type ReadEntries = SmallVec<[BlockEntry; 4]>;
 
 /// Incremental digest over `(block, kind, version, seq, crc)` entries: a sum of 128-bit hashes, so
 /// that entries can be added and taken away in any order.
@@ -58,25 +61,34 @@ pub fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// CRC-32C of each block of a write, in order: a cheap handle on little-endian words.
+/// CRC-32C of each block of a write, in order, as little-endian words. Up to 128 KiB they need no allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Crcs(pub(super) Bytes);
+pub struct Crcs(pub(super) SmallVec<[u8; 128]>);
 
 impl Crcs {
     /// Computes the checksums of whole blocks.
     pub fn of(data: &[u8]) -> Crcs {
         debug_assert_eq!(data.len() % BLOCK_SIZE, 0);
-        Crcs(data.chunks_exact(BLOCK_SIZE).flat_map(|b| crc32c::crc32c(b).to_le_bytes()).collect::<Vec<u8>>().into())
+        let mut crcs = Crcs::none();
+        crcs.extend_to(data);
+        crcs
+    }
+
+    /// Adds the checksums of those whole blocks of `data` that have none yet.
+    pub fn extend_to(&mut self, data: &[u8]) {
+        for block in data.chunks_exact(BLOCK_SIZE).skip(self.len()) {
+            self.0.extend_from_slice(&crc32c::crc32c(block).to_le_bytes());
+        }
     }
 
     /// No blocks of data.
     pub fn none() -> Crcs {
-        Crcs(Bytes::new())
+        Crcs(SmallVec::new())
     }
 
-    /// Takes over little-endian words; `None` if they are not whole.
-    pub fn from_le_bytes(words: Bytes) -> Option<Crcs> {
-        words.len().is_multiple_of(4).then_some(Crcs(words))
+    /// Copies little-endian words; `None` if they are not whole.
+    pub fn from_le_bytes(words: &[u8]) -> Option<Crcs> {
+        words.len().is_multiple_of(4).then(|| Crcs(SmallVec::from_slice(words)))
     }
 
     /// The little-endian words.
@@ -84,9 +96,9 @@ impl Crcs {
         &self.0
     }
 
-    /// Splits off the checksums of the first `n` blocks, by handle.
+    /// Splits off the checksums of the first `n` blocks.
     pub fn split_to(&mut self, n: usize) -> Crcs {
-        Crcs(self.0.split_to(n * 4))
+        Crcs(self.0.drain(..n * 4).collect())
     }
 
     /// Number of blocks.

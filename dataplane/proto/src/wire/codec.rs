@@ -9,7 +9,7 @@ use crate::callers::Caller;
 use crate::ids::*;
 use crate::units::BLOCKS_PER_CHUNK;
 use crate::view::View;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 /// Writes little-endian fields one after the other.
 pub(super) struct Out<'a>(pub &'a mut Vec<u8>);
@@ -81,7 +81,7 @@ impl In {
     pub fn take<const N: usize>(&mut self) -> Decoded<[u8; N]> {
         let (head, _) = self.0.split_first_chunk::<N>().ok_or(Malformed("short message"))?;
         let head = *head;
-        let _ = self.0.split_to(N);
+        self.0.advance(N);
         Ok(head)
     }
     pub fn u8(&mut self) -> Decoded<u8> {
@@ -127,7 +127,7 @@ impl In {
             if len > self.0.len() {
                 return Err(Malformed("short extension"));
             }
-            let _ = self.0.split_to(len);
+            self.0.advance(len);
         }
         if self.0.is_empty() { Ok(()) } else { Err(Malformed("too many extensions")) }
     }
@@ -216,7 +216,16 @@ impl In {
         if is_real { Ok(e) } else { Err(Malformed("entry that cannot be")) }
     }
     /// A counted list of items of `size` bytes; the count is checked before anything is allocated.
-    pub fn list<T>(&mut self, size: usize, max: usize, mut item: impl FnMut(&mut In) -> Decoded<T>) -> Decoded<Vec<T>> {
+    pub fn list<T>(&mut self, size: usize, max: usize, item: impl FnMut(&mut In) -> Decoded<T>) -> Decoded<Vec<T>> {
+        self.collect(size, max, item)
+    }
+    /// The same, into any collection.
+    pub fn collect<T, C: FromIterator<T>>(
+        &mut self,
+        size: usize,
+        max: usize,
+        mut item: impl FnMut(&mut In) -> Decoded<T>,
+    ) -> Decoded<C> {
         let n = self.u32()? as usize;
         if n > max || n.saturating_mul(size) > self.0.len() {
             return Err(Malformed("list too long"));

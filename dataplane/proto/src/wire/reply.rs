@@ -1,6 +1,6 @@
 //! What a daemon answers.
 
-use super::block::{BlockEntry, Digest};
+use super::block::{BlockEntry, Digest, ReadEntries};
 use super::codec::{In, Out};
 use super::codes::{BlockKind, Status};
 use super::frame::{Decoded, Malformed, REPLY_BIT};
@@ -51,7 +51,7 @@ pub enum Reply {
     /// The volume's replicas on the disk, by chunk; `more` if there are others behind the last.
     Replicas { replicas: Vec<ReplicaSummary>, more: bool },
     /// One entry per block asked for; the data of those with kind `Data` follows in order.
-    Read { entries: Vec<BlockEntry>, spent: Spent },
+    Read { entries: ReadEntries, spent: Spent },
     /// The write is durable.
     Written { spent: Spent },
     /// Entries by block, of each the newest version first, absent ones left out; `more` if the listing goes on.
@@ -77,8 +77,8 @@ impl Reply {
     }
 
     /// The reply to a read that was not timed.
-    pub fn read(entries: Vec<BlockEntry>) -> Reply {
-        Reply::Read { entries, spent: Spent::default() }
+    pub fn read(entries: impl Into<ReadEntries>) -> Reply {
+        Reply::Read { entries: entries.into(), spent: Spent::default() }
     }
 
     /// The time that goes into the frame header.
@@ -214,8 +214,8 @@ impl Reply {
     }
 
     /// Entries whose data is beside them.
-    fn decode_read(i: &mut In, data_len: usize) -> Decoded<Vec<BlockEntry>> {
-        let entries = i.list(ENTRY_LEN, MAX_BLOCKS as usize, In::entry)?;
+    fn decode_read(i: &mut In, data_len: usize) -> Decoded<ReadEntries> {
+        let entries: ReadEntries = i.collect(ENTRY_LEN, MAX_BLOCKS as usize, In::entry)?;
         let blocks = entries.iter().filter(|e| e.kind == BlockKind::Data).count();
         if data_len == blocks * BLOCK_SIZE { Ok(entries) } else { Err(Malformed("length of read")) }
     }

@@ -1,5 +1,6 @@
 //! Counters in Prometheus' text format.
 
+use crate::allocator::allocations;
 use crate::control::report::seen;
 use crate::core::CoreReport;
 use crate::disks::ShardReport;
@@ -24,6 +25,7 @@ pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: Share
     shards(&mut out, paths, cores);
     links(&mut out, &seen(cores));
     shared(&mut out, cache);
+    out.counter("levee_memory_allocations_total", "Allocations by the cores.", [(String::new(), allocations())]);
     out.0
 }
 

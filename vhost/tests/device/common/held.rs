@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use super::Served;
 use bytes::Bytes;
-use levee_vhost::{BlockDevice, IoError, ServerConfig};
+use levee_proto::wire::Crcs;
+use levee_vhost::{BlockDevice, IoError, ReadData, ServerConfig};
 
 /// Bytes.
 pub const CAPACITY: u64 = 8 << 20;
@@ -112,12 +113,12 @@ impl BlockDevice for HeldDisk {
         "held".to_owned()
     }
 
-    async fn read(&self, _offset: u64, len: usize, _trace: &()) -> Result<Vec<Bytes>, IoError> {
+    async fn read(&self, _offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
         self.desk.verdict(false).await?;
-        Ok(vec![Bytes::from(vec![0x5a; len])])
+        Ok([Bytes::from(vec![0x5a; len])].into())
     }
 
-    async fn write(&self, offset: u64, data: Bytes, _trace: &()) -> Result<(), IoError> {
+    async fn write(&self, offset: u64, data: Bytes, _crcs: Option<Crcs>, _trace: &()) -> Result<(), IoError> {
         let _under_way = self.desk.begin();
         self.desk.writes.lock().unwrap().push((offset / 512, data[0]));
         self.desk.verdict(true).await

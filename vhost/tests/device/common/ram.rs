@@ -3,7 +3,8 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
-use levee_vhost::{BlockDevice, IoError};
+use levee_proto::wire::Crcs;
+use levee_vhost::{BlockDevice, IoError, ReadData};
 
 pub struct RamDisk {
     data: RefCell<Vec<u8>>,
@@ -45,11 +46,11 @@ impl BlockDevice for RamDisk {
         "ram-disk".to_owned()
     }
 
-    async fn read(&self, offset: u64, len: usize, _trace: &()) -> Result<Vec<Bytes>, IoError> {
-        Ok(vec![Bytes::copy_from_slice(&self.data.borrow()[offset as usize..offset as usize + len])])
+    async fn read(&self, offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
+        Ok([Bytes::copy_from_slice(&self.data.borrow()[offset as usize..offset as usize + len])].into())
     }
 
-    async fn write(&self, offset: u64, data: Bytes, _trace: &()) -> Result<(), IoError> {
+    async fn write(&self, offset: u64, data: Bytes, _crcs: Option<Crcs>, _trace: &()) -> Result<(), IoError> {
         self.changing();
         self.data.borrow_mut()[offset as usize..offset as usize + data.len()].copy_from_slice(&data);
         Ok(())

@@ -34,7 +34,12 @@ pub struct Payload {
 impl Payload {
     /// Computes the checksums of whole blocks. That is cheapest while a fresh copy is still in the processor's cache.
     pub fn data(data: Bytes) -> Payload {
-        Payload { kind: BlockKind::Data, crcs: Crcs::of(&data), data }
+        Payload::with_crcs(Crcs::of(&data), data)
+    }
+
+    /// Whole blocks whose checksums are known.
+    pub fn with_crcs(crcs: Crcs, data: Bytes) -> Payload {
+        Payload { kind: BlockKind::Data, crcs, data }
     }
 
     pub fn zeros() -> Payload {
@@ -85,6 +90,12 @@ impl WriteOp {
             is_starved: Cell::new(false),
             answered: Cell::new(false),
         }
+    }
+
+    /// Frees what dropping it would.
+    pub fn release(&mut self) {
+        self.data = Bytes::new();
+        self.waiter.take();
     }
 
     pub fn blocks(&self) -> Range<u32> {

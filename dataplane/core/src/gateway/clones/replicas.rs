@@ -124,7 +124,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             entries.extend(entry);
             data.extend_from_slice(&bytes);
         }
-        Ok(Some((entries, data.freeze())))
+        Ok(Some((entries.into(), data.freeze())))
     }
 
     /// The blocks that an ancestor has of a chunk; `None`: it has nothing of the chunk any more.

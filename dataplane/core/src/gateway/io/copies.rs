@@ -6,7 +6,6 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
-use crate::sync::oneshot;
 use bytes::{Bytes, BytesMut};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
@@ -74,7 +73,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             let view = self.volume.versions.head_view();
             self.read_member(chunk, slot, blocks.clone(), view, false, waits)
         };
-        let (late, is_late) = oneshot();
+        let (late, is_late) = self.late.make();
         let another = || {
             self.peers.shun(&self.peers.session_of(chunk, first));
             let other = self.choose(chunk, blocks, tried)?;

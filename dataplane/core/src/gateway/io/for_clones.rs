@@ -49,6 +49,6 @@ fn describe(blocks: Range<u32>, bytes: &Bytes, cipher: ChunkCipher<'_>) -> (Repl
         };
         BlockEntry { block, kind, version: Version::FIRST, seq: Seq::ZERO, crc }
     };
-    let entries = blocks.zip(bytes.chunks_exact(BLOCK_SIZE)).map(entry).collect();
+    let entries: Vec<_> = blocks.zip(bytes.chunks_exact(BLOCK_SIZE)).map(entry).collect();
     (Reply::read(entries), data.freeze())
 }

@@ -15,13 +15,14 @@ mod submit;
 mod write;
 mod zero;
 
+use super::chunk::WriteOp;
 use super::clones::Ancestors;
 use super::cluster::Cluster;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use super::volume::Volume;
-use crate::ports::Runtime;
-use crate::sync::Event;
+use crate::ports::{Runtime, Spares};
+use crate::sync::{Event, Oneshots};
 use confirm_epoch::Confirmations;
 use levee_proto::units::{BLOCK_SIZE, Extent};
 use std::cell::RefCell;
@@ -36,11 +37,13 @@ pub struct Reader<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
     ancestors: Rc<Ancestors<R, C>>,
+    /// They tell a read that its copy is late.
+    late: Oneshots<()>,
 }
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, ancestors: Rc<Ancestors<R, C>>) -> Rc<Reader<R, C>> {
-        Rc::new(Reader { volume, peers, ancestors })
+        Rc::new(Reader { volume, peers, ancestors, late: Oneshots::default() })
     }
 }
 
@@ -54,11 +57,16 @@ pub struct Writer<R: Runtime, C: Cluster> {
     /// Groups of chunks that are being allocated, by the first of each.
     allocating: RefCell<BTreeMap<u32, Event>>,
     confirmations: Rc<Confirmations<R, C>>,
+    spare_ops: Spares<WriteOp>,
+    /// They tell a write that it is durable.
+    answers: Oneshots<()>,
 }
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     pub fn new(reader: Rc<Reader<R, C>>, snapshots: Rc<Snapshots<R, C>>) -> Rc<Writer<R, C>> {
         Rc::new(Writer {
+            spare_ops: Spares::default(),
+            answers: Oneshots::default(),
             volume: reader.volume.clone(),
             peers: reader.peers.clone(),
             ancestors: reader.ancestors.clone(),

@@ -1,4 +1,4 @@
-//! Reads of guests: from one copy that holds every acknowledged write of the range, checked here again.
+//! Reads of guests: from one copy that holds every acknowledged write of the range.
 
 use super::{BLOCK, Reader, blocks_of};
 use crate::gateway::chunk::{Chunk, Mode};
@@ -8,22 +8,23 @@ use crate::ports::Runtime;
 use crate::sync::join_all;
 use bytes::Bytes;
 use levee_proto::units::Extent;
+use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// See [`crate::gateway::Gateway::read`].
-    pub async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<Vec<Bytes>, Failure> {
+    pub async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<SmallVec<[Bytes; 1]>, Failure> {
         self.volume.check_keys()?;
         if len == 0 {
             self.volume.check_stopped()?;
-            return Ok(vec![]);
+            return Ok(smallvec![]);
         }
         self.volume.pace.guest();
         let first = self.volume.opened.geometry.locate(offset, len as u64);
         if first.len as usize == len && offset + len as u64 <= self.volume.size() {
-            return Ok(vec![self.read_extent(first, trace).await?]);
+            return Ok(smallvec![self.read_extent(first, trace).await?]);
         }
         let reads: Vec<_> = self.volume.extents(offset, len as u64).map(|e| self.read_extent(e, trace)).collect();
         join_all(reads).await.into_iter().collect()
@@ -39,7 +40,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Reads the whole blocks of an extent.
     async fn try_to_read(&self, e: &Extent, blocks: Range<u32>, tries: u32, trace: &Trace) -> Result<Bytes, Unread> {
         let (chunk, held) = self.volume.hold(e.chunk_index, &blocks, Mode::Shared).await;
-        trace.ordered.set(Some(self.volume.rt.now()));
+        trace.ordered.set(Some(self.volume.rt.recently()));
         let Some(chunk) = chunk else {
             self.volume.let_go(e.chunk_index, held);
             self.volume.check_stopped()?;

@@ -55,7 +55,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         tries: u32,
         mut read: Pin<&mut impl Future<Output = Result<T, Unread>>>,
     ) -> Result<T, Unread> {
-        let end = self.volume.rt.now() + KEEP_FOR * ((1 << tries.min(MAX_DOUBLINGS)) - 1);
+        let end = self.volume.rt.recently() + KEEP_FOR * ((1 << tries.min(MAX_DOUBLINGS)) - 1);
         std::future::poll_fn(|cx| match read.as_mut().poll(cx) {
             Poll::Pending => match held.poll_pressed(cx) {
                 Poll::Ready(()) if self.volume.rt.now() >= end => {

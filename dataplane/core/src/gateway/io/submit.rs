@@ -2,11 +2,10 @@
 
 use super::Writer;
 use crate::gateway::chunk::{Chunk, Held, Payload, RoundTrip, Slot, Waiter, WriteOp};
-use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{PeerError, Session};
+use crate::gateway::cluster::{Answer, Cluster};
+use crate::gateway::peers::{PeerError, SentWrite, Session, WriteAnswers};
 use crate::gateway::volume::{Stopped, count};
 use crate::ports::Runtime;
-use crate::sync::oneshot;
 use bytes::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::ops::Range;
@@ -35,16 +34,15 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         if !self.ancestors.is_empty() {
             chunk.presence.write(blocks.clone());
         }
-        let (answer, answered) = oneshot();
+        let (answer, answered) = self.answers.make();
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
-        let op = Rc::new(WriteOp::new(seq, version, blocks, payload, Some(Waiter { answer, held })));
+        let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(Waiter { answer, held })));
         for slot in chunk.begin(&op).iter() {
             self.send(chunk, &op, slot);
         }
-        match answered.await {
-            Some(()) => Ok(op.decided_by.get()),
-            None => Err(self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into()))),
-        }
+        let decided_by = answered.await.map(|()| op.decided_by.get());
+        self.recycle(op);
+        decided_by.ok_or_else(|| self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into())))
     }
 
     /// Sends again what a member that is live again has not acknowledged.
@@ -57,7 +55,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             crate::reached!("open write sent again");
             if crate::mutant!("retry reads the guest's pages again") && op.kind == BlockKind::Data {
                 let changed = Bytes::from(vec![0x5a; op.data.len()]);
-                self.send_data(chunk, &op, slot, changed.clone(), Crcs::of(&changed));
+                self.peers.write(chunk, slot, &op, changed.clone(), Crcs::of(&changed), self.clone());
                 continue;
             }
             self.send(chunk, &op, slot);
@@ -65,18 +63,12 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     }
 
     fn send(self: &Rc<Self>, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot) {
-        self.send_data(chunk, op, slot, op.data.clone(), op.crcs.clone());
+        self.peers.write(chunk, slot, op, op.data.clone(), op.crcs.clone(), self.clone());
     }
 
-    fn send_data(self: &Rc<Self>, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, data: Bytes, crcs: Crcs) {
-        let (this, to, what) = (self.clone(), chunk.clone(), op.clone());
-        let done = move |session: &Rc<Session>, outcome| match outcome {
-            Ok(trip) => this.acknowledge(&to, &what, slot, session, trip),
-            Err(PeerError::Refused(..)) => this.send_later(&to, &what, slot, session),
-            // The session has ended, and with it the member misses the blocks.
-            Err(PeerError::Lost) => {}
-        };
-        self.peers.write(chunk, slot, op, data, crcs, done);
+    /// Whoever is done with a write last keeps its memory for the next.
+    fn recycle(&self, mut op: Rc<WriteOp>) {
+        self.spare_ops.keep(&mut op, WriteOp::release);
     }
 
     fn acknowledge(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, session: &Session, trip: RoundTrip) {
@@ -84,7 +76,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             session.repay(op.data.len());
         }
         if chunk.acknowledge(op, slot, self.volume.min_copies()) {
-            op.decided_by.set(Some(RoundTrip { replied: Some(self.volume.rt.now()), ..trip }));
+            op.decided_by.set(Some(RoundTrip { replied: Some(self.volume.rt.recently()), ..trip }));
             self.answer(chunk, op);
         }
     }
@@ -129,5 +121,19 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
                 this.send(&chunk, &op, slot);
             }
         });
+    }
+}
+
+impl<R: Runtime, C: Cluster> WriteAnswers for Writer<R, C> {
+    fn take(self: Rc<Self>, write: SentWrite, answer: Answer) {
+        let outcome = self.peers.written(&write, answer);
+        let SentWrite { chunk, slot, op, session, .. } = write;
+        match outcome {
+            Ok(trip) => self.acknowledge(&chunk, &op, slot, &session, trip),
+            Err(PeerError::Refused(..)) => self.send_later(&chunk, &op, slot, &session),
+            // The session has ended, and with it the member misses the blocks.
+            Err(PeerError::Lost) => {}
+        }
+        self.recycle(op);
     }
 }

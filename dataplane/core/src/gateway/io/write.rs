@@ -1,18 +1,25 @@
 //! Writes of guests: cut into parts that are ordered by themselves.
 
 use super::{Writer, blocks_of, is_aligned, parts_of};
-use crate::gateway::chunk::Mode;
+use crate::gateway::chunk::{Mode, Payload};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace};
 use crate::ports::Runtime;
 use crate::sync::join_all;
 use bytes::Bytes;
 use levee_proto::units::Extent;
+use levee_proto::wire::Crcs;
 use std::rc::Rc;
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     /// See [`crate::gateway::Gateway::write`].
-    pub async fn write(self: &Rc<Self>, offset: u64, data: Bytes, trace: &Trace) -> Result<(), Failure> {
+    pub async fn write(
+        self: &Rc<Self>,
+        offset: u64,
+        data: Bytes,
+        crcs: Option<Crcs>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
         let len = data.len() as u64;
         self.volume.check_writable()?;
         if len == 0 {
@@ -21,7 +28,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         self.volume.pace.guest();
         let first = self.volume.opened.geometry.locate(offset, len);
         if u64::from(first.len) == len && offset + len <= self.volume.size() {
-            return self.write_extent(first, data, trace).await;
+            return self.write_extent(first, data, crcs, trace).await;
         }
         let mut at = 0;
         let writes: Vec<_> = self
@@ -30,31 +37,46 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             .map(|e| {
                 let piece = data.slice(at..at + e.len as usize);
                 at += e.len as usize;
-                self.write_extent(e, piece, trace)
+                self.write_extent(e, piece, None, trace)
             })
             .collect();
         join_all(writes).await.into_iter().collect()
     }
 
     /// All parts take their places at once.
-    async fn write_extent(self: &Rc<Self>, e: Extent, data: Bytes, trace: &Trace) -> Result<(), Failure> {
+    async fn write_extent(
+        self: &Rc<Self>,
+        e: Extent,
+        data: Bytes,
+        crcs: Option<Crcs>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
         if is_aligned(&e) {
-            return self.write_whole(e, data, trace).await;
+            return self.write_whole(e, data, crcs, trace).await;
         }
         let piece =
             |part: &Extent| data.slice((part.offset - e.offset) as usize..(part.offset + part.len - e.offset) as usize);
         let writes = parts_of(&e).into_iter().map(|part| async move {
             match is_aligned(&part) {
-                true => self.write_whole(part, piece(&part), trace).await,
+                true => self.write_whole(part, piece(&part), None, trace).await,
                 false => self.write_part(part, &piece(&part)).await,
             }
         });
         join_all(writes).await.into_iter().collect()
     }
 
-    async fn write_whole(self: &Rc<Self>, e: Extent, data: Bytes, trace: &Trace) -> Result<(), Failure> {
+    async fn write_whole(
+        self: &Rc<Self>,
+        e: Extent,
+        data: Bytes,
+        crcs: Option<Crcs>,
+        trace: &Trace,
+    ) -> Result<(), Failure> {
         let (index, blocks) = (e.chunk_index, blocks_of(&e));
-        let payload = self.payload(index, blocks.start, data);
+        let payload = match crcs {
+            Some(crcs) if !self.volume.ciphers.encrypts() => Payload::with_crcs(crcs, data),
+            _ => self.payload(index, blocks.start, data),
+        };
         trace.copied.set(Some(self.volume.rt.now()));
         if crate::mutant!("the order begins with the chunk") {
             self.allocated(index).await?;
@@ -65,7 +87,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             None => self.allocated(index).await?,
         };
         chunk.traffic.write(e.len);
-        trace.ordered.set(Some(self.volume.rt.now()));
+        trace.ordered.set(Some(self.volume.rt.recently()));
         trace.last_copy.set(self.write_held(&chunk, blocks, payload, held).await?);
         Ok(())
     }

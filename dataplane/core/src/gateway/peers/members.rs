@@ -1,21 +1,23 @@
 //! What is asked of one member of a chunk.
 
-use super::session::Call;
+use super::session::{Call, Recipient, SentWrite, WriteAnswers};
 use super::{Harmless, PeerError, Peers, Session, Waits};
 use crate::bitmap::BlockSet;
 use crate::gateway::chunk::{Chunk, RoundTrip, Slot, WriteOp};
-use crate::gateway::cluster::{Cluster, Done};
+use crate::gateway::cluster::{Answer, Cluster};
 use crate::ports::Runtime;
 use bytes::Bytes;
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Digest, MAX_LIST, Reply, Request, Scope, Status, Target};
+use levee_proto::wire::{
+    BlockEntry, BlockKind, Crcs, Digest, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,
+};
 use levee_proto::{Seq, Version, View};
 use std::cmp::Reverse;
 use std::ops::Range;
 use std::rc::Rc;
 
 /// Entries of blocks, and the data of those that have any, in order.
-pub type Blocks = (Vec<BlockEntry>, Bytes);
+pub type Blocks = (ReadEntries, Bytes);
 
 /// What a member found by reading its blocks back.
 pub struct Scanned {
@@ -50,32 +52,33 @@ struct Manner {
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
-    /// Sends a write. `crcs`: of `data`. `done` is never called from inside; it is told [`Status::Full`] if the disk
-    /// has no room.
+    /// Sends a write. `crcs`: of `data`. `writer` gets the answer, never from inside: see [`Peers::written`].
     pub fn write(
         self: &Rc<Self>,
         chunk: &Rc<Chunk>,
         slot: Slot,
-        op: &WriteOp,
+        op: &Rc<WriteOp>,
         data: Bytes,
         crcs: Crcs,
-        done: impl FnOnce(&Rc<Session>, Result<RoundTrip, PeerError>) + 'static,
+        writer: Rc<dyn WriteAnswers>,
     ) {
         let (kind, version, seq, block, count) = (op.kind, op.version, op.seq, op.block, op.count);
         let target = self.target(chunk, slot);
         let request = Request::Write { target, kind, version, seq, block, count, crcs };
         let session = self.session_of(chunk, slot);
-        let (this, chunk, of) = (self.clone(), chunk.clone(), session.clone());
-        let sent = self.volume.rt.now();
-        let done: Done = Box::new(move |answer| {
-            let reply = this.accept(&of, Some((&chunk, slot)), Harmless::Only(Status::Full), "a write", answer);
-            let written = reply.and_then(|reply| match reply.0 {
-                Reply::Written { spent } => Ok(RoundTrip { disk: of.disk, sent, spent, replied: None }),
-                _ => Err(this.wrong(&of, "a write")),
-            });
-            done(&of, written);
-        });
-        self.send(Call::new(sent, Waits::Guests, done), &session, self.core_of(&target, &session), request, data);
+        let sent = self.volume.rt.recently();
+        let write = SentWrite { chunk: chunk.clone(), slot, op: op.clone(), session: session.clone(), sent };
+        let call = Call::new(sent, Waits::Guests, Recipient::Writer(writer, write));
+        self.send(call, &session, self.core_of(&target, &session), request, data);
+    }
+
+    /// What the answer to a write means. [`Status::Full`]: the disk has no room.
+    pub fn written(&self, write: &SentWrite, answer: Answer) -> Result<RoundTrip, PeerError> {
+        let SentWrite { chunk, slot, session, sent, .. } = write;
+        match self.accept(session, Some((chunk, *slot)), Harmless::Only(Status::Full), "a write", answer)?.0 {
+            Reply::Written { spent } => Ok(RoundTrip { disk: session.disk, sent: *sent, spent, replied: None }),
+            _ => Err(self.wrong(session, "a write")),
+        }
     }
 
     /// Reads blocks as `view` sees them: an entry for each. `as_evidence`: from a member that has not adopted the epoch
@@ -92,13 +95,18 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let (block, count) = (blocks.start, blocks.end - blocks.start);
         let request = |target| Request::Read { target, block, count, view, reconcile: as_evidence };
         let manner = Manner { waits, harmless: Harmless::Only(Status::Corrupt), what: "a read" };
-        let sent = self.volume.rt.now();
+        let sent = self.volume.rt.recently();
         let (session, reply) = self.ask_member(chunk, slot, manner, request, Bytes::new()).await?;
+        // What this core's own store has just checked has crossed no link since.
+        let is_checked =
+            self.cluster.is_own_core(session.node, self.cluster.core_of(session.node, session.disk, chunk.id));
         match reply {
-            (Reply::Read { entries, spent }, data) if are_of(&entries, &blocks) => match is_intact(&entries, &data) {
-                true => Ok(((entries, data), RoundTrip { disk: session.disk, sent, spent, replied: None })),
-                false => Err(self.distrust(&session, "data does not match its checksum on arrival")),
-            },
+            (Reply::Read { entries, spent }, data) if are_of(&entries, &blocks) => {
+                match is_checked || is_intact(&entries, &data) {
+                    true => Ok(((entries, data), RoundTrip { disk: session.disk, sent, spent, replied: None })),
+                    false => Err(self.distrust(&session, "data does not match its checksum on arrival")),
+                }
+            }
             _ => Err(self.wrong(&session, "a read")),
         }
     }

@@ -15,18 +15,18 @@ mod session;
 pub use disks::{ByCore, Named};
 pub use hedge::hedged;
 pub use members::{Blocks, Scanned, Tally, is_answer, waits_for};
-pub use session::{Session, Waits};
+pub use session::{SentWrite, Session, Waits, WriteAnswers};
 
 use super::chunk::{Chunk, Slot};
 use super::cluster::{Answer, Cluster, Done, LinkDown};
 use super::volume::Volume;
 use crate::ports::Runtime;
-use crate::sync::{Event, Listener, oneshot};
+use crate::sync::{Event, Listener, Oneshots};
 use bytes::Bytes;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, NodeId, Seq, VolumeId};
-use session::Call;
+use session::{Call, Recipient};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -84,6 +84,7 @@ pub struct Peers<R: Runtime, C: Cluster> {
     /// No request is outstanding, and nobody looks for late answers.
     is_idle: Cell<bool>,
     woken: Event,
+    answers: Oneshots<Answer>,
     /// Why the backup that the volume is restored from cannot be read right now.
     backup_problem: RefCell<Option<String>>,
 }
@@ -98,6 +99,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             tell: Box::new(tell),
             is_idle: Cell::new(false),
             woken: Event::new(),
+            answers: Oneshots::default(),
             backup_problem: RefCell::default(),
         })
     }
@@ -233,13 +235,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let (this, weak) = (self.clone(), Rc::downgrade(session));
         let finish = move |answer: Answer| {
             let Some(session) = weak.upgrade() else { return };
-            let Some(done) = session.take(id) else { return };
+            let Some(recipient) = session.take(id) else { return };
             if let Err(LinkDown(why)) = &answer {
                 this.lose_node(session.node, why);
             }
-            done(answer);
+            recipient.tell(answer);
         };
-        self.cluster.call(session.node, core, request, data, Box::new(finish));
+        self.cluster.call(session.node, core, request, data, finish);
     }
 
     /// As [`Peers::send`], waiting for the answer.
@@ -251,8 +253,8 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         request: Request,
         data: Bytes,
     ) -> Answer {
-        let (tx, rx) = oneshot();
-        let call = Call::new(self.volume.rt.now(), waits, Box::new(move |answer| tx.send(answer)));
+        let (tx, rx) = self.answers.make();
+        let call = Call::new(self.volume.rt.recently(), waits, Recipient::Task(tx));
         self.send(call, session, core, request, data);
         rx.await.unwrap_or_else(|| Err(LinkDown("the gateway stopped".into())))
     }

@@ -4,13 +4,14 @@
 //! the disk's replicas are behind, and it starts over. When the link to a daemon breaks, the sessions with all its
 //! disks end. An answer that comes after that is dropped.
 
-use crate::gateway::cluster::{Done, LinkDown};
+use crate::gateway::chunk::{Chunk, Slot, WriteOp};
+use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::Runtime;
 use crate::sync::{Event, Sender};
 use levee_proto::wire::ReplicaSummary;
 use levee_proto::{DiskId, NodeId, ReplicaId};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,23 +36,53 @@ pub enum Waits {
     Nobody,
 }
 
+/// A write on its way to one member.
+pub struct SentWrite {
+    pub chunk: Rc<Chunk>,
+    pub slot: Slot,
+    pub op: Rc<WriteOp>,
+    pub session: Rc<Session>,
+    pub sent: Duration,
+}
+
+/// Takes the answers to writes.
+pub trait WriteAnswers {
+    fn take(self: Rc<Self>, write: SentWrite, answer: Answer);
+}
+
+/// Who gets the answer to a request.
+pub(super) enum Recipient {
+    Task(Sender<Answer>),
+    Writer(Rc<dyn WriteAnswers>, SentWrite),
+}
+
+impl Recipient {
+    pub fn tell(self, answer: Answer) {
+        match self {
+            Recipient::Task(task) => task.send(answer),
+            Recipient::Writer(writer, write) => writer.take(write, answer),
+        }
+    }
+}
+
 pub(super) struct Call {
+    id: u64,
     sent: Duration,
     /// Whether guests wait for the answer.
     is_awaited: bool,
-    done: Done,
+    recipient: Recipient,
     /// Told when the answer takes long.
     late: Option<Sender<()>>,
 }
 
 impl Call {
-    pub fn new(sent: Duration, waits: Waits, done: Done) -> Call {
+    pub fn new(sent: Duration, waits: Waits, recipient: Recipient) -> Call {
         let (is_awaited, late) = match waits {
             Waits::Guests => (true, None),
             Waits::Guest(late) => (true, Some(late)),
             Waits::Nobody => (false, None),
         };
-        Call { sent, is_awaited, done, late }
+        Call { id: 0, sent, is_awaited, recipient, late }
     }
 }
 
@@ -67,7 +98,8 @@ pub struct Session {
     pub replicas: RefCell<BTreeMap<ReplicaId, ReplicaSummary>>,
     /// The disk may have forgotten replicas: one that is missing there may have existed.
     pub forgetful: Cell<bool>,
-    calls: RefCell<BTreeMap<u64, Call>>,
+    /// Outstanding requests, in the order of their numbers. Answers come roughly in that order.
+    calls: RefCell<VecDeque<Call>>,
     next_call: Cell<u64>,
     owed: Cell<u64>,
     /// When it was last asked for something.
@@ -134,8 +166,8 @@ impl Session {
         self.owed.set(0);
         self.complained.set(false);
         let calls = std::mem::take(&mut *self.calls.borrow_mut());
-        for call in calls.into_values() {
-            (call.done)(Err(LinkDown(why.to_string())));
+        for call in calls {
+            call.recipient.tell(Err(LinkDown(why.to_string())));
         }
         self.changed.notify();
     }
@@ -150,14 +182,14 @@ impl Session {
         self.asked.set(call.sent);
         let id = self.next_call.get();
         self.next_call.set(id + 1);
-        self.calls.borrow_mut().insert(id, call);
+        self.calls.borrow_mut().push_back(Call { id, ..call });
         id
     }
 
     /// Tells those who asked to be told that their answers take long.
     pub fn tell_late(&self, now: Duration) {
         let mut calls = self.calls.borrow_mut();
-        let late = calls.values_mut().take_while(|c| c.sent + LATE <= now);
+        let late = calls.iter_mut().take_while(|c| c.sent + LATE <= now);
         let tell: Vec<_> = late.filter_map(|c| c.late.take()).collect();
         drop(calls);
         tell.into_iter().for_each(|late| late.send(()));
@@ -176,8 +208,10 @@ impl Session {
     }
 
     /// Whom to tell of a request's outcome; `None`: the request is void.
-    pub(super) fn take(&self, id: u64) -> Option<Done> {
-        Some(self.calls.borrow_mut().remove(&id)?.done)
+    pub(super) fn take(&self, id: u64) -> Option<Recipient> {
+        let mut calls = self.calls.borrow_mut();
+        let at = calls.binary_search_by_key(&id, |call| call.id).ok()?;
+        Some(calls.remove(at)?.recipient)
     }
 
     /// Fails a request that is not sent, soon.
@@ -185,10 +219,11 @@ impl Session {
         let session = self.clone();
         let task_rt = rt.clone();
         rt.spawn(async move {
-            // `done` must not be called from inside.
+            // The recipient must not be told from inside.
             task_rt.sleep(Duration::ZERO).await;
-            let done = session.take(id);
-            done.into_iter().for_each(|done| done(Err(LinkDown("the gateway stopped".into()))));
+            if let Some(recipient) = session.take(id) {
+                recipient.tell(Err(LinkDown("the gateway stopped".into())));
+            }
         });
     }
 
@@ -215,16 +250,16 @@ impl Session {
 
     /// This process was held up: answers had no chance to arrive.
     pub fn excuse(&self, time: Duration) {
-        self.calls.borrow_mut().values_mut().for_each(|call| call.sent += time);
+        self.calls.borrow_mut().iter_mut().for_each(|call| call.sent += time);
     }
 
     /// So it was before it could look: what was asked meanwhile is as if it were asked now.
     pub fn excuse_until(&self, now: Duration) {
-        self.calls.borrow_mut().values_mut().for_each(|call| call.sent = now);
+        self.calls.borrow_mut().iter_mut().for_each(|call| call.sent = now);
     }
 
     /// Whether an answer takes longer than `limit`; of those that guests wait for, or of any.
     pub fn is_overdue(&self, now: Duration, limit: Duration, of_awaited: bool) -> bool {
-        self.calls.borrow().values().any(|c| (c.is_awaited || !of_awaited) && c.sent + limit < now)
+        self.calls.borrow().iter().any(|c| (c.is_awaited || !of_awaited) && c.sent + limit < now)
     }
 }

@@ -25,6 +25,11 @@ impl Ciphers {
         Ciphers { own: opened.id, keys, is_locked }
     }
 
+    /// Whether what the volume writes is encrypted.
+    pub fn encrypts(&self) -> bool {
+        self.own(0).key.is_some()
+    }
+
     /// For the volume's own chunk at a position.
     pub fn own(&self, index: u32) -> ChunkCipher<'_> {
         self.of(self.own, index)

@@ -321,7 +321,7 @@ impl World {
                     true => self.rt.block_on(shard.read(meta.chunk, e.block, 1, &newest()))?,
                     false => self.rt.block_on(shard.read_entries(meta.chunk, &[(e.block, e.version)]))?,
                 };
-                assert_eq!(read, [e]);
+                assert_eq!(read[..], [e]);
                 let content = data.first_chunk().map(|b| u64::from_le_bytes(*b));
                 assert_eq!(data, content.map_or(Bytes::new(), |n| block(n).into()));
                 held.insert((e.block, e.version.0), (e.seq, content));

@@ -3,7 +3,7 @@
 use super::{CORES, Fate, World, core_of};
 use crate::cases::content;
 use bytes::Bytes;
-use levee_core::gateway::{Accomplished, Cluster, Done, LinkDown, NotDone};
+use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{
@@ -83,7 +83,8 @@ impl Cluster for TestLinks {
         core_of(chunk)
     }
 
-    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: Done) {
+    fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {
+        let done: Done = Box::new(done);
         let (world, gateway) = (self.world.clone(), self.gateway);
         *world.0.sent.borrow_mut().entry(gateway).or_default() += 1;
         let life = world.0.nodes.borrow()[&node].life;

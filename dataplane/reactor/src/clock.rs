@@ -1,0 +1,51 @@
+//! The monotonic clock. Reading it takes about 30 ns, and a request asks for the time a dozen times, so a task can have
+//! its last reading again.
+
+use nix::time::{ClockId, clock_gettime};
+use std::cell::Cell;
+use std::time::Duration;
+
+thread_local! {
+    /// Whether a task runs of which it is known when it waits.
+    static IN_TASK: Cell<bool> = const { Cell::new(false) };
+    /// That task's last reading.
+    static LAST: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
+/// Time since some fixed moment, the same for all threads.
+pub fn now() -> Duration {
+    // It always works: the clock exists, and so does the memory for the answer.
+    let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default();
+    LAST.set(IN_TASK.get().then_some(now));
+    now
+}
+
+/// The last answer of [`now`] since the calling task last waited, or a new one.
+pub fn recently() -> Duration {
+    LAST.get().unwrap_or_else(now)
+}
+
+/// Polls a task.
+pub(crate) fn in_task<T>(poll: impl FnOnce() -> T) -> T {
+    let outer = IN_TASK.replace(true);
+    let polled = poll();
+    IN_TASK.set(outer);
+    LAST.set(None);
+    polled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reading_is_repeated_only_within_one_poll() {
+        let later = || {
+            std::thread::sleep(Duration::from_millis(1));
+            recently()
+        };
+        let (first, again) = in_task(|| (now(), later()));
+        assert_eq!(first, again);
+        assert!([first, in_task(later), later(), later()].is_sorted_by(|a, b| a < b));
+    }
+}
