@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short libvirt-short libvirt-test failover-short failover-faults migrate-short migrate-faults bench-migrate export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -105,11 +105,33 @@ nbd-short: build deps
 map-short: build deps
 	scripts/map-test loop
 
+failover-short: build deps
+	scripts/failover-test
+
+failover-faults: build deps ## Kill and freeze nodes ROUNDS times (50) under clients that follow their volumes (root)
+	scripts/failover-test $(or $(ROUNDS),50)
+
+migrate-short: build deps
+	scripts/migrate-test
+
+migrate-faults: build deps ## Migrate a verifying guest ROUNDS times (50) while daemons, QEMUs and the leader are killed
+	scripts/migrate-test $(or $(ROUNDS),50)
+
+bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
+	scripts/migrate-test --bench $(or $(ROUNDS),20)
+
+libvirt-short: build deps
+	scripts/libvirt-test
+
+libvirt-test: build deps ## Migrate a busy guest between two libvirt daemons, there and back ROUNDS times (25)
+	ROUNDS=$(or $(ROUNDS),25) PAUSE=0 scripts/libvirt-test
+
 export-faults: build deps ## Verify I/O through every kind of export while its storage daemon is killed ROUNDS times (20)
 	KILLS=$(or $(ROUNDS),20) scripts/nbd-test
 	KILLS=$(or $(ROUNDS),20) scripts/map-test loop
 	KILLS=$(or $(ROUNDS),20) scripts/guest-map ublk nbd
 	scripts/guest-map --outage ublk nbd loop
+	scripts/guest-fstab
 
 bench-export: build deps ## Compare reads through every kind of export with those from the vhost-user socket
 	scripts/nbd-test --bench

@@ -31,7 +31,7 @@ start_cluster() {
     rm -rf "$CLUSTER_DIR"
     trap cleanup EXIT
     trap 'exit 143' TERM INT HUP
-    levee up --detach --base-port "$BASE_PORT" --nodes "$NODES" --disk-size 4G >/dev/null
+    levee up --detach --base-port "$BASE_PORT" --nodes "$NODES" --disk-size 4G "$@" >/dev/null
     mkdir "$WORK"
 }
 
@@ -64,7 +64,7 @@ await_progress() {
 
 # survives_kills TARGET FIO_OPTION...: two verifying loads use a volume of node-1, which is killed KILLS times.
 survives_kills() {
-    local model fio round killed
+    local model fio round pid killed
     rm -f "$WORK/stop"
     : >"$WORK/restarts"
     "$PYTHON" "$ROOT/scripts/export.d/exercise.py" "$1" "$WORK" &
@@ -74,8 +74,8 @@ survives_kills() {
     for ((round = 0; round < KILLS; round++)); do
         await_progress
         sleep "0.$((RANDOM % 5))"
-        kill_daemon node-1
-        killed=$(now_ms)
+        pid=$(daemon_pid node-1) killed=$(now_ms)
+        kill -KILL "$pid"
         levee down --kill node-1 >/dev/null
         levee up --detach node-1 >/dev/null
         say "$killed $(now_ms)" >>"$WORK/restarts"

@@ -9,6 +9,12 @@ GUEST_DIR=$TARGET/guest
 CARGO_DENY_VERSION=0.19.0
 CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
 
+# For guests: no console output before the script's, no search for hardware that is not there, and none of the
+# start-up work that takes seconds when emulated and serves no disk test.
+KERNEL_ARGS='console=ttyS0 quiet loglevel=3 panic=-1 mitigations=off nokaslr tsc=reliable no_timer_check
+    random.trust_cpu=on audit=0 selinux=0 apparmor=0 rodata=off cryptomgr.notests
+    initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,bpf_dummy_struct_ops_init,crypto_kdf108_init'
+
 # The script that sourced this file, as messages name it.
 SELF=$(basename "$0")
 

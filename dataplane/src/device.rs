@@ -2,17 +2,24 @@
 
 use crate::stats::IoStats;
 use bytes::Bytes;
+use levee_core::control::Admission;
 use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;
+use levee_proto::api::{Claim, Claimed};
 use levee_proto::wire::Crcs;
 use levee_vhost::{Answered, BlockDevice, IoError, ReadData};
+use std::cell::OnceCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// The gateway of a volume behind a vhost-user device.
 pub struct VolumeDevice<R: Runtime, C: Cluster> {
-    pub gateway: Gateway<R, C>,
+    /// Empty while the other node of a migration serves the volume.
+    pub gateway: OnceCell<Gateway<R, C>>,
+    pub admission: Rc<Admission<R>>,
+    /// Bytes, until there is a gateway.
+    pub first_size: u64,
     pub clock: R,
     /// Shown to the guest as the disk's serial number.
     pub serial: String,
@@ -22,8 +29,20 @@ pub struct VolumeDevice<R: Runtime, C: Cluster> {
 }
 
 impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
-    fn check_writable(&self) -> Result<(), IoError> {
-        if self.gateway.is_read_only() { Err(IoError::Failed) } else { Ok(()) }
+    /// Lets requests through to the gateway of an attachment.
+    pub fn open(&self, gateway: &Gateway<R, C>, attachment: Claimed) {
+        self.gateway.get_or_init(|| gateway.clone());
+        self.admission.open(attachment);
+    }
+
+    /// The gateway for a request. This waits only during a migration.
+    async fn admitted(&self, modifies: bool) -> Result<&Gateway<R, C>, IoError> {
+        if !self.admission.is_free() {
+            let claim = if modifies { Claim::Write } else { Claim::Read };
+            // The box keeps the futures of all other requests small.
+            Box::pin(self.admission.admit(claim)).await.map_err(|_| IoError::Stopped)?;
+        }
+        self.gateway.get().filter(|gateway| !(modifies && gateway.is_read_only())).ok_or(IoError::Failed)
     }
 
     /// Counts a request as waiting until it has ended.
@@ -40,7 +59,6 @@ impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
         bytes: u64,
         io: Pin<&mut impl Future<Output = Result<(), Failure>>>,
     ) -> Result<(), IoError> {
-        self.check_writable()?;
         let begin = Instant::now();
         self.waited(io).await?;
         self.stats.discarded(bytes, begin.elapsed());
@@ -52,11 +70,11 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
     type Trace = Trace;
 
     fn capacity(&self) -> u64 {
-        self.gateway.size()
+        self.gateway.get().map_or(self.first_size, Gateway::size)
     }
 
     fn is_read_only(&self) -> bool {
-        self.gateway.is_read_only()
+        self.gateway.get().is_some_and(Gateway::is_read_only)
     }
 
     fn id(&self) -> String {
@@ -67,21 +85,29 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         self.content
     }
 
+    fn guest_arrived(&self) {
+        if !self.admission.is_free() {
+            let admission = self.admission.clone();
+            self.clock.spawn(async move { admission.admit_guest().await });
+        }
+    }
+
     fn now(&self) -> Duration {
         self.clock.now()
     }
 
     async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<ReadData, IoError> {
-        self.waited(pin!(self.gateway.read_traced(offset, len, trace))).await
+        let gateway = self.admitted(false).await?;
+        self.waited(pin!(gateway.read_traced(offset, len, trace))).await
     }
 
     fn wants_checksums(&self) -> bool {
-        !self.gateway.is_encrypted()
+        self.gateway.get().is_some_and(|gateway| !gateway.is_encrypted())
     }
 
     async fn write(&self, offset: u64, data: Bytes, crcs: Option<Crcs>, trace: &Trace) -> Result<(), IoError> {
-        self.check_writable()?;
-        self.waited(pin!(self.gateway.write_traced(offset, data, crcs, trace))).await
+        let gateway = self.admitted(true).await?;
+        self.waited(pin!(gateway.write_traced(offset, data, crcs, trace))).await
     }
 
     fn answered(&self, request: &Answered, trace: &Trace) {
@@ -89,15 +115,17 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
     }
 
     async fn discard(&self, offset: u64, len: u64) -> Result<(), IoError> {
-        self.give_back(len, pin!(self.gateway.discard(offset, len))).await
+        let gateway = self.admitted(true).await?;
+        self.give_back(len, pin!(gateway.discard(offset, len))).await
     }
 
     async fn write_zeroes(&self, offset: u64, len: u64, _unmap: bool) -> Result<(), IoError> {
-        self.give_back(len, pin!(self.gateway.write_zeroes(offset, len))).await
+        let gateway = self.admitted(true).await?;
+        self.give_back(len, pin!(gateway.write_zeroes(offset, len))).await
     }
 
     /// Nothing to do: every write that was answered is durable on enough copies.
     async fn flush(&self) -> Result<(), IoError> {
-        if self.gateway.stopped().is_some() { Err(IoError::Stopped) } else { Ok(()) }
+        if self.gateway.get().and_then(Gateway::stopped).is_some() { Err(IoError::Stopped) } else { Ok(()) }
     }
 }

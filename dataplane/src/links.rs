@@ -213,7 +213,7 @@ impl Cluster for VolumeLinks {
 /// What several links to one node come to: it is up if one of them is. `None`: there is no link.
 fn sight<'a>(node: NodeId, links: impl Iterator<Item = &'a Client>) -> Option<LinkReport> {
     let sights = links.map(|client| {
-        let up = client.is_up();
+        let up = client.responds();
         let latency_us = client.latency().filter(|_| up).map_or(0, |l| (l.as_micros() as u64).max(1));
         LinkReport { node, up, latency_us, rdma: client.is_rdma() }
     });

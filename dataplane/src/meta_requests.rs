@@ -2,7 +2,9 @@
 
 use levee_core::gateway::{Accomplished, NotDone};
 use levee_proto::Epoch;
-use levee_proto::api::{AttachmentId, ChangedReplicas, ChunkInfo, ParentInfo, ReplicaChange, VolumeVersions};
+use levee_proto::api::{
+    AttachmentId, ChangedReplicas, ChunkInfo, Claim, Claimed, ParentInfo, ReplicaChange, VolumeVersions,
+};
 use std::future::Future;
 use std::sync::Arc;
 
@@ -57,6 +59,14 @@ pub struct ParentAsk {
     pub answer: async_channel::Sender<Answer<Option<ParentInfo>>>,
 }
 
+/// A migrating volume that this node needs.
+pub struct ClaimAsk {
+    pub name: String,
+    pub tenure: u64,
+    pub claim: Claim,
+    pub answer: async_channel::Sender<Answer<Claimed>>,
+}
+
 /// A core's way to the control thread. A cheap handle.
 #[derive(Clone)]
 pub struct Asks {
@@ -64,6 +74,7 @@ pub struct Asks {
     change: async_channel::Sender<ChangeAsk>,
     versions: async_channel::Sender<VersionsAsk>,
     parent: async_channel::Sender<ParentAsk>,
+    claim: async_channel::Sender<ClaimAsk>,
 }
 
 /// The control thread's end.
@@ -72,6 +83,7 @@ pub struct Asked {
     pub change: async_channel::Receiver<ChangeAsk>,
     pub versions: async_channel::Receiver<VersionsAsk>,
     pub parent: async_channel::Receiver<ParentAsk>,
+    pub claim: async_channel::Receiver<ClaimAsk>,
 }
 
 /// Both ends.
@@ -80,8 +92,10 @@ pub fn channel() -> (Asks, Asked) {
     let (change, changes) = async_channel::bounded(QUEUE);
     let (versions, versions_asked) = async_channel::bounded(QUEUE);
     let (parent, parents) = async_channel::bounded(QUEUE);
-    let asked = Asked { allocate: allocates, change: changes, versions: versions_asked, parent: parents };
-    (Asks { allocate, change, versions, parent }, asked)
+    let (claim, claims) = async_channel::bounded(QUEUE);
+    let asked =
+        Asked { allocate: allocates, change: changes, versions: versions_asked, parent: parents, claim: claims };
+    (Asks { allocate, change, versions, parent, claim }, asked)
 }
 
 impl Asks {
@@ -119,6 +133,12 @@ impl Asks {
         let (answer, answered) = async_channel::bounded(1);
         let ask = VersionsAsk { volume: volume.clone(), epoch, what, answer };
         outcome(self.versions.clone(), ask, answered)
+    }
+
+    /// Asks for a migrating volume.
+    pub fn claim(&self, name: &str, tenure: u64, claim: Claim) -> impl Future<Output = Answer<Claimed>> + use<> {
+        let (answer, answered) = async_channel::bounded(1);
+        outcome(self.claim.clone(), ClaimAsk { name: name.into(), tenure, claim, answer }, answered)
     }
 
     /// Asks where a volume's ancestors are.

@@ -14,6 +14,7 @@ use levee_client::DaemonHttp;
 use levee_proto::api::Roster;
 use openraft::RaftMetrics;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use tokio::sync::watch;
@@ -44,6 +45,8 @@ pub struct App {
     pub keys: ProjectKeys,
     pub limiter: Limiter,
     pub requests: Requests,
+    /// How many failovers this member has decided.
+    pub failovers: AtomicU64,
     observed: Mutex<Observed>,
     history: Mutex<History>,
     /// Why repair is suspended, if it is.
@@ -81,6 +84,7 @@ impl App {
             keys: ProjectKeys::new(args.providers.clone()),
             limiter: Limiter::new(args.rates()),
             requests: Requests::default(),
+            failovers: AtomicU64::default(),
             held: Mutex::default(),
             history: Mutex::default(),
             observed: Mutex::new(Observed::new(0, Instant::now(), policy.down_after)),

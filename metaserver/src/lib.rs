@@ -16,6 +16,7 @@ mod calendar;
 mod clock;
 mod data_keys;
 mod error;
+mod failover;
 mod health;
 mod identity;
 mod keys;

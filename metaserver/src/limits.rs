@@ -191,8 +191,6 @@ pub const MOVE_STALL: Duration = Duration::from_secs(1800);
 /// Moves of one command; larger plans are cut off.
 pub const MAX_PLAN: usize = 20_000;
 
-/// Delay of every answer to a caller without a credential. With the bound on their connections, it bounds their rate.
-pub const STRANGER_DELAY: Duration = Duration::from_millis(100);
 /// How long a member tries to catch up before it refuses a token that it does not know.
 pub const TOKEN_WAIT: Duration = Duration::from_secs(1);
 /// How long an answer waits for the audit record of a request that has changed nothing.
@@ -244,3 +242,8 @@ pub const DEMAND_AGE: Duration = Duration::from_secs(3);
 pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
 pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
+
+/// How often the leader looks for volumes whose node is down.
+pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
+/// How long an attachment waits to learn whether the node that has the volume is down.
+pub const VERDICT_WAIT: Duration = Duration::from_secs(8);

@@ -94,6 +94,7 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(members::watch_quorum(app.clone()));
     tokio::spawn(found_cluster(app.clone()));
     tokio::spawn(repair::run(app.clone()));
+    tokio::spawn(crate::failover::run(app.clone()));
     tokio::spawn(data_keys::run(app.clone()));
     tokio::spawn(sampling::run(app.clone()));
     tokio::spawn(metering::run(app.clone()));

@@ -102,6 +102,14 @@ impl Client {
         matches!(&*self.0, Handle::Remote(peer) if peer.is_rdma())
     }
 
+    /// Whether it is connected and no answer is overdue. This notices a dead host long before the link is given up.
+    pub fn responds(&self) -> bool {
+        match &*self.0 {
+            Handle::Remote(peer) => peer.responds(),
+            Handle::Loopback(_) => true,
+        }
+    }
+
     /// Time from a request to its answer, smoothed; `None` while nothing has been answered over the present connection.
     pub fn latency(&self) -> Option<Duration> {
         match &*self.0 {

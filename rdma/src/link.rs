@@ -57,6 +57,11 @@ impl Silence {
         self.partial.set(partial.then_some(since));
     }
 
+    /// Ticks without a byte.
+    pub fn quiet(&self) -> u32 {
+        self.quiet.get()
+    }
+
     /// Forgets the silence so far: nothing was to be expected.
     pub fn reset(&self) {
         self.quiet.set(0);

@@ -127,6 +127,10 @@ impl Peer {
         matches!(self.state.borrow().phase, Phase::Up(_))
     }
 
+    pub fn responds(&self) -> bool {
+        matches!(&self.state.borrow().phase, Phase::Up(link) if link.silence().quiet() <= self.config.limits.ping_ticks)
+    }
+
     /// Whether the present connection is one over RDMA.
     pub fn is_rdma(&self) -> bool {
         matches!(&self.state.borrow().phase, Phase::Up(link) if link.stream().is_rdma())

@@ -1,7 +1,7 @@
 """exercise.py DEVICE|URI DIRECTORY: random requests, in the manner of fsx, checked against a model in memory.
 
 It touches DIRECTORY/progress as it goes, and ends when DIRECTORY/stop exists. DIRECTORY/restarts has the times at which
-the daemon was killed and was ready again.
+the daemon was killed and was ready again. $PAUSE has the seconds between requests.
 """
 
 import fcntl
@@ -71,6 +71,17 @@ def request(disk, model):
         model[part] = bytes(length)
 
 
+def report_stalls(spans, restarts):
+    """Tells the requests that met a restart from the others, which are slow too on emulated processors."""
+    met, others = [0], [0]
+    for start, end in spans:
+        down = sum(max(0, min(end, ready) - max(start, killed)) for killed, ready in restarts)
+        (met if down else others).append(end - start - down)
+    longest = max(end - start for start, end in spans)
+    print(f"    longest stall: {longest:.2f} s; without the time of the restart: {max(met):.2f} s")
+    print(f"    longest request that met no restart: {max(others):.2f} s")
+
+
 def main(target, directory):
     random.seed(1)
     disk, model, spans = connect(target), bytearray(AREA), []
@@ -80,16 +91,12 @@ def main(target, directory):
             begun = time.time()
             request(disk, model)
             spans.append((begun, time.time()))
+            time.sleep(float(os.environ.get("PAUSE", 0)))
         open(f"{directory}/progress", "w").close()
     assert disk.pread(AREA, 0) == model, "the final content is wrong"
     restarts = [[int(ms) / 1000 for ms in line.split()] for line in open(f"{directory}/restarts")]
-    longest = max(end - start for start, end in spans)
-    beyond = max(
-        end - start - sum(max(0, min(end, ready) - max(start, killed)) for killed, ready in restarts)
-        for start, end in spans
-    )
     print(f"    model: {len(spans)} requests and {len(restarts)} kills without an error")
-    print(f"    longest stall: {longest:.2f} s; without the time of the restart: {beyond:.2f} s")
+    report_stalls(spans, restarts)
 
 
 main(*sys.argv[1:])

@@ -3,7 +3,8 @@
 - A code block without a language contains commands, which run exactly as printed.
 - A `toml` block contains options for the configuration file that the paragraph before it names.
 - A paragraph that begins with `Verify:` is a check: a command, and the words that its output must contain.
-- Other blocks, such as `xml`, are not tested.
+- A block after a paragraph that ends like "Save this as `FILE`:" is written to that file.
+- Other blocks, such as `xml` and `sh`, are not tested.
 - A step runs on the hosts that the text of its section named last, as in "On each host" or "on host-2". With "every host", the hosts run
   it at the same time; with "each host", one after the other.
 - A check that asks the cluster runs on another host if `levee` is not logged in on that one.
@@ -15,6 +16,7 @@ from dataclasses import dataclass
 PLACE = re.compile(r"\b[Oo]n ((?:each|every|another|the) (?:\w+ )?(?:host|node|meta server)|host-\d+)\b")
 SPAN = re.compile(r"`([^`]+)`")
 PROGRAM = re.compile(r"(levee|ls|tail|systemctl|journalctl) ")
+SAVE = re.compile(r"\b[Ss]ave [^`.]* as `([^`]+)`:$")
 FILE = re.compile(r"`(/etc/levee/[a-z-]+\.toml)`")
 
 
@@ -47,9 +49,12 @@ def read(path, name):
             found += [Do(name, number - 1, section, place, *check, True) for check in checks(text)]
         if fence:
             block = body(lines, len(fence[1]))
-            if fence[2] == "toml":
+            saved = SAVE.search(text)
+            if saved:
+                block, text = f"cat >{saved[1]} <<'END_OF_FILE'\n{block}\nEND_OF_FILE", ""
+            elif fence[2] == "toml":
                 block = edits(text, block)
-            if fence[2] in ("", "toml"):
+            if saved or fence[2] in ("", "toml"):
                 found.append(Do(name, number + 1, section, place, block))
         elif line.startswith("#"):
             section, place = line.lstrip("# "), None
@@ -73,7 +78,7 @@ def checks(text):
         return []
     commands = []
     for span in SPAN.findall(text.split(". ")[0]):
-        if PROGRAM.match(span):
+        if not commands or PROGRAM.match(span):
             commands.append((span, []))
         else:
             commands[-1][1].append(span)

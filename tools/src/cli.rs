@@ -2,14 +2,17 @@
 
 mod backup;
 mod cluster;
+mod failover;
 #[cfg(test)]
 mod guide_tests;
 mod image;
 mod init;
 mod key;
+mod libvirt;
 mod listing;
 mod map;
 mod meta;
+mod migrate;
 mod nbd;
 mod node;
 mod operate;
@@ -28,11 +31,13 @@ pub use cluster::Cluster;
 pub use image::{Image, ImageImport};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
 pub use key::{Encrypt, Key};
+pub use libvirt::LibvirtHook;
 #[cfg(test)]
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
 pub use map::{Map, Unmap};
 pub use meta::Meta;
+pub use migrate::Migrate;
 pub use nbd::Nbd;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
@@ -226,8 +231,10 @@ Examples:
         #[arg(long, value_name = "SEQ")]
         after: Option<u64>,
     },
-    /// Print or run a QEMU command line for a volume
+    /// Print or run a QEMU command line for a volume, or print XML for libvirt
     Qemu(Qemu),
+    /// Attach, migrate and detach the volumes of a guest; libvirt runs this
+    LibvirtHook(LibvirtHook),
     /// Make a volume or a snapshot a block device of this host
     Map(Map),
     /// Remove a block device that `levee map` has made
@@ -306,6 +313,10 @@ pub struct Up {
     /// applies to nodes that are started from now on
     #[arg(long, value_name = "PATH")]
     pub allow_format: Vec<PathBuf>,
+    /// The user that QEMU runs as, such as libvirt-qemu, who gets the volumes' sockets; needs root, and applies to
+    /// nodes that are started from now on
+    #[arg(long, value_name = "USER", value_parser = values::owner)]
+    pub socket_owner: Option<String>,
     /// Leave the cluster running in the background
     #[arg(long)]
     pub detach: bool,
@@ -344,7 +355,9 @@ pub struct Down {
   levee qemu vm1
   levee qemu vm1@monday                 a disk that the guest can only read
   levee qemu vm1 --memory 4G --cpus 4 -- -nographic
-  levee qemu vm1 --run -- -drive file=boot.qcow2,if=virtio -nographic")]
+  levee qemu vm1 --run -- -drive file=boot.qcow2,if=virtio -nographic
+  levee qemu vm1 --libvirt > vm1.xml    for `virsh define`
+  levee qemu data --libvirt-disk vdb    for `virsh attach-device`")]
 pub struct Qemu {
     /// Volume to use, or VOLUME@NAME of a snapshot; it must be attached on this machine
     #[arg(value_parser = values::attachable)]
@@ -352,6 +365,13 @@ pub struct Qemu {
     /// Start QEMU
     #[arg(long)]
     pub run: bool,
+    /// Print a libvirt domain that boots from the volume
+    #[arg(long, conflicts_with_all = ["run", "args"])]
+    pub libvirt: bool,
+    /// Print only libvirt's element for a disk with this name, such as vdb
+    #[arg(long, value_name = "TARGET", value_parser = values::virtio_disk)]
+    #[arg(conflicts_with_all = ["run", "args", "libvirt", "memory"])]
+    pub libvirt_disk: Option<String>,
     /// The guest's memory
     #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks, default_value = "1G")]
     pub memory: u64,

@@ -127,6 +127,19 @@ impl MetaClient {
         self.call(Method::POST, &format!("/v1/volumes/{name}/attach"), Some(request)).await
     }
 
+    pub async fn resume(&self, name: &str, request: &ResumeVolume) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/volumes/{name}/resume"), Some(request)).await
+    }
+
+    pub async fn migrate(&self, name: &str, request: &MigrateVolume) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/volumes/{name}/migrate"), Some(request)).await
+    }
+
+    pub async fn end_migration(&self, name: &str, keep: MigrationSide, migration: Option<u64>) -> Result<VolumeInfo> {
+        let request = EndMigration { keep, migration };
+        self.call(Method::POST, &format!("/v1/volumes/{name}/end-migration"), Some(&request)).await
+    }
+
     /// Refused while a guest is connected, unless `force`.
     pub async fn detach(&self, name: &str, force: bool) -> Result<VolumeInfo> {
         let query = if force { "?force=true" } else { "" };
@@ -322,6 +335,11 @@ impl AdminClient {
     /// Where the time of a volume's requests goes.
     pub async fn latency(&self, volume: &str) -> Result<VolumeLatency> {
         self.get(self.volume_url(volume, "latency")).await
+    }
+
+    /// Which blocks of a volume hold data, from `offset` on.
+    pub async fn data_map(&self, volume: &str, offset: u64) -> Result<DataMap> {
+        self.get(self.volume_url(volume, &format!("data-map?offset={offset}"))).await
     }
 
     fn url_of(&self, path: &str) -> String {

@@ -100,9 +100,19 @@ pub const DETACH_RETRY: Duration = Duration::from_millis(100);
 
 /// How long a volume or a device that is in use is watched before it is refused: its user may just be leaving.
 pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
+/// The same for a volume that may be about to fail over.
+pub const FAILOVER_PATIENCE: Duration = Duration::from_secs(6);
+/// Longest description of a guest that libvirt's hook accepts, bytes.
+pub const MAX_DOMAIN_XML: usize = 16 << 20;
 /// Most connections that an NBD server can be told to allow.
 pub const MAX_NBD_CONNECTIONS: u16 = 4096;
 /// How long the page cache may take to be written before a mapped device is removed.
 pub const MAP_FLUSH_TIME: Duration = Duration::from_secs(30);
 /// How long the process of a mapped device may take to create it, or to end.
 pub const MAP_TIME: Duration = Duration::from_secs(80);
+
+/// How often an export that is stalled, or uses another host, asks where its volume is, and how long it waits to hear.
+pub const FOLLOW_LOOK: Duration = Duration::from_millis(250);
+pub const FOLLOW_PATIENCE: Duration = Duration::from_secs(2);
+/// How often it asks whether the volume can return to its own host.
+pub const FOLLOW_REST: Duration = Duration::from_secs(2);

@@ -118,6 +118,19 @@ pub fn attachable(text: &str) -> Result<String, String> {
     if SnapshotName::parse(text).is_some() { Ok(text.into()) } else { volume(text) }
 }
 
+/// The name of a virtio disk in a libvirt domain.
+pub fn virtio_disk(text: &str) -> Result<String, String> {
+    let is_valid = |letters: &str| !letters.is_empty() && letters.bytes().all(|byte| byte.is_ascii_lowercase());
+    text.strip_prefix("vd").is_some_and(is_valid).then(|| text.into()).ok_or_else(|| "use a name such as vdb".into())
+}
+
+/// A user of this host to whom this process can give files.
+pub fn owner(text: &str) -> Result<String, String> {
+    let user = nix::unistd::User::from_name(text).ok().flatten().ok_or("this host has no user of that name")?;
+    let own = nix::unistd::geteuid();
+    if own.is_root() || own == user.uid { Ok(text.into()) } else { Err("only root can name another user".into()) }
+}
+
 /// A snapshot of a volume, or the volume as it is.
 #[derive(Clone, Debug)]
 pub struct Moment {

@@ -124,7 +124,9 @@ impl<D: BlockDevice> Queue<D> {
             Operation::WriteZeroes { offset, len, unmap } => {
                 self.device.write_zeroes(offset, len, unmap).await.map(|()| 0)
             }
-            Operation::GetId => self.copy_to_guest(|mem| request::scatter_serial(mem, &piece.data, &self.device.id())),
+            Operation::GetId => {
+                self.copy_to_guest(piece, |mem| request::scatter_serial(mem, &piece.data, &self.device.id()))
+            }
         }
     }
 
@@ -132,7 +134,8 @@ impl<D: BlockDevice> Queue<D> {
         let (begun, trace) = (self.device.now(), D::Trace::default());
         let data = self.device.read(offset, len, &trace).await?;
         let returned = self.device.now();
-        let copied = self.copy_to_guest(|mem| request::scatter(mem, &piece.data, data.iter().map(|part| &part[..])))?;
+        let copied =
+            self.copy_to_guest(piece, |mem| request::scatter(mem, &piece.data, data.iter().map(|part| &part[..])))?;
         let done = self.device.now();
         self.device.answered(&Answered { is_write: false, offset, len, arrival, begun, returned, done }, &trace);
         Ok(copied)
@@ -154,10 +157,14 @@ impl<D: BlockDevice> Queue<D> {
     }
 
     /// Copies into guest memory, unless it belongs to somebody else by now.
-    fn copy_to_guest(&self, copy: impl FnOnce(&GuestRegions) -> Option<u32>) -> Outcome {
+    fn copy_to_guest(&self, piece: &Piece, copy: impl FnOnce(&GuestRegions) -> Option<u32>) -> Outcome {
         if self.is_detached() {
             return Err(IoError::Stopped);
         }
-        copy(&self.ring.memory.memory()).ok_or(IoError::Failed)
+        let copied = copy(&self.ring.memory.memory());
+        // A buffer may be far larger than the serial number that it is given.
+        let most = copied.map_or(PIECE_LEN, u64::from);
+        piece.data.iter().for_each(|segment| self.ring.dirty.mark(segment.addr, most.min(segment.len.into())));
+        copied.ok_or(IoError::Failed)
     }
 }

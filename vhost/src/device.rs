@@ -81,6 +81,9 @@ pub trait BlockDevice: 'static {
         0
     }
 
+    /// A guest continues here that another QEMU has stopped in good order. Called for each queue that it has used.
+    fn guest_arrived(&self) {}
+
     /// A clock that never goes back.
     fn now(&self) -> Duration {
         Duration::ZERO

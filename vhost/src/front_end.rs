@@ -7,6 +7,8 @@ use std::time::Instant;
 pub struct FrontEnd {
     /// The one that is connected; it keeps the device until it goes.
     pub connected: Option<Connected>,
+    /// Whether a new one has started the device since the service began. One that reconnects does not count.
+    pub used: bool,
     /// Connections that were turned away since the service began, and why the last one was.
     pub refused: u64,
     pub last_refusal: Option<String>,
@@ -20,4 +22,6 @@ pub struct Connected {
     pub since: Instant,
     /// A guest uses the device: its driver has started at least one queue.
     pub started: bool,
+    /// It is a virtual machine monitor, which stops its queues before it migrates its guest.
+    pub can_migrate: bool,
 }

@@ -32,6 +32,10 @@ const READ_WRITE: ProtFlags = ProtFlags::PROT_READ.union(ProtFlags::PROT_WRITE);
 pub(crate) struct Breakage(Arc<AtomicBool>);
 
 impl Breakage {
+    pub fn set(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
     pub fn is_broken(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }

@@ -19,6 +19,7 @@ use vhost::vhost_user::{Error, GpuBackend, Result, VhostUserBackendReqHandlerMut
 use virtio_bindings::bindings::{virtio_blk, virtio_config, virtio_ring};
 
 use crate::config::{DeviceConfig, WRITEBACK_OFFSET};
+use crate::dirty::DirtyLog;
 use crate::guard::Breakage;
 use crate::inflight::{InflightError, InflightRegion};
 use crate::limits::MAX_MEMORY_REGIONS;
@@ -27,10 +28,12 @@ use crate::shared::Shared;
 use crate::vring::{Link, Starter, Stopping, Vring};
 
 const PROTOCOL_FEATURES: u64 = VhostUserVirtioFeatures::PROTOCOL_FEATURES.bits();
+const LOG_ALL: u64 = VhostUserVirtioFeatures::LOG_ALL.bits();
 const EVENT_IDX: u64 = 1 << virtio_ring::VIRTIO_RING_F_EVENT_IDX;
 
 /// What a disk that can be changed offers. EVENT_IDX is always among them: without it suppression of kicks is not seen.
 const FEATURES: u64 = PROTOCOL_FEATURES
+    | LOG_ALL
     | EVENT_IDX
     | 1 << virtio_config::VIRTIO_F_VERSION_1
     | 1 << virtio_ring::VIRTIO_RING_F_INDIRECT_DESC
@@ -65,7 +68,9 @@ pub(crate) struct Handler {
     device: Device,
     memory: MemoryMap,
     breakage: Breakage,
+    dirty: Arc<DirtyLog>,
     inflight: Option<InflightRegion>,
+    has_made_region: bool,
     vrings: Vec<Vring>,
 }
 
@@ -73,7 +78,9 @@ impl Handler {
     pub fn new(device: Device, connection: Arc<OwnedFd>) -> Result<Self> {
         let breakage = Breakage::default();
         let memory = MemoryMap::new(breakage.clone());
+        let dirty = Arc::new(DirtyLog::new(breakage.clone()));
         let link = Link {
+            dirty: dirty.clone(),
             memory: memory.memory(),
             breakage: breakage.clone(),
             starter: device.starter.clone(),
@@ -84,7 +91,7 @@ impl Handler {
         let vrings = (0..device.queues)
             .map(|index| Vring::new(format!("{}/{index}", device.name), device.queue_size, link.clone()))
             .collect::<Result<_>>()?;
-        Ok(Handler { device, memory, breakage, inflight: None, vrings })
+        Ok(Handler { device, memory, breakage, dirty, inflight: None, has_made_region: false, vrings })
     }
 
     /// Whether memory of the connection is gone, so that nothing more can come of it.
@@ -95,6 +102,11 @@ impl Handler {
     /// Whether a guest uses the device: a ring is running.
     pub fn is_started(&self) -> bool {
         self.vrings.iter().any(Vring::is_running)
+    }
+
+    /// Whether the front end has brought the in-flight region of an earlier connection.
+    pub fn has_reconnected(&self) -> bool {
+        self.inflight.is_some() && !self.has_made_region
     }
 
     /// Stops all rings, side by side, and returns when none is served any more.
@@ -152,6 +164,7 @@ impl VhostUserBackendReqHandlerMut for Handler {
         if features & !self.features() != 0 {
             return Err(Error::InvalidParam);
         }
+        self.dirty.set_enabled(features & LOG_ALL != 0);
         for index in 0..u32::from(self.device.queues) {
             self.vring(index)?.set_event_idx(features & EVENT_IDX != 0)?;
             // Without the protocol features there is no message to enable a ring.
@@ -166,12 +179,16 @@ impl VhostUserBackendReqHandlerMut for Handler {
         Ok(VhostUserProtocolFeatures::CONFIG
             | VhostUserProtocolFeatures::BACKEND_REQ
             | VhostUserProtocolFeatures::MQ
+            | VhostUserProtocolFeatures::LOG_SHMFD
             | VhostUserProtocolFeatures::REPLY_ACK
             | VhostUserProtocolFeatures::CONFIGURE_MEM_SLOTS
             | VhostUserProtocolFeatures::INFLIGHT_SHMFD)
     }
 
-    fn set_protocol_features(&mut self, _features: u64) -> Result<()> {
+    fn set_protocol_features(&mut self, features: u64) -> Result<()> {
+        if let Some(connected) = &mut self.device.shared.front_end().connected {
+            connected.can_migrate = features & VhostUserProtocolFeatures::LOG_SHMFD.bits() != 0;
+        }
         Ok(())
     }
 
@@ -227,7 +244,8 @@ impl VhostUserBackendReqHandlerMut for Handler {
     }
 
     fn get_vring_base(&mut self, index: u32) -> Result<VhostUserVringState> {
-        let base = self.vring(index)?.stop(Stopping::Drain);
+        let inflight = self.inflight.as_ref().and_then(|region| region.queue(index as u16));
+        let base = self.vring(index)?.park(inflight);
         Ok(VhostUserVringState::new(index, u32::from(base)))
     }
 
@@ -270,6 +288,7 @@ impl VhostUserBackendReqHandlerMut for Handler {
     }
 
     fn get_inflight_fd(&mut self, area: &VhostUserInflight) -> Result<(VhostUserInflight, File)> {
+        self.has_made_region = true;
         InflightRegion::create(area.num_queues, area.queue_size, self.device.content).map_err(refused)
     }
 
@@ -303,8 +322,8 @@ impl VhostUserBackendReqHandlerMut for Handler {
         Err(NOT_OFFERED)
     }
 
-    fn set_log_base(&mut self, _log: &VhostUserLog, _file: File) -> Result<()> {
-        Err(NOT_OFFERED)
+    fn set_log_base(&mut self, log: &VhostUserLog, file: File) -> Result<()> {
+        self.dirty.replace(log, &file, self.memory.regions())
     }
 }
 

@@ -90,8 +90,8 @@ impl fmt::Display for InflightError {
                 write!(f, "the in-flight region has unknown version {version} or a wrong queue size {desc_num}")
             }
             InflightError::OtherContent => f.write_str(
-                "the volume has changed since the guest last used it (it was rolled back, or deleted and created \
-                 again): reset or restart the guest to use it",
+                "the volume has changed since the guest last used it (it was rolled back, given to another user, \
+                 or deleted and created again): reset or restart the guest to use it",
             ),
             InflightError::Access => f.write_str("the in-flight region cannot be accessed"),
         }
@@ -235,7 +235,7 @@ impl InflightQueue {
         let version = self.load::<u16>(VERSION_AT, Acquire)?;
         let desc_num = self.load::<u16>(DESC_NUM_AT, Acquire)?;
         if version == 0 || desc_num == 0 {
-            self.initialize(ring_used_idx)?;
+            self.initialize(ring_used_idx, &[])?;
             return Ok(None);
         }
         if version != VERSION || desc_num != self.queue_size {
@@ -245,10 +245,17 @@ impl InflightQueue {
         self.in_flight(ring_size).map(Some)
     }
 
-    fn initialize(&self, ring_used_idx: u16) -> Result<(), InflightError> {
+    /// Whether no ring has run with it yet.
+    pub fn is_new(&self) -> Result<bool, InflightError> {
+        Ok(self.load::<u16>(VERSION_AT, Acquire)? == 0)
+    }
+
+    /// Begins the tracking with these requests in flight.
+    pub fn initialize(&self, ring_used_idx: u16, heads: &[u16]) -> Result<(), InflightError> {
         for head in 0..self.queue_size {
             self.store(self.entry(head)?, 0u8, Relaxed)?;
         }
+        heads.iter().try_for_each(|head| self.submitted(*head))?;
         self.store(LAST_BATCH_HEAD_AT, 0u16, Relaxed)?;
         self.store(USED_IDX_AT, ring_used_idx, Relaxed)?;
         self.store(DESC_NUM_AT, self.queue_size, Relaxed)?;

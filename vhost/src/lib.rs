@@ -21,7 +21,7 @@
 //! so is what they can make it log (`log`).
 //!
 //! A daemon that is killed and started again at the same socket resumes every request where it was, if the front end
-//! keeps the in-flight region (QEMU does, with `reconnect-ms`).
+//! keeps the in-flight region (QEMU does, with `reconnect-ms`). Live migration is in `dirty` and `parking`.
 //!
 //! The executor needs a permanent task that wakes it many times a second, as the daemon runs one: glommio can
 //! otherwise sleep while tasks are ready. That task cannot help before it runs: an executor built with a preempt timer
@@ -34,6 +34,7 @@ mod carry;
 mod chain;
 mod config;
 mod device;
+mod dirty;
 mod eventfd;
 mod fair;
 mod front_end;
@@ -46,6 +47,7 @@ mod log;
 mod memory;
 mod message;
 mod notice;
+mod parking;
 mod polling;
 mod queue;
 mod request;

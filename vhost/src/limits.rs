@@ -65,6 +65,8 @@ pub const SERIAL_LEN: usize = 20;
 
 /// Memory regions of one guest; what QEMU's own back ends offer.
 pub const MAX_MEMORY_REGIONS: usize = 509;
+/// Bytes of the dirty log of a migration; enough for guest addresses up to 8 TiB.
+pub const MAX_DIRTY_LOG: usize = 256 << 20;
 
 /// Requests taken from a ring before what they started gets a turn.
 pub const MAX_BATCH: usize = 64;

@@ -51,6 +51,11 @@ impl MemoryMap {
         self.memory.clone()
     }
 
+    /// The start and length of each region.
+    pub fn regions(&self) -> impl Iterator<Item = (GuestAddress, u64)> {
+        self.mappings.iter().map(|m| (GuestAddress(m.guest_addr), m.len))
+    }
+
     /// Replaces all regions.
     pub fn replace(&mut self, regions: &[VhostUserMemoryRegion], files: Vec<File>) -> Result<()> {
         if regions.len() != files.len() || regions.len() > MAX_MEMORY_REGIONS {

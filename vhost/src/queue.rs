@@ -119,6 +119,8 @@ pub(crate) struct Start {
     pub kick: Option<OwnedFd>,
     pub control: Arc<Control>,
     pub shared: Arc<Shared>,
+    /// See [`BlockDevice::guest_arrived`].
+    pub has_arrived: bool,
     /// Told when the queue has ended.
     pub ended: SyncSender<()>,
 }
@@ -140,7 +142,10 @@ pub(crate) async fn run<D: BlockDevice>(
     share: Rc<Share>,
     pace: Pace,
 ) {
-    let Start { name, ring, kick, control, shared, ended } = start;
+    let Start { name, ring, kick, control, shared, has_arrived, ended } = start;
+    if has_arrived {
+        device.guest_arrived();
+    }
     let queue = Rc::new(Queue::new(name, ring, control, shared, device, share, pace.poll));
     let publisher = spawn_local(queue.clone().publish_as_completed());
     if let Err(broken) = queue.serve(&Kick::new(kick, reactor)).await {
@@ -327,6 +332,9 @@ impl<D: BlockDevice> Queue<D> {
             return;
         }
         let answered = status_at.is_some_and(|at| self.ring.memory.memory().write_obj(status, at).is_ok());
+        if let Some(at) = status_at.filter(|_| answered) {
+            self.ring.dirty.mark(at, 1);
+        }
         let written = if answered { data_len + 1 } else { 0 };
         self.completed.borrow_mut().push(Completion { head, written });
     }

@@ -13,10 +13,12 @@ use vm_memory::{GuestAddress, GuestAddressSpace};
 
 use crate::call::{Call, CallError};
 use crate::chain::{self, Walk};
+use crate::dirty::DirtyLog;
 use crate::guard::Breakage;
 use crate::inflight::{InflightError, InflightQueue};
 use crate::limits::{MAX_BATCH, MAX_BATCH_DESCRIPTORS, MAX_BATCH_READS};
 use crate::memory::{GuestMemory, GuestRegions};
+use crate::parking::mark_used_ring;
 use crate::request::{self, Operation, Refusal, Request};
 
 /// A ring that cannot be served on.
@@ -55,8 +57,7 @@ impl fmt::Display for Broken {
             Broken::Call(e) => write!(f, "{e}"),
             Broken::Memory => f.write_str(
                 "memory that the front end shares is gone: its file was shortened, or its file system or the \
-                 machine's huge \
-                 pages are used up",
+                 machine's huge pages are used up, or its dirty log is too short",
             ),
         }
     }
@@ -128,6 +129,7 @@ pub(crate) struct Ring {
     pub breakage: Breakage,
     pub inflight: Option<InflightQueue>,
     pub call: Arc<Call>,
+    pub dirty: Arc<DirtyLog>,
 }
 
 impl Ring {
@@ -205,6 +207,8 @@ impl Ring {
                 inflight.completed(*head, queue.next_used())?;
             }
         }
+        mark_used_ring(queue, &self.dirty);
+        self.check_memory()?;
         if queue.needs_notification(&*mem)? { self.signal() } else { Ok(()) }
     }
 
@@ -219,11 +223,21 @@ impl Ring {
 
     /// Asks for kicks; `true` if there is already something to take.
     pub fn enable_kicks(&self) -> Result<bool, Broken> {
-        Ok(self.vring.enable_notification()?)
+        let has_more = self.vring.enable_notification()?;
+        self.mark_used_ring();
+        Ok(has_more)
     }
 
     /// Asks for no kicks.
     pub fn disable_kicks(&self) -> Result<(), Broken> {
-        Ok(self.vring.disable_notification()?)
+        self.vring.disable_notification()?;
+        self.mark_used_ring();
+        Ok(())
+    }
+
+    fn mark_used_ring(&self) {
+        if self.dirty.is_enabled() {
+            mark_used_ring(self.vring.get_ref().get_queue(), &self.dirty);
+        }
     }
 }

@@ -242,7 +242,7 @@ fn serve_connection(stream: UnixStream, socket: &Socket, device: &Device) -> Res
         return Ok(());
     }
     let process = getsockopt(&stream, PeerCredentials).ok().map(|peer| peer.pid());
-    shared.set_connected(Some(Connected { process, since: Instant::now(), started: false }));
+    shared.set_connected(Some(Connected { process, since: Instant::now(), started: false, can_migrate: false }));
     limited!(shared.log, info, device = %device.name, process, "front end connected");
     let connection = Arc::new(OwnedFd::from(clone()?));
     let handler = Arc::new(Mutex::new(Handler::new(device.clone(), connection.clone())?));
@@ -295,6 +295,7 @@ fn handle_messages(
         if handler.is_broken() {
             return End::Refused("memory that the front end shares is gone".into());
         }
+        shared.front_end().used |= handler.is_started() && !handler.has_reconnected();
         shared.set_started(handler.is_started());
     }
 }

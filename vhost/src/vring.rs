@@ -13,15 +13,17 @@ use std::time::{Duration, Instant};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use vhost::vhost_user::{Error, Result};
 use vhost_user_backend::{VringMutex, VringT};
-use virtio_queue::QueueT;
+use virtio_queue::{Queue, QueueT};
 use vm_memory::GuestAddressSpace;
 
 use crate::call::Call;
+use crate::dirty::DirtyLog;
 use crate::eventfd::is_eventfd;
 use crate::guard::Breakage;
 use crate::inflight::{InflightQueue, InflightRegion};
 use crate::limits::{HANGUP_CHECK, UNTRACKED_DRAIN};
 use crate::memory::GuestMemory;
+use crate::parking::{check_parked, mark_used_ring, park, unpark};
 use crate::queue::{Control, Start};
 use crate::ring::Ring;
 use crate::shared::Shared;
@@ -51,6 +53,7 @@ struct Running {
 pub(crate) struct Link {
     pub memory: GuestMemory,
     pub breakage: Breakage,
+    pub dirty: Arc<DirtyLog>,
     pub starter: Starter,
     /// Tells whether the front end has gone.
     pub connection: Arc<OwnedFd>,
@@ -89,8 +92,12 @@ impl Vring {
         self.ring.get_mut().get_queue_mut().try_set_size(size).map_err(invalid)
     }
 
-    /// Guest addresses of the ring's parts.
+    /// Guest addresses of the ring's parts. A migration repeats them while the ring runs.
     pub fn set_addresses(&mut self, descriptors: u64, available: u64, used: u64) -> Result<()> {
+        let parts = |queue: &Queue| (queue.desc_table(), queue.avail_ring(), queue.used_ring());
+        if parts(self.ring.get_ref().get_queue()) == (descriptors, available, used) {
+            return Ok(());
+        }
         self.check_stopped()?;
         self.ring.set_queue_info(descriptors, available, used).map_err(invalid)
     }
@@ -104,6 +111,9 @@ impl Vring {
     }
 
     pub fn set_event_idx(&mut self, on: bool) -> Result<()> {
+        if self.ring.get_ref().get_queue().event_idx_enabled() == on {
+            return Ok(());
+        }
         self.check_stopped()?;
         self.ring.set_queue_event_idx(on);
         Ok(())
@@ -124,6 +134,10 @@ impl Vring {
     pub fn set_kick(&mut self, file: Option<File>, inflight: Option<&InflightRegion>, index: u16) -> Result<()> {
         check_eventfd(file.as_ref())?;
         self.halt(Stopping::Drain);
+        // QEMU sets up all rings before it enables one, so none runs if any is refused.
+        if let Some(inflight) = inflight.and_then(|region| region.queue(index)) {
+            check_parked(self.ring.get_ref().get_queue(), &self.link.memory.memory(), &inflight).map_err(invalid)?;
+        }
         self.kick = file.map(OwnedFd::from);
         self.started = true;
         self.update(inflight, index)
@@ -152,6 +166,7 @@ impl Vring {
         }
         let kick = self.kick.as_ref().map(OwnedFd::try_clone).transpose().map_err(Error::ReqHandlerError)?;
         let tracked = inflight.is_some();
+        let has_arrived = inflight.as_ref().map_or(Ok(false), |inflight| self.unpark(inflight))?;
         let (ended_sender, ended) = sync_channel(1);
         let control = Arc::new(Control::default());
         let start = Start {
@@ -162,15 +177,34 @@ impl Vring {
                 breakage: self.link.breakage.clone(),
                 inflight,
                 call: self.call.clone(),
+                dirty: self.link.dirty.clone(),
             },
             kick,
             control: control.clone(),
             shared: self.link.shared.clone(),
+            has_arrived,
             ended: ended_sender,
         };
         self.link.starter.send_blocking(start).map_err(|_| Error::BackendInternalError)?;
         self.running = Some(Running { control, ended, tracked });
         Ok(())
+    }
+
+    fn unpark(&self, inflight: &InflightQueue) -> Result<bool> {
+        unpark(self.ring.get_ref().get_queue(), &self.link.memory.memory(), inflight).map_err(invalid)
+    }
+
+    /// Like [`Vring::stop`], for a front end that may take the ring elsewhere.
+    pub fn park(&mut self, inflight: Option<InflightQueue>) -> u16 {
+        let has_run = self.ring.get_ref().get_queue().ready();
+        let base = self.stop(Stopping::Drain);
+        if let Some(inflight) = inflight.filter(|_| has_run && !has_hung_up(&self.link.connection)) {
+            let ring = self.ring.get_ref();
+            // A broken ring can be stopped all the same. Elsewhere it is refused, because it was not parked.
+            let _ = park(ring.get_queue(), &self.link.memory.memory(), &inflight);
+            mark_used_ring(ring.get_queue(), &self.link.dirty);
+        }
+        base
     }
 
     /// Stops the ring for good and returns the index of the next entry to take.
@@ -227,6 +261,6 @@ fn has_hung_up(connection: &OwnedFd) -> bool {
     poll(&mut events, PollTimeout::ZERO).is_ok_and(|n| n > 0)
 }
 
-fn invalid<E: std::error::Error + Send + Sync + 'static>(error: E) -> Error {
+fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     Error::ReqHandlerError(std::io::Error::other(error))
 }

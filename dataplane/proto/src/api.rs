@@ -23,6 +23,10 @@
 //! | `/v1/trash`... | | see [`TrashedVolume`] |
 //! | `POST /v1/volumes/{name}/attach` | [`AttachVolume`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/detach` | | [`VolumeInfo`] |
+//! | `POST /v1/volumes/{name}/migrate` | [`MigrateVolume`] | [`VolumeInfo`] |
+//! | `POST /v1/volumes/{name}/end-migration` | [`EndMigration`] | [`VolumeInfo`] |
+//! | `POST /v1/volumes/{name}/claim` | [`ClaimVolume`] | [`Claimed`] |
+//! | `POST /v1/volumes/{name}/resume` | [`ResumeVolume`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/job` | [`BeginJob`] | [`VolumeInfo`] |
 //! | `DELETE /v1/volumes/{name}/job?id=` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/open` | [`OpenVolume`] | [`OpenedVolume`] |
@@ -100,6 +104,7 @@
 //! | `GET /v1/status` | [`DaemonStatus`] |
 //! | `POST /v1/volumes/{name}/verify` | `application/x-ndjson`: [`VerifyEvent`]s, the last one `done` or `failed` |
 //! | `POST /v1/volumes/{name}/scrub` | `application/x-ndjson`: [`ScrubEvent`]s, the last one `done` or `failed` |
+//! | `GET /v1/volumes/{name}/data-map?offset=N` | [`DataMap`] |
 //! | `POST /v1/volumes/{name}/diff` [`DiffVolume`] | `application/x-ndjson`: [`DiffEvent`]s, `done` or `failed` last |
 //! | `POST /v1/volumes/{name}/usage` | `application/x-ndjson`: [`UsageEvent`]s, the last one `done` or `failed` |
 //! | `GET /v1/volumes/{name}/latency` | [`VolumeLatency`] |
@@ -129,6 +134,7 @@ mod load;
 mod maintenance;
 mod maps;
 mod members;
+mod migration;
 mod nodes;
 mod options;
 mod placement;
@@ -169,6 +175,7 @@ pub use load::*;
 pub use maintenance::*;
 pub use maps::*;
 pub use members::*;
+pub use migration::*;
 pub use nodes::*;
 pub use options::*;
 pub use placement::*;

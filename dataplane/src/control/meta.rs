@@ -9,13 +9,17 @@ use super::members::Members;
 use super::request_id;
 use crate::meta_requests::Attached;
 use levee_client::{DaemonHttp, Failure};
+use levee_core::sync::join_all;
 use levee_proto::api::*;
 use levee_proto::{DiskId, Epoch, NodeId, VolumeId};
 use levee_trust::Keyring;
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::convert::Infallible;
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 use uuid::Uuid;
 
@@ -23,6 +27,8 @@ use uuid::Uuid;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// An answer has to come within this, beside what the call itself waits for.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a heartbeat may take before the meta servers are probed, and how long each has to answer the probe.
+const PROBE_TIME: Duration = Duration::from_millis(500);
 
 /// Why a call failed.
 #[derive(Debug)]
@@ -70,11 +76,18 @@ pub struct MetaClient {
     /// Held alone while all grants are fetched, so that none that an earlier authority has signed arrives afterwards.
     granting: tokio::sync::RwLock<()>,
     pub members: Members,
+    /// The meta servers that did not answer the last probe.
+    silent: watch::Sender<Vec<String>>,
 }
 
 impl MetaClient {
     pub fn new(members: Members, keyring: Keyring) -> MetaClient {
-        MetaClient { http: DaemonHttp::new(keyring, CONNECT_TIMEOUT), granting: Default::default(), members }
+        MetaClient {
+            http: DaemonHttp::new(keyring, CONNECT_TIMEOUT),
+            granting: Default::default(),
+            members,
+            silent: watch::Sender::default(),
+        }
     }
 
     pub async fn register(&self, node: &RegisterNode) -> Result<Registered> {
@@ -82,7 +95,32 @@ impl MetaClient {
     }
 
     pub async fn heartbeat(&self, node: NodeId, beat: &Heartbeat) -> Result<HeartbeatAck> {
-        self.post(&format!("/v1/nodes/{node}/heartbeat"), beat).await
+        let path = format!("/v1/nodes/{node}/heartbeat");
+        tokio::select! {
+            answer = self.post(&path, beat) => answer,
+            never = self.probe() => match never {},
+        }
+    }
+
+    /// Ends the calls to meta servers that are silent while others answer. A host that loses power resets no
+    /// connection: until the calls timed out, this node would count as down, and not hear of volumes to take over.
+    async fn probe(&self) -> Infallible {
+        loop {
+            sleep(PROBE_TIME).await;
+            let urls = self.members.in_order();
+            let answers = join_all(urls.iter().map(|url| timeout(PROBE_TIME, self.cluster_at(url)))).await;
+            if answers.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
+                let silent = urls.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());
+                self.silent.send_replace(silent.map(|(url, _)| url).collect());
+            }
+        }
+    }
+
+    /// Returns when a probe from now on finds this meta server silent.
+    async fn found_silent(&self, url: &String) -> MetaError {
+        let mut silent = self.silent.subscribe();
+        while silent.changed().await.is_ok() && !silent.borrow().contains(url) {}
+        MetaError::Unreachable(format!("the meta server at {url} does not answer"))
     }
 
     /// Waits at most `wait` for an intent newer than `after`. `peers`: the [`Intent::peers_mark`] of those that are
@@ -121,6 +159,10 @@ impl MetaClient {
         self.complete_ancestors(&mut opened.parent).await?;
         self.fetch_grant(open.node, opened.id).await?;
         Ok(opened)
+    }
+
+    pub async fn claim(&self, name: &str, claim: &ClaimVolume) -> Result<Claimed> {
+        self.post(&format!("/v1/volumes/{name}/claim"), claim).await
     }
 
     pub async fn allocate(&self, node: NodeId, by: &Attached, ask: &AllocateChunks) -> Result<AllocatedChunks> {
@@ -218,7 +260,11 @@ impl MetaClient {
         let id = request_id::fresh();
         let mut last = MetaError::Unreachable("no meta server is named".into());
         for url in self.members.in_order() {
-            match self.ask(&url, &call, &id).await {
+            let answer = tokio::select! {
+                answer = self.ask(&url, &call, &id) => answer,
+                silence = self.found_silent(&url) => Err(silence),
+            };
+            match answer {
                 Err(e @ MetaError::Unreachable(_)) => {
                     self.members.failed();
                     last = e;

@@ -6,8 +6,8 @@ use crate::volume::{ServeOptions, VolumeStatus};
 use levee_core::control::{Holdings, Leaving};
 use levee_core::store::{LargestIds, Superblock};
 use levee_proto::api::{
-    DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, OpenedVolume, PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent,
-    UsageEvent, VerifyEvent, VolumeEra, VolumeLatency, VolumeVersions,
+    AttachIntent, DataMap, DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, OpenedVolume, PeerInfo, ReplicaRef,
+    ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency, VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 use std::collections::BTreeMap;
@@ -67,7 +67,14 @@ pub enum Command {
     /// Serve a volume, for an attachment of it; or say why not.
     Open {
         volume: Box<OpenedVolume>,
-        attachment: u64,
+        want: AttachIntent,
+        serve: ServeOptions,
+        done: Reply<Result<(), Error>>,
+    },
+    /// Listen at the socket of a volume that the other node of its migration serves.
+    StandBy {
+        want: StandbyIntent,
+        socket: PathBuf,
         serve: ServeOptions,
         done: Reply<Result<(), Error>>,
     },
@@ -124,6 +131,8 @@ pub enum Examine {
     Scrub(Reply<ScrubEvent>),
     /// What differs between two versions.
     Diff(DiffVolume, Reply<DiffEvent>),
+    /// Which blocks hold data, from this offset on.
+    DataMap(u64, Reply<Result<DataMap, String>>),
     /// How much is taken up.
     Usage(Reply<UsageEvent>),
     /// Where the time of requests goes.

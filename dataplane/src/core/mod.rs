@@ -4,7 +4,7 @@
 
 mod command;
 
-pub use command::{Command, CoreReport, Examine};
+pub use command::{Command, CoreReport, Examine, Reply};
 
 use crate::backups::Backups;
 use crate::disks::{PROBE_EVERY, Shards, add_holdings};
@@ -13,18 +13,20 @@ use crate::links::{Links, VolumeLinks};
 use crate::meta_requests::Asks;
 use crate::ports::GlommioRuntime;
 use crate::service::{CoreLink, Replicas};
-use crate::volume::{Background, ServeOptions, Volume, Volumes};
-use command::Reply;
+use crate::volume::{Background, Endpoint, ServeOptions, Volume, Volumes};
 use levee_core::control::Holdings;
 use levee_core::shared::SharedBlocks;
 use levee_core::store::Superblock;
-use levee_proto::api::{DiffEvent, IoShare, IoTotals, OpenedVolume, ReplicaRef, ReplicaSize, UsageEvent, VerifyEvent};
-use levee_proto::{Caller, ChunkId, DiskId, NodeId};
+use levee_proto::api::{
+    AttachIntent, DiffEvent, IoShare, IoTotals, OpenedVolume, ReplicaRef, ReplicaSize, StandbyIntent, UsageEvent,
+    VerifyEvent,
+};
+use levee_proto::{Caller, ChunkId, DiskId, NodeId, VolumeId};
 use levee_rdma::{Callers, Identity, Security, Server, ServerLimits};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
@@ -67,6 +69,8 @@ struct Core {
     shards: Shards,
     joined: RefCell<Option<Joined>>,
     volumes: Volumes,
+    /// Sockets of volumes that the other node of their migration serves.
+    standby: RefCell<BTreeMap<VolumeId, Endpoint>>,
     background: RefCell<Background>,
     /// Reads and writes of the volumes that were closed, by project.
     closed_io: RefCell<BTreeMap<String, IoTotals>>,
@@ -81,6 +85,7 @@ pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
         shards,
         joined: RefCell::default(),
         volumes: Volumes::default(),
+        standby: RefCell::default(),
         background: RefCell::default(),
         closed_io: RefCell::default(),
     });
@@ -111,23 +116,16 @@ impl Core {
             Command::Leave(leaving) => self.change_background(|b| b.leaving = leaving),
             Command::BackgroundRate(rate) => self.change_background(|b| b.rate = rate),
             Command::Shares(shares) => self.set_shares(&shares),
-            Command::Open { volume, attachment, serve, done } => {
-                let _ = done.send(self.open(*volume, attachment, serve)).await;
+            Command::Open { volume, want, serve, done } => {
+                let _ = done.send(self.open(*volume, &want, serve)).await;
             }
+            Command::StandBy { want, socket, serve, done } => answer(done, self.stand_by(&want, &socket, &serve)).await,
             Command::Versions { volume, versions } => {
                 if let Some(volume) = self.volumes.borrow().get(&volume) {
                     volume.set_versions(*versions);
                 }
             }
-            Command::Close { volume, done } => {
-                let volume = self.volumes.borrow_mut().remove(&volume);
-                spawn(answer(done, async move {
-                    if let Some(volume) = volume {
-                        volume.close("the volume was detached").await;
-                        volume.add_io(&mut self.closed_io.borrow_mut());
-                    }
-                }));
-            }
+            Command::Close { volume, done } => self.close(volume, done),
             Command::Examine { volume, what } => {
                 let Some(volume) = self.volumes.borrow().get(&volume).cloned() else { return };
                 spawn(examine(volume, what));
@@ -180,13 +178,18 @@ impl Core {
     }
 
     /// Begins to serve a volume that [`levee_core::control::Open::accept`] has found to be usable.
-    fn open(&self, opened: OpenedVolume, attachment: u64, serve: ServeOptions) -> Result<(), Error> {
+    fn open(&self, opened: OpenedVolume, want: &AttachIntent, serve: ServeOptions) -> Result<(), Error> {
         let joined = self.joined.borrow();
         let waiting = || Error::new(ErrorKind::Unavailable, "the core has not joined the cluster");
         let joined = joined.as_ref().ok_or_else(waiting)?;
         let id = opened.id;
-        let links = VolumeLinks::new(joined.links.clone(), &opened, attachment);
-        let volume = Volume::open(opened, joined.node, links, serve, self.config.news.clone());
+        let links = VolumeLinks::new(joined.links.clone(), &opened, want.attachment);
+        let endpoint = self.standby.borrow_mut().remove(&id).unwrap_or_else(|| {
+            let (name, size, view) = (opened.name.clone(), opened.size, opened.view.clone());
+            let (tenure, seizures) = (want.tenure, opened.seizures);
+            Endpoint::new(&StandbyIntent { volume: id, name, tenure, size, view, seizures }, &self.config.asks)
+        });
+        let volume = Volume::open(opened, want, endpoint, joined.node, links, serve, self.config.news.clone());
         volume.set_background(&self.background.borrow());
         if let Some(old) = self.volumes.borrow_mut().insert(id, volume) {
             warn!(volume = %old.name(), "opened again");
@@ -194,6 +197,27 @@ impl Core {
             spawn(async move { old.close("the volume was opened again").await });
         }
         Ok(())
+    }
+
+    async fn stand_by(&self, want: &StandbyIntent, socket: &Path, serve: &ServeOptions) -> Result<(), Error> {
+        let endpoint = Endpoint::new(want, &self.config.asks);
+        let listening = endpoint.stand_by(socket, serve, &self.config.news).await;
+        listening.map_err(|e| Error::new(ErrorKind::Unavailable, e.to_string()))?;
+        self.standby.borrow_mut().insert(want.volume, endpoint);
+        Ok(())
+    }
+
+    fn close(self: Rc<Self>, id: VolumeId, done: Reply<()>) {
+        let (volume, standby) = (self.volumes.borrow_mut().remove(&id), self.standby.borrow_mut().remove(&id));
+        spawn(answer(done, async move {
+            if let Some(standby) = standby {
+                standby.close().await;
+            }
+            if let Some(volume) = volume {
+                volume.close("the volume was detached").await;
+                volume.add_io(&mut self.closed_io.borrow_mut());
+            }
+        }));
     }
 
     fn set_shares(&self, shares: &[IoShare]) {
@@ -315,6 +339,9 @@ impl Core {
     }
 
     async fn stop(&self) {
+        for standby in self.standby.take().values() {
+            standby.close().await;
+        }
         let volumes = std::mem::take(&mut *self.volumes.borrow_mut());
         for volume in volumes.values() {
             volume.close("the daemon stops").await;
@@ -333,6 +360,8 @@ async fn examine(volume: Volume, what: Examine) {
         (Examine::Verify(events), Ok(_place)) => volume.verify(events).await,
         (Examine::Diff(what, events), Ok(_place)) => volume.diff(what, events).await,
         (Examine::Usage(events), Ok(_place)) => volume.usage(events).await,
+        (Examine::DataMap(offset, answer), Ok(_place)) => drop(answer.send(volume.data_map(offset).await).await),
+        (Examine::DataMap(_, answer), Err(detail)) => drop(answer.send(Err(detail)).await),
         (Examine::Verify(events), Err(detail)) => drop(events.send(VerifyEvent::Failed { detail }).await),
         (Examine::Diff(_, events), Err(detail)) => drop(events.send(DiffEvent::Failed { detail }).await),
         (Examine::Usage(events), Err(detail)) => drop(events.send(UsageEvent::Failed { detail }).await),

@@ -3,7 +3,7 @@
 use super::Volume;
 use crate::error::{Error, ErrorKind};
 use levee_core::gateway::Stopped;
-use levee_proto::api::{ByteRange, DiffEvent, DiffVolume};
+use levee_proto::api::{ByteRange, DataMap, DiffEvent, DiffVolume};
 use levee_proto::{Version, View};
 
 /// What may hold anything, rather than a difference.
@@ -21,14 +21,18 @@ impl Volume {
         let _ = events.send(last).await;
     }
 
+    /// Where the volume holds data, or why that is not known.
+    pub async fn data_map(&self, offset: u64) -> Result<DataMap, String> {
+        self.0.gateway.data_map(offset).await.map_err(|Stopped(why)| why)
+    }
+
     async fn tell_changes(&self, what: DiffVolume, events: &async_channel::Sender<DiffEvent>) -> Result<(), Error> {
         let gateway = &self.0.gateway;
         let stopped = |why: Stopped| Error::new(ErrorKind::Unavailable, why.0);
         gateway.ready().await.map_err(stopped)?;
-        let range = |r: std::ops::Range<u64>| ByteRange { offset: r.start, length: r.end - r.start };
         if what == EVERYTHING {
             for ranges in gateway.mapped().chunks(RANGES) {
-                let ranges = ranges.iter().cloned().map(range).collect();
+                let ranges = ranges.iter().cloned().map(ByteRange::from).collect();
                 let _ = events.send(DiffEvent::Changed { ranges }).await;
             }
             return Ok(());
@@ -36,7 +40,7 @@ impl Volume {
         let (from, to) = self.views(what)?;
         for group in gateway.groups() {
             let changed = gateway.changed(group, &from, &to).await.map_err(stopped)?;
-            let ranges: Vec<ByteRange> = changed.into_iter().map(range).collect();
+            let ranges: Vec<ByteRange> = changed.into_iter().map(ByteRange::from).collect();
             if !ranges.is_empty() && events.send(DiffEvent::Changed { ranges }).await.is_err() {
                 // Nobody listens any more.
                 return Ok(());

@@ -1,10 +1,12 @@
 //! One volume served by this core: from the meta server's epoch to the socket and back.
 
 mod diff;
+mod endpoint;
 mod examine;
 mod qos;
 
-use crate::device::VolumeDevice;
+pub use endpoint::{Endpoint, ServeOptions};
+
 use crate::links::VolumeLinks;
 use crate::ports::GlommioRuntime;
 use crate::stats::{IoSnapshot, IoStats};
@@ -12,17 +14,17 @@ use bytes::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{
-    FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, STALLED_MS, ServeState, StallReport,
-    VolumeLoad, VolumeReport, VolumeVersions, owner_of,
+    AttachIntent, Claimed, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, STALLED_MS, ServeState,
+    StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
 };
 use levee_proto::wire::Reply;
 use levee_proto::{NodeId, VolumeId};
-use levee_vhost::{Access, FrontEnd, IoUsage, ServeError, ServerConfig, ServerHandle};
+use levee_vhost::{FrontEnd, IoUsage, ServeError, ServerHandle};
 use qos::Qos;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,21 +35,6 @@ const SOCKET_RETRY: Duration = Duration::from_secs(1);
 /// For how long another node of this host may still have the socket, and how often it is looked whether it has.
 const SOCKET_HANDOVER: Duration = Duration::from_secs(5);
 const HANDOVER_LOOK: Duration = Duration::from_millis(50);
-
-/// How a volume is to be served.
-#[derive(Clone, Debug)]
-pub struct ServeOptions {
-    /// `None`: nobody uses the volume, it is opened to repair its copies.
-    pub socket: Option<PathBuf>,
-    /// Who may connect to it.
-    pub access: Access,
-    pub queues: u16,
-    pub poll: Duration,
-    /// For the data of guests' requests in flight, bytes: of this volume, reads and writes apart, and of all of its
-    /// core's.
-    pub memory: u64,
-    pub memory_of_all: u64,
-}
 
 /// What is done with volumes beside serving them.
 #[derive(Clone, Debug, Default)]
@@ -65,9 +52,12 @@ pub type Volumes = Rc<RefCell<BTreeMap<VolumeId, Volume>>>;
 pub struct Volume(Rc<Inner>);
 
 struct Inner {
+    /// It may have been taken from a daemon that has not heard of that.
+    has_moved: bool,
     id: VolumeId,
     gateway: Gateway<GlommioRuntime, VolumeLinks>,
     opened: OpenedVolume,
+    endpoint: Endpoint,
     stats: Rc<IoStats>,
     qos: RefCell<Qos>,
     options: ServeOptions,
@@ -120,6 +110,8 @@ impl Volume {
     /// Takes the volume over and serves it, in the background.
     pub fn open(
         opened: OpenedVolume,
+        want: &AttachIntent,
+        endpoint: Endpoint,
         node: NodeId,
         links: VolumeLinks,
         options: ServeOptions,
@@ -129,12 +121,15 @@ impl Volume {
         // Nobody uses one without a socket: it is open for its copies' sake.
         let gateway_options = Options { scrub_at_once: options.socket.is_none(), ..Options::default() };
         let gateway = Gateway::open(rt, links, node, opened.clone(), gateway_options);
+        endpoint.device.open(&gateway, Claimed { attachment: want.attachment, borrowed: want.borrowed });
         let volume = Volume(Rc::new(Inner {
             id: opened.id,
             qos: RefCell::new(Qos::new(opened.id, &opened.versions)),
+            has_moved: (1..want.attachment).contains(&want.tenure.id) || opened.seizures.is_some(),
             gateway,
             opened,
-            stats: Rc::new(IoStats::new()),
+            stats: endpoint.device.stats.clone(),
+            endpoint,
             options,
             state: RefCell::new(State::Opening),
             longest_cut: Cell::default(),
@@ -166,6 +161,7 @@ impl Volume {
         }
         let why = self.0.gateway.wait_stopped().await;
         let server = self.shut();
+        self.0.endpoint.close().await;
         if let Some(server) = server {
             server.stop().await;
         }
@@ -185,33 +181,17 @@ impl Volume {
         if !self.is_wanted() {
             return None;
         }
-        let device = Rc::new(VolumeDevice {
-            gateway: self.0.gateway.clone(),
-            clock: GlommioRuntime,
-            serial: format!("levee-{}", self.0.id),
-            stats: self.0.stats.clone(),
-            content: content(&self.0.opened),
-        });
-        let options = &self.0.options;
-        let news = self.0.news.clone();
-        let config = ServerConfig {
-            queues: options.queues,
-            poll: options.poll,
-            memory: options.memory,
-            memory_of_all: options.memory_of_all,
-            access: options.access,
-            limits: self.0.qos.borrow().limits(),
-            changed: Arc::new(move || {
-                let _ = news.try_send(());
-            }),
-            ..ServerConfig::new(socket)
-        };
-        match levee_vhost::serve(device, config).await {
+        let limits = self.0.qos.borrow().limits();
+        match self.0.endpoint.listen(socket, &self.0.options, limits, &self.0.news).await {
             Ok(_) if !self.is_wanted() => None,
             Ok(server) => {
                 info!(volume = %self.0.opened.name, epoch = %self.0.opened.epoch, "served at {}", socket.display());
                 self.enter(State::Serving(Some(server)));
                 None
+            }
+            // Daemons of one host may share a directory, and a frozen one never gives the path up.
+            Err(ServeError::InUse(_)) if self.0.has_moved && std::fs::remove_file(socket).is_ok() => {
+                Some(HANDOVER_LOOK)
             }
             Err(ServeError::InUse(_)) if Instant::now() < handed_over => Some(HANDOVER_LOOK),
             Err(e) => {
@@ -239,6 +219,7 @@ impl Volume {
     pub async fn close(&self, why: &str) {
         let server = self.shut();
         self.enter(State::Closing);
+        self.0.endpoint.close().await;
         if let Some(server) = server {
             server.stop().await;
         }
@@ -382,21 +363,16 @@ impl Volume {
     }
 }
 
-/// Tells apart what a guest may find when it comes back: other volumes, and older contents of the same one. Each
-/// rollback hides all versions before it, so the highest hidden one grows with every one.
-fn content(opened: &OpenedVolume) -> u128 {
-    let rolled_back = opened.view.hidden.last().map_or(0, |(_, last)| last.0);
-    u128::from(opened.id.0) << 64 | u128::from(rolled_back)
-}
-
 fn front_end(front_end: FrontEnd) -> FrontEndReport {
-    let FrontEnd { connected, refused, last_refusal } = front_end;
+    let FrontEnd { connected, used, refused, last_refusal } = front_end;
     let seconds = connected.as_ref().map_or(0, |it| it.since.elapsed().as_secs());
     FrontEndReport {
         connected: connected.is_some(),
         process: connected.as_ref().and_then(|it| it.process),
         seconds,
+        can_migrate: connected.as_ref().is_some_and(|it| it.can_migrate),
         started: connected.is_some_and(|it| it.started),
+        used,
         refused,
         last_refusal,
     }

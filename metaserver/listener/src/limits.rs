@@ -28,3 +28,6 @@ pub const MAX_DISCARD: usize = 32 << 20;
 pub const CLOSE_WAIT: Duration = Duration::from_secs(2);
 /// Pause after a failed `accept`, so that a lack of file descriptors does not cause a busy loop.
 pub const ACCEPT_RETRY: Duration = Duration::from_millis(50);
+
+/// Delay of every answer to a caller without a credential. With the bound on their connections, it bounds their rate.
+pub const STRANGER_DELAY: Duration = Duration::from_millis(100);

@@ -8,6 +8,8 @@ use super::extract::{Answer, Body};
 use super::keys;
 use crate::error::Error;
 use crate::limits::BATCH_PIECE;
+use axum::extract::Request;
+use axum::http::Method;
 use levee_meta_state::limits::MAX_BATCH_VOLUMES;
 use levee_proto::api::*;
 
@@ -36,6 +38,20 @@ pub async fn create_volumes(call: Call, Body(request): Body<CreateVolumes>) -> R
         add(&mut answer, items);
     }
     Ok(Answer(answer))
+}
+
+/// Lets all methods but POST reach a volume that is named `batch`.
+///
+/// The router prefers a literal path to `/v1/volumes/{name}`, whatever the method. It matches before it decodes, so the
+/// same path with a percent-encoded letter takes the volume's route, with all of that route's access checks.
+pub async fn unshadow_volume(mut request: Request) -> Request {
+    if request.uri().path() == "/v1/volumes/batch" && request.method() != Method::POST {
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        if let Ok(uri) = format!("/v1/volumes/%62atch{query}").parse() {
+            *request.uri_mut() = uri;
+        }
+    }
+    request
 }
 
 fn add(answer: &mut CreatedVolumes, items: Vec<CreatedVolume>) {

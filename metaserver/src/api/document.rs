@@ -332,7 +332,10 @@ fn examples(schemas: &mut Map<String, Value>) {
     let examples = [
         ("CreateVolumes", json!({ "volumes": [volume], "atomic": true })),
         ("CreateVolume", volume),
+        ("MigrateVolume", json!({ "node": "node-2" })),
+        ("EndMigration", json!({ "keep": "source" })),
         ("AttachVolume", json!({ "node": "node-1" })),
+        ("ResumeVolume", json!({ "node": "node-2", "tenure": 7 })),
         ("ResizeVolume", json!({ "size": 21_474_836_480_u64 })),
         ("CreateSnapshots", json!({ "snapshots": [snapshot] })),
         ("CreateClones", json!({ "from": snapshot, "name": "desk-{}", "count": 100 })),

@@ -39,6 +39,7 @@ fn cluster(app: &App) -> String {
             let View { state, observed, .. } = *view;
             nodes_and_disks(view, &mut text);
             trash(state, &mut text);
+            family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
             volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
             conditions(&health::derive(view, &members), &mut text);
@@ -79,6 +80,7 @@ fn own(app: &App, text: &mut String) {
         ("keys_loaded", "gauge", app.keys.loaded() as u64),
         ("keys_failing", "gauge", app.keys.problems().len() as u64),
         ("waiting_commands", "gauge", app.proposer.waiting()),
+        ("failovers_total", "counter", app.failovers.load(Ordering::Relaxed)),
         ("commands_total", "counter", counts.commands.load(Ordering::Relaxed)),
         ("entries_total", "counter", counts.entries.load(Ordering::Relaxed)),
         ("failed_entries_total", "counter", counts.failures.load(Ordering::Relaxed)),

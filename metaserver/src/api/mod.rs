@@ -7,6 +7,7 @@ mod batches;
 mod call;
 mod capacity;
 mod certificates;
+mod claims;
 mod cluster;
 mod dashboard;
 mod document;
@@ -25,6 +26,7 @@ mod load;
 mod maintenance;
 mod members;
 mod metrics;
+mod migration;
 mod nodes;
 mod operate;
 mod placement;
@@ -51,7 +53,7 @@ pub use authenticate::{Door, Port};
 use crate::app::App;
 use crate::error::Error;
 use axum::extract::Request;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_proto::api::{Problem, ProblemKind};
@@ -89,7 +91,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let confine = from_fn_with_state(app.clone(), scope::confine);
     let by_leader =
         by_leader.route_layer(confine.clone()).route_layer(from_fn_with_state(app.clone(), forward::to_leader));
-    by_leader
+    let routes = by_leader
         .merge(by_any.merge(local).route_layer(confine))
         .route_layer(from_fn_with_state(rules, strict::check))
         .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
@@ -112,7 +114,9 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .layer(from_fn_with_state(app.clone(), limit::by_client))
         .layer(from_fn_with_state(guard, authenticate::admit))
         .layer(from_fn_with_state(app, trace::count))
-        .layer(from_fn(trace::name_and_log))
+        .layer(from_fn(trace::name_and_log));
+    // A router's own layers run after it has chosen the route.
+    Router::new().fallback_service(routes).layer(map_request(batches::unshadow_volume))
 }
 
 fn qos_routes() -> OpenApiRouter<Arc<App>> {
@@ -140,6 +144,10 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(batches::create_volumes))
         .routes(routes!(volumes::attach))
         .routes(routes!(volumes::detach))
+        .routes(routes!(migration::begin))
+        .routes(routes!(migration::end))
+        .routes(routes!(migration::claim))
+        .routes(routes!(claims::resume))
         .routes(routes!(gateways::open))
         .routes(routes!(gateways::allocate))
         .routes(routes!(gateways::change_replicas))

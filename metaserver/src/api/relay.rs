@@ -53,7 +53,7 @@ pub async fn relay(call: Call, Path((id, path)): Path<(NodeId, String)>, request
 /// no limit would cover.
 fn confined(call: &Call, path: &str) -> Result<String, Problem> {
     match path.split('/').collect::<Vec<_>>()[..] {
-        ["v1", "volumes", name, what @ ("diff" | "usage" | "latency")] => {
+        ["v1", "volumes", name, what @ ("diff" | "data-map" | "usage" | "latency")] => {
             Ok(format!("v1/volumes/{}/{what}", full_name(call.scope(), name)?))
         }
         _ => check_cluster_wide(&call.origin.actor).map(|()| path.into()),

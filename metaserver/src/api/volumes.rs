@@ -1,6 +1,7 @@
 //! Volumes: their life, where they are attached, and what their gateways ask for.
 
 use super::call::Call;
+use super::claims;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
 use super::keys;
 use super::labels::Labelled;
@@ -90,7 +91,7 @@ pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeI
     Ok(Answer(look_at(&call, &name)?))
 }
 
-/// Change the labels or the deletion protection of a volume
+/// Change the labels, the deletion protection or the failover policy of a volume
 #[utoipa::path(patch, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "update_volume",
     request_body = UpdateVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
@@ -151,6 +152,8 @@ pub async fn delete(call: Call, Path(name): Path<String>, Query(how): Query<Purg
 
 /// Attach a volume to a node
 ///
+/// If its node is down, or it has failed over and is unused, it is taken from its former user, who is fenced.
+///
 /// A snapshot is attached as `VOLUME@NAME`, read-only, whether its volume is attached or not. It cannot be deleted
 /// while it is attached.
 #[utoipa::path(post, path = "/v1/volumes/{name}/attach", tag = "volumes", request_body = AttachVolume,
@@ -168,6 +171,7 @@ pub async fn attach(
         check_filled(&call, &name, job)?;
         if job.is_none() {
             check_not_image(&call, &name)?;
+            claims::seize(&call, &name, node.as_deref()).await?;
         }
     }
     let alive = call.observed(|observed, now| {
@@ -213,11 +217,11 @@ pub(super) fn check_not_image(call: &Call, name: &str) -> Result<(), Problem> {
 }
 
 fn serves_more(state: &State, node: NodeId) -> bool {
-    state.attached_to(node) < MAX_SERVED
+    state.served_or_awaited(node) < MAX_SERVED
 }
 
 /// A node that serves so many volumes gets no other ones.
-fn check_serves_more(state: &State, volume: &str, node: &str) -> Result<(), Problem> {
+pub(super) fn check_serves_more(state: &State, volume: &str, node: &str) -> Result<(), Problem> {
     let is_there = |id: NodeId| {
         let attachment = state.volume_named(volume).ok().and_then(|v| v.attachment);
         attachment.is_some_and(|a| a.node == id && !a.repair)
@@ -249,6 +253,7 @@ pub async fn detach(
         let volume = look_at(&call, &name)?;
         let is_up = |node| call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
         check_unused(&volume, is_up)?;
+        call.replicated.read(|state| state.check_not_migrating(volume.id, "detached"))?;
     }
     change(&call, Detach { name }).await
 }

@@ -48,7 +48,7 @@ impl Observed {
     }
 
     /// What the nodes that are up said lately of their links to this one.
-    fn views_of(&self, node: NodeId, now: Instant) -> Vec<(NodeId, &LinkReport)> {
+    pub fn views_of(&self, node: NodeId, now: Instant) -> Vec<(NodeId, &LinkReport)> {
         let fresh = |heard: &Heard| !heard.stopping && now.saturating_duration_since(heard.at) < LINK_WORD;
         let views = self.views.range((node, NodeId(0))..=(node, NodeId(u32::MAX)));
         let views = views.filter(|((of, from), _)| of != from && self.nodes.get(from).is_some_and(fresh));

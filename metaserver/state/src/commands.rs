@@ -33,7 +33,9 @@ use crate::volumes::eras::RecoverEpochs;
 use crate::volumes::flatten::Flatten;
 use crate::volumes::images::DeleteImage;
 use crate::volumes::jobs::{CleanUpJob, EndJob};
+use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
+use crate::volumes::reassign::Reassign;
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
 use levee_proto::api::*;
@@ -166,6 +168,10 @@ commands! {
     Retype(OnVolume<RetypeVolume>),
     SetVolumeQos(OnVolume<IoPolicy>),
     SetProjectQos(SetProjectQos),
+    Reassign(Reassign),
+    BeginMigration(BeginMigration),
+    EndMigration(OnVolume<EndMigration>),
+    Claim(OnVolume<ClaimVolume>),
     ;
     CancelRebalance,
 }

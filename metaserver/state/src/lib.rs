@@ -56,8 +56,9 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, Frozen, Group, History, IoPools,
-    Key, LEVEL, Member, Node, Note, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits,
-    ProjectKey, ProviderKey, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
+    Key, LEVEL, MOBILITY, Member, Node, Note, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool,
+    PoolLimits, ProjectKey, ProviderKey, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment,
+    VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;
@@ -81,9 +82,12 @@ pub use volumes::attach::{Attach, Detach};
 pub use volumes::delete::DeleteVolume;
 pub use volumes::encryption::{ChangeKey, KeyChange, Rewrapped};
 pub use volumes::eras::RecoverEpochs;
+pub use volumes::failover::{Failovers, Sight};
 pub use volumes::flatten::Flatten;
 pub use volumes::images::DeleteImage;
 pub use volumes::jobs::{CleanUpJob, EndJob};
+pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
+pub use volumes::reassign::{Reassign, Reassignment};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};

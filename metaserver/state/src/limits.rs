@@ -135,3 +135,11 @@ pub const BANDWIDTH_RANGE: (u64, u64) = (1 << 20, 1 << 40);
 pub const MAX_BURST_PERCENT: u64 = 10_000;
 pub const MAX_BURST_SECONDS: u64 = 86_400;
 pub const MAX_IO_WEIGHT: u64 = 1000;
+
+/// Volumes that fail over at a time. Each takeover makes disks list their replicas, which competes with guests.
+pub const MAX_FAILOVERS: usize = 32;
+/// Longest failover policy, bytes.
+pub const MAX_FAILOVER_POLICY: usize = 255;
+
+/// Bytes of the path of a socket that a node reports.
+pub const MAX_SOCKET_PATH: usize = 107;

@@ -143,6 +143,22 @@ async fn batches_answer_for_each_volume() {
 }
 
 #[tokio::test]
+async fn a_volume_may_be_named_like_the_route_for_batches() {
+    let group = Group::start(1, &PATIENT).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    let created = c.create("batch", 1).await.unwrap();
+    assert_eq!(c.volume("batch").await.id, created.id);
+    let changed: Value = c.patch("/v1/volumes/batch", &json!({ "labels": { "a": "b" } })).await.unwrap();
+    assert_eq!(changed["labels"]["a"], "b");
+    c.get::<Value>("/v1/volumes/batch/snapshots").await.unwrap();
+    let elsewhere = c.delete("/v1/volumes/batch?project=other").await.unwrap_err();
+    assert!(elsewhere.detail.contains("other"), "{elsewhere}");
+    c.delete("/v1/volumes/batch").await.unwrap();
+    assert_eq!(c.get::<Value>("/v1/volumes/batch").await.unwrap_err().kind, ProblemKind::NotFound);
+}
+
+#[tokio::test]
 async fn what_changes_is_told_to_those_who_watch() {
     let group = Group::start(1, &PATIENT).await;
     let c = group.client(0);

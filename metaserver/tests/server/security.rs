@@ -89,7 +89,8 @@ impl Secured {
 async fn status(client: &Client, method: &Method, path: &str) -> u16 {
     let request = client.http.request(method.clone(), format!("{}{path}", client.url));
     let request = request.header("levee-forwarded", "10.0.0.1").header("levee-actor", "\"Anyone\"");
-    request.send().await.unwrap().status().as_u16()
+    // A stranger's connection is closed after ten seconds, which is less than all routes take together.
+    request.header("connection", "close").send().await.unwrap().status().as_u16()
 }
 
 fn kind(outcome: Result<Value, Problem>) -> ProblemKind {

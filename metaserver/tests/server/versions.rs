@@ -154,7 +154,15 @@ async fn open_for_chores(c: &Client, node: NodeId) -> OpenedVolume {
         intent(c, node).await.attach.into_iter().find(|a| a.repair)
     })
     .await;
-    let at = Attachment { node, node_name: String::new(), attachment: at.attachment, repair: true, report: None };
+    let at = Attachment {
+        node,
+        node_name: String::new(),
+        attachment: at.attachment,
+        repair: true,
+        report: None,
+        continues: None,
+        home: None,
+    };
     c.open("v", &at, 11).await.expect("opened")
 }
 

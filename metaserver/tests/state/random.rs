@@ -2,11 +2,11 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    Attach, AttachRepair, BeginSnapshots, Command, ConfirmDeleted, Decider, DeleteImage, DeleteProject, DeleteSchedule,
-    DeleteSnapshot, DeleteVolume, DeleteVolumeType, Detach, DetachRepair, EndJob, EndMaintenance, EvictTrash, Eviction,
-    Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, RecordUsage, RemoveDisk, RemoveNode, Rollback,
-    RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight, SetProjectQos, SetQuotas, SkipMoves, StartRebalance, State,
-    TrashVolume, TrashVolumes, UpdateVolumeType,
+    Attach, AttachRepair, BeginMigration, BeginSnapshots, Command, ConfirmDeleted, Decider, DeleteImage, DeleteProject,
+    DeleteSchedule, DeleteSnapshot, DeleteVolume, DeleteVolumeType, Detach, DetachRepair, EndJob, EndMaintenance,
+    EvictTrash, Eviction, Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, Reassign, Reassignment,
+    RecordUsage, RemoveDisk, RemoveNode, Rollback, RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight,
+    SetProjectQos, SetQuotas, SkipMoves, StartRebalance, State, TrashVolume, TrashVolumes, UpdateVolumeType,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -56,6 +56,8 @@ pub fn version_command() -> impl Strategy<Value = Command> {
         3 => snapshot_name().prop_map(|name| Command::DeleteSnapshot(DeleteSnapshot(name))),
         1 => volume_name().prop_map(|name| Command::DeleteImage(DeleteImage { name })),
         10 => trash_command(),
+        4 => failover_command(),
+        6 => migration_command(),
         4 => snapshot_name().prop_map(|name| Command::Rollback(Rollback(name))),
         5 => (snapshot_name(), family(), 0..9u8).prop_map(|(from, names, content)| {
             let source = RestoreSource {
@@ -103,6 +105,20 @@ fn trash_command() -> impl Strategy<Value = Command> {
     ]
 }
 
+fn failover_command() -> impl Strategy<Value = Command> {
+    use Reassignment::*;
+    let policy = proptest::sample::select(vec!["any", "none", "n1,n2"])
+        .prop_map(|policy| UpdateVolume { failover: Some(policy.into()), ..UpdateVolume::default() });
+    let why = proptest::sample::select(vec![Failover, Failback, Resume, Seize, Keep]);
+    prop_oneof![
+        1 => (volume_name(), policy).prop_map(|(name, request)| OnVolume { name, request }.into()),
+        3 => (1..6u64, 1..5u32, why).prop_map(|(volume, to, why)| {
+            let from = AttachmentId { volume: VolumeId(volume), attachment: 0 };
+            Reassign { from, tenure: 0, to: NodeId(to), why }.into()
+        }),
+    ]
+}
+
 fn create_command() -> impl Strategy<Value = Command> {
     (volume_name(), 1..=3u8, 1..1200u64).prop_map(|(name, copies, mib)| {
         let min_copies = copies.div_ceil(2);
@@ -115,6 +131,29 @@ fn create_command() -> impl Strategy<Value = Command> {
             options: Default::default(),
         })
     })
+}
+
+fn migration_command() -> impl Strategy<Value = Command> {
+    (0..9u64, volume_name(), 0..5u8, alive()).prop_map(|(kind, name, node, alive)| match kind {
+        0..4 => {
+            let claim = if kind < 2 { Claim::Read } else { Claim::Write };
+            let request = ClaimVolume { node: NodeId(1), incarnation: uuid(0), tenure: kind % 2, claim };
+            OnVolume { name, request }.into()
+        }
+        4 => {
+            let keep = if node < 3 { MigrationSide::Source } else { MigrationSide::Target };
+            OnVolume { name, request: EndMigration { keep, migration: None } }.into()
+        }
+        _ => BeginMigration { name, node: format!("n{node}"), alive }.into(),
+    })
+}
+
+/// Tenure 0 stands for the source, and 1 for the target.
+fn aim_claim(name: &str, request: &ClaimVolume, state: &State) -> Option<ClaimVolume> {
+    let pending = state.volume(state.volume_named(name).ok()?.id)?.migration.as_ref()?;
+    let party = if request.tenure == 0 { pending.source } else { pending.target };
+    let incarnation = state.node(party.node)?.incarnation;
+    Some(ClaimVolume { node: party.node, incarnation, tenure: party.tenure, claim: request.claim.clone() })
 }
 
 fn qos_command() -> impl Strategy<Value = Command> {
@@ -314,6 +353,10 @@ pub fn aim(command: Command, state: &State) -> Command {
             let epoch = Epoch(newest.saturating_sub(request.epoch.0 / 3));
             Command::Allocate(Placing { name, request: AllocateChunks { epoch, ..request }, alive, full })
         }
+        Command::Reassign(drawn @ Reassign { from, to, why, .. }) => {
+            let user = state.volume(from.volume).and_then(|volume| volume.user());
+            user.map_or(drawn, |user| Reassign::new(from.volume, user, to, why)).into()
+        }
         Command::ConfirmDeleted(ConfirmDeleted { node, .. }) => {
             let mut replicas = state.intent(node, 0).map(|i| i.deletes).unwrap_or_default();
             replicas.truncate(3);
@@ -329,6 +372,9 @@ pub fn aim(command: Command, state: &State) -> Command {
         }
         Command::StartRebalance(StartRebalance { goal, moves }) => {
             Command::StartRebalance(StartRebalance { goal, moves: aim_moves(moves, state) })
+        }
+        Command::Claim(OnVolume { name, request }) => {
+            Command::Claim(OnVolume { request: aim_claim(&name, &request, state).unwrap_or(request), name })
         }
         other => aim_version(other, state),
     }

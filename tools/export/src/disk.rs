@@ -2,80 +2,70 @@
 //!
 //! Commands wait for as long as the storage daemon is unreachable. Their number is bounded by those who submit them.
 
-use crate::limits::{PIECE, SECTOR};
-use crate::pump::{Command, Job, Kind, Outcome, Pump};
+use crate::limits::SECTOR;
+use crate::line::{self, Driver, Line, Link, Route};
+use crate::pump::{Command, Job, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
-use levee_frontend::{FrontEnd, FrontEndOptions};
 use nix::errno::Errno;
-use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
-/// A connection to a volume's socket. It lasts until [`Disk::close`].
+/// A connection to a volume. It lasts until [`Disk::close`].
 #[derive(Clone)]
 pub struct Disk {
+    line: Arc<Line>,
     shared: Arc<Shared>,
     /// Its sender is dropped when the thread ends.
     size: watch::Receiver<u64>,
     read_only: bool,
 }
 
+#[derive(Default)]
 struct Shared {
-    /// `None` once the disk is closed.
-    inbox: Mutex<Option<Vec<Job>>>,
-    bell: Arc<EventFd>,
     barrier: AtomicBool,
     modifications: AtomicU64,
 }
 
-impl Shared {
-    fn inbox(&self) -> MutexGuard<'_, Option<Vec<Job>>> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn ring(&self) {
-        // A full counter means that it rings already.
-        let _ = self.bell.write(1);
-    }
-
-    fn drive(&self, mut pump: Pump, size: &watch::Sender<u64>) -> Result<()> {
-        let mut arrived = Vec::new();
-        loop {
-            match self.inbox().as_mut() {
-                Some(inbox) => std::mem::swap(inbox, &mut arrived),
-                None => return Ok(()),
-            }
-            pump.turn(arrived.drain(..))?;
-            let capacity = pump.front.config().capacity;
-            size.send_if_modified(|size| std::mem::replace(size, capacity) != capacity);
-        }
-    }
-}
-
 impl Disk {
     pub async fn connect(socket: PathBuf, read_only: bool) -> Result<Disk> {
-        let options = FrontEndOptions { socket: socket.clone(), queues: 1, max_data: PIECE };
-        let mut front = tokio::task::spawn_blocking(|| FrontEnd::connect(options)).await??;
+        tokio::task::spawn_blocking(move || Disk::start(socket, read_only, true)).await?
+    }
+
+    /// Like [`Disk::connect`], but the disk fails when the daemon closes the connection.
+    pub async fn connect_once(socket: PathBuf, read_only: bool) -> Result<Disk> {
+        tokio::task::spawn_blocking(move || Disk::start(socket, read_only, false)).await?
+    }
+
+    fn start(socket: PathBuf, read_only: bool, reconnects: bool) -> Result<Disk> {
+        let mut front = line::connect(&socket)?;
         let config = front.config();
-        ensure!(front.tracks_inflight(), "the daemon does not track requests in flight");
         ensure!(read_only || config.max_discard.min(config.max_write_zeroes) > 0, "the daemon cannot write zeros");
-        let bell = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
-        front.wake_on(bell.clone());
-        let inbox = Mutex::new(Some(Vec::new()));
-        let shared = Arc::new(Shared { inbox, bell, barrier: false.into(), modifications: 0.into() });
+        if !reconnects {
+            front.forbid_reconnects();
+        }
+        let line = Arc::new(Line::new(front)?);
         let (sender, size) = watch::channel(config.capacity);
-        let disk = Disk { shared: shared.clone(), size, read_only };
+        let mut driver = Driver::new(line.clone(), sender);
         let drive = move || {
-            let outcome = shared.drive(Pump::new(front), &sender);
-            shared.inbox().take();
-            if let Err(error) = outcome {
+            let outcome = driver.run();
+            driver.line.close();
+            if let Some(error) = outcome.err().filter(|_| reconnects) {
                 eprintln!("levee: all requests to {} fail from now on: {error:#}", socket.display());
             }
         };
         std::thread::Builder::new().name("disk".into()).spawn(drive).context("cannot start a thread")?;
-        Ok(disk)
+        Ok(Disk { line, shared: Arc::default(), size, read_only })
+    }
+
+    pub fn link(&self) -> Link {
+        self.line.link()
+    }
+
+    /// Sends unfinished and later commands another way. It must lead to a gateway with a larger epoch.
+    pub fn reroute(&self, route: Route) {
+        self.line.reroute(route);
     }
 
     /// Bytes.
@@ -106,8 +96,7 @@ impl Disk {
 
     /// Like [`Disk::close`], without waiting.
     pub(crate) fn disconnect(&self) {
-        self.shared.inbox().take();
-        self.shared.ring();
+        self.line.close();
     }
 
     /// A number that changes before any modification is acknowledged.
@@ -135,14 +124,7 @@ impl Disk {
             }
             done(outcome);
         });
-        let job = Job::new(command, self.shared.barrier.swap(false, SeqCst), done);
-        let is_first = self.shared.inbox().as_mut().is_some_and(|inbox| {
-            inbox.push(job);
-            inbox.len() == 1
-        });
-        if is_first {
-            self.shared.ring();
-        }
+        self.line.push(Job::new(command, self.shared.barrier.swap(false, SeqCst), done));
     }
 
     fn check(&self, &Command { kind, offset, len, .. }: &Command) -> Result<(), Errno> {

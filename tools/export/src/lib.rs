@@ -7,7 +7,9 @@
 pub mod device;
 mod disk;
 pub mod limits;
+mod line;
 pub mod nbd;
 mod pump;
 
 pub use disk::Disk;
+pub use line::{Link, Route};

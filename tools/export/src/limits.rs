@@ -10,6 +10,12 @@ pub const BLOCK: u32 = 4096;
 pub const PIECE: usize = 256 << 10;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
+/// How long requests may make no progress before their route counts as stalled.
+pub const STALL: Duration = Duration::from_millis(900);
+/// How often a disk's thread looks for a new route while it has no socket.
+pub const ROUTE_LOOK: Duration = Duration::from_millis(25);
+/// Pause between attempts to connect to the NBD server of another host.
+pub const PEER_RETRY: Duration = Duration::from_millis(250);
 
 /// Connections that have not authenticated yet, and how long each may take for it.
 pub const MAX_STRANGERS: usize = 128;
@@ -26,6 +32,8 @@ pub const MAX_PAYLOAD: u32 = 32 << 20;
 pub const MIN_CHARGE: u32 = 128 << 10;
 /// Extents of one context in one reply, so that the reply stays within [`MIN_CHARGE`].
 pub const MAX_EXTENTS: usize = 2000;
+/// How long a client's resize may take to reach the gateway. Its connection accepts no other request meanwhile.
+pub const RESIZE_TIME: Duration = Duration::from_secs(60);
 /// A connection's buffer for each direction, bytes.
 pub const STREAM_BUFFER: usize = 128 << 10;
 /// How long an export stays open without clients, at most. Tools often connect several times in a row.

@@ -2,13 +2,14 @@
 //!
 //! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
 
-use crate::limits::{IDLE_POLL, PIECE};
+use crate::limits::{IDLE_POLL, PIECE, STALL};
 use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{Completion, FrontEnd, Operation, Shape};
 use nix::errno::Errno;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Instant;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -49,19 +50,27 @@ pub type Outcome = Result<Vec<u8>, Errno>;
 
 /// A command on its way. Dropping it gives the answer, which is an error unless all of its pieces have succeeded.
 pub struct Job {
-    command: Command,
+    pub command: Command,
     /// It starts only when all earlier jobs have ended.
-    is_barrier: bool,
+    pub is_barrier: bool,
     /// Bytes that have been handed to the daemon; `None` once all have.
     started: Option<u64>,
-    /// Pieces that are in flight or have failed.
+    /// Pieces that are in flight.
     unconfirmed: usize,
+    has_failed: bool,
     done: Option<Box<dyn FnOnce(Outcome) + Send>>,
 }
 
 impl Job {
     pub fn new(command: Command, is_barrier: bool, done: Box<dyn FnOnce(Outcome) + Send>) -> Job {
-        Job { command, is_barrier, started: Some(0), unconfirmed: 0, done: Some(done) }
+        Job { command, is_barrier, started: Some(0), unconfirmed: 0, has_failed: false, done: Some(done) }
+    }
+
+    /// Ends a job that was carried out whole.
+    pub fn answer(mut self, outcome: Outcome) {
+        if let Some(done) = self.done.take() {
+            done(outcome);
+        }
     }
 }
 
@@ -69,9 +78,11 @@ impl Drop for Job {
     fn drop(&mut self) {
         let Some(done) = self.done.take() else { return };
         done(match (self.started, self.unconfirmed, self.command.kind) {
+            _ if self.has_failed => Err(Errno::EIO),
             (None, 0, Kind::Read) => Ok(std::mem::take(&mut self.command.data)),
             (None, 0, _) => Ok(Vec::new()),
-            _ => Err(Errno::EIO),
+            // This tells an NBD client that the request may succeed elsewhere.
+            _ => Err(Errno::ESHUTDOWN),
         });
     }
 }
@@ -90,11 +101,32 @@ pub struct Pump {
     waiting: VecDeque<Rc<RefCell<Job>>>,
     slots: Vec<Option<Piece>>,
     completions: Vec<Completion>,
+    /// When a request last ended, or none was in flight.
+    progress: Instant,
 }
 
 impl Pump {
     pub fn new(front: FrontEnd) -> Pump {
-        Pump { front, waiting: VecDeque::new(), slots: vec![None; SLOTS_PER_QUEUE], completions: Vec::new() }
+        Pump {
+            front,
+            waiting: VecDeque::new(),
+            slots: vec![None; SLOTS_PER_QUEUE],
+            completions: Vec::new(),
+            progress: Instant::now(),
+        }
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        !self.front.is_connected() || self.progress.elapsed() >= STALL
+    }
+
+    /// Disconnects, and returns the unfinished jobs, ready to start again.
+    pub fn abandon(self) -> impl Iterator<Item = Job> {
+        let jobs = self.slots.into_iter().flatten().map(|piece| piece.job).chain(self.waiting);
+        jobs.filter_map(Rc::into_inner).map(RefCell::into_inner).map(|mut job| {
+            (job.started, job.unconfirmed, job.has_failed) = (Some(0), 0, false);
+            job
+        })
     }
 
     /// Starts what has room, sleeps until something happens, and answers what has ended.
@@ -103,10 +135,14 @@ impl Pump {
         while self.start_piece().is_some() {}
         self.front.kick();
         self.front.poll(IDLE_POLL, &mut self.completions)?;
+        if !self.completions.is_empty() || self.slots.iter().all(Option::is_none) {
+            self.progress = Instant::now();
+        }
         for Completion { tag, status } in self.completions.drain(..) {
-            let Some(piece) = self.slots[tag.slot].take().filter(|_| status == 0) else { continue };
+            let Some(piece) = self.slots[tag.slot].take() else { continue };
             let mut job = piece.job.borrow_mut();
             job.unconfirmed -= 1;
+            job.has_failed |= status != 0;
             if job.command.kind == Kind::Read {
                 self.front.take_data(tag, 0, &mut job.command.data[piece.at..][..piece.len]);
             }

@@ -1,18 +1,18 @@
 //! Carries out what a daemon's [`Controller`] plans: the one that ships. No decision is taken here.
 
+use crate::device::Device;
 use crate::encryption;
 use crate::gateway::Links;
-use crate::guest::Device;
 use crate::meta::MetaError;
-use crate::process::{Process, RETRY, Served, core_of_shard};
+use crate::process::{Process, RETRY, Served, SimAdmission, core_of_shard};
 use crate::world::World;
-use levee_core::control::{Action, Leaving, NotServed, Open, Outcome, Serving, fulfil};
-use levee_core::gateway::{Gateway, Options};
+use levee_core::control::{Action, Admission, Leaving, NotServed, Open, Outcome, Serving, fulfil, refusal};
+use levee_core::gateway::{Gateway, NotDone, Options};
 use levee_core::mutant;
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_meta_state::{ConfirmDeleted, OnVolume};
-use levee_proto::api::{AttachIntent, AttachmentId, OpenedVolume, ReplicaRef, VolumeEra};
+use levee_proto::api::{AttachIntent, AttachmentId, ClaimVolume, Claimed, OpenedVolume, ReplicaRef, VolumeEra};
 use levee_proto::{Epoch, VolumeId};
 use std::rc::Rc;
 use std::time::Duration;
@@ -64,6 +64,9 @@ impl Process {
             Action::Open(open) => {
                 return self.open(world, open).await.map_or_else(Outcome::NotServed, Outcome::Serving);
             }
+            Action::StandBy(want) => {
+                self.standby.borrow_mut().insert(want.volume, self.admission(world, &want.name, want.tenure.id));
+            }
             Action::FollowVersions(want) => return self.follow_versions(world, want).await,
         }
         Outcome::Done
@@ -83,6 +86,22 @@ impl Process {
     fn close(&self, volume: VolumeId) {
         let gone = self.served.borrow_mut().remove(&volume);
         gone.iter().for_each(|s| s.gateway.stop("the volume was detached"));
+        let standby = self.standby.borrow_mut().remove(&volume);
+        gone.map(|s| s.admission).iter().chain(&standby).for_each(|admission| admission.close());
+    }
+
+    fn admission(self: &Rc<Self>, world: &World, name: &str, tenure: u64) -> SimAdmission {
+        let (this, meta, name) = (self.clone(), world.meta().clone(), name.to_string());
+        Rc::new(Admission::new(self.rt.clone(), move |claim| {
+            let request = ClaimVolume { node: this.node, incarnation: this.incarnation, tenure, claim };
+            let (this, meta, name) = (this.clone(), meta.clone(), name.clone());
+            async move {
+                meta.ask(&this, OnVolume { name, request }).await.map_err(|error| match error {
+                    MetaError::Refused(problem) => refusal(problem),
+                    MetaError::Unreachable => NotDone::Retry("the meta server cannot be reached".into()),
+                })
+            }
+        }))
     }
 
     async fn open(self: &Rc<Self>, world: &World, open: &Open) -> Result<Serving, NotServed> {
@@ -100,8 +119,12 @@ impl Process {
         let options = Options { commit_period, replicas_per_page: REPLICAS_PER_PAGE, ..Options::default() };
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);
         self.leaving.borrow().tell(volume, &gateway);
-        self.served.borrow_mut().insert(volume, Served { gateway: gateway.clone(), epoch });
-        world.attached(volume, Device::new(self.clone(), gateway, epoch), head);
+        let standby = self.standby.borrow_mut().remove(&volume);
+        let admission = standby.unwrap_or_else(|| self.admission(world, &name, open.want.tenure.id));
+        admission.open(Claimed { attachment: open.want.attachment, borrowed: open.want.borrowed });
+        let served = Served { gateway: gateway.clone(), epoch, admission: admission.clone() };
+        self.served.borrow_mut().insert(volume, served).iter().for_each(|old| old.admission.close());
+        world.attached(volume, Rc::new(Device { process: self.clone(), gateway, epoch, admission }), head);
         Ok(serving)
     }
 

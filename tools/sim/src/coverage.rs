@@ -34,6 +34,8 @@ pub const PLACES: &[&str] = &[
     "member lost while it owed writes",
     "merge was overwritten before it began",
     "meta servers went on with an older state",
+    "migration: a borrowed volume was read",
+    "migration: a standby got the volume",
     "newcomer joined a chunk",
     "node lost for ever",
     "open write sent again",
@@ -60,8 +62,10 @@ pub const PLACES: &[&str] = &[
     "takeover compared entries",
     "takeover listed below the commit point",
     "unreadable entry void at a takeover",
-    "volume rolled back",
+    "volume failed back",
+    "volume failed over",
     "volume restored from a backup",
+    "volume rolled back",
 ];
 
 /// What was not reached, if there were seeds enough.

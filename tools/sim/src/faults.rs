@@ -81,6 +81,8 @@ async fn one(world: &World, fault: Fault) {
         Fault::Snapshot => snapshots::strike(world).await,
         Fault::OldMeta => restore::strike(world),
         Fault::Recreate => recreate::strike(world).await,
+        Fault::Unattended => crate::failover::strike(world).await,
+        Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Restart => restart(world, &node),
         Fault::Checkpoint => {
             let process = node.process.borrow().clone();

@@ -5,8 +5,7 @@
 //! any new one: as with in-flight tracking. When the guest itself dies, they are forgotten, and mostly cancelled as its
 //! queues end: each takes effect before what comes later, or never will.
 
-use crate::gateway::SimGateway;
-use crate::process::Process;
+use crate::device::Device;
 use crate::snapshots::Snapshots;
 use crate::world::World;
 use bytes::Bytes;
@@ -39,30 +38,6 @@ const GHOST: u64 = 12;
 const EMPTYING: u64 = 4;
 /// Mean pause within a burst.
 const BURST_US: u64 = 300;
-
-/// What serves the guest.
-pub struct Device {
-    pub process: Rc<Process>,
-    pub gateway: SimGateway,
-    pub epoch: Epoch,
-}
-
-impl Device {
-    pub fn new(process: Rc<Process>, gateway: SimGateway, epoch: Epoch) -> Rc<Device> {
-        Rc::new(Device { process, gateway, epoch })
-    }
-
-    /// Whether every copy of the volume is up to date, as far as it knows.
-    pub fn is_whole(&self) -> bool {
-        let health = self.gateway.health();
-        !self.is_over() && health.degraded + health.waiting == 0
-    }
-
-    /// Whether it can do nothing any more.
-    fn is_over(&self) -> bool {
-        !self.process.rt.is_alive() || self.gateway.stopped().is_some()
-    }
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -315,6 +290,11 @@ impl Guest {
         let (guest, target, op, sent) = (self.clone(), device.clone(), op.clone(), self.0.world.rt().now());
         let cancelled = self.0.cancelled.listen();
         let run = async move {
+            match target.admit(guest.0.world.meta(), guest.0.volume, op.kind != Kind::Read).await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(why) => return guest.0.world.fail("migration", &format!("{}: {why}", guest.0.name)),
+            }
             // It takes its place in the order with the first poll.
             let begun = guest.begin(&target, &op);
             if until(cancelled, guest.make(&target, &op, begun)).await == Some(true) {

@@ -8,7 +8,7 @@ use crate::meta::MetaError;
 use crate::net::Link;
 use crate::world::World;
 use bytes::Bytes;
-use levee_core::control::{Controller, Leaving};
+use levee_core::control::{Admission, Controller, Leaving};
 use levee_core::ports::Runtime;
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
@@ -24,6 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use uuid::Uuid;
 
+pub type SimAdmission = Rc<Admission<TestRuntime>>;
 pub type SimShard = Shard<MemDisk, TestRuntime>;
 type SimService = ReplicaService<MemDisk, TestRuntime>;
 
@@ -47,6 +48,7 @@ pub struct SimDisk {
 pub struct Served {
     pub gateway: SimGateway,
     pub epoch: Epoch,
+    pub admission: SimAdmission,
 }
 
 pub struct Process {
@@ -60,6 +62,7 @@ pub struct Process {
     /// One per core; none until the meta server knows the process.
     pub(crate) services: RefCell<Vec<SimService>>,
     pub served: RefCell<BTreeMap<VolumeId, Served>>,
+    pub standby: RefCell<BTreeMap<VolumeId, SimAdmission>>,
     /// The links to it, on all of its cores.
     pub callers: RefCell<Callers<Rc<Link>>>,
     /// What it remembers of snapshots.
@@ -93,6 +96,7 @@ impl Process {
             shards: RefCell::default(),
             services: RefCell::default(),
             served: RefCell::default(),
+            standby: RefCell::default(),
             callers: RefCell::default(),
             shared: SharedBlocks::new(shared_cache),
             controller: RefCell::default(),
@@ -134,6 +138,7 @@ impl Process {
         self.shards.take();
         self.services.take();
         self.callers.take();
+        self.standby.take();
         self.served.take().values().for_each(|s| s.gateway.abandon());
     }
 

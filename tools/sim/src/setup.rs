@@ -60,6 +60,10 @@ pub enum Fault {
     OldMeta,
     /// A volume is deleted, and another gets its name.
     Recreate,
+    /// A node or the leader is in trouble, and volumes fail over without an operator.
+    Unattended,
+    /// A volume is migrated, or that is given up.
+    Migration,
 }
 
 const ALL: [Fault; 21] = [
@@ -261,6 +265,12 @@ fn late_faults(seed: u64) -> Vec<(Fault, u64)> {
     }
     if rng.one_in(8) {
         faults.push((Fault::Recreate, rng.spread(1, 8)));
+    }
+    if rng.one_in(6) {
+        faults.push((Fault::Unattended, rng.spread(6, 24)));
+    }
+    if rng.one_in(6) {
+        faults.push((Fault::Migration, rng.spread(6, 24)));
     }
     faults
 }

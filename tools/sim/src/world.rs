@@ -1,8 +1,9 @@
 //! The whole cluster: nodes and their disks, the network, the meta servers, the guests; and what has gone wrong so far.
 
 use crate::backups::Backups;
+use crate::device::Device;
 use crate::encryption;
-use crate::guest::{Device, Guest};
+use crate::guest::Guest;
 use crate::meta::Meta;
 use crate::net::Net;
 use crate::process::{Process, SimDisk};

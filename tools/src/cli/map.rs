@@ -1,5 +1,6 @@
 //! The grammar of `levee map` and `levee unmap`.
 
+use super::failover::PeerOptions;
 use super::transfer::Place;
 use crate::values;
 use clap::{Args, ValueEnum};
@@ -34,7 +35,7 @@ pub struct Map {
     /// Volume to map, or VOLUME@NAME of a snapshot
     #[arg(value_parser = values::attachable)]
     pub volume: String,
-    /// The kernel's driver for the device [default: the first that it has]
+    /// The kernel's driver for the device [default: the first that it has; before Linux 6.16, nbd comes first]
     #[arg(long, value_enum, env = "LEVEE_MAP_BACKEND")]
     pub backend: Option<Driver>,
     /// Refuse all writes
@@ -45,6 +46,8 @@ pub struct Map {
     pub foreground: bool,
     #[command(flatten)]
     pub place: Place,
+    #[command(flatten)]
+    pub peers: PeerOptions,
 }
 
 impl Map {

@@ -1,5 +1,6 @@
 //! The grammar of `levee nbd`.
 
+use super::failover::PeerOptions;
 use super::transfer::Place;
 use crate::limits::MAX_NBD_CONNECTIONS;
 use crate::values;
@@ -33,10 +34,15 @@ pub struct Nbd {
     /// Refuse all writes
     #[arg(long)]
     pub read_only: bool,
+    /// Let clients enlarge volumes, as far as quotas allow
+    #[arg(long, conflicts_with = "read_only")]
+    pub allow_resize: bool,
     /// Most connections at a time; each can hold 32 MiB of requests
     #[arg(long, value_name = "N", default_value_t = 64)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_NBD_CONNECTIONS)))]
     pub max_connections: u16,
     #[command(flatten)]
     pub place: Place,
+    #[command(flatten)]
+    pub peers: PeerOptions,
 }

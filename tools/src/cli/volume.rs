@@ -138,6 +138,8 @@ Examples:
         #[arg(long)]
         id: Option<u64>,
     },
+    /// Choose which nodes take over a volume when its node is down
+    Failover(super::failover::Failover),
     /// Protect a volume or an image from deletion
     #[command(after_help = "\
 A protected volume cannot be deleted, shrunk, rolled back, or overwritten by an import. Its guest can still write to it.
@@ -243,6 +245,8 @@ Example:
 A snapshot is attached as VOLUME@NAME, read-only, whether its volume is in use or not. It cannot be deleted while it \
 is attached.
 
+With --node, a volume is taken from a node that is down. A guest that still runs there loses it for good.
+
 Examples:
   levee volume attach vm1
   levee volume attach vm1 --node node-2 --timeout 1m
@@ -271,6 +275,8 @@ Examples:
         #[arg(long)]
         force: bool,
     },
+    /// Prepare, cancel or finish the live migration of an attached volume to another node
+    Migrate(super::migrate::Migrate),
     /// Import a disk image file into a volume; the volume must be detached
     #[command(after_help = "\
 Run this on a machine with a storage daemon: the volume is attached there during the import. Zeros in the file take \
@@ -379,6 +385,9 @@ pub struct Create {
     /// First number
     #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "count")]
     pub first: u32,
+    /// Who takes over when its node is down: any, none, or nodes, zones and racks, separated by commas [default: none]
+    #[arg(long, value_name = "any|GROUP|none")]
+    pub failover: Option<String>,
     #[command(flatten)]
     pub marks: super::Marks,
 }
@@ -390,6 +399,7 @@ impl Create {
             volume_type: self.volume_type.clone(),
             labels: self.marks.labels(),
             protected: self.marks.protect,
+            failover: self.failover.clone(),
         }
     }
 }

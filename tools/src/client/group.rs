@@ -82,6 +82,11 @@ impl MetaClient {
         survey
     }
 
+    /// Makes the next request look for a server that answers.
+    pub fn forget_server(&self) {
+        self.preferred.set(None);
+    }
+
     /// Which server the first request goes to: of several the first one that answers and knows a leader.
     pub(super) async fn first_to_ask(&self) -> usize {
         if let Some(known) = self.preferred.get() {

@@ -1,26 +1,33 @@
 //! Uses a volume on this host for an unlimited time, as a guest does. It is left attached or detached, as it was found.
 
 use super::attach::{Unserved, wait_served};
+use super::follow::Follower;
+use super::migrate::wait_listening;
 use super::redundancy;
-use super::temporary_attach::node_here;
+use super::temporary_attach::{is_here, node_here};
 use crate::cli::Place;
 use crate::client::{MetaClient, wait_for};
-use crate::limits::{DETACH_PATIENCE, HOLD_PATIENCE};
+use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
 use anyhow::{Context, Result};
 use indicatif::ProgressBar;
 use levee_export::Disk;
-use levee_proto::api::{AttachVolume, ProblemKind, VolumeInfo};
+use levee_proto::api::{AttachVolume, MigrationSide, ProblemKind, VolumeInfo};
 
 pub struct Held {
     pub disk: Disk,
-    /// The attachment that was made for this, if any.
+    /// Has to run for as long as the disk is used.
+    pub follower: Follower,
+    /// The tenure of the attachment that was made for this, if any.
     pub attachment: Option<u64>,
 }
 
 pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place) -> Result<Held> {
+    if let Some(held) = hold_incoming(meta, name, read_only, place).await? {
+        return Ok(held);
+    }
     let mut volume = unused(meta, name).await?;
     let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
-    if redundancy::user(&volume).is_none() {
+    if redundancy::user(&volume).is_none_or(|user| user.home.is_some()) {
         let node = match &place.node {
             Some(node) => node.clone(),
             None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --node")?,
@@ -34,25 +41,50 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
             // If the daemon has just restarted, a guest may be about to reconnect. It must get there first.
             tokio::time::sleep(HOLD_PATIENCE).await;
         }
-        Disk::connect(served.socket.into(), read_only || served.read_only).await.with_context(|| {
-            format!("cannot use volume '{name}' on {}, which must run on this host and have no other user", served.node)
-        })
+        Disk::connect(served.socket.into(), read_only || served.read_only)
+            .await
+            .with_context(|| cannot_use(name, &served.node))
     };
     let disk = connect.await;
     if disk.is_err() {
         // The first error is the one to tell.
         let _ = release(meta, name, attachment).await;
     }
-    Ok(Held { disk: disk?, attachment })
+    let disk = disk?;
+    Ok(Held { follower: Follower::new(disk.clone(), volume), disk, attachment })
 }
 
-/// Ends that attachment, but none that somebody has made since.
+/// Connects to the target of the volume's migration, if that is this place.
+async fn hold_incoming(meta: &MetaClient, name: &str, read_only: bool, place: &Place) -> Result<Option<Held>> {
+    let mut volume = meta.volume(name).await?;
+    let (Some(pending), Some(user)) = (&volume.migration, &mut volume.attachment) else { return Ok(None) };
+    let target = meta.nodes().await?.into_iter().find(|node| node.name == pending.target);
+    let target = target.filter(|node| place.node.as_ref().map_or_else(|| is_here(node), |named| *named == node.name));
+    let Some(target) = target else { return Ok(None) };
+    let socket = wait_listening(meta, name, &target.name, place.timeout).await?;
+    let disk = Disk::connect(socket.into(), read_only).await.with_context(|| cannot_use(name, &target.name))?;
+    let attachment = Some(pending.id);
+    // The follower starts from the attachment that the target is going to have.
+    (user.node, user.continues) = (target.id, attachment);
+    Ok(Some(Held { follower: Follower::new(disk.clone(), volume), disk, attachment }))
+}
+
+fn cannot_use(name: &str, node: &str) -> String {
+    format!("cannot use volume '{name}' on {node}, which must run on this host and have no other user")
+}
+
+/// Ends that attachment, but none that somebody has made since. The source of a migration leaves it to the target.
 pub async fn release(meta: &MetaClient, name: &str, attachment: Option<u64>) -> Result<()> {
     if attachment.is_none() {
         return Ok(());
     }
     let detached = match meta.volume(name).await {
-        Ok(volume) if attachment_of(&volume) == attachment => meta.detach_unused(name, DETACH_PATIENCE).await.map(drop),
+        Ok(VolumeInfo { migration: Some(pending), .. }) if Some(pending.source_tenure) == attachment => {
+            meta.end_migration(name, MigrationSide::Target, Some(pending.id)).await.map(drop)
+        }
+        Ok(volume) if volume.migration.is_none() && attachment_of(&volume) == attachment => {
+            meta.detach_unused(name, DETACH_PATIENCE).await.map(drop)
+        }
         Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
         _ => Ok(()),
     };
@@ -65,11 +97,13 @@ pub fn notify_ready() -> Result<()> {
 }
 
 fn attachment_of(volume: &VolumeInfo) -> Option<u64> {
-    redundancy::user(volume).map(|user| user.attachment)
+    redundancy::user(volume).map(|user| user.tenure())
 }
 
 async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
-    let found = wait_for(HOLD_PATIENCE, async || {
+    // Its user may have died with its node a moment ago.
+    let patience = if meta.volume(name).await?.failover.is_some() { FAILOVER_PATIENCE } else { HOLD_PATIENCE };
+    let found = wait_for(patience, async || {
         let volume = meta.volume(name).await?;
         let report = redundancy::user(&volume).and_then(|user| user.report.as_ref());
         let is_used = volume.job.is_some() || report.is_some_and(|report| report.front_end.connected);

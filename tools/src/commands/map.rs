@@ -1,5 +1,6 @@
 //! `levee map`, `unmap` and `mapped`: volumes as block devices of this host, each served by a process of its own.
 
+use super::follow::Migrated;
 use super::hold::{Held, hold, notify_ready, release};
 use super::map_record::{self as records, Claim, Record};
 use crate::cli::{Global, Map, Unmap};
@@ -16,6 +17,7 @@ use levee_proto::api::Scope;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
+use std::cell::Cell;
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -73,6 +75,7 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
 async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<()> {
     let (meta, cluster) = (cluster::connect(global)?, Target::find(global)?.urls);
     let backend = Backend::choose(args.backend.map(|driver| driver.backend()))?;
+    let peers = args.peers.load()?;
     let mut signals = Signals::install()?;
     // This process must not keep a file system busy.
     std::env::set_current_dir("/")?;
@@ -82,8 +85,19 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
         wait_unused(name, &dead.device).await?;
     }
     let inherited = claim.clear()?.filter(|dead| dead.cluster == cluster).and_then(|dead| dead.attachment);
-    let Held { mut disk, attachment } = hold(&meta, &args.volume, args.read_only, &args.place).await?;
+    let Held { mut disk, follower, attachment } = hold(&meta, &args.volume, args.read_only, &args.place).await?;
     let attachment = attachment.or(inherited);
+    let (has_migrated, stale) = (Cell::new(false), disk.clone());
+    let follow = async {
+        let lost = follower.run(&meta, peers.as_ref()).await;
+        if !lost.is::<Migrated>() {
+            return lost;
+        }
+        // The device stays until it is unmapped, which is the last step of a migration.
+        has_migrated.set(true);
+        stale.close().await;
+        std::future::pending().await
+    };
     let served = async {
         let device = Device::create(backend, &disk, records::file(name, "disk"))?;
         let record = Record { device: device.clone(), read_only: disk.is_read_only(), attachment, cluster };
@@ -92,11 +106,18 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
         mapping.announce(out)?;
         notify_ready()?;
         tokio::select! {
-            () = follow_size(&mut disk, &device) => bail!("the device of '{name}' has failed: map it again"),
-            () = signals.next() => flush(&device.path()).await,
+            () = follow_size(&mut disk, &device) => {
+                ensure!(has_migrated.get(), "the device of '{name}' has failed: map it again");
+                signals.next().await;
+                Ok(())
+            }
+            () = signals.next() => flush(&device.path()).await.or_else(|e| has_migrated.get().then_some(()).ok_or(e)),
         }
     };
-    let served = served.await;
+    let served = tokio::select! {
+        served = served => served,
+        lost = follow => Err(lost),
+    };
     // From here on requests fail, so that removing the device cannot wait for an unreachable daemon.
     disk.close().await;
     let removed = claim.clear();

@@ -83,6 +83,7 @@ impl<'a> Claim<'a> {
     pub fn publish(&mut self, record: Record) -> Result<()> {
         let (record, link) = (self.record.insert(record), link(self.name));
         std::os::unix::fs::symlink(record.device.path(), &link).with_context(|| format!("cannot create {link}"))?;
+        record.device.announce();
         self.file.write_all_at(&serde_json::to_vec(record)?, 0).with_context(|| format!("cannot write to {RECORDS}"))
     }
 
@@ -93,6 +94,7 @@ impl<'a> Claim<'a> {
             removed => removed.with_context(|| format!("cannot remove {}", link(self.name)))?,
         }
         if let Some(record) = &self.record {
+            record.device.announce();
             record.device.remove()?;
         }
         self.file.set_len(0)?;

@@ -1,4 +1,4 @@
-//! `label`, `protect`, `unprotect` and `rename`, of volumes and of snapshots (`VOLUME@NAME`).
+//! `label`, `protect`, `unprotect`, `failover` and `rename`, of volumes and of snapshots (`VOLUME@NAME`).
 
 use crate::client::MetaClient;
 use crate::output::Output;
@@ -32,6 +32,11 @@ pub async fn protect(meta: &MetaClient, name: &str, protected: bool, out: &Outpu
     let request = UpdateVolume { protected: Some(protected), ..UpdateVolume::default() };
     let state = if protected { "on" } else { "off" };
     update(meta, name, &request, |what, _| format!("Deletion protection of {what} {name} is {state}."), out).await
+}
+
+pub async fn failover(meta: &MetaClient, name: &str, policy: &str, out: &Output) -> anyhow::Result<()> {
+    let request = UpdateVolume { failover: Some(policy.into()), ..UpdateVolume::default() };
+    update(meta, name, &request, |what, _| format!("The failover policy of {what} {name} is '{policy}'."), out).await
 }
 
 async fn update(

@@ -12,6 +12,7 @@ mod diff_stream;
 mod disk;
 mod doctor;
 mod events;
+mod follow;
 mod forecast;
 mod gateway;
 mod group;
@@ -20,6 +21,8 @@ mod image;
 mod job;
 mod key;
 mod latency;
+mod libvirt;
+mod libvirt_hook;
 mod lists;
 mod login;
 mod loss;
@@ -28,6 +31,7 @@ mod map;
 mod map_record;
 mod marks;
 mod meta;
+mod migrate;
 mod nbd;
 mod node;
 mod placement;
@@ -114,6 +118,7 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Unmap(args) => map::unmap(args, global, out).await,
         Command::Mapped => map::mapped(out),
         Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
+        Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
 }
@@ -223,6 +228,7 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         }
         Volume::Undelete { name, id, new_name } => trash::undelete(&meta, name, *id, new_name.clone(), out).await,
         Volume::Purge { names, id } => trash::purge(&meta, names, *id, out).await,
+        Volume::Failover(args) => marks::failover(&meta, &args.name, &args.policy, out).await,
         Volume::Protect { name } => marks::protect(&meta, name, true, out).await,
         Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
         Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,
@@ -236,6 +242,7 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
             attach::attach(&meta, name, node.as_deref(), *timeout, out).await
         }
         Volume::Detach { name, force } => volume::detach(&meta, name, *force, out).await,
+        Volume::Migrate(args) => migrate::migrate(&meta, args, out).await,
         Volume::Import { source, volume, overwrite, place } => {
             transfer::import(&meta, source, volume, *overwrite, place, out).await
         }

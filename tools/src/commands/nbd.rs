@@ -1,5 +1,6 @@
 //! `levee nbd`: exports volumes and snapshots. Clients can reach no more than the token of this command can.
 
+use super::follow::{PIN, connect_pinned};
 use super::hold::{Held, hold, notify_ready, release};
 use super::{diff, gateway};
 use crate::cli::Nbd;
@@ -9,15 +10,20 @@ use crate::signals::Signals;
 use crate::values;
 use anyhow::{Context, Result, bail, ensure};
 use indicatif::ProgressBar;
-use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Opened};
-use levee_proto::api::{DiffVolume, SnapshotName};
+use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
+use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName};
+use std::future::pending;
 use std::ops::Range;
 use std::rc::Rc;
+
+/// How the cluster refuses a size.
+const TOO_LARGE: [ProblemKind; 3] = [ProblemKind::Invalid, ProblemKind::NoSpace, ProblemKind::OverQuota];
 
 pub async fn serve(meta: MetaClient, args: &Nbd, out: &Output) -> Result<()> {
     let mut signals = Signals::install()?;
     // A wrong token or name is told now, and not to the first client.
     meta.nodes().await?;
+    let peers = args.peers.load()?;
     let mut args = args.clone();
     for name in &mut args.names {
         *name = meta.volume(name).await?.name;
@@ -31,7 +37,7 @@ pub async fn serve(meta: MetaClient, args: &Nbd, out: &Output) -> Result<()> {
     out.result(&serde_json::json!({ "address": address }), || format!("Serving NBD on {address}."))?;
     notify_ready()?;
     let max_clients = args.max_connections.into();
-    let volumes = Volumes { meta, args, comparing: tokio::sync::Mutex::new(()) };
+    let volumes = Volumes { meta, args, peers, comparing: tokio::sync::Mutex::new(()) };
     nbd::serve(listener, Rc::new(volumes), max_clients, signals.next()).await;
     Ok(())
 }
@@ -39,11 +45,18 @@ pub async fn serve(meta: MetaClient, args: &Nbd, out: &Output) -> Result<()> {
 struct Volumes {
     meta: MetaClient,
     args: Nbd,
+    peers: Option<Peers>,
     /// A comparison of snapshots may attach and detach their volume, which would disturb another one.
     comparing: tokio::sync::Mutex<()>,
 }
 
 impl Volumes {
+    /// Block status is kept until the next write, and those of a migration's other host would go unnoticed.
+    async fn check_sole_writer(&self, name: &str) -> Result<()> {
+        ensure!(self.meta.volume(name).await?.migration.is_none(), "it is being migrated");
+        Ok(())
+    }
+
     fn exports(&self, name: &str) -> bool {
         let names = &self.args.names;
         names.is_empty() || names.iter().any(|allowed| allowed == name || allowed == volume_of(name))
@@ -52,6 +65,10 @@ impl Volumes {
 
 fn volume_of(name: &str) -> &str {
     name.split_once('@').map_or(name, |(volume, _)| volume)
+}
+
+fn marks(part: Range<u64>, ranges: &[ByteRange]) -> Marks {
+    Marks { part, ranges: ranges.iter().map(|range| range.offset..range.offset.saturating_add(range.length)).collect() }
 }
 
 impl Catalog for Volumes {
@@ -66,50 +83,78 @@ impl Catalog for Volumes {
 
     fn describe<'a>(&'a self, name: &'a str) -> Answer<'a, Description> {
         Box::pin(async move {
+            if let Some((volume, attachment)) = name.split_once(PIN) {
+                let (found, attachment) = (self.describe(volume).await?, attachment.parse::<u64>()?);
+                return Ok(Description { name: format!("{}{PIN}{attachment}", found.name), resizable: false, ..found });
+            }
             // The name becomes a part of URLs.
             let is_exported = values::attachable(name).is_ok() && self.exports(name);
             ensure!(is_exported, "there is no such export: `nbdinfo --list` shows their names");
             let volume = self.meta.volume(name).await?;
-            Ok(Description { name: volume.name, size: volume.size, read_only: volume.read_only || self.args.read_only })
+            let read_only = volume.read_only || self.args.read_only;
+            let resizable = self.args.allow_resize && !read_only;
+            Ok(Description { name: volume.name, size: volume.size, read_only, resizable })
         })
     }
 
     fn open<'a>(&'a self, name: &'a str) -> Answer<'a, Opened<'a>> {
         Box::pin(async move {
-            let Held { disk, attachment } = hold(&self.meta, name, self.args.read_only, &self.args.place).await?;
+            let (meta, read_only) = (&self.meta, self.args.read_only);
+            let (disk, follow, attachment): (_, Answer<'_, _>, _) = match name.split_once(PIN) {
+                Some((name, pin)) => (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None),
+                None => {
+                    let Held { disk, follower, attachment } = hold(meta, name, read_only, &self.args.place).await?;
+                    (disk, Box::pin(async move { Err(follower.run(meta, self.peers.as_ref()).await) }), attachment)
+                }
+            };
             let closed = disk.clone();
             let release = Box::pin(async move {
                 closed.close().await;
                 release(&self.meta, name, attachment).await
             });
-            Ok(Opened { disk, release })
+            Ok(Opened { disk, follow, release })
         })
     }
 
     fn snapshots<'a>(&'a self, name: &'a str) -> Answer<'a, Vec<String>> {
         Box::pin(async move {
+            ensure!(!name.contains(PIN), "an export for another host has no block status");
             let volume = volume_of(name);
             let names = self.meta.snapshots(Some(volume)).await?.into_iter().map(|snapshot| snapshot.name);
             Ok(names.filter(|snapshot| self.exports(&format!("{volume}@{snapshot}"))).collect())
         })
     }
 
-    fn differences<'a>(&'a self, name: &'a str, snapshot: Option<&'a str>) -> Answer<'a, Vec<Range<u64>>> {
+    fn data<'a>(&'a self, name: &'a str, offset: u64) -> Answer<'a, Marks> {
         Box::pin(async move {
+            self.check_sole_writer(name).await?;
+            let gateway = gateway::find(&self.meta, name).await?;
+            let map = gateway.client.data_map(name, offset).await?;
+            Ok(marks(offset..map.end, &map.ranges))
+        })
+    }
+
+    fn differences<'a>(&'a self, name: &'a str, snapshot: &'a str) -> Answer<'a, Marks> {
+        Box::pin(async move {
+            self.check_sole_writer(name).await?;
             let (meta, volume) = (&self.meta, volume_of(name));
-            let ranges = match snapshot {
-                None => diff::ranges(&gateway::find(meta, name).await?, name, &diff::EVERYTHING).await?,
-                Some(snapshot) => {
-                    let from =
-                        meta.snapshot(&SnapshotName { volume: volume.into(), snapshot: snapshot.into() }).await?;
-                    let to = diff::version(meta, &values::moment(name).map_err(anyhow::Error::msg)?).await?;
-                    let (what, bar) = (DiffVolume { from: from.version, to }, ProgressBar::hidden());
-                    let compare = async |gateway| diff::ranges(&gateway, volume, &what).await;
-                    let _turn = self.comparing.lock().await;
-                    gateway::at_gateway(meta, volume, self.args.place.timeout, &bar, compare).await?.0
-                }
-            };
-            Ok(ranges.into_iter().map(|range| range.offset..range.offset.saturating_add(range.length)).collect())
+            let from = meta.snapshot(&SnapshotName { volume: volume.into(), snapshot: snapshot.into() }).await?;
+            let to = diff::version(meta, &values::moment(name).map_err(anyhow::Error::msg)?).await?;
+            let (what, bar) = (DiffVolume { from: from.version, to }, ProgressBar::hidden());
+            let compare = async |gateway| diff::ranges(&gateway, volume, &what).await;
+            let _turn = self.comparing.lock().await;
+            let (ranges, _) = gateway::at_gateway(meta, volume, self.args.place.timeout, &bar, compare).await?;
+            Ok(marks(0..u64::MAX, &ranges))
+        })
+    }
+
+    fn enlarge<'a>(&'a self, name: &'a str, size: u64) -> Answer<'a, bool> {
+        Box::pin(async move {
+            match self.meta.resize(name, &ResizeVolume { size, allow_shrink: false }).await {
+                Ok(_) => Ok(true),
+                Err(error) if TOO_LARGE.into_iter().any(|kind| error.is(kind)) => Ok(false),
+                Err(error) => Err(error.into()),
+            }
         })
     }
 }

@@ -1,6 +1,6 @@
-//! `levee qemu`: the QEMU command that uses a volume attached on this machine.
+//! `levee qemu`: the QEMU command, or the XML for libvirt, that uses a volume attached on this machine.
 
-use super::{qemu_probe, redundancy};
+use super::{libvirt, qemu_probe, redundancy};
 use crate::cli::Qemu;
 use crate::client::MetaClient;
 use crate::errors::Found;
@@ -33,6 +33,10 @@ struct Report<'a> {
 pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let volume = meta.volume(&args.volume).await?;
     let (node, socket) = served_here(&volume)?;
+    if let Some(xml) = libvirt_xml(args, &volume.name, socket).await {
+        let report = serde_json::json!({ "volume": args.volume, "node": node, "socket": socket, "xml": xml });
+        return out.result(&report, || xml.clone());
+    }
     let command =
         command_line(args, socket, qemu_probe::kvm_is_usable(&args.qemu).await, qemu_probe::version(&args.qemu));
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
@@ -68,9 +72,22 @@ fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
     Ok((node, socket))
 }
 
+fn queues(args: &Qemu) -> u16 {
+    args.queues.unwrap_or(args.cpus.min(MOST_DEFAULT_QUEUES))
+}
+
+/// `None` if a command line is wanted.
+async fn libvirt_xml(args: &Qemu, name: &str, socket: &str) -> Option<String> {
+    let disk = |target: &str| libvirt::disk(socket, target, queues(args));
+    if !args.libvirt {
+        return args.libvirt_disk.as_deref().map(disk);
+    }
+    Some(libvirt::domain(name, args, qemu_probe::kvm_is_usable(&args.qemu).await, &disk("vda")))
+}
+
 fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)>) -> Vec<OsString> {
     let (accelerator, cpu) = if kvm { ("kvm", "host") } else { ("tcg", "max") };
-    let queues = args.queues.unwrap_or(args.cpus.min(MOST_DEFAULT_QUEUES));
+    let queues = queues(args);
     let reconnect = match version {
         Some(version) if version < FIRST_WITH_RECONNECT_MS => "reconnect=1",
         _ => "reconnect-ms=100",
@@ -131,6 +148,8 @@ mod tests {
         Qemu {
             volume: "vm1".into(),
             run: false,
+            libvirt: false,
+            libvirt_disk: None,
             memory: 2 << 30,
             cpus: 8,
             queues: None,

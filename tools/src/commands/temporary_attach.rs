@@ -184,8 +184,12 @@ pub async fn node_here(meta: &MetaClient) -> anyhow::Result<Option<String>> {
 }
 
 /// Whether a node runs on this machine: only here can its address be listened at.
-fn is_here(node: &NodeInfo) -> bool {
-    let host = reqwest::Url::parse(&node.admin_url).ok().and_then(|url| url.host_str().map(String::from));
-    let address = host.and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
+pub fn is_here(node: &NodeInfo) -> bool {
+    let address = host_of(node).and_then(|host| host.parse::<IpAddr>().ok());
     node.state == NodeState::Up && address.is_some_and(|address| TcpListener::bind((address, 0)).is_ok())
+}
+
+/// The address or name of a node's host.
+pub fn host_of(node: &NodeInfo) -> Option<String> {
+    Some(reqwest::Url::parse(&node.admin_url).ok()?.host_str()?.trim_matches(['[', ']']).into())
 }

@@ -186,13 +186,16 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     lines.extend(volume.protected.then(|| "Protection  cannot be deleted".into()));
     lines.extend(volume.encryption.map(|_| "Encryption  AES-256-XTS".into()));
     lines.extend(qos::lines(volume));
+    lines.extend(volume.migration.iter().map(|it| format!("Migration   from {} to {}", it.source, it.target)));
+    lines.extend(volume.failover.iter().map(|policy| format!("Failover    {policy}")));
     lines.push(format!("State       {}", volume.status));
     if !snapshots.is_empty() {
         lines.push(snapshot_line(snapshots));
     }
     let Some(attachment) = &volume.attachment else { return lines.join("\n") };
     if !attachment.repair {
-        lines.push(format!("Node        {}", attachment.node_name));
+        let home = attachment.home.as_ref().map(|home| format!(", failed over from {home}; it returns if unused"));
+        lines.push(format!("Node        {}{}", attachment.node_name, home.unwrap_or_default()));
     }
     if let Some(report) = &attachment.report {
         if !volume.read_only {

@@ -95,6 +95,9 @@ pub struct ClusterFile {
     /// Absolute paths outside the directory that nodes may format.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow_format: Vec<PathBuf>,
+    /// Who may connect to the volumes' sockets; absent: the user who starts the nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub socket_owner: Option<String>,
     /// The programs that were started last.
     #[serde(default)]
     pub binaries: Option<Binaries>,
@@ -169,6 +172,7 @@ impl ClusterFile {
             secured: false,
             trusted_network: false,
             allow_format: Vec::new(),
+            socket_owner: None,
             binaries: None,
         };
         file.metas = (1..=shape.metas)

@@ -184,6 +184,7 @@ fn node_daemon(node: &Node, file: &ClusterFile, binaries: &Binaries, layout: &La
     for path in [&layout.root].into_iter().chain(&file.allow_format) {
         args.extend(["--allow-format".into(), path.into()]);
     }
+    args.extend(file.socket_owner.iter().flat_map(|user| ["--socket-owner".into(), user.into()]));
     args.extend(file.trusted_network.then(|| "--trusted-network".into()));
     Daemon {
         name: node.name.clone(),

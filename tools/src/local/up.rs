@@ -99,6 +99,7 @@ struct Plan {
 async fn make_plan(args: &Up, layout: &Layout) -> anyhow::Result<Plan> {
     let mut file = plan::cluster(args, ClusterFile::load(layout)?)?;
     file.repair_after = args.repair_after.or(file.repair_after);
+    file.socket_owner = args.socket_owner.clone().or(file.socket_owner.take());
     file.trusted_network = args.trusted_network.unwrap_or(file.trusted_network);
     if !args.allow_format.is_empty() {
         file.allow_format = args.allow_format.iter().map(std::path::absolute).collect::<Result<_, _>>()?;

@@ -76,6 +76,7 @@ pub struct FrontEnd {
     /// Polls until the daemon's own messages are looked at next, however busy the queues are.
     until_notices: u32,
     bell: Option<Arc<EventFd>>,
+    may_reconnect: bool,
 }
 
 impl FrontEnd {
@@ -115,12 +116,18 @@ impl FrontEnd {
             reconnects: Vec::new(),
             until_notices: NOTICES_EVERY,
             bell: None,
+            may_reconnect: true,
         })
     }
 
     /// Lets other threads end the wait of [`FrontEnd::poll`] by writing to `bell`.
     pub fn wake_on(&mut self, bell: Arc<EventFd>) {
         self.bell = Some(bell);
+    }
+
+    /// Makes the loss of the daemon an error, so that no later gateway sees the requests in flight.
+    pub fn forbid_reconnects(&mut self) {
+        self.may_reconnect = false;
     }
 
     /// What the device last said about itself; its capacity may grow while it is in use.
@@ -306,6 +313,7 @@ impl FrontEnd {
     }
 
     fn try_connect(&mut self, timeout: Duration) -> Result<()> {
+        ensure!(self.may_reconnect, "the daemon has closed the connection");
         let pause = self.next_attempt.saturating_duration_since(Instant::now());
         if !pause.is_zero() {
             std::thread::sleep(pause.min(timeout));

@@ -6,6 +6,7 @@ mod full_disk;
 mod hostile_front_end;
 mod hostile_guest;
 mod inflight;
+mod migration;
 mod qemu;
 mod read_only;
 mod resize;

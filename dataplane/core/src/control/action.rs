@@ -2,7 +2,7 @@
 
 use crate::gateway::{self, Cluster, Gateway};
 use crate::ports::Runtime;
-use levee_proto::api::{AttachIntent, DiskState, OpenVolume, OpenedVolume, PeerInfo, VolumeEra};
+use levee_proto::api::{AttachIntent, DiskState, OpenVolume, OpenedVolume, PeerInfo, StandbyIntent, VolumeEra};
 use levee_proto::{DiskId, Epoch, NodeId, ReplicaId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -18,12 +18,14 @@ pub enum Action {
     SetEras(Vec<VolumeEra>),
     /// Tell every gateway, also those that are opened later, which replicas have to be moved.
     SetLeaving(Leaving),
-    /// Stop serving a volume: answer what is in flight, and end its gateway.
+    /// Stop serving a volume: answer what is in flight, and end its gateway. Also ends a standby.
     Close(VolumeId),
     /// Report to the meta servers what the disks hold, for this generation of their state.
     ReportInventory { generation: u64 },
     /// Have the meta servers give a new epoch for a volume, and serve it.
     Open(Open),
+    /// Listen at the socket of a migrating volume without serving it. A later [`Action::Open`] keeps the socket.
+    StandBy(StandbyIntent),
     /// Fetch the versions of a volume that is served, and pass them on to its gateway.
     FollowVersions(AttachIntent),
 }

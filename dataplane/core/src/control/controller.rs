@@ -1,7 +1,9 @@
 //! The difference between what should be and what is.
 
 use super::{Action, Leaving, NotServed, Open, Outcome, Serving};
-use levee_proto::api::{AttachIntent, EvacuateDisk, Intent, MAX_PAGE, PeerInfo, ReplicaRef, StateMark, VolumeEra};
+use levee_proto::api::{
+    AttachIntent, EvacuateDisk, Intent, MAX_PAGE, PeerInfo, ReplicaRef, StandbyIntent, StateMark, Tenure, VolumeEra,
+};
 use levee_proto::{Epoch, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +26,7 @@ struct Wanted {
     revision: u64,
     state: StateMark,
     volumes: BTreeMap<VolumeId, AttachIntent>,
+    standby: BTreeMap<VolumeId, StandbyIntent>,
     peers: Vec<PeerInfo>,
     peers_mark: u64,
     eras: Vec<VolumeEra>,
@@ -45,6 +48,7 @@ struct Actual {
     registered: u64,
     reported: u64,
     served: BTreeMap<VolumeId, Serving>,
+    standby: BTreeMap<VolumeId, Tenure>,
     not_served: BTreeMap<VolumeId, NotServed>,
     /// Replicas that are gone and that the meta servers still count.
     deleted: BTreeSet<ReplicaRef>,
@@ -75,6 +79,7 @@ impl Controller {
             revision: intent.revision,
             state: intent.state,
             volumes: intent.attach.into_iter().map(|want| (want.volume, want)).collect(),
+            standby: intent.standby.into_iter().map(|want| (want.volume, want)).collect(),
             peers,
             peers_mark: intent.peers_mark,
             eras: intent.eras,
@@ -116,7 +121,12 @@ impl Controller {
             wanted.volumes.get(volume).is_none_or(|want| want.attachment != serving.attachment)
         };
         let over = actual.served.iter().filter(|(volume, serving)| is_over(volume, serving));
-        let closes = over.map(|(volume, _)| Action::Close(*volume));
+        let tenure_of = |volume: &VolumeId| {
+            let standby = wanted.standby.get(volume).map(|want| want.tenure);
+            standby.or(wanted.volumes.get(volume).map(|want| want.tenure))
+        };
+        let dismissed = actual.standby.iter().filter(|(volume, tenure)| tenure_of(volume) != Some(**tenure));
+        let closes = over.map(|(volume, _)| *volume).chain(dismissed.map(|(volume, _)| *volume)).map(Action::Close);
         peers.into_iter().chain(eras).chain(leaving).chain(closes).collect()
     }
 
@@ -138,7 +148,9 @@ impl Controller {
 
     fn openings(&self) -> Vec<Action> {
         let left = self.wanted.volumes.values().filter(|want| !self.pass.failed.contains(&want.volume));
-        left.filter_map(|want| self.next_of(want)).take(VOLUMES_AT_A_TIME).collect()
+        let is_due = |volume| !self.pass.failed.contains(volume) && !self.actual.standby.contains_key(volume);
+        let standby = self.wanted.standby.values().filter(|want| is_due(&want.volume)).cloned().map(Action::StandBy);
+        left.filter_map(|want| self.next_of(want)).chain(standby).take(VOLUMES_AT_A_TIME).collect()
     }
 
     fn next_of(&self, want: &AttachIntent) -> Option<Action> {
@@ -159,10 +171,16 @@ impl Controller {
             (Action::SetPeers(peers), Outcome::Done) => actual.peers = peers,
             (Action::SetEras(eras), Outcome::Done) => actual.eras = eras,
             (Action::SetLeaving(leaving), Outcome::Done) => actual.leaving = leaving,
-            (Action::Close(volume), Outcome::Done) => drop(actual.served.remove(&volume)),
+            (Action::Close(volume), Outcome::Done) => {
+                actual.served.remove(&volume);
+                actual.standby.remove(&volume);
+            }
+            (Action::StandBy(want), Outcome::Done) => drop(actual.standby.insert(want.volume, want.tenure)),
+            (Action::StandBy(want), _) => drop(self.pass.failed.insert(want.volume)),
             (Action::Register, Outcome::Done) if !is_outdated => actual.registered = generation,
             (Action::ReportInventory { generation }, Outcome::Done) => actual.reported = generation,
             (Action::Open(open), Outcome::Serving(serving)) => {
+                actual.standby.remove(&open.want.volume);
                 actual.not_served.remove(&open.want.volume);
                 actual.served.insert(open.want.volume, serving);
             }

@@ -13,6 +13,7 @@
 //! intent that wants it to be served is not fulfilled. It is tried again until it works or is not wanted any more.
 
 mod action;
+mod admission;
 mod controller;
 mod inventory;
 mod refusal;
@@ -20,6 +21,7 @@ mod refusal;
 mod tests;
 
 pub use action::{Action, Leaving, NotServed, Open, Outcome, Serving};
+pub use admission::Admission;
 pub use controller::Controller;
 pub use inventory::Holdings;
 pub use refusal::refusal;

@@ -10,7 +10,15 @@ const VOLUME: VolumeId = VolumeId(7);
 
 fn want(volume: u64, attachment: u64, versions: u64) -> AttachIntent {
     let name = format!("v{volume}");
-    AttachIntent { volume: VolumeId(volume), name, attachment, repair: false, versions }
+    AttachIntent {
+        volume: VolumeId(volume),
+        name,
+        attachment,
+        repair: false,
+        versions,
+        tenure: Default::default(),
+        borrowed: false,
+    }
 }
 
 fn intent(revision: u64, attach: Vec<AttachIntent>) -> Intent {
@@ -45,6 +53,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         restore: None,
         encryption: None,
         versions,
+        seizures: None,
         read_only: false,
     }
 }

@@ -42,7 +42,9 @@ use crate::sync::timeout;
 use bytes::Bytes;
 use clones::Ancestors;
 use io::{Reader, Writer};
-use levee_proto::api::{ChunkLoad, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions};
+use levee_proto::api::{
+    ChunkLoad, DataMap, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
+};
 use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
@@ -354,6 +356,12 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// as zeros.
     pub fn mapped(&self) -> Vec<Range<u64>> {
         self.0.snapshots.mapped()
+    }
+
+    /// The blocks that hold data, from `offset` to the end of the next group of chunks that may hold any.
+    pub async fn data_map(&self, offset: u64) -> Result<DataMap, Stopped> {
+        self.ready().await?;
+        self.0.snapshots.data_map(offset).await
     }
 
     /// The parts of one group of chunks that two live views read differently: bytes of the volume, in order.

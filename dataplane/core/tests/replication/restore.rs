@@ -75,6 +75,7 @@ fn what_is_not_there_yet_is_waited_for_as_long_as_its_repository_is_away() {
         world.rt().spawn(async move { flag.set(Some(get(&w, &read, 1).await)) });
         pass(&world, 30_000).await;
         assert_eq!(seen.get(), None);
+        assert!(crate::usage::data_blocks(&gateway).await.contains(&1), "what only the backup has is no hole");
         assert_eq!(of_backup.report().backup_problem.as_deref(), Some("the bucket is closed"));
         world.backup().problem = None;
         until(&world, "the read", || seen.get() == Some(1)).await;

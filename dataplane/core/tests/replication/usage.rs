@@ -61,6 +61,17 @@ impl Plain {
     }
 }
 
+/// The blocks that the gateway does not report as holes.
+pub async fn data_blocks(gateway: &TestGateway) -> BTreeSet<u64> {
+    let (mut blocks, mut offset) = (BTreeSet::new(), 0);
+    while offset < VOLUME_SIZE {
+        let map = gateway.data_map(offset).await.unwrap();
+        blocks.extend(map.ranges.iter().flat_map(|range| range.offset / BLOCK..(range.offset + range.length) / BLOCK));
+        offset = map.end;
+    }
+    blocks
+}
+
 /// A volume that is open, its model, and a count of what was written.
 struct Pair {
     world: World,
@@ -154,6 +165,7 @@ impl Pair {
         let alone: Vec<_> = plain.snapshots.iter().map(|s| (s.view.version, plain.alone(&s.entries))).collect();
         assert_eq!(found, alone);
         assert!(usage.stored >= plain.stored() * BLOCK && usage.on_disks == 3 * usage.stored);
+        assert_eq!(data_blocks(&self.gateway).await, plain.shown(&plain.head));
         usage
     }
 
@@ -223,6 +235,27 @@ fn a_member_that_lacks_an_answered_write_is_not_asked() {
         volume.write(0..2, false).await;
         volume.check().await;
         assert_heals(&world, &volume.gateway).await;
+    });
+}
+
+#[test]
+fn blocks_in_doubt_are_no_holes() {
+    scenario(|world| async move {
+        let mut volume = Pair::new(&world, VOLUME, Shown::new());
+        volume.write(0..1, true).await;
+        // In the end each member lacks an acknowledged write.
+        for slow in [1, 2, 3] {
+            world.rule(move |_, node, r| match r {
+                Request::Write { .. } if node == NodeId(slow) => Fate::Slow(400),
+                _ => Fate::Deliver,
+            });
+            volume.write(u64::from(slow)..u64::from(slow) + 1, true).await;
+        }
+        assert_eq!(data_blocks(&volume.gateway).await, (0..4).collect());
+        world.rule(|_, _, r| if matches!(r, Request::Tally { .. }) { Fate::Hold } else { Fate::Deliver });
+        assert!(data_blocks(&volume.gateway).await.is_superset(&(0..4).collect()));
+        assert_eq!(volume.gateway.data_map(u64::MAX).await.unwrap().end, VOLUME_SIZE);
+        volume.gateway.stop("the test ends");
     });
 }
 

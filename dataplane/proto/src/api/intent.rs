@@ -1,6 +1,6 @@
 //! What a node is to do, told to its daemon.
 
-use super::{DiskState, ReplicaRef, StateMark};
+use super::{DiskState, ReplicaRef, StandbyIntent, StateMark, Tenure};
 use crate::ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,9 @@ pub struct Intent {
     pub revision: u64,
     /// Volumes that this node should serve.
     pub attach: Vec<AttachIntent>,
+    /// Volumes that migrate to or from this node, and that the other node serves.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub standby: Vec<StandbyIntent>,
     /// Every node's data links, so that gateways find replicas; absent: as the node has them, whose request named this
     /// `peers_mark`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -87,6 +90,11 @@ pub struct AttachIntent {
     /// Moves when the volume's [`VolumeVersions`] do: they are to be fetched then.
     #[serde(default)]
     pub versions: u64,
+    #[serde(default)]
+    pub tenure: Tenure,
+    /// The node is the target of a migration, and has to claim the volume for each request.
+    #[serde(default)]
+    pub borrowed: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -94,7 +94,7 @@ pub struct DiskLoad {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkReport {
     pub node: NodeId,
-    /// Whether something was heard from it over a data link within the last three seconds.
+    /// Whether a data link to it is connected, and no answer is overdue.
     pub up: bool,
     /// Latency of what is answered, microseconds, smoothed; 0: unknown.
     #[serde(default)]

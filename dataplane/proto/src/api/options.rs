@@ -7,6 +7,10 @@ use utoipa::ToSchema;
 /// The project of volumes whose names do not say one.
 pub const DEFAULT_PROJECT: &str = "default";
 
+/// The failover policies that name no group.
+pub const FAILOVER_ANY: &str = "any";
+pub const FAILOVER_NONE: &str = "none";
+
 /// The project in a name of the form `PROJECT:NAME`.
 pub fn project_of(name: &str) -> Option<&str> {
     name.split_once(':').map(|(project, _)| project)
@@ -28,6 +32,9 @@ pub struct VolumeOptions {
     /// Its volume type. If absent, a clone has its parent's, and any other volume its project's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub volume_type: Option<String>,
+    /// Who may take over when its node is down: `any`, `none`, or names of nodes, zones and racks, separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<String>,
 }
 
 impl VolumeOptions {

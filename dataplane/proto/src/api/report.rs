@@ -129,6 +129,12 @@ pub struct FrontEndReport {
     /// A guest's driver has started it.
     #[serde(default)]
     pub started: bool,
+    /// It is a virtual machine monitor, which stops the device before it migrates its guest.
+    #[serde(default)]
+    pub can_migrate: bool,
+    /// Some front end has started it since the volume was opened.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub used: bool,
     /// Connections rejected since the volume was opened.
     #[serde(default)]
     pub refused: u64,

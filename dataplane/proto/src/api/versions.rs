@@ -378,7 +378,22 @@ pub struct ByteRange {
     pub length: u64,
 }
 
-/// What was found of it.
+impl From<std::ops::Range<u64>> for ByteRange {
+    fn from(range: std::ops::Range<u64>) -> ByteRange {
+        ByteRange { offset: range.start, length: range.end - range.start }
+    }
+}
+
+/// Where a volume holds data, from the offset that was asked for up to `end`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DataMap {
+    /// Whole blocks, in order; some may lie before the offset. All others read as zeros.
+    pub ranges: Vec<ByteRange>,
+    /// The offset to ask for next.
+    pub end: u64,
+}
+
+/// What was found of a difference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case", tag = "event")]
 pub enum DiffEvent {

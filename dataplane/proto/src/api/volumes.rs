@@ -50,6 +50,9 @@ pub struct UpdateVolume {
     /// Turns deletion protection on or off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protected: Option<bool>,
+    /// Who may take over when its node is down: `any`, `none`, or names of nodes, zones and racks, separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<String>,
 }
 
 /// Renames a volume or a snapshot.
@@ -70,6 +73,28 @@ pub struct Attachment {
     pub repair: bool,
     /// As last reported by the gateway; absent until it did.
     pub report: Option<VolumeReport>,
+    /// The first attachment of the same user, if this is a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continues: Option<u64>,
+    /// The node that it has failed over from, and returns to unless somebody claims it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<String>,
+}
+
+impl Attachment {
+    /// Stays the same for as long as the volume has the same user.
+    pub fn tenure(&self) -> u64 {
+        self.continues.unwrap_or(self.attachment)
+    }
+}
+
+/// The user of a volume continues on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResumeVolume {
+    /// Name of the node.
+    pub node: String,
+    /// Of the attachment that the user had: `continues`, or else `attachment`.
+    pub tenure: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -87,6 +112,11 @@ pub struct VolumeInfo {
     /// Chunks that have been allocated.
     pub chunks: u32,
     pub attachment: Option<Attachment>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Box<super::MigrationInfo>>,
+    /// The id of the newest migration, pending or not. Users whose tenure it has ended stop waiting for the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_migration: Option<u64>,
     /// What it was cloned from, unless it was flattened since.
     #[serde(default)]
     pub parent: Option<ParentName>,
@@ -126,6 +156,12 @@ pub struct VolumeInfo {
     /// Its type and its I/O limits, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos: Option<Box<VolumeQos>>,
+    /// Who may take over when its node is down; absent: nobody.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<String>,
+    /// How often it was taken from a user whose node was down. Front ends from before the last time are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seizures: Option<u32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -180,6 +216,9 @@ pub struct OpenedVolume {
     /// A snapshot that is attached for reading: all of it is the parent's, and chunks are refused.
     #[serde(default)]
     pub read_only: bool,
+    /// As in [`VolumeInfo`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seizures: Option<u32>,
 }
 
 /// What a gateway has to encrypt and decrypt.

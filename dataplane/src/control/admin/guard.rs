@@ -5,14 +5,12 @@ use axum::Extension;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use levee_listener::limits::STRANGER_DELAY;
 use levee_listener::{Connection, check_browser, check_json};
 use levee_proto::api::{Principal, Problem, ProblemKind};
-use std::time::Duration;
 
 /// Largest body, in bytes.
 const MAX_BODY: usize = 64 << 10;
-/// Delay of a refusal. With the bound on strangers' connections, it bounds their rate.
-const STRANGER_DELAY: Duration = Duration::from_millis(100);
 
 /// `may_be_open`: the daemon was not given credentials. One that waits for its certificate is closed meanwhile.
 pub async fn admit(

@@ -16,12 +16,12 @@ use ask::{Ask, Asks, ask, problem};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::JsonRejection;
-use axum::extract::{Path, State};
+use axum::extract::{Path, RawQuery, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use levee_core::shared::SharedBlocks;
-use levee_proto::api::{DaemonStatus, DiffVolume, NodeIo, ProblemKind, VolumeLatency};
+use levee_proto::api::{DaemonStatus, DataMap, DiffVolume, NodeIo, ProblemKind, VolumeLatency};
 use levee_trust::tls::ClientCertificate;
 use serde::Serialize;
 use std::future::Future;
@@ -52,6 +52,7 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
         .route("/v1/volumes/{name}/verify", post(verify))
         .route("/v1/volumes/{name}/scrub", post(scrub))
         .route("/v1/volumes/{name}/diff", post(diff))
+        .route("/v1/volumes/{name}/data-map", get(data_map))
         .route("/v1/volumes/{name}/usage", post(usage))
         .route("/v1/volumes/{name}/latency", get(latency))
         .route("/v1/disks", post(disks::add))
@@ -165,6 +166,18 @@ async fn usage(State(asks): State<Asks>, Path(volume): Path<String>) -> Result<R
 async fn latency(State(asks): State<Asks>, Path(volume): Path<String>) -> Result<axum::Json<VolumeLatency>, Response> {
     let found = begin(&asks, &volume, Examine::Latency).await?;
     found.recv().await.map(axum::Json).map_err(|_| not_served(&volume))
+}
+
+async fn data_map(
+    State(asks): State<Asks>,
+    Path(volume): Path<String>,
+    RawQuery(query): RawQuery,
+) -> Result<axum::Json<DataMap>, Response> {
+    let offset = query.unwrap_or_default().split('&').find_map(|pair| pair.strip_prefix("offset=")?.parse().ok());
+    let offset = offset.ok_or_else(|| problem(ProblemKind::Invalid, "give the parameter offset, in bytes"))?;
+    let found = begin(&asks, &volume, |answer| Examine::DataMap(offset, answer)).await?;
+    let map = found.recv().await.map_err(|_| not_served(&volume))?;
+    map.map(axum::Json).map_err(|detail| problem(ProblemKind::Unavailable, &detail))
 }
 
 async fn diff(

@@ -5,11 +5,13 @@ mod change;
 
 use super::meta::MetaError;
 use super::node::Node;
-use crate::meta_requests::{AllocateAsk, Answer, Asked, ParentAsk, VersionsAsk};
+use crate::meta_requests::{AllocateAsk, Answer, Asked, ClaimAsk, ParentAsk, VersionsAsk};
 use levee_core::control;
 use levee_core::gateway::{Accomplished, NotDone};
 use levee_core::sync::join_all;
-use levee_proto::api::{AllocateChunks, ChunkInfo, Flattened, Moved, ParentInfo, Pruned, Sealed, VolumeVersions};
+use levee_proto::api::{
+    AllocateChunks, ChunkInfo, ClaimVolume, Flattened, Moved, ParentInfo, Pruned, Sealed, VolumeVersions,
+};
 use levee_proto::{Epoch, VolumeId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -36,6 +38,7 @@ impl Gateways {
             answer_all(&asked.allocate, async |ask| self.allocate(ask).await),
             answer_all(&asked.versions, async |ask| self.accomplished(ask).await),
             answer_all(&asked.parent, async |ask| self.find_parent(ask).await),
+            answer_all(&asked.claim, async |ask| self.claim(ask).await),
             self.change(&asked.change),
         );
     }
@@ -57,6 +60,11 @@ impl Gateways {
             Err(NotDone::Fenced(_)) => {}
         }
         let _ = answer.send(allocated).await;
+    }
+
+    async fn claim(&self, ClaimAsk { name, tenure, claim, answer }: ClaimAsk) {
+        let request = ClaimVolume { node: self.node.id(), incarnation: self.node.incarnation, tenure, claim };
+        let _ = answer.send(self.node.meta.claim(&name, &request).await.map_err(refusal)).await;
     }
 
     /// Reports what a gateway has done.

@@ -102,6 +102,7 @@ impl Follower {
             Action::Close(volume) => self.close(*volume).await,
             Action::ReportInventory { generation } => return self.report_inventory(*generation).await,
             Action::Open(open) => return self.open(open).await,
+            Action::StandBy(want) => return self.stand_by(want).await,
             Action::FollowVersions(want) => return self.follow_versions(want).await,
         }
         Outcome::Done

@@ -2,11 +2,13 @@
 
 use super::{Follower, attached};
 use crate::control::sockets;
-use crate::core::Command;
+use crate::core::{Command, Reply};
 use crate::error::{Error, ErrorKind};
 use crate::volume::ServeOptions;
 use levee_core::control::{NotServed, Open, Outcome, Serving};
-use levee_proto::api::{AttachIntent, OpenedVolume};
+use levee_proto::VolumeId;
+use levee_proto::api::{AttachIntent, Claim, ClaimVolume, OpenedVolume, StandbyIntent};
+use std::path::PathBuf;
 use std::time::Duration;
 use tracing::warn;
 
@@ -36,18 +38,47 @@ impl Follower {
 
     /// Gives an opened volume to its core, which may not take it.
     async fn hand_over(&self, want: &AttachIntent, opened: OpenedVolume) -> Result<(), Error> {
-        let (args, cores) = (&self.node.args, &self.node.cores);
-        let serve = ServeOptions {
-            socket: (!want.repair).then(|| sockets::path(&args.sockets, &want.name, want.volume)),
+        let socket = sockets::path(&self.node.args.sockets, &want.name, want.volume, want.tenure.second_socket);
+        let (serve, volume) = (self.serve_options((!want.repair).then_some(socket)), Box::new(opened));
+        self.ask_core(want.volume, |done| Command::Open { volume, want: want.clone(), serve, done }).await
+    }
+
+    pub(super) async fn stand_by(&self, want: &StandbyIntent) -> Outcome {
+        let Err(why) = self.try_stand_by(want).await else { return Outcome::Done };
+        warn!(volume = %want.name, "not ready for its migration: {why}");
+        self.close(want.volume).await;
+        Outcome::Failed
+    }
+
+    async fn try_stand_by(&self, want: &StandbyIntent) -> Result<(), String> {
+        let socket = sockets::path(&self.node.args.sockets, &want.name, want.volume, want.tenure.second_socket);
+        let (claim, serve) = (Claim::Listening(socket.display().to_string()), self.serve_options(None));
+        let listening = self.ask_core(want.volume, |done| Command::StandBy { want: want.clone(), socket, serve, done });
+        listening.await.map_err(|e| e.to_string())?;
+        let (node, incarnation) = (self.node.id(), self.node.incarnation);
+        let request = ClaimVolume { node, incarnation, tenure: want.tenure.id, claim };
+        self.node.meta.claim(&want.name, &request).await.map(drop).map_err(|e| e.to_string())
+    }
+
+    fn serve_options(&self, socket: Option<PathBuf>) -> ServeOptions {
+        let args = &self.node.args;
+        ServeOptions {
+            socket,
             access: self.access,
             queues: args.queues,
             poll: Duration::from_micros(args.poll_us),
             memory: args.volume_memory / 2,
             memory_of_all: args.guest_memory / args.data.len().max(1) as u64,
-        };
-        let (attachment, volume) = (want.attachment, Box::new(opened));
+        }
+    }
+
+    async fn ask_core(
+        &self,
+        volume: VolumeId,
+        command: impl FnOnce(Reply<Result<(), Error>>) -> Command,
+    ) -> Result<(), Error> {
         let (done, taken) = async_channel::bounded(1);
-        cores.send(cores.of_volume(want.volume), Command::Open { volume, attachment, serve, done }).await;
+        self.node.cores.send(self.node.cores.of_volume(volume), command(done)).await;
         taken.recv().await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "its core has ended")))
     }
 }

@@ -182,6 +182,8 @@ async fn intent(State(told): State<Shared>) -> Json<Intent> {
         attachment: 1,
         repair: true,
         versions: 0,
+        tenure: Default::default(),
+        borrowed: false,
     };
     let attach = told.volume.iter().map(attachment).collect();
     Json(Intent { revision: 1, attach, peers: Some(peers), ..Intent::default() })

@@ -46,6 +46,7 @@ impl State {
         Some(Intent {
             revision,
             attach: self.attach_intents(node),
+            standby: self.standby_intents(node),
             peers: (peers_mark != known_peers).then(|| self.peers()),
             peers_mark,
             deletes: self.deletes(node),
@@ -70,8 +71,17 @@ impl State {
                 let volume = self.tables.volumes.get(id)?;
                 let attachment = volume.attachment.as_ref()?;
                 let versions = volume.history().number;
+                let (tenure, borrowed) = (volume.tenure(attachment.tenure()), volume.is_borrowed());
                 let (attachment, repair) = (attachment.id, attachment.repair);
-                Some(AttachIntent { volume: *id, name: volume.name.clone(), attachment, repair, versions })
+                Some(AttachIntent {
+                    volume: *id,
+                    name: volume.name.clone(),
+                    attachment,
+                    repair,
+                    versions,
+                    tenure,
+                    borrowed,
+                })
             })
             .collect()
     }

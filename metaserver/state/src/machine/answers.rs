@@ -9,6 +9,7 @@ macro_rules! answers {
         /// What a command that took effect answers, whichever it is. Part of the format of snapshots.
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
+        #[allow(clippy::large_enum_variant, reason = "the largest answer, a volume, is also the most common one")]
         pub enum Answer {
             Done,
             $($(#[$doc])* $kind($type),)*
@@ -48,6 +49,7 @@ answers! {
     Deleted(DeletedVolumes),
     /// In the order asked for.
     Created(Vec<CreatedVolume>),
+    Claimed(Claimed),
 }
 
 impl From<()> for Answer {

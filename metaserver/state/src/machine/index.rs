@@ -20,6 +20,10 @@ pub(crate) struct Index {
     pub attached: BTreeMap<NodeId, BTreeSet<VolumeId>>,
     /// Volumes that are attached for repair.
     pub repairs: BTreeSet<VolumeId>,
+    /// Volumes whose attachment has a home to return to.
+    pub failed_over: BTreeSet<VolumeId>,
+    /// Volumes with a pending migration.
+    pub migrating: BTreeSet<VolumeId>,
     /// Disks that are not in service and hold replicas of chunks that exist.
     pub evacuate: BTreeMap<DiskId, DiskState>,
     /// Volumes with snapshots.
@@ -45,6 +49,8 @@ impl Index {
             volume_by_name: tables.volumes.iter().map(|(id, v)| (v.name.clone(), *id)).collect(),
             attached: BTreeMap::new(),
             repairs: BTreeSet::new(),
+            migrating: tables.volumes.iter().filter(|(_, v)| v.migration.is_some()).map(|(id, _)| *id).collect(),
+            failed_over: BTreeSet::new(),
             evacuate: tables.disks.iter().filter_map(|(id, d)| Some((*id, leaving(d)?))).collect(),
             snapshotted: BTreeSet::new(),
             chores: BTreeSet::new(),
@@ -57,6 +63,7 @@ impl Index {
         for (id, volume) in tables.volumes.iter() {
             if let Some(attachment) = &volume.attachment {
                 index.attach(attachment.node, *id, attachment.repair);
+                index.note_home(*id, attachment.home);
             }
             index.note_history(*id, volume);
         }
@@ -68,6 +75,10 @@ impl Index {
         if repair {
             self.repairs.insert(volume);
         }
+    }
+
+    pub fn note_home(&mut self, id: VolumeId, home: Option<NodeId>) {
+        note(&mut self.failed_over, id, home.is_some());
     }
 
     pub fn note_history(&mut self, id: VolumeId, volume: &Volume) {
@@ -85,6 +96,7 @@ impl Index {
 
     pub fn detach(&mut self, node: NodeId, volume: VolumeId) {
         self.repairs.remove(&volume);
+        self.failed_over.remove(&volume);
         if let Some(volumes) = self.attached.get_mut(&node) {
             volumes.remove(&volume);
             if volumes.is_empty() {

@@ -178,6 +178,14 @@ impl State {
             ensure!(seen.attachments.insert(attachment.id), "attachment {} is in use twice", attachment.id);
             ensure!(self.tables.nodes.contains_key(&attachment.node), "volume {id} is attached to no node");
             ensure!(attachment.opened_by.is_none() || volume.epoch > Epoch(0), "volume {id} is open without an epoch");
+            ensure!(attachment.continues < Some(attachment.id), "volume {id} continues a later attachment");
+            ensure!(attachment.home.is_none() || attachment.continues.is_some(), "volume {id} returns to nobody");
+        }
+        if let Some(migration) = &volume.migration {
+            let holder = volume.user().map(|user| (user.node, user.tenure()));
+            let parties = [migration.source, migration.target].map(|party| Some((party.node, party.tenure)));
+            ensure!(migration.source.node != migration.target.node, "volume {id} migrates to its own node");
+            ensure!(parties.contains(&holder), "volume {id} is attached to neither node of its migration");
         }
         self.check_parent(id, volume, seen)?;
         check_deletion(id, volume)?;

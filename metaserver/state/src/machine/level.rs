@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The newest level that this program knows.
-pub const LEVEL: u32 = 11;
+pub const LEVEL: u32 = 12;
 
 /// From this one on gateways are known by what is never given again, and daemons tell what they have seen.
 pub const CALLERS: u32 = 3;
@@ -40,6 +40,9 @@ pub const SECURITY: u32 = 10;
 
 /// From this one on there are projects, limits on I/O, encryption and a trash.
 pub const TENANTS: u32 = 11;
+
+/// From this one on volumes fail over and migrate.
+pub const MOBILITY: u32 = 12;
 
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;

@@ -5,6 +5,7 @@
 mod answers;
 mod change;
 mod events;
+mod failover_policy;
 mod index;
 mod invariants;
 mod labels;
@@ -26,5 +27,6 @@ mod volume_users;
 
 pub use {answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*};
 pub(crate) use {
-    index::*, labels::*, plain_text::*, quotas::*, refusals::*, snapshot_infos::*, tallies::*, volume_users::*,
+    failover_policy::*, index::*, labels::*, plain_text::*, quotas::*, refusals::*, snapshot_infos::*, tallies::*,
+    volume_users::*,
 };

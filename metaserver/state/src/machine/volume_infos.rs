@@ -4,7 +4,7 @@ use crate::machine::records::history::Parent;
 use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::no_volume;
 use crate::machine::state::State;
-use levee_proto::api::{Attachment, ChunkInfo, ParentName, Problem, Scope, SnapshotName, VolumeInfo};
+use levee_proto::api::{Attachment, ChunkInfo, MigrationInfo, ParentName, Problem, Scope, SnapshotName, VolumeInfo};
 use levee_proto::{Epoch, Version, VolumeId};
 use std::ops::Bound;
 
@@ -69,6 +69,8 @@ impl State {
             geometry: volume.geometry,
             chunks: 0,
             attachment: None,
+            migration: None,
+            last_migration: None,
             parent: Some(ParentName { volume: Some(name.volume.clone()), id, snapshot: name.snapshot.clone() }),
             snapshots: 0,
             flattening: false,
@@ -79,6 +81,8 @@ impl State {
             image: false,
             labels: snapshot.labels.clone(),
             protected: snapshot.protected,
+            failover: volume.failover.clone(),
+            seizures: None,
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),
@@ -93,6 +97,8 @@ impl State {
             attachment: a.id,
             repair: a.repair,
             report: None,
+            continues: a.continues,
+            home: a.home.map(|home| self.node_name(home)),
         });
         Ok(VolumeInfo {
             id,
@@ -105,6 +111,16 @@ impl State {
             geometry: volume.geometry,
             chunks: u32::try_from(volume.chunks.len()).unwrap_or(u32::MAX),
             attachment,
+            last_migration: volume.last_migration,
+            migration: volume.migration.as_ref().map(|pending| {
+                Box::new(MigrationInfo {
+                    id: pending.target.tenure,
+                    source: self.node_name(pending.source.node),
+                    source_tenure: pending.source.tenure,
+                    target: self.node_name(pending.target.node),
+                    socket: pending.socket.clone(),
+                })
+            }),
             parent: self.parent_name(volume),
             snapshots: u32::try_from(volume.history().snapshots.len()).unwrap_or(u32::MAX),
             flattening: volume.history().flatten,
@@ -115,6 +131,8 @@ impl State {
             image: volume.is_image(),
             labels: volume.labels.clone(),
             protected: volume.protected,
+            failover: self.failover_of(volume).map(String::from),
+            seizures: volume.seizures,
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),

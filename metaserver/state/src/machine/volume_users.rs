@@ -3,7 +3,8 @@
 //! An attachment says which node should serve a volume. A *job* is a mark that a command sets on a volume before it
 //! begins, and takes away when it is done: see [`crate::volumes::jobs`].
 
-use crate::machine::records::volumes::VolumeAttachment;
+use crate::machine::level::MOBILITY;
+use crate::machine::records::volumes::{Migration, VolumeAttachment};
 use crate::machine::refusals::{conflict, fenced};
 use crate::machine::state::State;
 use levee_proto::api::{AttachmentId, JobKind, Problem, VolumeJob};
@@ -14,7 +15,15 @@ impl State {
     /// A repair that is under way ends with it.
     pub(crate) fn set_attachment(&mut self, id: VolumeId, node: NodeId, repair: bool) {
         self.drop_attachment(id);
-        let attachment = VolumeAttachment { id: self.tables.last.next_attachment(), node, opened_by: None, repair };
+        let attachment = VolumeAttachment {
+            id: self.tables.last.next_attachment(),
+            node,
+            opened_by: None,
+            repair,
+            continues: None,
+            home: None,
+            resumed: false,
+        };
         if let Some(volume) = self.tables.volumes.get_mut(&id) {
             volume.attachment = Some(attachment);
             self.index.attach(node, id, repair);
@@ -22,7 +31,21 @@ impl State {
         }
     }
 
+    /// Returns the migration that was pending.
+    pub(crate) fn replace_migration(&mut self, id: VolumeId, new: Option<Migration>) -> Option<Migration> {
+        let old = std::mem::replace(&mut self.tables.volumes.get_mut(&id)?.migration, new.clone().map(Box::new));
+        self.index.migrating.remove(&id);
+        self.index.migrating.extend(new.as_ref().map(|_| id));
+        for migration in new.iter().chain(old.as_deref()) {
+            self.touch(migration.source.node);
+            self.touch(migration.target.node);
+        }
+        old.map(|old| *old)
+    }
+
+    /// A pending migration ends with it.
     pub(crate) fn drop_attachment(&mut self, id: VolumeId) {
+        self.replace_migration(id, None);
         if let Some(gone) = self.tables.volumes.get_mut(&id).and_then(|v| v.attachment.take()) {
             self.index.detach(gone.node, id);
             self.touch(gone.node);
@@ -31,10 +54,28 @@ impl State {
 
     /// Whoever serves the volume is to do so again, with another epoch.
     pub(crate) fn reattach(&mut self, id: VolumeId) {
+        let migration = self.replace_migration(id, None);
         let attachment = self.tables.volumes.get(&id).and_then(|volume| volume.attachment.clone());
         if let Some(attachment) = attachment {
             self.set_attachment(id, attachment.node, attachment.repair);
+            if self.level() >= MOBILITY && !attachment.repair {
+                self.set_tenure(id, Some(attachment.tenure()), attachment.home);
+            }
         }
+        self.replace_migration(id, migration);
+    }
+
+    /// Says whose the present attachment is, and where it returns to: see [`crate::volumes::reassign`].
+    pub(crate) fn set_tenure(&mut self, id: VolumeId, continues: Option<u64>, home: Option<NodeId>) {
+        if let Some(attachment) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.attachment.as_mut()) {
+            (attachment.continues, attachment.home) = (continues, home);
+            self.index.note_home(id, home);
+        }
+    }
+
+    /// Volumes that have failed over, and that nobody has claimed since.
+    pub fn failed_over(&self) -> impl ExactSizeIterator<Item = VolumeId> + '_ {
+        self.index.failed_over.iter().copied()
     }
 
     /// Attached volumes, also those that are attached for repair, and their nodes.
@@ -75,7 +116,7 @@ impl State {
     }
 
     /// Whether the node may serve volumes that are not on it yet.
-    pub(crate) fn takes_volumes(&self, id: NodeId) -> bool {
+    pub fn takes_volumes(&self, id: NodeId) -> bool {
         self.tables.nodes.get(&id).is_some_and(|node| node.drain.is_none() && !node.removed)
     }
 

@@ -49,9 +49,10 @@ impl State {
         volume.history_mut().number += 1;
         settle(volume);
         let node = volume.attachment.as_ref().map(|a| a.node);
+        let migrating = volume.migration.as_ref().map(|pending| [pending.source.node, pending.target.node]);
         self.index.note_history(id, volume);
         self.recount(id);
-        if let Some(node) = node {
+        for node in node.into_iter().chain(migrating.into_iter().flatten()) {
             self.touch(node);
         }
     }

@@ -6,8 +6,8 @@
 
 use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, Parent, RESTORES, State, TENANTS, Thing, Volume, exists, invalid, no_space,
-    snapshot_thing, validate_full_name, validate_labels, validate_same_project,
+    Answer, Change, LABEL_WEIGHT, MOBILITY, Parent, RESTORES, State, TENANTS, Thing, Volume, exists, invalid, no_space,
+    snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::validate_source;
@@ -19,6 +19,9 @@ impl Change for CreateClones {
     const LEVEL: u32 = 1;
 
     fn level(&self) -> u32 {
+        if self.options.failover.is_some() {
+            return MOBILITY;
+        }
         if !self.options.is_default() || levee_proto::api::project_of(&self.names.name).is_some() {
             return TENANTS;
         }
@@ -29,6 +32,7 @@ impl Change for CreateClones {
         let name = &self.names.name;
         validate_family(&self.names)?;
         validate_labels(&self.options.labels)?;
+        validate_failover(self.options.failover.as_deref())?;
         // The number must not be part of the project's name.
         validate_same_project(name, &self.names.name_at(0))?;
         self.restore.as_ref().map_or(Ok(()), validate_source)?;
@@ -45,6 +49,7 @@ impl Change for CreateClones {
 
     fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
         let (mut pattern, parent) = state.pattern(self)?;
+        let failover = state.new_failover(self.options.failover.as_deref())?;
         let family = &self.names;
         if let Some(taken) = family.names().find(|name| state.index.volume_by_name.contains_key(name)) {
             return Err(exists(format!("there is a volume named '{taken}' already")));
@@ -60,6 +65,7 @@ impl Change for CreateClones {
         state.index.provisioned += promise;
         let parent = parent.unwrap_or_else(|| state.add_backup(self, &pattern));
         pattern.parent = Some(parent);
+        pattern.failover = failover;
         (pattern.labels, pattern.protected) = (self.options.labels.clone(), self.options.protected);
         for name in family.names() {
             let id = state.tables.last.next_volume();

@@ -2,8 +2,8 @@
 
 use crate::limits::{MAX_BATCH_VOLUMES, MAX_COPIES, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, Disk, Growth, LABEL_WEIGHT, State, TENANTS, Thing, Volume, exists, invalid, no_space, promised,
-    validate_full_name, validate_labels,
+    Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, State, TENANTS, Thing, Volume, exists, invalid, no_space,
+    promised, validate_failover, validate_full_name, validate_labels,
 };
 use levee_proto::api::*;
 use levee_proto::units::{MAX_VOLUME_SIZE, show_size};
@@ -17,15 +17,19 @@ impl Change for CreateVolume {
     fn validate(&self) -> Result<(), Problem> {
         validate_full_name("volume", &self.name)?;
         validate_labels(&self.options.labels)?;
+        validate_failover(self.options.failover.as_deref())?;
         validate_size(&self.name, self.size)?;
         validate_copies(&self.name, self.copies, self.min_copies)
     }
 
     fn weight(&self) -> usize {
-        LABEL_WEIGHT * self.options.labels.len()
+        LABEL_WEIGHT * self.options.labels.len() + self.options.failover.as_ref().map_or(0, String::len)
     }
 
     fn level(&self) -> u32 {
+        if self.options.failover.is_some() {
+            return MOBILITY;
+        }
         if !self.options.is_default() || project_of(&self.name).is_some() {
             return TENANTS;
         }
@@ -126,7 +130,8 @@ impl State {
         let CreateVolume { name, size, copies, min_copies, class, .. } = request;
         let key = self.new_key(name, request.options.encrypt)?;
         let qos = self.qos_of_new(name, &request.options, None)?;
-        Ok(Volume { class: *class, qos, key, ..Volume::new(name.clone(), *size, *copies, *min_copies) })
+        let failover = self.new_failover(request.options.failover.as_deref())?;
+        Ok(Volume { class: *class, qos, key, failover, ..Volume::new(name.clone(), *size, *copies, *min_copies) })
     }
 
     fn add_volume(&mut self, request: &CreateVolume) -> Result<VolumeInfo, Problem> {

@@ -7,7 +7,8 @@ use crate::limits::REFUSED_EPOCHS;
 use crate::machine::{CALLERS, Change, OnVolume, State, Volume, conflict, fenced, not_found, over};
 use crate::volumes::maps::MapRoom;
 use levee_proto::api::{ChunkPage, EventKind, OpenVolume, OpenedVolume, Problem, Severity, VolumeVersions};
-use levee_proto::{Epoch, Era, VolumeId};
+use levee_proto::{Epoch, Era, NodeId, VolumeId};
+use uuid::Uuid;
 
 /// Gives the process its epoch: a new one, unless it asks again.
 impl Change for OnVolume<OpenVolume> {
@@ -27,7 +28,7 @@ impl Change for OnVolume<OpenVolume> {
     fn apply(&self, state: &mut State) -> Result<OpenedVolume, Problem> {
         let OnVolume { name, request } = self;
         let id = state.volume_id(name)?;
-        state.check_opener(request)?;
+        state.check_opener(request.node, request.incarnation)?;
         state.check_recovered(id)?;
         let volume = state.tables.volumes.get_mut(&id).ok_or_else(|| over(name))?;
         let attachment = volume
@@ -60,13 +61,13 @@ impl Change for OnVolume<OpenVolume> {
 
 impl State {
     /// Only the node's newest process may open: a late request of its predecessor would fence it.
-    fn check_opener(&self, request: &OpenVolume) -> Result<(), Problem> {
+    pub(crate) fn check_opener(&self, node: NodeId, incarnation: Uuid) -> Result<(), Problem> {
         let node = self
             .tables
             .nodes
-            .get(&request.node)
-            .ok_or_else(|| not_found(format!("there is no node {}: register it first", request.node)))?;
-        if node.incarnation == request.incarnation {
+            .get(&node)
+            .ok_or_else(|| not_found(format!("there is no node {node}: register it first")))?;
+        if node.incarnation == incarnation {
             return Ok(());
         }
         Err(fenced(format!(
@@ -97,5 +98,6 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         restore: volume.history().restore.clone().filter(|_| volume.history().flatten),
         versions,
         read_only: volume.read_only,
+        seizures: volume.seizures_for(volume.is_borrowed()),
     }
 }

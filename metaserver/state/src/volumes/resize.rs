@@ -22,6 +22,7 @@ impl Change for OnVolume<ResizeVolume> {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let OnVolume { name, request } = self;
         let id = state.user_volume_id(name)?;
+        state.check_not_migrating(id, "resized")?;
         let volume = &state.tables.volumes[&id];
         if request.size < volume.size {
             if !request.allow_shrink {

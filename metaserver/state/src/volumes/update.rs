@@ -1,8 +1,8 @@
-//! Changing the labels and the deletion protection of volumes and snapshots.
+//! Changing the labels and the deletion protection of volumes and snapshots, and the failover policy of volumes.
 
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, LABELS, OnSnapshot, OnVolume, Parent, State, TENANTS, Thing, changed_labels,
-    snapshot_thing, validate_label_changes,
+    Answer, Change, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Parent, State, TENANTS, Thing,
+    changed_labels, invalid, snapshot_thing, validate_failover, validate_label_changes,
 };
 use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
 
@@ -11,6 +11,9 @@ impl Change for OnVolume<UpdateVolume> {
     const LEVEL: u32 = LABELS;
 
     fn level(&self) -> u32 {
+        if self.request.failover.is_some() {
+            return MOBILITY;
+        }
         if self.request.protected.is_some() { TENANTS } else { LABELS }
     }
 
@@ -19,6 +22,7 @@ impl Change for OnVolume<UpdateVolume> {
     }
 
     fn validate(&self) -> Result<(), Problem> {
+        validate_failover(self.request.failover.as_deref())?;
         validate_label_changes(&self.request.labels)
     }
 
@@ -28,11 +32,18 @@ impl Change for OnVolume<UpdateVolume> {
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let id = state.user_volume_id(&self.name)?;
+        let failover = state.new_failover(self.request.failover.as_deref())?;
         if let Some(volume) = state.tables.volumes.get_mut(&id) {
             volume.labels = changed_labels(&volume.labels, &self.request.labels)?;
             if let Some(text) = protect(&mut volume.protected, self.request.protected) {
                 state.tell(EventKind::Volume, &self.name, text);
             }
+        }
+        if let Some(policy) = &self.request.failover
+            && let Some(volume) = state.tables.volumes.get_mut(&id).filter(|volume| volume.failover != failover)
+        {
+            volume.failover = failover;
+            state.tell(EventKind::Volume, &self.name, format!("has the failover policy '{policy}' now"));
         }
         state.volume_info(id)
     }
@@ -43,6 +54,9 @@ impl Change for OnSnapshot<UpdateVolume> {
     const LEVEL: u32 = TENANTS;
 
     fn validate(&self) -> Result<(), Problem> {
+        if self.request.failover.is_some() {
+            return Err(invalid("a snapshot has the failover policy of its volume: change it there"));
+        }
         validate_label_changes(&self.request.labels)
     }
 

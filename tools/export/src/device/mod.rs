@@ -33,9 +33,18 @@ pub enum Backend {
 impl Backend {
     /// The best one that the kernel has, or the `wanted` one if it has that.
     pub fn choose(wanted: Option<Backend>) -> Result<Backend> {
-        let best = || [Backend::Ublk, Backend::Nbd].into_iter().find(|backend| backend.probe().is_ok());
-        let backend = wanted.or_else(best).unwrap_or(Backend::Loop);
+        let backend = wanted.unwrap_or_else(Backend::best);
         backend.probe().map(|()| backend)
+    }
+
+    /// A device that can grow while it is mounted is worth more than a faster one.
+    fn best() -> Backend {
+        match Backend::Ublk.probe() {
+            Ok(()) if ublk::can_grow() => Backend::Ublk,
+            _ if Backend::Nbd.probe().is_ok() => Backend::Nbd,
+            Ok(()) => Backend::Ublk,
+            Err(_) => Backend::Loop,
+        }
     }
 
     fn probe(self) -> Result<()> {
@@ -82,6 +91,11 @@ impl Device {
             Backend::Loop => "loop",
         };
         format!("/dev/{driver}{}", self.number)
+    }
+
+    /// Makes udev apply its rules to the device again. In a container, which has no udev, this may be refused.
+    pub fn announce(&self) {
+        let _ = std::fs::write(self.path().replace("/dev/", "/sys/block/") + "/uevent", "change");
     }
 
     pub fn grow(&self, size: u64) -> Result<()> {

@@ -66,9 +66,20 @@ struct Params {
     reserved: [u16; 3],
 }
 
-/// Fails before Linux 6.5.
 pub fn probe() -> Result<()> {
-    Ok(control(GET_FEATURES, ANY_DEVICE, 0, &mut [0; 8])?)
+    features().map(drop)
+}
+
+/// True from Linux 6.16 on. Earlier kernels refuse new parameters for a device that has been started.
+pub fn can_grow() -> bool {
+    features().is_ok_and(|features| features & F_UPDATE_SIZE != 0)
+}
+
+/// Fails before Linux 6.5.
+fn features() -> Result<u64> {
+    let mut features = 0u64;
+    control(GET_FEATURES, ANY_DEVICE, 0, features.as_mut_bytes())?;
+    Ok(features)
 }
 
 pub fn create(disk: &Disk, owner: u32) -> Result<u32> {

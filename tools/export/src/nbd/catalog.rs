@@ -1,6 +1,7 @@
 //! What the server needs to know about the cluster.
 
 use crate::disk::Disk;
+use std::convert::Infallible;
 use std::ops::Range;
 use std::pin::Pin;
 
@@ -11,10 +12,22 @@ pub struct Description {
     pub name: String,
     pub size: u64,
     pub read_only: bool,
+    /// Clients may enlarge it.
+    pub resizable: bool,
+}
+
+/// What is known about a part of an export.
+#[derive(Default)]
+pub struct Marks {
+    pub part: Range<u64>,
+    /// The bytes that may hold data, or may have changed, in order.
+    pub ranges: Vec<Range<u64>>,
 }
 
 pub struct Opened<'a> {
     pub disk: Disk,
+    /// Keeps the disk connected to its volume. It ends if the volume is lost.
+    pub follow: Answer<'a, Infallible>,
     /// Closes the disk and gives the volume back, when it is awaited.
     pub release: Answer<'a, ()>,
 }
@@ -31,6 +44,12 @@ pub trait Catalog {
     /// The snapshots that the export can be compared with.
     fn snapshots<'a>(&'a self, name: &'a str) -> Answer<'a, Vec<String>>;
 
-    /// The bytes of an open export that may differ from a snapshot, or else from zeros, in order.
-    fn differences<'a>(&'a self, name: &'a str, snapshot: Option<&'a str>) -> Answer<'a, Vec<Range<u64>>>;
+    /// Where an open export holds data, in a part of any length that begins at `offset`.
+    fn data<'a>(&'a self, name: &'a str, offset: u64) -> Answer<'a, Marks>;
+
+    /// Where all of an open export may differ from a snapshot.
+    fn differences<'a>(&'a self, name: &'a str, snapshot: &'a str) -> Answer<'a, Marks>;
+
+    /// Enlarges an export. False if the cluster refuses that size.
+    fn enlarge<'a>(&'a self, name: &'a str, size: u64) -> Answer<'a, bool>;
 }

@@ -59,8 +59,8 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
         if first.is_closed() {
             continue;
         }
-        let (disk, release) = match catalog.open(&name).await {
-            Ok(Opened { disk, release }) => (Rc::new(disk), release),
+        let (disk, mut follow, release) = match catalog.open(&name).await {
+            Ok(Opened { disk, follow, release }) => (Rc::new(disk), follow, release),
             Err(error) => {
                 let _ = first.send(Err(error));
                 continue;
@@ -75,6 +75,10 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
                 },
                 () = tokio::time::sleep(LINGER) => if Rc::strong_count(&disk) == 1 { break },
                 () = disk.ended() => break,
+                Err(error) = &mut follow => {
+                    eprintln!("levee: {error:#}");
+                    break;
+                }
             }
         }
         if let Err(error) = release.await {

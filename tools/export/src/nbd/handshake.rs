@@ -8,9 +8,9 @@ use bytes::BufMut;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
-const OPTION_MAGIC: u64 = u64::from_be_bytes(*b"IHAVEOPT");
-const REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
-const FIXED_NEWSTYLE: u32 = 1;
+pub const OPTION_MAGIC: u64 = u64::from_be_bytes(*b"IHAVEOPT");
+pub const REPLY_MAGIC: u64 = 0x0003_e889_0455_65a9;
+pub const FIXED_NEWSTYLE: u32 = 1;
 const NO_ZEROES: u32 = 2;
 
 pub const OPT_EXPORT_NAME: u32 = 1;

@@ -1,17 +1,15 @@
 //! Where clients connect. A unix socket is guarded by its permissions, and a TCP port by client certificates.
 
 use super::handshake::Stream;
+use super::tls::acceptor;
 use crate::limits::{KEEPALIVE, MAX_STRANGERS};
-use anyhow::{Context, Result};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use anyhow::Result;
 use socket2::{Domain, SockAddr, SockRef, Socket, TcpKeepalive, Type};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_rustls::TlsAcceptor;
 
 pub enum Listener {
@@ -55,9 +53,7 @@ impl Listener {
             }
             Listener::Tcp(listener, tls) => {
                 let (stream, peer) = listener.accept().await?;
-                stream.set_nodelay(true)?;
-                let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE);
-                SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+                tune(&stream)?;
                 Ok(Accepted { stream: Box::new(stream), address: Some(peer.ip()), tls: Some(tls.clone()) })
             }
         }
@@ -72,24 +68,8 @@ impl Drop for Listener {
     }
 }
 
-fn acceptor(dir: &Path) -> Result<TlsAcceptor> {
-    let unreadable = |name: &str| format!("cannot read {}", dir.join(name).display());
-    let certificates = |name: &str| -> Result<Vec<_>> {
-        CertificateDer::pem_file_iter(dir.join(name)).and_then(Iterator::collect).with_context(|| unreadable(name))
-    };
-    let mut roots = rustls::RootCertStore::empty();
-    roots.add_parsable_certificates(certificates("ca-cert.pem")?);
-    #[expect(deprecated, reason = "ring lacks post-quantum algorithms, which SECURITY.md says")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone()).build();
-    let key = PrivateKeyDer::from_pem_file(dir.join("server-key.pem")).with_context(|| unreadable("server-key.pem"))?;
-    let mut config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(clients.with_context(|| unreadable("ca-cert.pem"))?)
-        .with_single_cert(certificates("server-cert.pem")?, key)
-        .context("server-cert.pem and server-key.pem are not a valid pair")?;
-    // A resumed session would outlive the expiry of its certificate.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.send_tls13_tickets = 0;
-    Ok(Arc::new(config).into())
+/// Sends at once, and notices a dead peer.
+pub fn tune(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE))
 }

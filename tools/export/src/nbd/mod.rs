@@ -1,16 +1,20 @@
-//! An NBD server: fixed newstyle handshake, TLS, structured replies and block status.
+//! An NBD server: fixed newstyle handshake, TLS, structured replies, block status and resize.
 //!
 //! All connections to an export share one disk, which has no cache. That is what makes multi-conn safe.
 
 mod catalog;
+mod client;
 mod exports;
 mod handshake;
 mod listener;
 mod negotiate;
+mod resize;
 mod server;
 mod status;
+mod tls;
 pub(crate) mod transmit;
 
-pub use catalog::{Answer, Catalog, Description, Opened};
+pub use catalog::{Answer, Catalog, Description, Marks, Opened};
+pub use client::Peers;
 pub use listener::Listener;
 pub use server::serve;

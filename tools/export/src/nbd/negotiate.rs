@@ -2,8 +2,9 @@
 
 use super::exports::Exports;
 use super::handshake::{Client, OPT_ABORT, OPT_EXPORT_NAME, OPT_STARTTLS, REP_ACK, REP_ERROR};
+use super::resize::Resizer;
 use super::status::{ALLOCATION, DIRTY_BITMAP, Status};
-use super::transmit::export_flags;
+use super::transmit::{CAN_RESIZE, Extensions, export_flags};
 use crate::disk::Disk;
 use crate::limits::{BLOCK, MAX_CONTEXTS, MAX_PAYLOAD, SECTOR};
 use bytes::{Buf, BufMut};
@@ -11,26 +12,25 @@ use std::rc::Rc;
 
 const OPT_LIST: u32 = 3;
 const OPT_INFO: u32 = 6;
-const OPT_GO: u32 = 7;
+pub const OPT_GO: u32 = 7;
 const OPT_STRUCTURED_REPLY: u32 = 8;
 const OPT_LIST_META_CONTEXT: u32 = 9;
 const OPT_SET_META_CONTEXT: u32 = 10;
 const REP_SERVER: u32 = 2;
-const REP_INFO: u32 = 3;
+pub const REP_INFO: u32 = 3;
 const REP_META_CONTEXT: u32 = 4;
 const ERR_UNSUPPORTED: u32 = REP_ERROR + 1;
 const ERR_INVALID: u32 = REP_ERROR + 3;
 const ERR_UNKNOWN: u32 = REP_ERROR + 6;
 const ERR_TOO_BIG: u32 = REP_ERROR + 9;
-const INFO_EXPORT: u16 = 0;
+pub const INFO_EXPORT: u16 = 0;
 const INFO_BLOCK_SIZE: u16 = 3;
 const PADDING: usize = 124;
 
 /// What a client has settled on.
 pub struct Chosen {
     pub disk: Rc<Disk>,
-    pub structured: bool,
-    pub status: Option<Status>,
+    pub extensions: Extensions,
 }
 
 /// An error code and its message.
@@ -111,10 +111,13 @@ impl Negotiation<'_> {
             let disk = self.exports.open(&found.name).await?;
             found.size = disk.size();
             let status = self.status.take().filter(|status| status.export == found.name);
-            self.chosen = Some(Chosen { disk, structured: self.structured, status });
+            let resizer =
+                found.resizable.then(|| Resizer { catalog: self.exports.catalog.clone(), export: found.name });
+            let extensions = Extensions { structured: self.structured, status, resizer };
+            self.chosen = Some(Chosen { disk, extensions });
         }
         let mut reply = found.size.to_be_bytes().to_vec();
-        reply.put_u16(export_flags(found.read_only, self.structured));
+        reply.put_u16(export_flags(found.read_only, self.structured) | if found.resizable { CAN_RESIZE } else { 0 });
         Ok(reply)
     }
 
@@ -155,7 +158,7 @@ impl Negotiation<'_> {
     }
 }
 
-fn numbered(number: usize, text: &str) -> Vec<u8> {
+pub fn numbered(number: usize, text: &str) -> Vec<u8> {
     [&(number as u32).to_be_bytes(), text.as_bytes()].concat()
 }
 

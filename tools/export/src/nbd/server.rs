@@ -78,5 +78,5 @@ async fn attend(mut client: Client, exports: Rc<Exports>) -> Result<()> {
     let Some(chosen) = chosen.context("no export was opened in time")?? else { return Ok(()) };
     // If this client has reconnected, the writes of its broken connection must not overtake its new ones.
     chosen.disk.barrier();
-    transmit(client.stream, &chosen.disk, chosen.structured, chosen.status).await
+    transmit(client.stream, &chosen.disk, chosen.extensions).await
 }

@@ -2,7 +2,7 @@
 //!
 //! Clients skip what is reported as a hole or as clean. So the cluster's answer is reused only until the next write.
 
-use super::catalog::Catalog;
+use super::catalog::{Catalog, Marks};
 use crate::disk::Disk;
 use bytes::BufMut;
 use nix::errno::Errno;
@@ -26,9 +26,9 @@ pub struct Status {
 struct MetaContext {
     /// `None` stands for allocation.
     snapshot: Option<String>,
-    ranges: Vec<Range<u64>>,
-    /// The disk's generation for which `ranges` hold.
-    generation: Option<u64>,
+    marks: Marks,
+    /// The disk's generation for which `marks` hold.
+    generation: u64,
 }
 
 impl Status {
@@ -40,22 +40,27 @@ impl Status {
 
     /// The payload of one reply chunk for each context, with up to `most` extents.
     pub async fn describe(&mut self, disk: &Disk, asked: Range<u64>, most: usize) -> Result<Vec<Vec<u8>>, Errno> {
-        let (mut payloads, generation) = (Vec::new(), Some(disk.generation()));
+        let (mut payloads, generation) = (Vec::new(), disk.generation());
         for (id, context) in (0u32..).zip(&mut self.contexts) {
-            if context.generation != generation {
-                match self.catalog.differences(&self.export, context.snapshot.as_deref()).await {
-                    Ok(ranges) => (context.ranges, context.generation) = (ranges, generation),
-                    // "It may hold data" is always true, and lets a copy continue while the daemon restarts.
-                    Err(_) if context.snapshot.is_none() => context.ranges = vec![asked.clone()],
-                    Err(error) => {
+            if context.generation != generation || !context.marks.part.contains(&asked.start) {
+                context.marks = match &context.snapshot {
+                    Some(snapshot) => self.catalog.differences(&self.export, snapshot).await.map_err(|error| {
                         eprintln!("levee: cannot tell a client what has changed in '{}': {error:#}", self.export);
-                        return Err(Errno::EIO);
-                    }
-                }
+                        Errno::EIO
+                    })?,
+                    None => match self.catalog.data(&self.export, asked.start).await {
+                        Ok(marks) if !marks.part.is_empty() => marks,
+                        // "It may hold data" is always true, and lets a copy continue while the daemon restarts.
+                        _ => Marks { part: asked.clone(), ranges: vec![asked.clone()] },
+                    },
+                };
+                context.generation = generation;
             }
+            // A client asks again for the rest.
+            let end = asked.end.min(context.marks.part.end);
             let (inside, outside) = if context.snapshot.is_some() { (DIRTY, 0) } else { (0, HOLE_OF_ZEROS) };
             let mut payload = id.to_be_bytes().to_vec();
-            for (len, is_inside) in extents(&context.ranges, asked.clone()).take(most) {
+            for (len, is_inside) in extents(&context.marks.ranges, asked.start..end).take(most) {
                 payload.put_u32(len as u32);
                 payload.put_u32(if is_inside { inside } else { outside });
             }

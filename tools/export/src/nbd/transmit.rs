@@ -4,6 +4,7 @@
 //! that does not read its replies stalls only itself.
 
 use super::handshake::Stream;
+use super::resize::Resizer;
 use super::status::Status;
 use crate::disk::Disk;
 use crate::limits::{MAX_EXTENTS, MAX_PAYLOAD, MIN_CHARGE, STREAM_BUFFER};
@@ -15,21 +16,22 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, B
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-const REQUEST_MAGIC: u32 = 0x2560_9513;
-const SIMPLE_MAGIC: u32 = 0x6744_6698;
+pub const REQUEST_MAGIC: u32 = 0x2560_9513;
+pub const SIMPLE_MAGIC: u32 = 0x6744_6698;
 const CHUNK_MAGIC: u32 = 0x668e_33ef;
 const REQUEST_LEN: usize = 28;
 
-const CMD_READ: u16 = 0;
-const CMD_WRITE: u16 = 1;
+pub const CMD_READ: u16 = 0;
+pub const CMD_WRITE: u16 = 1;
 const CMD_DISCONNECT: u16 = 2;
-const CMD_FLUSH: u16 = 3;
-const CMD_TRIM: u16 = 4;
-const CMD_WRITE_ZEROES: u16 = 6;
+pub const CMD_FLUSH: u16 = 3;
+pub const CMD_TRIM: u16 = 4;
+pub const CMD_WRITE_ZEROES: u16 = 6;
 const CMD_BLOCK_STATUS: u16 = 7;
+const CMD_RESIZE: u16 = 8;
 
 const FUA: u16 = 1;
-const NO_HOLE: u16 = 1 << 1;
+pub const NO_HOLE: u16 = 1 << 1;
 const DONT_FRAGMENT: u16 = 1 << 2;
 const ONE_EXTENT: u16 = 1 << 3;
 
@@ -38,13 +40,22 @@ const CHUNK_STATUS: u16 = 5;
 const CHUNK_ERROR: u16 = (1 << 15) + 1;
 
 const HAS_FLAGS: u16 = 1;
-const READ_ONLY: u16 = 1 << 1;
+pub const READ_ONLY: u16 = 1 << 1;
 const CAN_FLUSH: u16 = 1 << 2;
 const CAN_FUA: u16 = 1 << 3;
 const CAN_TRIM: u16 = 1 << 5;
 const CAN_ZERO: u16 = 1 << 6;
 const CAN_DONT_FRAGMENT: u16 = 1 << 7;
 const CAN_MULTI_CONN: u16 = 1 << 8;
+pub const CAN_RESIZE: u16 = 1 << 9;
+
+/// What a connection may use beyond the basic protocol.
+#[derive(Default)]
+pub struct Extensions {
+    pub structured: bool,
+    pub status: Option<Status>,
+    pub resizer: Option<Resizer>,
+}
 
 pub fn export_flags(read_only: bool, structured: bool) -> u16 {
     let writing = if read_only { READ_ONLY } else { CAN_FLUSH | CAN_FUA | CAN_TRIM | CAN_ZERO };
@@ -113,10 +124,22 @@ impl Request {
         }
     }
 
+    /// The new size takes the place of the offset.
+    async fn resize(&self, disk: &Disk, resizer: Option<&Resizer>) -> Outcome {
+        if self.len != 0 || self.flags & !FUA != 0 {
+            return Err(Errno::EINVAL);
+        }
+        resizer.ok_or(Errno::EPERM)?.resize(disk, self.offset).await.map(|()| Vec::new())
+    }
+
     /// The whole reply, with its headers.
     async fn block_status(&self, disk: &Disk, status: &mut Status) -> Outcome {
         let end = self.offset.checked_add(self.len.into()).filter(|end| self.len > 0 && *end <= disk.size());
-        let most = if self.flags & ONE_EXTENT == 0 { MAX_EXTENTS } else { 1 };
+        let most = match self.flags & !FUA {
+            0 => MAX_EXTENTS,
+            ONE_EXTENT => 1,
+            _ => return Err(Errno::EINVAL),
+        };
         let payloads = status.describe(disk, self.offset..end.ok_or(Errno::EINVAL)?, most).await?;
         let mut reply = Vec::new();
         for (index, payload) in payloads.iter().enumerate() {
@@ -128,11 +151,12 @@ impl Request {
 }
 
 /// Returns when the client has left and all its requests have ended, so that it counts for as long as it uses memory.
-pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, structured: bool, status: Option<Status>) -> Result<()> {
+pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, extensions: Extensions) -> Result<()> {
+    let structured = extensions.structured;
     let (input, output) = tokio::io::split(stream);
     let (sender, mut replies) = unbounded_channel();
     let budget = Semaphore::new(MAX_PAYLOAD as usize);
-    let receiving = receive(BufReader::with_capacity(STREAM_BUFFER, input), disk, status, &budget, sender);
+    let receiving = receive(BufReader::with_capacity(STREAM_BUFFER, input), disk, extensions, &budget, sender);
     let sending = async {
         let sent = send(BufWriter::with_capacity(STREAM_BUFFER, output), structured, &budget, &mut replies).await;
         budget.close();
@@ -146,7 +170,7 @@ pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, structured: bool, st
 async fn receive(
     mut input: impl AsyncRead + Unpin,
     disk: &Disk,
-    mut status: Option<Status>,
+    Extensions { mut status, resizer, .. }: Extensions,
     budget: &Semaphore,
     replies: UnboundedSender<(Request, Outcome)>,
 ) -> Result<()> {
@@ -166,6 +190,7 @@ async fn receive(
         match (request.command, request.for_disk(data), &mut status) {
             (CMD_DISCONNECT, ..) => return Ok(()),
             (CMD_BLOCK_STATUS, _, Some(status)) => done(request.block_status(disk, status).await),
+            (CMD_RESIZE, ..) => done(request.resize(disk, resizer.as_ref()).await),
             (_, Some(command), _) => disk.submit(command, done),
             _ => done(Err(Errno::EINVAL)),
         }

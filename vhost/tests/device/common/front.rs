@@ -22,7 +22,7 @@ pub const MEMORY_LEN: usize = 1 << 24;
 const USER_BASE: u64 = 0x7f00_0000_0000;
 const TABLE: u64 = 0x1000;
 const AVAIL: u64 = 0x8000;
-const USED: u64 = 0xc000;
+pub const USED: u64 = 0xc000;
 /// Guest memory from here on is free.
 pub const FREE: u64 = 0x1_0000;
 
@@ -139,6 +139,7 @@ impl Vm {
                     & (VhostUserProtocolFeatures::REPLY_ACK
                         | VhostUserProtocolFeatures::CONFIG
                         | VhostUserProtocolFeatures::INFLIGHT_SHMFD
+                        | VhostUserProtocolFeatures::LOG_SHMFD
                         | VhostUserProtocolFeatures::MQ),
             )
             .unwrap();
@@ -161,7 +162,7 @@ impl Vm {
             .unwrap();
     }
 
-    fn set_inflight(&mut self, front: &mut Front) {
+    pub fn set_inflight(&mut self, front: &mut Front) {
         if self.inflight.is_none() {
             let wanted = VhostUserInflight::new(0, 0, 1, self.size);
             self.inflight = Some(front.frontend.get_inflight_fd(&wanted).unwrap());
@@ -171,8 +172,12 @@ impl Vm {
     }
 
     pub fn start_ring(&self, front: &mut Front) {
+        self.start_ring_at(front, self.used_idx()).unwrap();
+    }
+
+    pub fn start_ring_at(&self, front: &mut Front, base: u16) -> vhost::Result<()> {
         front.frontend.set_vring_num(0, self.size).unwrap();
-        front.frontend.set_vring_base(0, self.used_idx()).unwrap();
+        front.frontend.set_vring_base(0, base).unwrap();
         let addresses = VringConfigData {
             queue_max_size: self.size,
             queue_size: self.size,
@@ -183,9 +188,9 @@ impl Vm {
             log_addr: None,
         };
         front.frontend.set_vring_addr(0, &addresses).unwrap();
-        front.frontend.set_vring_kick(0, &front.kick).unwrap();
+        front.frontend.set_vring_kick(0, &front.kick)?;
         front.frontend.set_vring_call(0, &front.call).unwrap();
-        front.frontend.set_vring_enable(0, true).unwrap();
+        front.frontend.set_vring_enable(0, true)
     }
 }
 

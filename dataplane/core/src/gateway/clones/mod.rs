@@ -74,6 +74,12 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         self.layers.borrow().iter().any(|layer| layer.chunk(index).is_some()) || index < self.backup_chunks()
     }
 
+    /// Whether a backup may have something in a chunk that no copy holds yet.
+    pub fn is_restoring(&self, index: u32) -> bool {
+        let lacks = |layer: &Layer| layer.is_restoring() && layer.chunk(index).is_some();
+        self.layers.borrow().iter().any(lacks) || index < self.backup_chunks()
+    }
+
     /// The chunks in which any of the snapshots may have something.
     pub fn indexes(&self) -> BTreeSet<u32> {
         self.layers.borrow().iter().flat_map(Layer::indexes).collect()

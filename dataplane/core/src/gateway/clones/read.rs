@@ -101,10 +101,10 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         Ok(found)
     }
 
-    /// In how many of some blocks, which the volume has no entry of, ancestors have data.
-    pub async fn count_data(self: &Rc<Self>, index: u32, mut missing: BlockSet) -> Result<u64, Stopped> {
+    /// In which of some blocks, which the volume has no entry of, ancestors have data.
+    pub async fn data_among(self: &Rc<Self>, index: u32, mut missing: BlockSet) -> Result<BlockSet, Stopped> {
         let layers = self.layers();
-        let mut found = 0;
+        let mut found = BlockSet::default();
         for (i, layer) in layers.iter().enumerate() {
             missing.subtract(&beyond(self.volume.opened.geometry, index, layer.size));
             if missing.is_empty() {
@@ -116,7 +116,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             }
             let mut data = self.ask_data(layer, index).await?;
             data.keep_only(&missing);
-            found += u64::from(data.len());
+            found.extend(&data);
             if i + 1 < layers.len() {
                 missing.subtract(&*self.presence(layer, index).await?);
             }

@@ -136,7 +136,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         Ok(self.ask_which(layer, index, false).await?.map(Arc::new))
     }
 
-    /// The blocks in which an ancestor shows data. Not remembered: nothing but counting needs it.
+    /// The blocks in which an ancestor shows data. Not remembered: reads do not need it.
     pub(super) async fn ask_data(self: &Rc<Self>, layer: &Layer, index: u32) -> Result<BlockSet, Stopped> {
         Ok(self.ask_which(layer, index, true).await?.unwrap_or_default())
     }

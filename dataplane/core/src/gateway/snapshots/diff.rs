@@ -11,14 +11,14 @@ use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
-use levee_proto::{BLOCKS_PER_CHUNK, Seq, Version, View};
+use levee_proto::{BLOCKS_PER_CHUNK, Geometry, Seq, Version, View};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// Before entries that could not be listed are asked for again.
-const RETRY: Duration = Duration::from_millis(200);
+pub(super) const RETRY: Duration = Duration::from_millis(200);
 
 impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     /// What the live snapshot shows that froze this version.
@@ -50,18 +50,11 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     /// The parts of one group of chunks that two live views read differently: bytes of the volume, in order.
     pub async fn changed(&self, group: u32, from: &View, to: &View) -> Result<Vec<Range<u64>>, Stopped> {
         let geometry = self.volume.opened.geometry;
-        let unit = geometry.stripe_unit / BLOCK_SIZE as u32;
         let mut pieces = vec![];
         for index in geometry.group_of(group * u32::from(geometry.group_chunks)) {
             let Some(chunk) = self.volume.chunks.get(index) else { continue };
-            for run in self.changed_blocks(&chunk, from, to).await?.runs(BLOCKS_PER_CHUNK, usize::MAX) {
-                pieces.extend(units(run, unit).map(|piece| {
-                    let start = geometry.address(index, piece.start * BLOCK_SIZE as u32);
-                    start..start + piece.len() as u64 * BLOCK_SIZE as u64
-                }));
-            }
+            pieces.extend(addresses(geometry, index, &self.changed_blocks(&chunk, from, to).await?));
         }
-        pieces.sort_unstable_by_key(|piece| piece.start);
         Ok(joined(pieces))
     }
 
@@ -118,6 +111,15 @@ fn differing(entries: &[BlockEntry], from: &View, to: &View, is_clone: bool) -> 
     changed
 }
 
+/// Where blocks of a chunk are in the volume, bytes.
+pub(super) fn addresses(geometry: Geometry, index: u32, blocks: &BlockSet) -> impl Iterator<Item = Range<u64>> {
+    let unit = geometry.stripe_unit / BLOCK_SIZE as u32;
+    blocks.runs(BLOCKS_PER_CHUNK, usize::MAX).into_iter().flat_map(move |run| units(run, unit)).map(move |piece| {
+        let start = geometry.address(index, piece.start * BLOCK_SIZE as u32);
+        start..start + piece.len() as u64 * BLOCK_SIZE as u64
+    })
+}
+
 /// The parts of a run that lie in one stripe unit each.
 fn units(run: Range<u32>, unit: u32) -> impl Iterator<Item = Range<u32>> {
     let cut = move |n: u32| (n * unit).max(run.start)..((n + 1) * unit).min(run.end);
@@ -125,7 +127,8 @@ fn units(run: Range<u32>, unit: u32) -> impl Iterator<Item = Range<u32>> {
 }
 
 /// Ranges in order, those that touch as one.
-fn joined(ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+pub(super) fn joined(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.sort_unstable_by_key(|range| range.start);
     let mut all: Vec<Range<u64>> = vec![];
     for range in ranges {
         match all.last_mut().filter(|last| last.end == range.start) {

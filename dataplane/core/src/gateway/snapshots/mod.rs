@@ -2,6 +2,7 @@
 //! holds answers back while the volumes of a group move together. It also tells where versions differ, and how much
 //! each takes up.
 
+mod data_map;
 mod diff;
 mod hold;
 mod report_hold;

@@ -129,7 +129,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             count.written = u64::from(told.data.len());
             missing.subtract(&told.entries);
         }
-        count.written += self.ancestors.count_data(index, missing).await?;
+        count.written += u64::from(self.ancestors.data_among(index, missing).await?.len());
         Ok(count)
     }
 

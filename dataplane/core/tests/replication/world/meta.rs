@@ -72,6 +72,7 @@ impl World {
             parent,
             restore: volume.restore.clone().filter(|_| volume.versions.flatten),
             versions: VolumeVersions { epoch: Epoch(volume.epoch), ..volume.versions.clone() },
+            seizures: None,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }

@@ -5,7 +5,7 @@ use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
 use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
-    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState,
+    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState, Tenure,
 };
 use levee_proto::{ChunkId, ConfigNo, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -24,6 +24,18 @@ pub struct Volume {
     pub epoch: Epoch,
     pub version: Version,
     pub attachment: Option<VolumeAttachment>,
+    /// See [`crate::volumes::migration`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub migration: Option<Box<Migration>>,
+    /// The id of the newest migration, pending or not. Users whose tenure it has ended stop waiting for the volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_migration: Option<u64>,
+    /// The id of the newest migration that has ended on its target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_by: Option<u64>,
+    /// The tenure to which [`Tenure::second_socket`] applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_socket: Option<u64>,
     /// By position in the volume.
     pub chunks: BTreeMap<u32, Chunk>,
     /// What it was cloned from: blocks that it has not written are there.
@@ -55,6 +67,28 @@ pub struct Volume {
     pub trashed: Option<Box<Trashed>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos: Option<Box<QosChoice>>,
+    /// Which nodes may take it over; none: no node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<String>,
+    /// How often it was taken from a user whose node was down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seizures: Option<u32>,
+}
+
+/// A migration whose target has not taken over yet. One of its parties has the volume's attachment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Migration {
+    pub source: Party,
+    pub target: Party,
+    /// Where the target listens.
+    pub socket: Option<String>,
+}
+
+/// A node of a migration, and the id that its attachments continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Party {
+    pub node: NodeId,
+    pub tenure: u64,
 }
 
 /// What is remembered of the deletion of a volume that is in the trash.
@@ -83,6 +117,10 @@ impl Volume {
             epoch: Epoch(0),
             version: Version::FIRST,
             attachment: None,
+            migration: None,
+            last_migration: None,
+            moved_by: None,
+            second_socket: None,
             chunks: BTreeMap::new(),
             parent: None,
             history: None,
@@ -93,6 +131,8 @@ impl Volume {
             labels: BTreeMap::new(),
             protected: false,
             trashed: None,
+            failover: None,
+            seizures: None,
         }
     }
 
@@ -126,6 +166,22 @@ impl Volume {
     /// The attachment that somebody asked for.
     pub fn user(&self) -> Option<&VolumeAttachment> {
         self.attachment.as_ref().filter(|a| !a.repair)
+    }
+
+    /// Whether the target of a pending migration has the attachment.
+    pub(crate) fn is_borrowed(&self) -> bool {
+        self.migration.as_ref().zip(self.user()).is_some_and(|(pending, user)| pending.target.node == user.node)
+    }
+
+    /// The number by which a daemon recognises former users, whose unfinished writes are outdated. A migration changes
+    /// it as a seizure does, and its target has the new number from the start.
+    pub(crate) fn seizures_for(&self, is_target: bool) -> Option<u32> {
+        let moved_by = if is_target { self.last_migration } else { self.moved_by };
+        moved_by.map(|id| self.seizures.unwrap_or(0).wrapping_add(id as u32)).or(self.seizures)
+    }
+
+    pub(crate) fn tenure(&self, id: u64) -> Tenure {
+        Tenure { id, second_socket: self.second_socket == Some(id) }
     }
 
     /// Whether others continue from it, and it is not written to any more.
@@ -214,6 +270,22 @@ pub struct VolumeAttachment {
     /// Nobody asked for it: the volume's copies are repaired.
     #[serde(default)]
     pub repair: bool,
+    /// The first attachment of the same user, if this is a later one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continues: Option<u64>,
+    /// The node that it has failed over from, and returns to unless somebody claims it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<NodeId>,
+    /// Its user has followed it, perhaps from another host, and may come back at any time unless it is fenced.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub resumed: bool,
+}
+
+impl VolumeAttachment {
+    /// Stays the same for as long as the volume has the same user.
+    pub fn tenure(&self) -> u64 {
+        self.continues.unwrap_or(self.id)
+    }
 }
 
 /// One allocated chunk. There are tens of millions: it is written as an array, which is read like the object that it

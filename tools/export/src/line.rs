@@ -1,0 +1,185 @@
+//! The thread of a disk, and what others hand to it: jobs, and the route by which these reach the volume.
+//!
+//! A route is given up entirely, with its connection and its shared memory, before the next one gets the unfinished
+//! jobs. So a gateway that was left can neither complete a job nor change its data.
+
+use crate::limits::{PIECE, ROUTE_LOOK};
+use crate::pump::{Job, Pump};
+use anyhow::{Result, ensure};
+use levee_frontend::{FrontEnd, FrontEndOptions};
+use nix::sys::eventfd::{EfdFlags, EventFd};
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{Notify, watch};
+
+/// How a disk's present route is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Link {
+    Up,
+    /// It is not connected, or requests make no progress. It may recover by itself.
+    Stalled,
+    /// It has ended. Requests that were sent on it may still take effect, until their gateway is fenced.
+    Broken,
+}
+
+/// A way to a volume. It carries jobs until it breaks or is no longer wanted; an error fails the disk.
+pub struct Route(pub(crate) Box<Carry>);
+
+type Carry = dyn FnOnce(&mut Driver) -> Result<()> + Send;
+
+impl Route {
+    /// Jobs wait.
+    pub fn nowhere() -> Route {
+        Route(Box::new(|_| Ok(())))
+    }
+
+    /// A volume's socket on this host.
+    pub fn socket(path: PathBuf) -> Route {
+        Route(Box::new(move |driver| {
+            while driver.line.keeps_route() {
+                match connect(&path) {
+                    Ok(front) => return driver.pump(front),
+                    Err(error) => driver.complain(&error),
+                }
+                std::thread::sleep(ROUTE_LOOK);
+            }
+            Ok(())
+        }))
+    }
+}
+
+pub fn connect(socket: &Path) -> Result<FrontEnd> {
+    let front = FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data: PIECE })?;
+    ensure!(front.tracks_inflight(), "the daemon does not track requests in flight");
+    Ok(front)
+}
+
+struct Inbox {
+    jobs: VecDeque<Job>,
+    next: Option<Route>,
+    link: Link,
+}
+
+pub struct Line {
+    /// `None` once the disk is closed.
+    inbox: Mutex<Option<Inbox>>,
+    /// These wake a route that waits in `poll`, and an asynchronous one.
+    bell: Arc<EventFd>,
+    pub news: Notify,
+}
+
+impl Line {
+    pub fn new(front: FrontEnd) -> Result<Line> {
+        let next = Some(Route(Box::new(|driver| driver.pump(front))));
+        let inbox = Mutex::new(Some(Inbox { jobs: VecDeque::new(), next, link: Link::Up }));
+        let bell = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
+        Ok(Line { inbox, bell, news: Notify::new() })
+    }
+
+    fn inbox(&self) -> MutexGuard<'_, Option<Inbox>> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ring(&self) {
+        // A full counter means that it rings already.
+        let _ = self.bell.write(1);
+        self.news.notify_one();
+    }
+
+    pub fn push(&self, job: Job) {
+        let is_first = self.inbox().as_mut().is_some_and(|inbox| {
+            inbox.jobs.push_back(job);
+            inbox.jobs.len() == 1
+        });
+        if is_first {
+            self.ring();
+        }
+    }
+
+    pub fn reroute(&self, route: Route) {
+        if let Some(inbox) = self.inbox().as_mut() {
+            (inbox.next, inbox.link) = (Some(route), Link::Stalled);
+        }
+        self.ring();
+    }
+
+    pub fn close(&self) {
+        self.inbox().take();
+        self.ring();
+    }
+
+    pub fn link(&self) -> Link {
+        self.inbox().as_ref().map_or(Link::Broken, |inbox| inbox.link)
+    }
+
+    pub fn keeps_route(&self) -> bool {
+        self.inbox().as_ref().is_some_and(|inbox| inbox.next.is_none())
+    }
+
+    /// A route says how it is doing, and gets the new jobs. Returns whether it is still wanted.
+    pub fn exchange(&self, link: Link, jobs: &mut VecDeque<Job>) -> bool {
+        let mut inbox = self.inbox();
+        let Some(inbox) = inbox.as_mut().filter(|inbox| inbox.next.is_none()) else { return false };
+        inbox.link = link;
+        jobs.append(&mut inbox.jobs);
+        true
+    }
+}
+
+/// What the thread owns.
+pub struct Driver {
+    pub line: Arc<Line>,
+    /// Jobs that no route has started, oldest first.
+    pub backlog: VecDeque<Job>,
+    size: watch::Sender<u64>,
+    complaint: String,
+}
+
+impl Driver {
+    pub fn new(line: Arc<Line>, size: watch::Sender<u64>) -> Driver {
+        Driver { line, backlog: VecDeque::new(), size, complaint: String::new() }
+    }
+
+    /// Uses one route after the other, until the disk is closed or fails.
+    pub fn run(&mut self) -> Result<()> {
+        loop {
+            let next = self.line.inbox().as_mut().map(|inbox| inbox.next.take());
+            match next {
+                Some(Some(Route(carry))) => carry(self)?,
+                Some(None) => std::thread::sleep(ROUTE_LOOK),
+                None => return Ok(()),
+            }
+            self.line.exchange(Link::Broken, &mut self.backlog);
+        }
+    }
+
+    fn pump(&mut self, mut front: FrontEnd) -> Result<()> {
+        front.wake_on(self.line.bell.clone());
+        let mut pump = Pump::new(front);
+        while self.line.exchange(if pump.is_stalled() { Link::Stalled } else { Link::Up }, &mut self.backlog) {
+            pump.turn(self.backlog.drain(..))?;
+            self.set_size(pump.front.config().capacity);
+        }
+        self.put_back(pump.abandon());
+        Ok(())
+    }
+
+    /// Takes back the unfinished jobs of a route.
+    pub fn put_back(&mut self, jobs: impl Iterator<Item = Job>) {
+        self.backlog = jobs.chain(self.backlog.drain(..)).collect();
+    }
+
+    pub fn set_size(&self, bytes: u64) {
+        self.size.send_if_modified(|size| std::mem::replace(size, bytes) != bytes);
+    }
+
+    /// Logs why jobs wait, unless that is known.
+    pub fn complain(&mut self, error: &anyhow::Error) {
+        let complaint = format!("{error:#}");
+        if complaint != self.complaint {
+            eprintln!("levee: requests wait: {complaint}");
+            self.complaint = complaint;
+        }
+    }
+}

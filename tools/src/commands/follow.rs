@@ -1,0 +1,189 @@
+//! Makes a disk follow its volume after a failover: to another daemon's socket, or to another host's NBD server.
+//!
+//! Each new route gets an attachment of its own, whose epoch fences whatever is still on its way on the old route. The
+//! meta servers grant it only if the volume had no other user meanwhile. They are not asked while all is well.
+
+use super::redundancy;
+use super::temporary_attach::{host_of, is_here};
+use crate::client::MetaClient;
+use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE};
+use anyhow::{Context, Result, ensure};
+use levee_export::nbd::Peers;
+use levee_export::{Disk, Link, Route};
+use levee_proto::NodeId;
+use levee_proto::api::{Attachment, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo};
+use std::time::Instant;
+use tokio::time::{sleep, timeout};
+
+/// Separates a volume's name from an attachment, in the name of the export that a follower asks for.
+pub const PIN: char = '#';
+
+/// The volume has gone to the other node of a migration, which is no failure.
+#[derive(Debug)]
+pub struct Migrated(String);
+
+impl std::fmt::Display for Migrated {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "volume '{}' is on another node after a migration, so its requests fail here", self.0)
+    }
+}
+
+pub struct Follower {
+    disk: Disk,
+    /// The volume as it was when the disk was connected.
+    first: VolumeInfo,
+    at: Position,
+    /// When it last asked whether the volume can return to this host.
+    looked_home: Instant,
+}
+
+enum Position {
+    /// The front end reconnects to this node's socket by itself.
+    Local(NodeId),
+    /// The attachment is not served yet. Its route is known if it is on another host.
+    Opening(u64, Option<Route>),
+    Remote(u64),
+}
+
+impl Follower {
+    pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
+        let at = Position::Local(redundancy::user(&volume).map_or(NodeId(0), |user| user.node));
+        Follower { disk, first: volume, at, looked_home: Instant::now() }
+    }
+
+    /// Returns when the volume is lost for good. The disk must be closed then.
+    pub async fn run(mut self, meta: &MetaClient, peers: Option<&Peers>) -> anyhow::Error {
+        let (name, mut told) = (self.first.name.clone(), String::new());
+        loop {
+            sleep(if matches!(self.at, Position::Opening(..)) { POLL_PAUSE } else { FOLLOW_LOOK }).await;
+            if matches!(self.at, Position::Local(_)) && self.disk.link() == Link::Up {
+                continue;
+            }
+            let outcome = match timeout(FOLLOW_PATIENCE, meta.volume(&name)).await {
+                Ok(Ok(volume)) if self.is_migrating(&volume) => continue,
+                Ok(Ok(volume)) if self.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
+                Ok(Ok(volume)) if self.is_lost(&volume) => break,
+                Ok(Ok(volume)) => self.step(meta, peers, &volume).await,
+                Ok(Err(error)) if error.is(ProblemKind::NotFound) => break,
+                Ok(Err(error)) => Err(error.into()),
+                // That meta server may have died with the volume's node.
+                Err(_) => {
+                    meta.forget_server();
+                    continue;
+                }
+            };
+            let problem = outcome.err().map(|error| format!("{error:#}"));
+            if let Some(problem) = problem.filter(|problem| *problem != told) {
+                eprintln!("levee: cannot follow volume '{name}' yet: {problem}");
+                told = problem;
+            }
+        }
+        anyhow::anyhow!("volume '{name}' was taken from this host, so its requests fail: see `levee events`")
+    }
+
+    fn tenure(&self) -> Option<u64> {
+        redundancy::user(&self.first).map(Attachment::tenure)
+    }
+
+    /// During a migration the daemons pass the volume back and forth themselves.
+    fn is_migrating(&self, volume: &VolumeInfo) -> bool {
+        volume.migration.as_ref().is_some_and(|it| [Some(it.id), Some(it.source_tenure)].contains(&self.tenure()))
+    }
+
+    fn has_migrated(&self, volume: &VolumeInfo) -> bool {
+        self.own(volume).is_none() && volume.last_migration >= self.tenure() && volume.seizures == self.first.seizures
+    }
+
+    /// The volume's attachment, if it is still this user's.
+    fn own<'a>(&self, volume: &'a VolumeInfo) -> Option<&'a Attachment> {
+        let tenure = self.tenure()?;
+        redundancy::user(volume).filter(|user| user.tenure() == tenure)
+    }
+
+    /// Where failover plays no part, a disk waits for a detached volume to be attached again, as a guest does.
+    fn is_lost(&self, volume: &VolumeInfo) -> bool {
+        let may_wait = volume.failover.is_none() && matches!(self.at, Position::Local(_));
+        volume.seizures != self.first.seizures || self.own(volume).is_none() && !may_wait
+    }
+
+    async fn step(&mut self, meta: &MetaClient, peers: Option<&Peers>, volume: &VolumeInfo) -> Result<()> {
+        let Some(user) = self.own(volume) else { return Ok(()) };
+        let link = self.disk.link();
+        // NBD tells the size only to a new connection.
+        let is_outdated = link == Link::Broken || link == Link::Up && volume.size > self.disk.size();
+        match &mut self.at {
+            Position::Local(node) if *node == user.node => {}
+            Position::Opening(attachment, remote) if *attachment == user.attachment => {
+                let Some(socket) = socket_of(user) else { return Ok(()) };
+                let remote = remote.take();
+                self.at = if remote.is_some() { Position::Remote(user.attachment) } else { Position::Local(user.node) };
+                self.disk.reroute(remote.unwrap_or_else(|| Route::socket(socket.into())));
+                eprintln!("levee: volume '{}' continues on {}", volume.name, user.node_name);
+            }
+            Position::Remote(attachment) if *attachment == user.attachment && !is_outdated => {
+                if let Some(home) = self.home(meta).await? {
+                    self.resume(meta, peers, user, &home).await?;
+                }
+            }
+            _ => self.resume(meta, peers, user, &node(meta, user.node).await?).await?,
+        }
+        Ok(())
+    }
+
+    /// The node where the volume was at first, if that is up again. Its socket is faster than any other host.
+    async fn home(&mut self, meta: &MetaClient) -> Result<Option<NodeInfo>> {
+        let first = redundancy::user(&self.first).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
+        let Some(first) = first else { return Ok(None) };
+        self.looked_home = Instant::now();
+        Ok(Some(node(meta, first.node).await?).filter(|node| node.state == NodeState::Up))
+    }
+
+    async fn resume(
+        &mut self,
+        meta: &MetaClient,
+        peers: Option<&Peers>,
+        user: &Attachment,
+        to: &NodeInfo,
+    ) -> Result<()> {
+        ensure!(to.state == NodeState::Up, "{} is not up", to.name);
+        let remote = match is_here(to) || redundancy::user(&self.first).is_some_and(|first| first.node == to.id) {
+            true => None,
+            // Without a claim, the volume comes back when this host's daemon does.
+            false => Some(peers.zip(host_of(to)).context("it is on another host, which needs --peer-certificates")?),
+        };
+        let name = &self.first.name;
+        let volume = meta.resume(name, &ResumeVolume { node: to.name.clone(), tenure: user.tenure() }).await?;
+        let attachment = volume.attachment.context("it was detached")?.attachment;
+        let (export, read_only) = (format!("{name}{PIN}{attachment}"), self.disk.is_read_only());
+        self.at = Position::Opening(attachment, remote.map(|(peers, host)| peers.route(host, export, read_only)));
+        self.disk.reroute(Route::nowhere());
+        Ok(())
+    }
+}
+
+/// The other end of a follower's route: a disk that ends with the given attachment, and never reconnects.
+pub async fn connect_pinned(meta: &MetaClient, name: &str, attachment: &str, read_only: bool) -> Result<Disk> {
+    let find = async || {
+        let volume = meta.volume(name).await?;
+        let user = redundancy::user(&volume).filter(|user| user.continues.is_some() && user.home.is_none());
+        let socket = user.filter(|user| user.attachment.to_string() == attachment).and_then(socket_of);
+        let socket = socket.with_context(|| format!("this attachment of volume '{name}' is not served"))?;
+        anyhow::Ok((socket.to_string(), volume.read_only))
+    };
+    let (socket, is_snapshot) = find().await?;
+    let disk = Disk::connect_once(socket.into(), read_only || is_snapshot).await?;
+    // The next attachment has the same socket.
+    if let Err(error) = find().await {
+        disk.close().await;
+        return Err(error);
+    }
+    Ok(disk)
+}
+
+fn socket_of(attachment: &Attachment) -> Option<&str> {
+    attachment.report.as_ref().filter(|report| report.state == ServeState::Serving)?.socket.as_deref()
+}
+
+async fn node(meta: &MetaClient, id: NodeId) -> Result<NodeInfo> {
+    meta.nodes().await?.into_iter().find(|node| node.id == id).with_context(|| format!("node {id} was removed"))
+}

@@ -1,0 +1,164 @@
+//! `levee libvirt-hook`: makes volumes follow their guest from host to host.
+//!
+//! It keeps no state: the guest's XML names the volumes by their sockets, and the cluster knows where they are. libvirt
+//! also calls it after a start that has failed, so it never ends an attachment of another node.
+
+use super::attach::{Unserved, wait_served};
+use super::temporary_attach::node_here;
+use super::{libvirt, migrate, node, redundancy};
+use crate::cli::{Global, LibvirtHook};
+use crate::client::MetaClient;
+use crate::limits::{DETACH_PATIENCE, DETACH_RETRY, MAX_DOMAIN_XML};
+use crate::output::Output;
+use crate::{cluster, values};
+use anyhow::{Context, Result, bail, ensure};
+use indicatif::ProgressBar;
+use levee_proto::api::{AttachVolume, MigrationSide, VolumeInfo};
+use std::io::Read;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+pub async fn run(args: &LibvirtHook, global: &Global, out: &Output) -> Result<()> {
+    let mut xml = String::new();
+    std::io::stdin().take(MAX_DOMAIN_XML as u64).read_to_string(&mut xml).context("cannot read the guest's XML")?;
+    ensure!(xml.len() < MAX_DOMAIN_XML, "the XML of '{}' is too long: shorten it with `virsh edit`", args.guest);
+    let is_ours = |socket: &&str| Path::new(socket).parent() == Some(args.sockets.as_path());
+    let sockets: Vec<_> = libvirt::sockets(&xml).filter(is_ours).collect();
+    let mut changed = None;
+    match args.operation.as_str() {
+        // Other guests must not depend on the cluster.
+        _ if sockets.is_empty() => {}
+        "migrate" | "restore" => changed = Some(Host::find(args, global).await?.receive(&xml, &sockets, args).await?),
+        "prepare" => Host::find(args, global).await?.prepare(&sockets).await?,
+        "start" => sockets.iter().try_for_each(|socket| check_access(&xml, socket))?,
+        "release" => Host::find(args, global).await?.release_all(&sockets).await?,
+        _ => {}
+    }
+    out.result(&serde_json::json!({ "xml": changed }), || changed.clone().unwrap_or_default())
+}
+
+/// QEMU would wait for ever for a socket that it may not open.
+fn check_access(xml: &str, socket: &str) -> Result<()> {
+    let Some((user, group)) = libvirt::identity(xml) else { return Ok(()) };
+    let probe = ["--reuid", user, "--regid", group, "--init-groups", "test", "-w", socket];
+    // A failure of setpriv itself comes with a message, and says nothing about the socket.
+    let is_denied =
+        Command::new("setpriv").args(probe).output().is_ok_and(|done| !done.status.success() && done.stderr.is_empty());
+    ensure!(!is_denied, "QEMU's user {user} may not open {socket}: add it to the socket's group, or set socket-owner");
+    Ok(())
+}
+
+struct Host {
+    meta: MetaClient,
+    node: String,
+    timeout: Duration,
+}
+
+impl Host {
+    async fn find(args: &LibvirtHook, global: &Global) -> Result<Host> {
+        let meta = cluster::connect(global)?;
+        let node = match node::name_of(&meta, args.place.node.as_deref()).await? {
+            Some(node) => node,
+            None => {
+                node_here(&meta).await?.context("no storage daemon was found on this host: name one with --node")?
+            }
+        };
+        Ok(Host { meta, node, timeout: args.place.timeout })
+    }
+
+    /// The XML of a guest that is migrated or restored, with this node's sockets.
+    async fn receive(&self, xml: &str, sockets: &[&str], args: &LibvirtHook) -> Result<String> {
+        let (mut xml, mut migrating) = (xml.to_string(), Vec::new());
+        for socket in sockets {
+            let here = async {
+                let volume = self.volume_at(socket).await?;
+                match args.operation.as_str() {
+                    // It would count as the migrated guest, and take the volume from the one that runs.
+                    "restore" if volume.migration.is_some() => {
+                        bail!("volume '{0}' is being migrated: run `levee volume migrate {0} --cancel`", volume.name)
+                    }
+                    "restore" => self.serve(&volume).await,
+                    // An offline migration moves only the definition.
+                    _ if redundancy::user(&volume).is_none() => Ok(socket.to_string()),
+                    _ => {
+                        migrating.push(volume.name.clone());
+                        migrate::prepare(&self.meta, &volume.name, &self.node, self.timeout).await
+                    }
+                }
+            };
+            let here = here.await;
+            // libvirt calls no hook after this one has failed. The first error is the one to tell.
+            for name in migrating.iter().filter(|_| here.is_err()) {
+                let _ = migrate::cancel_to(&self.meta, name, &self.node).await;
+            }
+            xml = libvirt::with_socket(&xml, socket, &here?);
+        }
+        Ok(xml)
+    }
+
+    async fn prepare(&self, sockets: &[&str]) -> Result<()> {
+        for socket in sockets {
+            let served = self.serve(&self.volume_at(socket).await?).await?;
+            ensure!(served == *socket, "the guest expects {socket}, but the socket is {served}: use `virsh edit`");
+        }
+        Ok(())
+    }
+
+    /// The volume's socket on this node.
+    async fn serve(&self, volume: &VolumeInfo) -> Result<String> {
+        if volume.migration.as_ref().is_some_and(|pending| pending.target == self.node) {
+            return migrate::wait_listening(&self.meta, &volume.name, &self.node, self.timeout).await;
+        }
+        let volume = self.meta.attach(&volume.name, &AttachVolume { node: Some(self.node.clone()), job: None }).await?;
+        Ok(wait_served(&self.meta, &volume, self.timeout, &ProgressBar::hidden(), Unserved::IsDetached).await?.socket)
+    }
+
+    async fn release_all(&self, sockets: &[&str]) -> Result<()> {
+        let mut outcome = Ok(());
+        for socket in sockets {
+            outcome = outcome.and(self.release(socket).await);
+        }
+        outcome
+    }
+
+    /// QEMU has ended on this host. If a migration is pending, the guest can only live on at its other end.
+    async fn release(&self, socket: &str) -> Result<()> {
+        let volume = self.until_disconnected(socket).await?;
+        let is_here = redundancy::user(&volume).is_some_and(|user| user.node_name == self.node);
+        let end = async |keep, id| self.meta.end_migration(&volume.name, keep, Some(id)).await;
+        match &volume.migration {
+            Some(pending) if pending.target == self.node => end(MigrationSide::Source, pending.id).await?,
+            Some(pending) if pending.source == self.node => end(MigrationSide::Target, pending.id).await?,
+            None if is_here => self.meta.detach_unused(&volume.name, DETACH_PATIENCE).await?,
+            _ => return Ok(()),
+        };
+        Ok(())
+    }
+
+    /// The volume, once no guest of this host uses it. One that stays is another guest, which must keep its disk.
+    async fn until_disconnected(&self, socket: &str) -> Result<VolumeInfo> {
+        let begun = Instant::now();
+        loop {
+            let volume = self.volume_at(socket).await?;
+            let here = redundancy::user(&volume).filter(|user| user.node_name == self.node);
+            if !here.and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected) {
+                return Ok(volume);
+            }
+            ensure!(begun.elapsed() < DETACH_PATIENCE, "volume '{}' stays here: another guest uses it", volume.name);
+            tokio::time::sleep(DETACH_RETRY).await;
+        }
+    }
+
+    /// A socket is named after its volume, or `@NUMBER` if that is too long. A migration within one machine adds `+`.
+    async fn volume_at(&self, socket: &str) -> Result<VolumeInfo> {
+        let stem = Path::new(socket).file_stem().unwrap_or_default().to_string_lossy();
+        let name = stem.trim_end_matches('+');
+        if values::attachable(name).is_ok() {
+            return Ok(self.meta.volume(name).await?);
+        }
+        let name = name.replace('+', "@");
+        let found = self.meta.volumes().await?.into_iter().find(|volume| format!("@{}", volume.id.0) == name);
+        found.with_context(|| format!("no volume has the socket {socket}: remove that disk with `virsh edit`"))
+    }
+}

@@ -1,0 +1,85 @@
+//! What a stopped ring tells the daemon that starts it for another QEMU, after a migration or a restore.
+//!
+//! QEMU transfers guest memory and the ring's index, but not the in-flight region. So two things are kept in parts of
+//! the used ring that the guest does not read:
+//!
+//! - The heads of unfinished requests, in the entries that their completions will take.
+//! - A flag that is set while the ring runs. If it arrives set, QEMU moved the guest while its daemon was gone, and has
+//!   lost dirty pages and requests. Such a guest must not write to its disk. The flags field is free only with
+//!   EVENT_IDX, which the drivers of operating systems use.
+
+use std::sync::atomic::Ordering::Acquire;
+
+use virtio_queue::{Queue, QueueT};
+use vm_memory::{Bytes, GuestAddress};
+
+use crate::dirty::DirtyLog;
+use crate::inflight::InflightQueue;
+use crate::memory::GuestRegions;
+
+const RUNNING: u16 = 0x8000u16.to_le();
+/// Stands in an entry above the head of an unfinished request. No completion has this length.
+const UNFINISHED: u64 = 0xffff_ffff_0000_0000;
+const HEADER_LEN: u64 = 4;
+const ENTRY_LEN: u64 = 8;
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Marks all of the used ring, including the event index behind its entries.
+pub(crate) fn mark_used_ring(queue: &Queue, dirty: &DirtyLog) {
+    dirty.mark(GuestAddress(queue.used_ring()), HEADER_LEN + ENTRY_LEN * u64::from(queue.size()) + 2);
+}
+
+fn entry(queue: &Queue, index: u16) -> GuestAddress {
+    GuestAddress(queue.used_ring().saturating_add(HEADER_LEN + ENTRY_LEN * u64::from(index % queue.size())))
+}
+
+/// Prepares a ring that the front end has stopped for a start elsewhere.
+pub(crate) fn park(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) -> Result<()> {
+    let (flags, used) = (GuestAddress(queue.used_ring()), queue.next_used());
+    // After a reboot without a reset, the guest may use this memory for something else.
+    if queue.used_idx(mem, Acquire)?.0 != used {
+        return Ok(());
+    }
+    for (head, n) in inflight.resume(queue.size(), used)?.into_iter().flatten().zip(0..) {
+        mem.write_obj((UNFINISHED | u64::from(head)).to_le(), entry(queue, used.wrapping_add(n)))?;
+    }
+    if mem.read_obj::<u16>(flags)? == RUNNING {
+        mem.write_obj(0u16, flags)?;
+    }
+    Ok(())
+}
+
+/// Refuses a ring that another QEMU has sent while it was running.
+pub(crate) fn check_parked(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) -> Result<()> {
+    if inflight.is_new()? && mem.read_obj::<u16>(GuestAddress(queue.used_ring())).is_ok_and(|flags| flags == RUNNING) {
+        return Err("the guest was migrated or saved while its storage daemon was down, so its memory is \
+                    incomplete: continue it on the source, or reset it"
+            .into());
+    }
+    Ok(())
+}
+
+/// Prepares a ring for its start. Returns whether it was parked under another QEMU.
+pub(crate) fn unpark(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) -> Result<bool> {
+    let (flags, used) = (GuestAddress(queue.used_ring()), queue.used_idx(mem, Acquire)?.0);
+    let mut has_arrived = false;
+    if inflight.is_new()? {
+        // The ring's index does not tell how many there are: QEMU resets it whenever it loses a daemon.
+        let most = queue.avail_idx(mem, Acquire)?.0.wrapping_sub(used).min(queue.size());
+        let head = |n| {
+            let entry = u64::from_le(mem.read_obj(entry(queue, used.wrapping_add(n))).ok()?);
+            u16::try_from(entry ^ UNFINISHED).ok()
+        };
+        let heads: Vec<u16> = (0..most).map_while(head).collect();
+        if usize::from(queue.next_avail().wrapping_sub(used)) > heads.len() {
+            return Err("the guest has arrived without its unfinished requests: reset it".into());
+        }
+        inflight.initialize(used, &heads)?;
+        has_arrived = used != 0 || !heads.is_empty();
+    }
+    if queue.event_idx_enabled() {
+        mem.write_obj(RUNNING, flags)?;
+    }
+    Ok(has_arrived)
+}
