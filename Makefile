@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short libvirt-short libvirt-test failover-short failover-faults migrate-short migrate-faults bench-migrate export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean
+.PHONY: proxmox-test ansible-test terraform-test help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short cinder-short cinder-faults libvirt-short libvirt-test failover-short failover-faults migrate-short migrate-faults bench-migrate export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean containers-short bench-containers csi-short csi-page csi-faults
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -72,7 +72,7 @@ format:
 	$(CARGO) fmt --all --check
 
 lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
-	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh .ci/run
+	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh tools/cinder/tests/host .ci/run
 	@scripts/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
@@ -107,6 +107,7 @@ map-short: build deps
 
 failover-short: build deps
 	scripts/failover-test
+	scripts/failover-local
 
 failover-faults: build deps ## Kill and freeze nodes ROUNDS times (50) under clients that follow their volumes (root)
 	scripts/failover-test $(or $(ROUNDS),50)
@@ -123,8 +124,38 @@ bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live mi
 libvirt-short: build deps
 	scripts/libvirt-test
 
-libvirt-test: build deps ## Migrate a busy guest between two libvirt daemons, there and back ROUNDS times (25)
-	ROUNDS=$(or $(ROUNDS),25) PAUSE=0 scripts/libvirt-test
+libvirt-test: build deps ## Migrate a busy guest between two libvirt daemons, there and back ROUNDS times (10), then with faults
+	ROUNDS=$(or $(ROUNDS),10) PAUSE=0 scripts/libvirt-test
+
+containers-short: build deps
+	scripts/containers-test
+
+bench-containers: build deps ## Start N containers from a cached image; compare with pulling it from a local registry
+	CONTAINERS=$(N) scripts/containers-test bench
+
+proxmox-test: build deps ## Test the Proxmox VE plugin with a real cluster and QEMU, and stand-ins for Proxmox VE
+	scripts/proxmox-test
+
+ansible-test: build deps ## Test the Ansible collection against a real cluster
+	scripts/ansible-test
+
+terraform-test: build deps ## Test the Terraform provider with OpenTofu against a real cluster
+	scripts/terraform-test
+
+csi-short: build deps
+	scripts/csi-test
+
+csi-page: build deps
+	scripts/csi-test page
+
+csi-faults: build deps ## Kill the CSI driver in the middle of its calls, and the daemons, ROUNDS times (20)
+	KILLS=$(or $(ROUNDS),20) scripts/csi-test -k Faults
+
+cinder-short: build deps
+	scripts/cinder-test
+
+cinder-faults: build deps ## Walk through Cinder ROUNDS times (3) while daemons are killed; then failing hosts, and cinderlib
+	KILL_EVERY=3 scripts/cinder-test $$(yes test_walk | head -n $(or $(ROUNDS),3)) test_hosts test_cinderlib
 
 export-faults: build deps ## Verify I/O through every kind of export while its storage daemon is killed ROUNDS times (20)
 	KILLS=$(or $(ROUNDS),20) scripts/nbd-test

@@ -57,3 +57,16 @@ python_tools() {
     "$1/bin/pip" install -q --no-compile --disable-pip-version-check -r "$2" || die "pip could not install what $2 names"
     cp "$2" "$1/made-of"
 }
+
+# Ends a test that maps volumes where that is not possible.
+skip_without_block_devices() {
+    [ "$(id -u)" = 0 ] && [ -w /dev/fuse ] && [ -w /dev/loop-control ] && return
+    warn 'SKIPPED: this needs root, FUSE and loop devices'
+    exit 0
+}
+
+# keep_mounts_private ARGUMENT...: starts the script again in a mount namespace. Otherwise one that another process
+# creates meanwhile would inherit our file systems, and keep them mounted.
+keep_mounts_private() {
+    [ -n "${OWN_MOUNTS:-}" ] || OWN_MOUNTS=1 exec unshare --mount "$0" "$@"
+}

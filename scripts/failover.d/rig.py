@@ -27,7 +27,7 @@ class Rig(Cluster):
         self.found()
         peers = ",".join(f"{n}={url}" for n, url in enumerate(self.urls(), 1))
         for host in list(self.hosts.values())[:3]:
-            host.format("disk")
+            host.format("disk", size="5G")
             meta = host.make_meta(host.number, "--peers", peers)
             meta.words[meta.words.index("--repair-after") + 1] = "1h"
             meta.start()

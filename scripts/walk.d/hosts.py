@@ -106,9 +106,9 @@ class Host:
         path.parent.mkdir(exist_ok=True)
         path.write_text(self.cluster.run([self.cluster.bin / "levee", kind, "token", name]).stdout, encoding="ascii")
 
-    def format(self, name, folder=None):
+    def format(self, name, folder=None, size=DISK_SIZE):
         path = (folder or self.folder) / name
-        self.cluster.run([self.cluster.bin / "levee-stored", "format", path, "--size", DISK_SIZE])
+        self.cluster.run([self.cluster.bin / "levee-stored", "format", path, "--size", size])
         self.disks.append(path)
 
     def start_stored(self):

@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod csi;
 mod failover;
 #[cfg(test)]
 mod guide_tests;
@@ -13,6 +14,7 @@ mod listing;
 mod map;
 mod meta;
 mod migrate;
+mod mount;
 mod nbd;
 mod node;
 mod operate;
@@ -28,7 +30,8 @@ mod volume;
 
 pub use backup::{Backup, KeyFile, Preheat, Repository, Restore};
 pub use cluster::Cluster;
-pub use image::{Image, ImageImport};
+pub use csi::{Csi, CsiMode};
+pub use image::{Image, ImageImport, ImportOci, NewImage};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
 pub use key::{Encrypt, Key};
 pub use libvirt::LibvirtHook;
@@ -38,6 +41,7 @@ pub use listing::{Format, Listing, Order};
 pub use map::{Map, Unmap};
 pub use meta::Meta;
 pub use migrate::Migrate;
+pub use mount::{DockerPlugin, ImageMount, Mount, Unmount};
 pub use nbd::Nbd;
 pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
@@ -81,7 +85,7 @@ pub struct Cli {
     pub command: Command,
 }
 
-#[derive(Args)]
+#[derive(Args, Clone)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
     /// The cluster's meta servers [default: $LEVEE_CLUSTER, else the cluster in --dir, else that of `levee login`, else
@@ -242,6 +246,15 @@ Examples:
     /// List the volumes that are block devices of this host
     #[command(after_help = "Examples:\n  levee mapped\n  levee mapped --json")]
     Mapped,
+    /// Mount the file system of a volume on this host; a blank volume is formatted first
+    Mount(Mount),
+    /// Undo `levee mount` or `levee image mount`
+    #[command(alias = "umount")]
+    Unmount(Unmount),
+    /// Provide volumes to the Docker daemon of this host
+    DockerPlugin(DockerPlugin),
+    /// Run the CSI driver, which provides volumes to Kubernetes
+    Csi(Csi),
     /// Serve volumes and snapshots to NBD clients
     Nbd(Nbd),
     /// Show the versions of this program and of the cluster's daemons

@@ -9,6 +9,7 @@ use crate::local::layout::{ClusterFile, DEFAULT_DIR, Layout};
 use crate::login::given;
 use crate::login::profile::{Profile, share_a_server};
 use crate::values;
+use levee_mount::Levee;
 use levee_proto::api::{Problem, ProblemKind};
 use std::path::{Path, PathBuf};
 
@@ -27,6 +28,21 @@ pub fn local_dir(global: &Global) -> PathBuf {
 pub fn connect(global: &Global) -> anyhow::Result<MetaClient> {
     let target = Target::find(global)?;
     Ok(target.client(target.access(global)?.as_ref()).in_project(global.project.clone()))
+}
+
+/// How to run this program again, for the same cluster and with the same token.
+pub fn program(global: &Global, node: Option<&str>) -> anyhow::Result<Levee> {
+    let mut options: Vec<_> = global.cluster.iter().map(|url| format!("--cluster={url}").into()).collect();
+    for (option, path) in [("--dir", &global.dir), ("--token-file", &global.token_file), ("--ca-file", &global.ca_file)]
+    {
+        options.extend(path.iter().flat_map(|path| [option.into(), path.clone().into_os_string()]));
+    }
+    Ok(Levee {
+        program: std::env::current_exe()?,
+        options,
+        project: global.project.clone(),
+        node: node.map(Into::into),
+    })
 }
 
 /// The project to work within. Commands about the cluster itself have none: they must see all volumes.

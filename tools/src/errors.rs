@@ -89,7 +89,7 @@ fn document(kind: &str, detail: &str) -> serde_json::Value {
 }
 
 /// The stable word for a program: a [`levee_proto::api::ProblemKind`], or one of our own.
-fn kind(error: &anyhow::Error) -> &'static str {
+pub fn kind(error: &anyhow::Error) -> &str {
     use levee_proto::api::ProblemKind::*;
     if error.is::<Usage>() {
         return "usage";
@@ -113,7 +113,7 @@ fn kind(error: &anyhow::Error) -> &'static str {
         Some(ClientError::Untrusted { .. }) => "untrusted",
         Some(ClientError::NoAnswer { .. }) => "no-answer",
         Some(ClientError::Unexpected { .. }) => "unexpected",
-        None => "failed",
+        None => levee_mount::kind(error),
     }
 }
 

@@ -116,3 +116,7 @@ pub const FOLLOW_LOOK: Duration = Duration::from_millis(250);
 pub const FOLLOW_PATIENCE: Duration = Duration::from_secs(2);
 /// How often it asks whether the volume can return to its own host.
 pub const FOLLOW_REST: Duration = Duration::from_secs(2);
+/// Pause between the Docker plugin's searches for volumes that a dead dockerd has left mounted.
+pub const DOCKER_SWEEP_PAUSE: Duration = Duration::from_secs(5);
+/// How long an exclusive mapping may reconnect after it has asked for its tenure; more than [`FOLLOW_PATIENCE`].
+pub const RECONNECT_LEASE: Duration = Duration::from_secs(3);

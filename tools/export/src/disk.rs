@@ -68,6 +68,11 @@ impl Disk {
         self.line.reroute(route);
     }
 
+    /// After this moment, a lost connection to a socket is not made again until this is called with a later one.
+    pub fn reconnect_until(&self, end: std::time::Instant) {
+        self.line.set_lease(end);
+    }
+
     /// Bytes.
     pub fn size(&self) -> u64 {
         *self.size.borrow()

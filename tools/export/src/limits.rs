@@ -24,6 +24,8 @@ pub const HANDSHAKE_TIME: Duration = Duration::from_secs(5);
 pub const NEGOTIATION_TIME: Duration = Duration::from_secs(120);
 /// Longest option of the handshake, bytes. The protocol allows names of 4096 bytes.
 pub const MAX_OPTION: u32 = 8192;
+/// How long a gateway may take to say where a volume has data. A dead one must not delay the requests behind that.
+pub const STATUS_TIME: Duration = Duration::from_secs(3);
 /// Metadata contexts that one connection may select.
 pub const MAX_CONTEXTS: usize = 8;
 /// Longest read or write, and the most data of one connection in memory, bytes. Clients assume it without asking.

@@ -11,6 +11,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 use tokio::sync::{Notify, watch};
 
 /// How a disk's present route is doing.
@@ -34,18 +35,13 @@ impl Route {
         Route(Box::new(|_| Ok(())))
     }
 
-    /// A volume's socket on this host.
-    pub fn socket(path: PathBuf) -> Route {
-        Route(Box::new(move |driver| {
-            while driver.line.keeps_route() {
-                match connect(&path) {
-                    Ok(front) => return driver.pump(front),
-                    Err(error) => driver.complain(&error),
-                }
-                std::thread::sleep(ROUTE_LOOK);
-            }
-            Ok(())
-        }))
+    /// Connects to a volume's socket on this host. No job is sent yet, so the caller can check whom it has reached.
+    pub async fn socket(path: PathBuf) -> Result<Route> {
+        Ok(Route::of(tokio::task::spawn_blocking(move || connect(&path)).await??))
+    }
+
+    fn of(front: FrontEnd) -> Route {
+        Route(Box::new(|driver| driver.pump(front)))
     }
 }
 
@@ -59,6 +55,8 @@ struct Inbox {
     jobs: VecDeque<Job>,
     next: Option<Route>,
     link: Link,
+    /// Until when a front end may reconnect; `None`: always.
+    lease: Option<Instant>,
 }
 
 pub struct Line {
@@ -71,8 +69,8 @@ pub struct Line {
 
 impl Line {
     pub fn new(front: FrontEnd) -> Result<Line> {
-        let next = Some(Route(Box::new(|driver| driver.pump(front))));
-        let inbox = Mutex::new(Some(Inbox { jobs: VecDeque::new(), next, link: Link::Up }));
+        let next = Some(Route::of(front));
+        let inbox = Mutex::new(Some(Inbox { jobs: VecDeque::new(), next, link: Link::Up, lease: None }));
         let bell = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         Ok(Line { inbox, bell, news: Notify::new() })
     }
@@ -102,6 +100,16 @@ impl Line {
             (inbox.next, inbox.link) = (Some(route), Link::Stalled);
         }
         self.ring();
+    }
+
+    pub fn set_lease(&self, end: Instant) {
+        if let Some(inbox) = self.inbox().as_mut() {
+            inbox.lease = Some(end);
+        }
+    }
+
+    fn may_reconnect(&self) -> bool {
+        self.inbox().as_ref().is_some_and(|inbox| inbox.lease.is_none_or(|end| Instant::now() < end))
     }
 
     pub fn close(&self) {
@@ -158,6 +166,10 @@ impl Driver {
         front.wake_on(self.line.bell.clone());
         let mut pump = Pump::new(front);
         while self.line.exchange(if pump.is_stalled() { Link::Stalled } else { Link::Up }, &mut self.backlog) {
+            if !pump.front.is_connected() && !self.line.may_reconnect() {
+                std::thread::sleep(ROUTE_LOOK);
+                continue;
+            }
             pump.turn(self.backlog.drain(..))?;
             self.set_size(pump.front.config().capacity);
         }

@@ -155,6 +155,10 @@ impl Chain {
         if self.files > limits::MAX_CHAIN {
             return file.refused(format!("its chain of backing files has more than {} files", limits::MAX_CHAIN));
         }
+        // A single file needs no directory, and a temporary one has none.
+        if self.files == 1 && !self.allowed {
+            return Ok(());
+        }
         let real = std::fs::canonicalize(&file.path).map_err(|e| file.io("cannot be found", e))?;
         match &self.folder {
             None => self.folder = real.parent().map(Path::to_owned),

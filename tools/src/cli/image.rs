@@ -1,13 +1,18 @@
 //! The grammar of `levee image`.
 
-use super::{Listing, Place, SourceFile, TargetFile};
+use super::{ImageMount, Listing, Place, SourceFile, TargetFile};
 use crate::values;
 use clap::{Args, Subcommand};
+use std::path::PathBuf;
 
 #[derive(Subcommand)]
 pub enum Image {
     /// Import a disk image file as an image
     Import(ImageImport),
+    /// Unpack a container image into an image
+    ImportOci(ImportOci),
+    /// Mount a container image as the root file system of a container
+    Mount(ImageMount),
     /// Export an image to a disk image file
     #[command(after_help = "\
 Run this on a machine with a storage daemon: a clone of the image is attached there during the export.
@@ -52,12 +57,39 @@ Examples:
 pub struct ImageImport {
     #[command(flatten)]
     pub source: SourceFile,
-    /// Name of the image
-    #[arg(value_parser = values::volume)]
-    pub name: String,
     /// Size of the image [default: the virtual size of the file]
     #[arg(long, value_parser = values::volume_size)]
     pub size: Option<u64>,
+    #[command(flatten)]
+    pub new: NewImage,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Needs root, a storage daemon on this host, and space for the unpacked files in $TMPDIR or /var/tmp. `skopeo copy` \
+fetches an image from a registry.
+
+Examples:
+  levee image import-oci app.tar app
+  levee image import-oci ./layout app-2 --ref v2 --size 30G")]
+pub struct ImportOci {
+    /// OCI image layout: a directory, or a tar archive of one
+    pub layout: PathBuf,
+    /// Tag or digest of the image in the layout's index [default: the only image]
+    #[arg(long = "ref", value_name = "TAG|DIGEST")]
+    pub reference: Option<String>,
+    /// Size of the file system, which limits what the image may unpack to
+    #[arg(long, default_value = "4G", value_parser = values::volume_size)]
+    pub size: u64,
+    #[command(flatten)]
+    pub new: NewImage,
+}
+
+#[derive(Args)]
+pub struct NewImage {
+    /// Name of the image
+    #[arg(value_parser = values::volume)]
+    pub name: String,
     /// Copies of every block
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub copies: u8,

@@ -41,6 +41,12 @@ pub struct Map {
     /// Refuse all writes
     #[arg(long)]
     pub read_only: bool,
+    /// Fail for good if the volume is detached by force, and refuse one that is migrating; for file systems
+    #[arg(long)]
+    pub exclusive: bool,
+    /// Succeed if it is mapped already, from the same cluster and with the same access
+    #[arg(long)]
+    pub reuse: bool,
     /// Serve the device in this process, until it is interrupted
     #[arg(long, env = Map::FOREGROUND, hide_env = true)]
     pub foreground: bool,

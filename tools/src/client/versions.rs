@@ -32,6 +32,10 @@ impl MetaClient {
         self.list_with("/v1/snapshots", &query).await
     }
 
+    pub async fn snapshots_labelled(&self, key: &str, value: &str) -> Result<Vec<SnapshotInfo>> {
+        self.list_with("/v1/snapshots", &format!("label={key}%3D{value}")).await
+    }
+
     /// The snapshot as it was, or as it stays; none if it was gone after an attempt that may have taken effect.
     pub async fn delete_snapshot(&self, name: &SnapshotName) -> Result<Option<SnapshotInfo>> {
         let mut repeated = false;

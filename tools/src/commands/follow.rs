@@ -5,8 +5,8 @@
 
 use super::redundancy;
 use super::temporary_attach::{host_of, is_here};
-use crate::client::MetaClient;
-use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE};
+use crate::client::{ClientError, MetaClient};
+use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECONNECT_LEASE};
 use anyhow::{Context, Result, ensure};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Link, Route};
@@ -35,11 +35,12 @@ pub struct Follower {
     at: Position,
     /// When it last asked whether the volume can return to this host.
     looked_home: Instant,
+    is_exclusive: bool,
 }
 
 enum Position {
-    /// The front end reconnects to this node's socket by itself.
-    Local(NodeId),
+    /// The front end reconnects to this attachment's socket by itself.
+    Local(u64),
     /// The attachment is not served yet. Its route is known if it is on another host.
     Opening(u64, Option<Route>),
     Remote(u64),
@@ -47,8 +48,28 @@ enum Position {
 
 impl Follower {
     pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
-        let at = Position::Local(redundancy::user(&volume).map_or(NodeId(0), |user| user.node));
-        Follower { disk, first: volume, at, looked_home: Instant::now() }
+        let at = Position::Local(redundancy::user(&volume).map_or(0, |user| user.attachment));
+        Follower { disk, first: volume, at, looked_home: Instant::now(), is_exclusive: false }
+    }
+
+    /// For a user whose cache must never meet what another one has written: a detached volume is lost, and the disk
+    /// reconnects only just after the meta servers have confirmed its tenure.
+    pub fn make_exclusive(&mut self) {
+        self.is_exclusive = true;
+        self.disk.reconnect_until(Instant::now());
+    }
+
+    async fn look(&self, meta: &MetaClient) -> Result<VolumeInfo, ClientError> {
+        let (asked, answer) = (Instant::now(), meta.volume(&self.first.name).await);
+        let may_reconnect = match &answer {
+            Ok(volume) => self.own(volume).is_some(),
+            // Credentials that have expired must not turn a restart of the daemon into an outage.
+            Err(error) => error.is(ProblemKind::Unauthenticated) || matches!(error, ClientError::Untrusted { .. }),
+        };
+        if self.is_exclusive && may_reconnect {
+            self.disk.reconnect_until(asked + RECONNECT_LEASE);
+        }
+        answer
     }
 
     /// Returns when the volume is lost for good. The disk must be closed then.
@@ -59,7 +80,7 @@ impl Follower {
             if matches!(self.at, Position::Local(_)) && self.disk.link() == Link::Up {
                 continue;
             }
-            let outcome = match timeout(FOLLOW_PATIENCE, meta.volume(&name)).await {
+            let outcome = match timeout(FOLLOW_PATIENCE, self.look(meta)).await {
                 Ok(Ok(volume)) if self.is_migrating(&volume) => continue,
                 Ok(Ok(volume)) if self.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
                 Ok(Ok(volume)) if self.is_lost(&volume) => break,
@@ -102,7 +123,7 @@ impl Follower {
 
     /// Where failover plays no part, a disk waits for a detached volume to be attached again, as a guest does.
     fn is_lost(&self, volume: &VolumeInfo) -> bool {
-        let may_wait = volume.failover.is_none() && matches!(self.at, Position::Local(_));
+        let may_wait = !self.is_exclusive && volume.failover.is_none() && matches!(self.at, Position::Local(_));
         volume.seizures != self.first.seizures || self.own(volume).is_none() && !may_wait
     }
 
@@ -111,19 +132,29 @@ impl Follower {
         let link = self.disk.link();
         // NBD tells the size only to a new connection.
         let is_outdated = link == Link::Broken || link == Link::Up && volume.size > self.disk.size();
+        if let Some(home) = self.home(meta, user).await?
+            && self.resume(meta, peers, user, &home).await.is_ok()
+        {
+            return Ok(());
+        }
         match &mut self.at {
-            Position::Local(node) if *node == user.node => {}
+            Position::Local(attachment) if *attachment == user.attachment => {}
+            Position::Remote(attachment) if *attachment == user.attachment && !is_outdated => {}
             Position::Opening(attachment, remote) if *attachment == user.attachment => {
                 let Some(socket) = socket_of(user) else { return Ok(()) };
-                let remote = remote.take();
-                self.at = if remote.is_some() { Position::Remote(user.attachment) } else { Position::Local(user.node) };
-                self.disk.reroute(remote.unwrap_or_else(|| Route::socket(socket.into())));
+                let (route, at) = match remote.take() {
+                    Some(route) => (route, Position::Remote(user.attachment)),
+                    None => {
+                        let route = Route::socket(socket.into()).await?;
+                        // Another user's attachment would have the same socket.
+                        let now = meta.volume(&volume.name).await?.attachment;
+                        ensure!(now.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
+                        (route, Position::Local(user.attachment))
+                    }
+                };
+                self.at = at;
+                self.disk.reroute(route);
                 eprintln!("levee: volume '{}' continues on {}", volume.name, user.node_name);
-            }
-            Position::Remote(attachment) if *attachment == user.attachment && !is_outdated => {
-                if let Some(home) = self.home(meta).await? {
-                    self.resume(meta, peers, user, &home).await?;
-                }
             }
             _ => self.resume(meta, peers, user, &node(meta, user.node).await?).await?,
         }
@@ -131,9 +162,9 @@ impl Follower {
     }
 
     /// The node where the volume was at first, if that is up again. Its socket is faster than any other host.
-    async fn home(&mut self, meta: &MetaClient) -> Result<Option<NodeInfo>> {
+    async fn home(&mut self, meta: &MetaClient, user: &Attachment) -> Result<Option<NodeInfo>> {
         let first = redundancy::user(&self.first).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
-        let Some(first) = first else { return Ok(None) };
+        let Some(first) = first.filter(|first| first.node != user.node) else { return Ok(None) };
         self.looked_home = Instant::now();
         Ok(Some(node(meta, first.node).await?).filter(|node| node.state == NodeState::Up))
     }

@@ -8,7 +8,7 @@ use super::temporary_attach::{is_here, node_here};
 use crate::cli::Place;
 use crate::client::{MetaClient, wait_for};
 use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
 use levee_export::Disk;
 use levee_proto::api::{AttachVolume, MigrationSide, ProblemKind, VolumeInfo};
@@ -27,12 +27,22 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     }
     let mut volume = unused(meta, name).await?;
     let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
-    if redundancy::user(&volume).is_none_or(|user| user.home.is_some()) {
-        let node = match &place.node {
-            Some(node) => node.clone(),
-            None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --node")?,
-        };
-        volume = meta.attach(name, &AttachVolume { node: Some(node), job: None }).await?;
+    let (user, found) = (redundancy::user(&volume), attachment_of(&volume));
+    // A reader, such as a backup, must not fence a writer that waits for its daemon.
+    let may_seize = !read_only || volume.read_only;
+    ensure!(
+        may_seize || user.is_none_or(|user| user.home.is_none()),
+        "volume '{name}' is in use: it has failed over and waits for its user, so read a snapshot of it"
+    );
+    if user.is_none_or(|user| may_seize && (volume.failover.is_some() || user.continues.is_some())) {
+        let node = local_node(meta, place.node.as_deref()).await?;
+        match meta.attach(name, &AttachVolume { node: Some(node), job: None }).await {
+            // Its node may be another one on this host.
+            Err(error) if found.is_some() && error.is(ProblemKind::Conflict) => {}
+            attached => volume = attached?,
+        }
+    }
+    if attachment_of(&volume) != found {
         (attachment, unserved) = (attachment_of(&volume), Unserved::IsDetached);
     }
     let connect = async {
@@ -71,6 +81,14 @@ async fn hold_incoming(meta: &MetaClient, name: &str, read_only: bool, place: &P
 
 fn cannot_use(name: &str, node: &str) -> String {
     format!("cannot use volume '{name}' on {node}, which must run on this host and have no other user")
+}
+
+/// The node that was named, or else one of this host.
+pub async fn local_node(meta: &MetaClient, named: Option<&str>) -> Result<String> {
+    match named {
+        Some(node) => Ok(node.into()),
+        None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --node"),
+    }
 }
 
 /// Ends that attachment, but none that somebody has made since. The source of a migration leaves it to the target.

@@ -1,4 +1,4 @@
-//! `levee image import`, `export`, `list` and `delete`; images that `levee backup preheat` makes.
+//! `levee image import`, `import-oci`, `export`, `list` and `delete`; images that `levee backup preheat` makes.
 //!
 //! An image is a volume with a snapshot named [`IMAGE_SNAPSHOT`] that says what it was made of. Until that snapshot is
 //! taken there is just a volume, which is removed if anything goes wrong.
@@ -7,7 +7,7 @@ use super::job::Marked;
 use super::snapshot;
 use super::transfer::{self, Transferred};
 use super::volume::min_copies_for;
-use crate::cli::{ImageImport, Listing, Place, TargetFile};
+use crate::cli::{ImageImport, ImportOci, Listing, NewImage, Place, TargetFile};
 use crate::client::{ClientError, MetaClient};
 use crate::limits::DETACH_PATIENCE;
 use crate::output::{Output, local};
@@ -15,19 +15,28 @@ use crate::signals::Signals;
 use crate::table::Columns;
 use crate::transfer::Moved;
 use anyhow::Context;
+use levee_image::{Format, Image, OpenOptions};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
 use std::time::Duration;
 
+/// The format of images that hold the files of a container image.
+pub const OCI_FORMAT: &str = "oci";
+
 fn snapshot_of(image: &str) -> SnapshotName {
     SnapshotName { volume: image.into(), snapshot: IMAGE_SNAPSHOT.into() }
 }
 
+/// The request for one clone of an image.
+pub fn clone_of(image: &str, clone: &str) -> CreateClones {
+    let (from, names) = (snapshot_of(image), Family::single(clone));
+    CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options: Default::default() }
+}
+
 pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyhow::Result<()> {
-    let min_copies = min_copies_for(args.copies, args.min_copies)?;
-    let mut signals = Signals::install()?;
+    let (name, min_copies) = (&args.new.name, min_copies_for(args.new.copies, args.new.min_copies)?);
     let image = transfer::open(&args.source)?;
     let (format, disk_size) = (image.format(), image.size());
     let size = args.size.unwrap_or(disk_size.next_multiple_of(BLOCK_SIZE as u64));
@@ -35,6 +44,40 @@ pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyh
         let (file, has) = (args.source.file.display(), show_size(disk_size));
         anyhow::bail!("the disk in {file} has {has}, more than --size {}", show_size(size));
     }
+    let (moved, taken) = store(meta, &args.new, size, min_copies, image, format.name(), out).await?;
+    let told = Transferred::new(name, &args.source.file, format, &moved);
+    out.result(&json!({ "image": name, "snapshot": taken, "import": told }), || {
+        let (file, amounts) = (&told.file, told.amounts());
+        format!("Image {name} holds the disk of {file}: {amounts}; `levee volume create NAME --from {name}` clones it.")
+    })
+}
+
+pub async fn import_oci(meta: &MetaClient, args: &ImportOci, out: &Output) -> anyhow::Result<()> {
+    let (name, min_copies) = (&args.new.name, min_copies_for(args.new.copies, args.new.min_copies)?);
+    let refused = || format!("cannot import {}", args.layout.display());
+    let source = levee_oci::Image::open(&args.layout, args.reference.as_deref()).with_context(refused)?;
+    let bar = out.spinner(format!("unpacking {}", source.digest));
+    let unpacked = levee_oci::unpack(&source, args.size);
+    bar.finish_and_clear();
+    let raw = OpenOptions { format: Some(Format::Raw), allow_backing: false, allow_expansion: false };
+    let image = Image::open(&unpacked.with_context(refused)?.path(), raw)?;
+    let (moved, taken) = store(meta, &args.new, args.size, min_copies, image, OCI_FORMAT, out).await?;
+    out.result(&json!({ "image": name, "digest": source.digest, "snapshot": taken }), || {
+        let (digest, data) = (&source.digest, show_size(moved.data));
+        format!("Image {name} holds {digest} in {data}; `levee image mount {name} DIRECTORY` mounts it.")
+    })
+}
+
+async fn store(
+    meta: &MetaClient,
+    args: &NewImage,
+    size: u64,
+    min_copies: u8,
+    image: Image,
+    format: &str,
+    out: &Output,
+) -> anyhow::Result<(Moved, SnapshotInfo)> {
+    let (mut signals, disk_size) = (Signals::install()?, image.size());
     let request = CreateVolume {
         name: args.name.clone(),
         size,
@@ -46,23 +89,14 @@ pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyh
     let volume = create(meta, &request).await?;
     let filled = async {
         let moved = transfer::fill(meta, &mut signals, image, &volume, true, &args.place, out).await?;
-        let made_of =
-            ImageInfo { format: format.name().into(), disk_size, data: moved.data, crc32c: Some(moved.checksum) };
+        let made_of = ImageInfo { format: format.into(), disk_size, data: moved.data, crc32c: Some(moved.checksum) };
         let taken = seal(meta, &args.name, made_of, args.place.timeout).await?;
         anyhow::Ok((moved, taken))
     };
-    let (moved, taken): (Moved, SnapshotInfo) = match filled.await {
-        Ok(filled) => filled,
-        Err(error) => return Err(remove_half_made(meta, &volume, error).await),
-    };
-    let told = Transferred::new(&args.name, &args.source.file, format, &moved);
-    out.result(&json!({ "image": args.name, "snapshot": taken, "import": told }), || {
-        let (name, file) = (&args.name, &told.file);
-        format!(
-            "Image {name} holds the disk of {file}: {}; `levee volume create NAME --from {name}` clones it.",
-            told.amounts()
-        )
-    })
+    match filled.await {
+        Err(error) => Err(remove_half_made(meta, &volume, error).await),
+        filled => filled,
+    }
 }
 
 /// Creates the volume of an image. One that an import of the same name has left half filled makes room.
@@ -120,15 +154,7 @@ pub async fn export(
     anyhow::ensure!(info.image.is_some(), "volume '{name}' has a snapshot {from}, but it is not an image");
     // Whatever became of the volume since: what is exported is the snapshot.
     let clone = format!("{name}-export-{}", std::process::id());
-    let request = CreateClones {
-        from,
-        names: Family::single(&clone),
-        size: None,
-        copies: Some(1),
-        min_copies: Some(1),
-        restore: None,
-        options: Default::default(),
-    };
+    let request = CreateClones { copies: Some(1), min_copies: Some(1), ..clone_of(name, &clone) };
     let mut signals = Signals::install()?;
     meta.create_clones(&request).await?;
     let exported = transfer::export_volume(meta, &mut signals, (&clone, JobKind::Copy), target, place, out).await;

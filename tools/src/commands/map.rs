@@ -4,16 +4,17 @@ use super::follow::Migrated;
 use super::hold::{Held, hold, notify_ready, release};
 use super::map_record::{self as records, Claim, Record};
 use crate::cli::{Global, Map, Unmap};
-use crate::client::wait_for;
+use crate::client::{MetaClient, wait_for};
 use crate::cluster::{self, Target};
 use crate::limits::{HOLD_PATIENCE, MAP_FLUSH_TIME, MAP_TIME};
 use crate::local;
+use crate::login::profile::share_a_server;
 use crate::output::{Output, word};
 use crate::signals::Signals;
 use anyhow::{Context, Result, bail, ensure};
 use levee_export::Disk;
 use levee_export::device::{Backend, Device, become_io_flusher};
-use levee_proto::api::Scope;
+use levee_proto::api::{Scope, SnapshotName};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
@@ -58,6 +59,14 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
     if args.foreground {
         return serve(name, args, global, out).await;
     }
+    if let Some(mapping) = Mapping::find(name).filter(|mapping| args.reuse && mapping.pid.is_some()) {
+        let urls = Target::find(global)?.urls;
+        let is_same = records::read(name).is_some_and(|record| share_a_server(&record.cluster, &urls));
+        ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
+        let read_only = args.read_only || SnapshotName::parse(name).is_some();
+        ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
+        return mapping.announce(out);
+    }
     ensure!(records::process(name).is_none(), "'{name}' is mapped already: see `levee mapped`");
     // The common mistakes keep their kind and exit status if they are found in this process.
     cluster::connect(global)?.volume(&args.volume).await?;
@@ -85,12 +94,12 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
         wait_unused(name, &dead.device).await?;
     }
     let inherited = claim.clear()?.filter(|dead| dead.cluster == cluster).and_then(|dead| dead.attachment);
-    let Held { mut disk, follower, attachment } = hold(&meta, &args.volume, args.read_only, &args.place).await?;
+    let Held { mut disk, follower, attachment } = hold_as_asked(&meta, args).await?;
     let attachment = attachment.or(inherited);
     let (has_migrated, stale) = (Cell::new(false), disk.clone());
     let follow = async {
         let lost = follower.run(&meta, peers.as_ref()).await;
-        if !lost.is::<Migrated>() {
+        if args.exclusive || !lost.is::<Migrated>() {
             return lost;
         }
         // The device stays until it is unmapped, which is the last step of a migration.
@@ -116,12 +125,24 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
     };
     let served = tokio::select! {
         served = served => served,
-        lost = follow => Err(lost),
+        // Its device stays, like that of a dead process, so that its mounts can be recognized.
+        lost = follow => if args.exclusive { disk.close().await; return Err(lost) } else { Err(lost) },
     };
     // From here on requests fail, so that removing the device cannot wait for an unreachable daemon.
     disk.close().await;
     let removed = claim.clear();
     served.and(removed).and(release(&meta, &args.volume, attachment).await)
+}
+
+async fn hold_as_asked(meta: &MetaClient, args: &Map) -> Result<Held> {
+    let name = &args.volume;
+    let is_migrating = args.exclusive && meta.volume(name).await?.migration.is_some();
+    ensure!(!is_migrating, "volume '{name}' is in use, and is migrating: see `levee volume show {name}`");
+    let mut held = hold(meta, name, args.read_only, &args.place).await?;
+    if args.exclusive {
+        held.follower.make_exclusive();
+    }
+    Ok(held)
 }
 
 /// Returns when the disk has failed.

@@ -7,9 +7,12 @@ mod backup_restore;
 mod backup_run;
 mod capacity;
 mod clones;
+mod csi;
 mod diff;
 mod diff_stream;
 mod disk;
+mod docker;
+mod docker_driver;
 mod doctor;
 mod events;
 mod follow;
@@ -18,6 +21,7 @@ mod gateway;
 mod group;
 mod hold;
 mod image;
+mod image_mount;
 mod job;
 mod key;
 mod latency;
@@ -32,6 +36,7 @@ mod map_record;
 mod marks;
 mod meta;
 mod migrate;
+mod mount;
 mod nbd;
 mod node;
 mod placement;
@@ -117,6 +122,10 @@ pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Map(args) => map::map(args, global, out).await,
         Command::Unmap(args) => map::unmap(args, global, out).await,
         Command::Mapped => map::mapped(out),
+        Command::Mount(args) => mount::mount(args, global, out).await,
+        Command::Unmount(args) => mount::unmount(args, global, out).await,
+        Command::DockerPlugin(args) => docker::serve(args, global, out).await,
+        Command::Csi(args) => csi::serve(args, global, out).await,
         Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
         Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
@@ -206,6 +215,8 @@ async fn run_image(command: &Image, cli: &Cli, out: &Output) -> anyhow::Result<(
     let meta = cluster::connect(&cli.global)?;
     match command {
         Image::Import(args) => image::import(&meta, args, out).await,
+        Image::ImportOci(args) => image::import_oci(&meta, args, out).await,
+        Image::Mount(args) => image_mount::mount(&meta, args, &cli.global, out).await,
         Image::Export { name, target, place } => image::export(&meta, name, target, place, out).await,
         Image::List(how) => lists::shown(how, async || image::list(&meta, how, out).await).await,
         Image::Delete { name } => image::delete(&meta, name, out).await,

@@ -90,6 +90,8 @@ impl Catalog for Volumes {
             // The name becomes a part of URLs.
             let is_exported = values::attachable(name).is_ok() && self.exports(name);
             ensure!(is_exported, "there is no such export: `nbdinfo --list` shows their names");
+            // A client may come because a host has died, and with it the meta server that answered last.
+            self.meta.forget_server();
             let volume = self.meta.volume(name).await?;
             let read_only = volume.read_only || self.args.read_only;
             let resizable = self.args.allow_resize && !read_only;

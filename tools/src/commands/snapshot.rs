@@ -78,7 +78,7 @@ pub async fn wait_complete(
     )
 }
 
-fn name_of(snapshot: &SnapshotInfo) -> SnapshotName {
+pub fn name_of(snapshot: &SnapshotInfo) -> SnapshotName {
     SnapshotName { volume: snapshot.volume.clone(), snapshot: snapshot.name.clone() }
 }
 

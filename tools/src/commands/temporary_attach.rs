@@ -10,7 +10,7 @@ use crate::transfer::Job;
 use anyhow::Context;
 use levee_proto::api::{AttachVolume, ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, VolumeInfo};
 use std::cell::Cell;
-use std::net::{IpAddr, TcpListener};
+use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -186,7 +186,9 @@ pub async fn node_here(meta: &MetaClient) -> anyhow::Result<Option<String>> {
 /// Whether a node runs on this machine: only here can its address be listened at.
 pub fn is_here(node: &NodeInfo) -> bool {
     let address = host_of(node).and_then(|host| host.parse::<IpAddr>().ok());
-    node.state == NodeState::Up && address.is_some_and(|address| TcpListener::bind((address, 0)).is_ok())
+    // With `ip_nonlocal_bind` any address can be bound, but it cannot be the source of a route. Nothing is sent.
+    let route = |address| UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
+    node.state == NodeState::Up && address.is_some_and(|address| route(address).is_ok())
 }
 
 /// The address or name of a node's host.

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::time::Duration;
 
-const DEFAULT_COPIES: u8 = 3;
+pub const DEFAULT_COPIES: u8 = 3;
 const DEFAULT_MIN_COPIES: u8 = 2;
 
 pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::Result<()> {

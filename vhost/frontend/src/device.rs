@@ -224,6 +224,7 @@ impl FrontEnd {
     /// Waits up to `timeout` for completions and appends them to `done`. Connects again where the
     /// daemon is gone; that alone is no error.
     pub fn poll(&mut self, timeout: Duration, done: &mut Vec<Completion>) -> Result<()> {
+        let was_connected = self.is_connected();
         self.until_notices -= 1;
         if self.until_notices == 0 {
             self.take_notices()?;
@@ -232,8 +233,8 @@ impl FrontEnd {
             return Ok(());
         }
         if self.session.is_none() {
-            self.try_connect(timeout)?;
-            return Ok(());
+            // The caller sees every loss before the first attempt, and may hold that back.
+            return if was_connected { Ok(()) } else { self.try_connect(timeout) };
         }
         let pending = self.queues.iter().any(|queue| queue.ring.arm(&self.memory));
         if !pending && !self.wait(timeout)? {

@@ -4,10 +4,12 @@
 
 use super::catalog::{Catalog, Marks};
 use crate::disk::Disk;
+use crate::limits::STATUS_TIME;
 use bytes::BufMut;
 use nix::errno::Errno;
 use std::ops::Range;
 use std::rc::Rc;
+use tokio::time::timeout;
 
 pub const ALLOCATION: &str = "base:allocation";
 /// Followed by the name of a snapshot. Backup tools know this namespace from QEMU.
@@ -48,8 +50,8 @@ impl Status {
                         eprintln!("levee: cannot tell a client what has changed in '{}': {error:#}", self.export);
                         Errno::EIO
                     })?,
-                    None => match self.catalog.data(&self.export, asked.start).await {
-                        Ok(marks) if !marks.part.is_empty() => marks,
+                    None => match timeout(STATUS_TIME, self.catalog.data(&self.export, asked.start)).await {
+                        Ok(Ok(marks)) if !marks.part.is_empty() => marks,
                         // "It may hold data" is always true, and lets a copy continue while the daemon restarts.
                         _ => Marks { part: asked.clone(), ranges: vec![asked.clone()] },
                     },

@@ -1,0 +1,431 @@
+"""The volume driver. It keeps no state: volumes and snapshots have Cinder's names for them, in one Levee project."""
+
+import contextlib
+import functools
+import math
+
+from cinder import context as cinder_context
+from cinder import coordination, exception, interface
+from cinder.volume import configuration, driver, volume_utils
+from oslo_config import cfg
+from oslo_log import log
+from oslo_utils import excutils
+from oslo_utils.units import Gi
+
+from . import VERSION, attachments
+from .api import LeveeError, path
+from .settings import EXTRA_SPECS, PREFIX, Settings
+from .volumes import DEPTH, INTERNAL, MANAGED, MAX_DEPTH, SHARED_SNAPSHOT, Volumes, labels, resource, users
+
+LOG = log.getLogger(__name__)
+
+OPTIONS = [
+    cfg.ListOpt("levee_urls", default=[], help="URLs of the meta servers."),
+    cfg.StrOpt("levee_token_file", help="File with a cluster-wide token: of an operator, for QoS specs of an admin."),
+    cfg.StrOpt("levee_ca_file", help="File with the output of `levee security ca show`."),
+    cfg.StrOpt("levee_project", default="openstack", help="The Levee project that has the volumes."),
+    cfg.IntOpt("levee_copies", default=3, min=1, max=5, help="Copies of volumes whose type has no levee:copies."),
+    cfg.DictOpt("levee_hosts", default={}, help="HOST:NODE for each host whose node has another name and address."),
+    cfg.IntOpt("levee_timeout", default=45, min=1, help="Seconds to wait for the cluster or for a host."),
+]
+cfg.CONF.register_opts(OPTIONS, group=configuration.SHARED_CONF_GROUP)
+
+
+def operation(method):
+    """Cinder records a failure properly only if the exception is one of its own."""
+
+    @functools.wraps(method)
+    def translated(*args, **kwargs):
+        try:
+            return method(*args, **kwargs)
+        except LeveeError as error:
+            raise exception.VolumeBackendAPIException(data=str(error)) from error
+
+    return translated
+
+
+@contextlib.contextmanager
+def conflict_means(busy):
+    """After such an exception, Cinder makes what it could not delete available again."""
+    try:
+        yield
+    except LeveeError as error:
+        if error.kind != "conflict":
+            raise
+        LOG.warning("%s", error)
+        raise busy from error
+
+
+@interface.volumedriver
+class LeveeDriver(driver.VolumeDriver):
+    """Volumes of a Levee cluster, attached as local block devices."""
+
+    VERSION = VERSION
+
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        self.configuration.append_config_values(OPTIONS)
+
+    @staticmethod
+    def get_driver_options():
+        return OPTIONS
+
+    @operation
+    def do_setup(self, context):
+        conf = self.configuration
+        self._volumes = Volumes(
+            conf.levee_urls, conf.levee_token_file, conf.levee_ca_file, conf.levee_project, conf.levee_timeout
+        )
+        self._api = self._volumes.api
+
+    @operation
+    def check_for_setup_error(self):
+        session = self._api.request("GET", "session", project=None)
+        if session.get("project") or session["role"] == "viewer":
+            raise LeveeError("forbidden", "levee_token_file needs an operator's or admin's token without a project")
+        self._may_limit = session["role"] == "admin"
+        self._api.request("GET", path("projects", self._api.project))
+
+    def _init_vendor_properties(self):
+        properties = {}
+        for key, (kind, description) in EXTRA_SPECS.items():
+            self._set_property(properties, PREFIX + key, key, description, kind)
+        return properties, "levee"
+
+    @operation
+    def _update_volume_stats(self):
+        conf, space = self.configuration, self._api.request("GET", "capacity")
+        usable = space["capacity"] * (space["limits"].get("full_percent") or 100) / 100
+        # A new leader has not heard from all disks yet. The others are assumed to be equally full.
+        used = space["used"] * space["capacity"] / max(space["reported"], 1)
+        unit = Gi * conf.levee_copies
+        self._stats = {
+            "volume_backend_name": conf.safe_get("volume_backend_name") or "levee",
+            "vendor_name": "Levee",
+            "driver_version": VERSION,
+            "storage_protocol": "levee",
+            "total_capacity_gb": round(usable / unit, 2),
+            "free_capacity_gb": round(max(usable - used, 0) / unit, 2),
+            "provisioned_capacity_gb": round(space["provisioned"] / unit, 2),
+            "reserved_percentage": conf.reserved_percentage,
+            "max_over_subscription_ratio": conf.max_over_subscription_ratio,
+            "thin_provisioning_support": True,
+            "thick_provisioning_support": False,
+            "sparse_copy_volume": True,
+            "QoS_support": self._may_limit,
+            "consistent_group_snapshot_enabled": True,
+            "multiattach": False,
+            "shared_targets": False,
+        }
+
+    # Volume types
+
+    def _settings(self, volume_type):
+        extra_specs = qos = None
+        if volume_type:
+            # Both are loaded on demand, and only admins may read QoS specs.
+            with volume_type.obj_as_admin():
+                extra_specs, qos = volume_type.extra_specs, volume_type.qos_specs
+        default_type = self._api.request("GET", path("projects", self._api.project, "qos")).get("default_type")
+        settings = Settings(extra_specs or {}, qos, self.configuration.levee_copies, default_type)
+        if settings.policy and not self._may_limit:
+            raise LeveeError("forbidden", f"QoS specs need an admin's token: provide one, or use {PREFIX}volume_type")
+        return settings
+
+    def _limit(self, name, settings):
+        """An empty policy counts too: it removes the limits of a parent or of an earlier type."""
+        if self._may_limit:
+            self._api.request("PUT", path("volumes", self._volumes.full_name(name), "qos"), settings.policy)
+
+    def _apply(self, name, settings):
+        self._limit(name, settings)
+        if settings.volume_type:
+            self._volumes.post(name, "retype", {"volume_type": settings.volume_type})
+
+    @operation
+    def retype(self, context, volume, new_type, diff, host):
+        settings = self._settings(new_type)
+        reason = settings.unfit(self._volumes.get(volume.name))
+        if reason:
+            LOG.info("Volume %s has to be migrated to get its new type: %s", volume.id, reason)
+        else:
+            self._apply(volume.name, settings)
+        return not reason, None
+
+    # Volumes
+
+    @contextlib.contextmanager
+    def _creating(self, collection, request):
+        """Leaves no half-made volume, because Cinder may try the same name again."""
+        self._api.request("POST", collection, request)
+        try:
+            yield
+        except LeveeError:
+            with excutils.save_and_reraise_exception():
+                self._volumes.delete(request["name"], purge=True)
+
+    @operation
+    def create_volume(self, volume):
+        settings = self._settings(volume.volume_type)
+        request = settings.request(volume.name, volume.size * Gi, {MANAGED: "true"})
+        with self._creating("volumes", {**request, "class": settings.disk_class}):
+            self._limit(volume.name, settings)
+
+    def _clone(self, volume, source, snapshot):
+        settings, parent = self._settings(volume.volume_type), self._volumes.get(source)
+        reason = settings.unfit_parent(parent)
+        if reason:
+            raise LeveeError("invalid", f"a clone of volume '{source}' cannot have this volume type: {reason}")
+        depth = labels(parent).get(DEPTH, "")
+        depth = int(depth) + 1 if depth.isdecimal() else 1
+        request = settings.request(volume.name, volume.size * Gi, {MANAGED: "true", DEPTH: str(depth)})
+        with self._creating("clones", {**request, "from": {"volume": source, "snapshot": snapshot}}):
+            self._limit(volume.name, settings)
+            if depth > MAX_DEPTH and not _is_temporary(volume):
+                self._volumes.flatten(volume.name)
+
+    @operation
+    def create_volume_from_snapshot(self, volume, snapshot):
+        self._clone(volume, snapshot.volume_name, snapshot.name)
+
+    @operation
+    def create_cloned_volume(self, volume, src_vref):
+        if self._is_cached_image(src_vref):
+            # It never changes. Clones of one snapshot share a read cache, and a volume can have only 1,000 snapshots.
+            self._volumes.take_snapshots({src_vref.name: SHARED_SNAPSHOT}, INTERNAL)
+            self._clone(volume, src_vref.name, SHARED_SNAPSHOT)
+        else:
+            self._clone_together([volume], [src_vref])
+
+    def _clone_together(self, volumes, sources):
+        with self._volumes.temporary_snapshots([source.name for source in sources]) as snapshot:
+            for volume, source in zip(volumes, sources):
+                self._clone(volume, source.name, snapshot)
+
+    def _is_cached_image(self, volume):
+        if not self.configuration.safe_get("image_volume_cache_enabled"):
+            return False
+        return self.db.image_volume_cache_get_by_volume_id(cinder_context.get_admin_context(), volume.id) is not None
+
+    @operation
+    def extend_volume(self, volume, new_size):
+        self._volumes.grow(volume.name, new_size * Gi)
+
+    @operation
+    def delete_volume(self, volume):
+        self._remove_forgotten_devices(volume)
+        with conflict_means(exception.VolumeIsBusy(volume_name=volume.name)):
+            self._volumes.delete(volume.name, purge=_is_temporary(volume))
+
+    @operation
+    def copy_volume_to_image(self, context, volume, image_service, image_meta):
+        """A volume that is in use is read through a clone: attaching it here would begin a migration."""
+        if not users(self._volumes.get(volume.name)):
+            super().copy_volume_to_image(context, volume, image_service, image_meta)
+            return
+        clone = self._create_temp_cloned_volume(context, volume, status="uploading")
+        try:
+            super().copy_volume_to_image(context, clone, image_service, image_meta)
+        finally:
+            self.delete_volume(clone)
+            clone.destroy()
+
+    def backup_use_temp_snapshot(self):
+        """Backups read clones, which cost as little as snapshots, and need not share one attachment."""
+        return False
+
+    # Snapshots
+
+    @operation
+    def create_snapshot(self, snapshot):
+        self._volumes.take_snapshots({snapshot.volume_name: snapshot.name}, MANAGED)
+
+    @operation
+    def delete_snapshot(self, snapshot):
+        with conflict_means(exception.SnapshotIsBusy(snapshot_name=snapshot.name)):
+            self._volumes.delete_snapshot(snapshot.volume_name, snapshot.name)
+
+    @operation
+    def revert_to_snapshot(self, context, volume, snapshot):
+        self._remove_forgotten_devices(volume)
+        self._volumes.post(volume.name, "rollback", {"snapshot": snapshot.name})
+        # A rollback restores the size as well.
+        self._volumes.grow(volume.name, volume.size * Gi)
+
+    def snapshot_revert_use_temp_snapshot(self):
+        """A rollback is atomic."""
+        return False
+
+    # Groups exist only in Cinder's database. Its generic code does all that needs no common point in time.
+
+    @operation
+    def create_group_snapshot(self, context, group_snapshot, snapshots):
+        if not volume_utils.is_group_a_cg_snapshot_type(group_snapshot):
+            raise NotImplementedError()
+        self._volumes.take_snapshots({snapshot.volume_name: snapshot.name for snapshot in snapshots}, MANAGED)
+        return None, None
+
+    @operation
+    def create_group_from_src(
+        self, context, group, volumes, group_snapshot=None, snapshots=None, source_group=None, source_vols=None
+    ):
+        if not source_vols or not volume_utils.is_group_a_cg_snapshot_type(group):
+            raise NotImplementedError()
+        self._clone_together(volumes, source_vols)
+        return None, None
+
+    # Attachments
+
+    def create_export(self, context, volume, connector):
+        """There is no target to export a volume on."""
+
+    def ensure_export(self, context, volume):
+        """Attachments are recorded in the cluster, and survive a restart of Cinder."""
+
+    def remove_export(self, context, volume):
+        """See `create_export`."""
+
+    def validate_connector(self, connector):
+        if not isinstance(connector.get("host"), str):
+            raise exception.InvalidConnectorException(missing="host")
+
+    def _node(self, connector):
+        host = connector.get("host") or ""
+        return attachments.node_of(self._api, self.configuration.levee_hosts.get(host, host), connector.get("ip"))
+
+    @operation
+    @coordination.synchronized("levee-{volume.id}")
+    def initialize_connection(self, volume, connector, **kwargs):
+        mode = "ro" if connector.get("mode") == "ro" else "rw"
+        device = attachments.connect(self._volumes, volume.name, self._node(connector), mode)
+        return {"driver_volume_type": "local", "data": {"device_path": device, "discard": True}}
+
+    @operation
+    @coordination.synchronized("levee-{volume.id}")
+    def terminate_connection(self, volume, connector, force=False, **kwargs):
+        if not connector:
+            attachments.disconnect_all(self._volumes, volume.name)
+            return
+        # Two attachments on one host share the device, such as while Nova resizes an instance.
+        hosts = [attachment.connector.get("host") for attachment in volume.volume_attachment if attachment.connector]
+        if hosts.count(connector.get("host")) > 1:
+            return
+        try:
+            node = self._node(connector)
+        except LeveeError as error:
+            # The host may have left the cluster. But a device that no other attachment explains could be its own.
+            others = set(hosts) - {connector.get("host")}
+            if error.kind != "not-found" or len(attachments.requested_nodes(self._volumes, volume.name)) > len(others):
+                raise
+        else:
+            attachments.disconnect(self._volumes, volume.name, node, force)
+
+    def _remove_forgotten_devices(self, volume):
+        """One stays if Cinder crashes during a copy, or deletes two attachments of one host at the same time."""
+        for node in attachments.requested_nodes(self._volumes, volume.name):
+            attachments.disconnect(self._volumes, volume.name, node, force=False)
+
+    @classmethod
+    def clean_volume_file_locks(cls, volume_id):
+        coordination.synchronized_remove(f"levee-{volume_id}")
+
+    # Adopting what exists. The rename comes last: after a refusal, deleting Cinder's record must not delete the data.
+
+    def _adoptable(self, existing_ref, *volume):
+        """The volume that the reference names, or the snapshot of `volume`."""
+        name = existing_ref.get("source-name")
+        found = name and self._api.find(resource(*volume, name))
+        reason = _unadoptable(found) if found else f"source-name names nothing in Levee's project {self._api.project}"
+        if reason:
+            raise exception.ManageExistingInvalidReference(existing_ref=existing_ref, reason=reason)
+        return found
+
+    @operation
+    def manage_existing_get_size(self, volume, existing_ref):
+        return _gib(self._adoptable(existing_ref))
+
+    @operation
+    def manage_existing(self, volume, existing_ref):
+        found, settings = self._adoptable(existing_ref), self._settings(volume.volume_type)
+        reason = settings.unfit(found)
+        if reason:
+            raise exception.ManageExistingVolumeTypeMismatch(reason=reason)
+        self._apply(found["name"], settings)
+        self._volumes.grow(found["name"], _gib(found) * Gi)
+        self._adopt(volume.name, found["name"])
+
+    @operation
+    def manage_existing_snapshot_get_size(self, snapshot, existing_ref):
+        return _gib(self._adoptable(existing_ref, snapshot.volume_name))
+
+    @operation
+    def manage_existing_snapshot(self, snapshot, existing_ref):
+        self._adopt(snapshot.name, snapshot.volume_name, self._adoptable(existing_ref, snapshot.volume_name)["name"])
+
+    def _adopt(self, new_name, volume, snapshot=None):
+        self._volumes.label(volume, {MANAGED: "true"}, snapshot)
+        try:
+            self._api.request("POST", f"{resource(volume, snapshot)}/rename", {"name": new_name})
+        except LeveeError:
+            with excutils.save_and_reraise_exception():
+                self._disown(volume, snapshot)
+
+    def _disown(self, *name):
+        self._api.find(resource(*name), "PATCH", {"labels": {MANAGED: None}})
+
+    @operation
+    def unmanage(self, volume):
+        self._disown(volume.name)
+
+    @operation
+    def unmanage_snapshot(self, snapshot):
+        self._disown(snapshot.volume_name, snapshot.name)
+
+    @operation
+    def get_manageable_volumes(self, cinder_volumes, marker, limit, offset, sort_keys, sort_dirs):
+        entries = _manageable(self._api.items("volumes"), cinder_volumes)
+        return volume_utils.paginate_entries_list(entries, marker, limit, offset, sort_keys, sort_dirs)
+
+    @operation
+    def get_manageable_snapshots(self, cinder_snapshots, marker, limit, offset, sort_keys, sort_dirs):
+        snapshots = [snapshot for snapshot in self._api.items("snapshots") if snapshot["state"] != "deleting"]
+        entries = _manageable(snapshots, cinder_snapshots)
+        for entry, snapshot in zip(entries, snapshots):
+            entry["source_reference"] = {"source-name": snapshot["volume"]}
+        return volume_utils.paginate_entries_list(entries, marker, limit, offset, sort_keys, sort_dirs)
+
+
+def _is_temporary(volume):
+    """Whether Cinder has made it for a backup or an upload. After a migration, such a record has the user's data."""
+    return volume.obj_attr_is_set("use_quota") and not volume.use_quota and not volume.migration_status
+
+
+def _gib(thing):
+    return math.ceil(thing["size"] / Gi)
+
+
+def _unadoptable(thing):
+    if MANAGED in labels(thing) or INTERNAL in labels(thing):
+        return f"Cinder manages it already; if that is no longer true, remove its label {MANAGED}"
+    if thing.get("image") or thing.get("read_only"):
+        return "it is an image or a snapshot: manage a clone of it"
+    if users(thing) or thing.get("job"):
+        return "it is in use: detach it first"
+    if thing.get("state", "done") != "done":
+        return f"it is {thing['state']}"
+    return None
+
+
+def _manageable(things, known):
+    ids = {record.name: record.id for record in known}
+    return [
+        {
+            "reference": {"source-name": thing["name"]},
+            "size": _gib(thing),
+            "safe_to_manage": not _unadoptable(thing),
+            "reason_not_safe": _unadoptable(thing),
+            "cinder_id": ids.get(thing["name"]),
+            "extra_info": None,
+        }
+        for thing in things
+    ]

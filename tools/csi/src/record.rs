@@ -1,0 +1,85 @@
+//! Where volumes are staged and published on this host.
+//!
+//! A record is written before its mounts and removed after them, so a driver that is killed forgets none. Like the
+//! mounts, it ends with a reboot. The mount table alone cannot tell our mounts from their propagated copies.
+
+use crate::capability::Kind;
+use anyhow::{Context, Result};
+use levee_mount::table;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+const RECORDS: &str = "/run/levee-csi";
+
+/// An attachment to this host.
+#[derive(Serialize, Deserialize)]
+pub struct Attached {
+    pub tenure: u64,
+    pub socket: PathBuf,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Record {
+    pub volume: String,
+    /// The endpoint of its driver. Drivers of several clusters or projects may share a host.
+    pub driver: PathBuf,
+    pub kind: Kind,
+    pub staging: PathBuf,
+    pub attached: Attached,
+    /// Where it is published, and whether read-only.
+    pub targets: BTreeMap<PathBuf, bool>,
+}
+
+impl Record {
+    /// Leaves out targets that are not mounted.
+    pub fn load(volume: &str) -> Result<Option<Record>> {
+        let Some(mut record) = Record::read(&file(volume, "json"))? else { return Ok(None) };
+        record.targets.retain(|target, _| !matches!(table::at(target), Ok(None)));
+        Ok(Some(record))
+    }
+
+    /// Whether the volume is still staged with this attachment. It looks at no mount, which might hang.
+    pub fn is_current(&self) -> Result<bool> {
+        Ok(Record::read(&file(&self.volume, "json"))?.is_some_and(|now| now.attached.tenure == self.attached.tenure))
+    }
+
+    /// All that can be read.
+    pub fn all() -> impl Iterator<Item = Record> {
+        let paths = fs::read_dir(RECORDS).into_iter().flatten().flatten().map(|entry| entry.path());
+        paths.filter(|path| path.extension() == Some("json".as_ref())).filter_map(|path| Record::read(&path).ok()?)
+    }
+
+    fn read(path: &Path) -> Result<Option<Record>> {
+        let parsed = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        if_exists(parsed).with_context(|| format!("cannot read {}", path.display()))
+    }
+
+    pub fn save(&self) -> Result<()> {
+        let volume = &self.volume;
+        let write = || {
+            fs::DirBuilder::new().recursive(true).mode(0o700).create(RECORDS)?;
+            fs::write(file(volume, "new"), serde_json::to_vec(self)?)?;
+            fs::rename(file(volume, "new"), file(volume, "json"))
+        };
+        write().with_context(|| format!("cannot write to {RECORDS}"))
+    }
+
+    pub fn remove(volume: &str) -> Result<()> {
+        fs::remove_file(file(volume, "json")).with_context(|| format!("cannot write to {RECORDS}"))
+    }
+}
+
+fn file(volume: &str, extension: &str) -> PathBuf {
+    Path::new(RECORDS).join(format!("{volume}.{extension}"))
+}
+
+pub(crate) fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}

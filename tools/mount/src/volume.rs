@@ -1,0 +1,267 @@
+//! Maps, mounts, grows and unmounts one volume, under a lock that all processes of the host respect.
+
+use crate::file_system::{FileSystem, check_ext4};
+use crate::limits::{GROW_CHECKS, GROW_PAUSE};
+use crate::program::{Failure, Levee, run};
+use crate::{format, table};
+use anyhow::{Context, Result, bail, ensure};
+use levee_proto::api::{Scope, SnapshotName, VolumeUsage, is_valid_full_name};
+use nix::libc::{EBUSY, O_EXCL};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use std::fs::{self, File};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const LOCKS: &str = "/run/levee-mount";
+
+#[derive(Default)]
+pub struct Options {
+    /// `None` accepts what the volume has, and gives a blank one ext4.
+    pub file_system: Option<FileSystem>,
+    pub read_only: bool,
+    /// As for `mount -o`.
+    pub flags: Vec<String>,
+}
+
+pub struct Mounted {
+    pub device: PathBuf,
+    pub file_system: FileSystem,
+    pub formatted: bool,
+}
+
+/// An entry of `levee mapped`.
+#[derive(Deserialize)]
+pub struct Mapping {
+    name: String,
+    device: PathBuf,
+    pub read_only: bool,
+    /// Absent if the process has died.
+    pub pid: Option<i32>,
+}
+
+impl Mapping {
+    /// `name` includes the project.
+    pub fn find(levee: &Levee, name: &str) -> Result<Option<Mapping>> {
+        Ok(levee.run::<Vec<Mapping>>(&["mapped"])?.into_iter().find(|mapping| mapping.name == name))
+    }
+
+    fn carries(&self, mount: &table::Entry) -> bool {
+        match self.device.metadata() {
+            Ok(device) => device.rdev() == mount.device,
+            // A ublk device disappears with its process.
+            Err(_) => self.device == Path::new(&mount.source),
+        }
+    }
+
+    /// Unlike the mount table, this includes mounts in containers.
+    fn is_claimed(&self) -> bool {
+        let claim = File::options().read(true).custom_flags(O_EXCL).open(&self.device);
+        claim.is_err_and(|error| error.raw_os_error() == Some(EBUSY))
+    }
+}
+
+/// From `levee volume show`.
+#[derive(Deserialize)]
+struct Shown {
+    size: u64,
+    restoring: Option<String>,
+    usage: Option<VolumeUsage>,
+    usage_unknown: Option<String>,
+}
+
+/// The name of the volume that is mounted at a path. Any other mount there is an error.
+pub fn mounted_at(levee: &Levee, target: &Path) -> Result<Option<String>> {
+    let Some(mount) = table::at(target)? else { return Ok(None) };
+    let mapping = levee.run::<Vec<Mapping>>(&["mapped"])?.into_iter().find(|mapping| mapping.carries(&mount));
+    Ok(Some(mapping.ok_or_else(|| occupied(&mount))?.name))
+}
+
+fn occupied(mount: &table::Entry) -> Failure {
+    let table::Entry { source, target, file_system, .. } = mount;
+    let access = if mount.read_only { "read-only" } else { "read-write" };
+    Failure::new("exists", format!("{} has another mount: {source} ({file_system}, {access})", target.display()))
+}
+
+pub struct Volume<'a> {
+    levee: &'a Levee,
+    name: String,
+    _lock: File,
+}
+
+impl<'a> Volume<'a> {
+    /// Waits for other operations on this volume.
+    pub fn lock(levee: &'a Levee, name: &str) -> Result<Volume<'a>> {
+        let is_valid = is_valid_full_name(name) || SnapshotName::parse(name).is_some();
+        ensure!(is_valid, Failure::new("invalid", format!("{name:?} is not the name of a volume")));
+        ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes: use sudo");
+        let name = Scope(levee.project.as_deref()).full_name(name);
+        let cannot_write = || format!("cannot write to {LOCKS}");
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(LOCKS).with_context(cannot_write)?;
+        loop {
+            let lock = File::create(Path::new(LOCKS).join(&name)).with_context(cannot_write)?;
+            lock.lock()?;
+            // Each holder deletes the file when it is done.
+            if lock.metadata()?.nlink() > 0 {
+                return Ok(Volume { levee, name, _lock: lock });
+            }
+        }
+    }
+
+    /// `None` unless a live process serves it.
+    pub fn device(&self) -> Result<Option<PathBuf>> {
+        Ok(self.mapping()?.filter(|mapping| mapping.pid.is_some()).map(|mapping| mapping.device))
+    }
+
+    pub fn map(&self, read_only: bool) -> Result<PathBuf> {
+        Ok(self.mapped(read_only)?.device)
+    }
+
+    pub fn unmap(&self) -> Result<()> {
+        let Some(mapping) = self.mapping()? else { return Ok(()) };
+        ensure!(!mapping.is_claimed(), self.conflict("is still mounted, perhaps in a container: stop using it"));
+        self.levee.run::<IgnoredAny>(&["unmap", &self.name]).map(drop)
+    }
+
+    pub fn mounts(&self) -> Result<Vec<table::Entry>> {
+        let Some(mapping) = self.mapping()? else { return Ok(Vec::new()) };
+        Ok(table::entries()?.into_iter().filter(|mount| mapping.carries(mount)).collect())
+    }
+
+    /// Formats a blank volume first. The first writable mount also checks and grows the file system.
+    pub fn mount(&self, target: &Path, options: &Options) -> Result<Mounted> {
+        let target = &std::path::absolute(target)?;
+        let was_mapped = self.mapping_for(target)?.is_some_and(|mapping| mapping.pid.is_some());
+        if !was_mapped {
+            table::unmount(target)?;
+        }
+        // Even a read-only mount has to replay the journal after a crash.
+        let mounted = self.mount_device(&self.mapped(false)?, target, options);
+        if mounted.is_err() && !was_mapped {
+            // The first error is the one to tell.
+            let _ = self.unmap();
+        }
+        mounted
+    }
+
+    /// Lets the device, and a file system that is mounted writable, follow a resize of the volume. Returns the size.
+    pub fn grow(&self) -> Result<u64> {
+        let name = &self.name;
+        let missing = || Failure::new("not-found", format!("volume '{name}' is not mapped on this host"));
+        let device = self.device()?.ok_or_else(missing)?;
+        let Shown { size, .. } = self.levee.run(&["volume", "show", name])?;
+        for _ in 0..GROW_CHECKS {
+            if format::size(&device)? >= size {
+                if let Some(mount) = self.mounts()?.iter().find(|mount| !mount.read_only) {
+                    let grown = file_system_of(mount)?.grow_mounted(&device, &mount.target);
+                    grown
+                        .with_context(|| format!("the file system of '{name}' grows only when it is mounted again"))?;
+                }
+                return Ok(size);
+            }
+            std::thread::sleep(GROW_PAUSE);
+        }
+        bail!(self.conflict("has grown, but its device has not: unmount it, and mount it again"))
+    }
+
+    /// Also unmaps the volume, unless it has other mounts. Returns whether it is unmapped.
+    pub fn unmount(&self, target: &Path) -> Result<bool> {
+        let Some(mapping) = self.mapping_for(target)? else { return Ok(true) };
+        table::unmount(target)?;
+        if mapping.is_claimed() { Ok(false) } else { self.unmap().map(|()| true) }
+    }
+
+    fn mapping(&self) -> Result<Option<Mapping>> {
+        Mapping::find(self.levee, &self.name)
+    }
+
+    /// Fails if something else is mounted at the target.
+    fn mapping_for(&self, target: &Path) -> Result<Option<Mapping>> {
+        let mapping = self.mapping()?;
+        if let Some(mount) = table::at(target)? {
+            ensure!(mapping.as_ref().is_some_and(|mapping| mapping.carries(&mount)), occupied(&mount));
+        }
+        Ok(mapping)
+    }
+
+    fn mapped(&self, read_only: bool) -> Result<Mapping> {
+        let mut args = vec!["map", "--reuse", "--exclusive", &self.name];
+        args.extend(read_only.then_some("--read-only"));
+        args.extend(self.levee.node.iter().flat_map(|node| ["--node", node]));
+        self.levee.run(&args)
+    }
+
+    fn mount_device(&self, mapping: &Mapping, target: &Path, options: &Options) -> Result<Mounted> {
+        let device = mapping.device.clone();
+        let read_only = options.read_only || mapping.read_only || options.flags.iter().any(|flag| flag == "ro");
+        let is_wanted = |found| options.file_system.is_none_or(|wanted| wanted == found);
+        if let Some(mount) = table::at(target)? {
+            let file_system = file_system_of(&mount)?;
+            ensure!(mount.read_only == read_only && is_wanted(file_system), occupied(&mount));
+            return Ok(Mounted { device, file_system, formatted: false });
+        }
+        fs::create_dir_all(target).with_context(|| format!("cannot create the directory {}", target.display()))?;
+        let found = FileSystem::on(&device).with_context(|| format!("cannot mount volume '{}'", self.name))?;
+        let file_system = found.or(options.file_system).unwrap_or_default();
+        ensure!(is_wanted(file_system), self.conflict(&format!("has another file system: {}", file_system.name())));
+        if found.is_none() {
+            ensure!(!read_only, self.conflict("has no file system, and a read-only mount does not create one"));
+            self.format(&device, file_system)?;
+        }
+        let mut mount = Command::new("mount");
+        mount.args(["-t", file_system.name()]).args(options.flags.iter().flat_map(|flag| ["-o", flag]));
+        // Clones have the same UUID.
+        mount.args((file_system == FileSystem::Xfs).then_some("-onouuid"));
+        mount.args(mapping.read_only.then_some("-onorecovery"));
+        mount.arg(if read_only { "--read-only" } else { "--read-write" }).arg(&device).arg(target);
+        if read_only || found.is_none() || mapping.is_claimed() {
+            run(&mut mount)?;
+        } else {
+            mount_checked_and_grown(&mut mount, file_system, &device, target)?;
+        }
+        Ok(Mounted { device, file_system, formatted: found.is_none() })
+    }
+
+    fn format(&self, device: &Path, file_system: FileSystem) -> Result<()> {
+        let is_blank = || {
+            let shown: Shown = self.levee.run(&["volume", "show", "--measure", &self.name])?;
+            let unknown = || format!("cannot tell whether it is blank: {}", shown.usage_unknown.unwrap_or_default());
+            Ok(shown.usage.with_context(unknown)?.written == 0 && shown.restoring.is_none())
+        };
+        let formatted = format::if_blank(device, file_system, is_blank);
+        ensure!(
+            formatted.with_context(|| format!("cannot format volume '{}'", self.name))?,
+            self.conflict("holds data but no file system: repair or format it yourself, after `levee map`")
+        );
+        Ok(())
+    }
+
+    fn conflict(&self, what: &str) -> Failure {
+        Failure::new("conflict", format!("volume '{}' {what}", self.name))
+    }
+}
+
+impl Drop for Volume<'_> {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(Path::new(LOCKS).join(&self.name));
+    }
+}
+
+fn file_system_of(mount: &table::Entry) -> Result<FileSystem> {
+    mount.file_system.parse().map_err(anyhow::Error::msg)
+}
+
+/// Growing a mounted file system is preferred, because only that is journaled. For ext4 it needs `CAP_SYS_RESOURCE`.
+fn mount_checked_and_grown(mount: &mut Command, file_system: FileSystem, device: &Path, target: &Path) -> Result<()> {
+    if file_system == FileSystem::Ext4 {
+        check_ext4(device, false)?;
+    }
+    run(mount)?;
+    let Err(error) = file_system.grow_mounted(device, target) else { return Ok(()) };
+    table::unmount(target)?;
+    ensure!(file_system == FileSystem::Ext4 && error.to_string().contains("Permission denied"), error);
+    check_ext4(device, true)?;
+    run(Command::new("resize2fs").arg(device))?;
+    run(mount).map(drop)
+}

@@ -1,0 +1,133 @@
+//! `levee csi`: the services of the Container Storage Interface, and which function answers each call.
+//!
+//! The controller has no state: ids are names, and all else is in labels. `tools/csi/` has the protocol and the mounts.
+
+mod attachments;
+mod call;
+mod capacity;
+mod create;
+mod groups;
+mod node;
+mod snapshots;
+mod volumes;
+mod watch;
+
+use super::hold::{local_node, notify_ready};
+use crate::cli::{Csi, CsiMode, Global};
+use crate::cluster;
+use crate::output::Output;
+use crate::signals::Signals;
+use anyhow::{Context, Result, ensure};
+use call::Driver;
+use futures_lite::stream;
+use levee_csi::host::Host;
+use levee_csi::identity::{self, Identity};
+use levee_csi::v1::*;
+use levee_export::nbd::Listener;
+use std::sync::Arc;
+use tonic::{Request, Response};
+
+pub async fn serve(args: &Csi, global: &Global, out: &Output) -> Result<()> {
+    let (has_controller, has_node) = (args.mode != CsiMode::Node, args.mode != CsiMode::Controller);
+    let driver = Arc::new(start(args, global.clone(), has_node).await?);
+    let mut signals = Signals::install()?;
+    let address = args.endpoint.display().to_string();
+    let listener = Listener::unix(&args.endpoint).await.with_context(|| format!("cannot listen on {address}"))?;
+    let Listener::Unix(socket, _) = &listener else { unreachable!("it was created as a unix socket") };
+    let connections = stream::poll_fn(|context| socket.poll_accept(context).map_ok(|(stream, _)| stream).map(Some));
+    let services = || Services(driver.clone());
+    let server = tonic::transport::Server::builder()
+        .add_service(identity_server::IdentityServer::new(Identity))
+        .add_optional_service(has_controller.then(|| controller_server::ControllerServer::new(services())))
+        .add_optional_service(has_controller.then(|| group_controller_server::GroupControllerServer::new(services())))
+        .add_optional_service(has_node.then(|| node_server::NodeServer::new(services())));
+    out.result(&serde_json::json!({ "address": address }), || format!("Serving CSI on {address}."))?;
+    notify_ready()?;
+    let serving = async {
+        tokio::select! {
+            served = server.serve_with_incoming(connections) => served?,
+            () = signals.next() => {}
+        }
+        driver.finish().await
+    };
+    tokio::select! {
+        served = serving => served,
+        never = watch::watch(&driver), if has_node => match never {},
+    }
+}
+
+/// A wrong token or node is told now, and not to the first caller.
+async fn start(args: &Csi, mut global: Global, has_node: bool) -> Result<Driver> {
+    let meta = cluster::connect(&global)?;
+    let nodes = meta.nodes().await?;
+    // Devices get the project in their names, so that they cannot be taken for those of another one.
+    global.project = meta.own_project().await?;
+    let levee = cluster::program(&global, args.node.as_deref())?;
+    let mut host = Host {
+        endpoint: args.endpoint.clone(),
+        levee,
+        cgroups: args.map_cgroup.clone(),
+        socket_owner: args.socket_owner,
+    };
+    if has_node {
+        ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes: use sudo, or --mode controller");
+        let name = local_node(&meta, args.node.as_deref()).await?;
+        ensure!(nodes.iter().any(|node| node.name == name), "there is no node '{name}': see `levee node list`");
+        host.levee.node = Some(name);
+        host.create_cgroups()?;
+    }
+    Ok(Driver::new(global, host))
+}
+
+struct Services(Arc<Driver>);
+
+macro_rules! service {
+    ($service:path: $($call:ident($request:ty) -> $response:ty = $answer:expr;)*) => {
+        #[tonic::async_trait]
+        impl $service for Services {
+            $(async fn $call(&self, request: Request<$request>) -> tonic::Result<Response<$response>> {
+                self.0.clone().run(stringify!($call), request.into_inner(), $answer).await.map(Response::new)
+            })*
+        }
+    };
+}
+
+service! { controller_server::Controller:
+    controller_get_capabilities(ControllerGetCapabilitiesRequest) -> ControllerGetCapabilitiesResponse
+        = async |_, _| Ok(identity::controller());
+    create_volume(CreateVolumeRequest) -> CreateVolumeResponse = create::create;
+    delete_volume(DeleteVolumeRequest) -> DeleteVolumeResponse = volumes::delete;
+    controller_expand_volume(ControllerExpandVolumeRequest) -> ControllerExpandVolumeResponse = volumes::expand;
+    validate_volume_capabilities(ValidateVolumeCapabilitiesRequest) -> ValidateVolumeCapabilitiesResponse
+        = volumes::validate;
+    list_volumes(ListVolumesRequest) -> ListVolumesResponse = volumes::list;
+    get_capacity(GetCapacityRequest) -> GetCapacityResponse = capacity::get;
+    controller_publish_volume(ControllerPublishVolumeRequest) -> ControllerPublishVolumeResponse = attachments::publish;
+    controller_unpublish_volume(ControllerUnpublishVolumeRequest) -> ControllerUnpublishVolumeResponse
+        = attachments::unpublish;
+    create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse = snapshots::create;
+    delete_snapshot(DeleteSnapshotRequest) -> DeleteSnapshotResponse = snapshots::delete;
+    list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse = snapshots::list;
+}
+
+service! { group_controller_server::GroupController:
+    group_controller_get_capabilities(GroupControllerGetCapabilitiesRequest) -> GroupControllerGetCapabilitiesResponse
+        = async |_, _| Ok(identity::group_controller());
+    create_volume_group_snapshot(CreateVolumeGroupSnapshotRequest) -> CreateVolumeGroupSnapshotResponse
+        = groups::create;
+    get_volume_group_snapshot(GetVolumeGroupSnapshotRequest) -> GetVolumeGroupSnapshotResponse = groups::get;
+    delete_volume_group_snapshot(DeleteVolumeGroupSnapshotRequest) -> DeleteVolumeGroupSnapshotResponse
+        = groups::delete;
+}
+
+service! { node_server::Node:
+    node_get_capabilities(NodeGetCapabilitiesRequest) -> NodeGetCapabilitiesResponse
+        = async |_, _| Ok(identity::node());
+    node_get_info(NodeGetInfoRequest) -> NodeGetInfoResponse = node::info;
+    node_stage_volume(NodeStageVolumeRequest) -> NodeStageVolumeResponse = node::stage;
+    node_unstage_volume(NodeUnstageVolumeRequest) -> NodeUnstageVolumeResponse = node::unstage;
+    node_publish_volume(NodePublishVolumeRequest) -> NodePublishVolumeResponse = node::publish;
+    node_unpublish_volume(NodeUnpublishVolumeRequest) -> NodeUnpublishVolumeResponse = node::unpublish;
+    node_get_volume_stats(NodeGetVolumeStatsRequest) -> NodeGetVolumeStatsResponse = node::stats;
+    node_expand_volume(NodeExpandVolumeRequest) -> NodeExpandVolumeResponse = node::expand;
+}

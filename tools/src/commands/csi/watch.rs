@@ -1,0 +1,51 @@
+//! Watches the attachments of the volumes that are staged on this host.
+//!
+//! Kubernetes may take a volume from a host without telling it. Its pod must then get no socket of a later attachment,
+//! and its device must fail. The device sees to that itself, but only until the token that it started with expires.
+
+use super::call::{Driver, found};
+use crate::commands::redundancy::user;
+use anyhow::Result;
+use levee_csi::limits::{RECHECK_TIME, WATCH_PAUSE};
+use levee_csi::record::Record;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::{Instant, SystemTime};
+
+enum Checked {
+    /// When, and the time at which the socket was created, if there was one.
+    At(Instant, Option<SystemTime>),
+    Fenced,
+}
+
+pub async fn watch(driver: &Driver) -> Infallible {
+    let mut by_tenure = BTreeMap::new();
+    loop {
+        let mut before = std::mem::take(&mut by_tenure);
+        for record in Record::all().filter(|record| record.driver == driver.host.endpoint) {
+            let tenure = record.attached.tenure;
+            match check(driver, &record, before.remove(&tenure)).await {
+                Ok(checked) => _ = by_tenure.insert(tenure, checked),
+                Err(error) => eprintln!("levee: cannot check the attachment of '{}': {error:#}", record.volume),
+            }
+        }
+        tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}
+
+async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Result<Checked> {
+    let created = record.attached.socket.metadata().and_then(|socket| socket.modified()).ok();
+    match last {
+        Some(Checked::At(time, seen)) if seen != created || time.elapsed() >= RECHECK_TIME => {}
+        Some(valid) => return Ok(valid),
+        None => {}
+    }
+    let volume = found(driver.connect()?.volume(&record.volume).await)?;
+    if volume.as_ref().and_then(user).is_some_and(|user| user.tenure() == record.attached.tenure) {
+        driver.host.reconnect(record)?;
+        return Ok(Checked::At(Instant::now(), created));
+    }
+    driver.host.fence(record)?;
+    eprintln!("levee: volume '{}' was detached while it was staged here: delete its pods", record.volume);
+    Ok(Checked::Fenced)
+}

@@ -1,0 +1,77 @@
+//! `levee docker-plugin`: the server for Docker's plugin protocol, which is JSON over HTTP on a unix socket.
+
+use super::docker_driver::Driver;
+use super::hold::notify_ready;
+use super::image_mount::create_private;
+use crate::cli::{DockerPlugin, Global};
+use crate::limits::DOCKER_SWEEP_PAUSE;
+use crate::output::Output;
+use crate::signals::Signals;
+use anyhow::{Context, Result, ensure};
+use axum::body::Bytes;
+use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Path, State};
+use axum::serve::IncomingStream;
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::net::unix::UCred;
+use tokio::net::{UnixListener, UnixStream};
+
+const SOCKETS: &str = "/run/docker/plugins";
+
+#[derive(Clone)]
+struct Peer(Option<UCred>);
+
+impl Connected<IncomingStream<'_, UnixListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, UnixListener>) -> Peer {
+        Peer(stream.io().peer_cred().ok())
+    }
+}
+
+pub async fn serve(args: &DockerPlugin, global: &Global, out: &Output) -> Result<()> {
+    ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes for Docker: use sudo");
+    let (driver, mut signals) = (Arc::new(Driver::new(args, global)?), Signals::install()?);
+    let socket = format!("{SOCKETS}/{}.sock", args.name);
+    ensure!(UnixStream::connect(&socket).await.is_err(), "another plugin serves {socket}: stop it, or use --name");
+    // A plugin that was killed has left its socket.
+    let _ = std::fs::remove_file(&socket);
+    let listener = create_private(SOCKETS.as_ref()).and_then(|()| UnixListener::bind(&socket));
+    let listener = listener.with_context(|| format!("cannot listen on {socket}"))?;
+    out.result(&json!({ "socket": socket }), || format!("Docker's volume driver {} listens on {socket}.", args.name))?;
+    notify_ready()?;
+    tokio::spawn(sweep(driver.clone()));
+    let routes = Router::new().route("/{call}", axum::routing::post(answer)).with_state(driver);
+    let server = axum::serve(listener, routes.into_make_service_with_connect_info::<Peer>());
+    server.with_graceful_shutdown(async move { signals.next().await }).await?;
+    std::fs::remove_file(&socket).with_context(|| format!("cannot remove {socket}"))
+}
+
+async fn answer(
+    State(driver): State<Arc<Driver>>,
+    ConnectInfo(Peer(peer)): ConnectInfo<Peer>,
+    Path(call): Path<String>,
+    body: Bytes,
+) -> Json<Value> {
+    let answer = on_own_thread(async move || {
+        let peer = peer.filter(|peer| peer.uid() == 0).context("only root may use this plugin")?;
+        driver.answer(&call, &body, peer.pid()).await
+    });
+    Json(answer.await.unwrap_or_else(|error| json!({ "Err": format!("{error:#}") })))
+}
+
+async fn sweep(driver: Arc<Driver>) {
+    loop {
+        let driver = driver.clone();
+        if let Err(error) = on_own_thread(async move || driver.sweep().await).await {
+            eprintln!("levee: cannot release an unused volume yet: {error:#}");
+        }
+        tokio::time::sleep(DOCKER_SWEEP_PAUSE).await;
+    }
+}
+
+/// Mounting blocks, and must neither hold up other volumes nor be cancelled when the caller goes away.
+async fn on_own_thread<T: Send + 'static>(work: impl AsyncFnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let run = || tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work());
+    tokio::task::spawn_blocking(run).await?
+}

@@ -1,0 +1,218 @@
+//! What the calls of Docker's volume protocol do.
+//!
+//! A mounted volume has a directory with its mount point and a file for each user, so the plugin can be restarted.
+//! A dockerd that was killed never gives its mounts back: each file names the dockerd with which it expires. The kernel
+//! keeps a volume from being unmapped under a container that has outlived its dockerd.
+
+use super::hold::{local_node, release};
+use super::image_mount::create_private;
+use super::redundancy;
+use crate::cli::{DockerPlugin, Global};
+use crate::client::MetaClient;
+use crate::{cluster, values};
+use anyhow::{Context, Error, Result, bail, ensure};
+use levee_mount::{FileSystem, Levee, Options, Volume, table};
+use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Docker sees only volumes with this label, so it cannot delete the disks of guests. The value may name a file system.
+const LABEL: &str = "docker";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Request {
+    name: String,
+    #[serde(rename = "ID", default)]
+    id: String,
+    opts: Option<BTreeMap<String, String>>,
+}
+
+pub struct Driver {
+    global: Global,
+    levee: Levee,
+    default_size: u64,
+    dir: PathBuf,
+}
+
+impl Driver {
+    pub fn new(args: &DockerPlugin, global: &Global) -> Result<Driver> {
+        // This checks the token's file. The cluster may come up later.
+        cluster::connect(global)?;
+        let dir = Path::new("/run/levee-docker").join(&args.name);
+        create_private(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        let levee = cluster::program(global, args.node.as_deref())?;
+        Ok(Driver { global: global.clone(), levee, default_size: args.size, dir })
+    }
+
+    pub async fn answer(&self, call: &str, body: &[u8], caller: Option<i32>) -> Result<Value> {
+        let meta = &cluster::connect(&self.global)?;
+        let Request { name, id, opts } = &match call {
+            "Plugin.Activate" => return Ok(json!({ "Implements": ["VolumeDriver"] })),
+            "VolumeDriver.Capabilities" => return Ok(json!({ "Capabilities": { "Scope": "global" } })),
+            "VolumeDriver.List" => return self.list(meta).await,
+            _ => serde_json::from_slice(body).context("the request is malformed")?,
+        };
+        values::name(name).map_err(Error::msg)?;
+        let user = self.users(name).join(values::name(&format!("id-{id}")).map_err(Error::msg)?);
+        let dockerd = caller.filter(|pid| is_dockerd(*pid));
+        match call {
+            "VolumeDriver.Get" => return Ok(json!({ "Volume": self.describe(&find(meta, name).await?) })),
+            "VolumeDriver.Create" => self.create(meta, name, opts.as_ref().unwrap_or(&BTreeMap::new())).await?,
+            "VolumeDriver.Remove" => self.remove(meta, name, dockerd).await?,
+            "VolumeDriver.Mount" => self.mount(meta, name, &user, dockerd).await?,
+            "VolumeDriver.Unmount" => {
+                // The call may be a repeated one. If the rest fails, the sweep does it.
+                let _ = fs::remove_file(user);
+                self.release(meta, name, None).await?;
+            }
+            "VolumeDriver.Path" => {}
+            _ => bail!("there is no call {call:?}"),
+        }
+        Ok(json!({ "Mountpoint": self.mount_point_if_used(name), "Err": "" }))
+    }
+
+    /// Releases the volumes whose users have expired.
+    pub async fn sweep(&self) -> Result<()> {
+        let mut outcome = Ok(());
+        for entry in fs::read_dir(&self.dir)? {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            if !self.has_users(&name, None) {
+                outcome = outcome.and(self.release(&cluster::connect(&self.global)?, &name, None).await.map(drop));
+            }
+        }
+        outcome
+    }
+
+    async fn list(&self, meta: &MetaClient) -> Result<Value> {
+        let mut volumes = meta.volumes().await?;
+        volumes.retain(|volume| volume.labels.contains_key(LABEL) && is_valid_name(&volume.name));
+        Ok(json!({ "Volumes": volumes.iter().map(|volume| self.describe(volume)).collect::<Value>() }))
+    }
+
+    fn describe(&self, volume: &VolumeInfo) -> Value {
+        let node = redundancy::user(volume).map(|user| &user.node_name);
+        let status = json!({ "size": volume.size, "copies": volume.copies, "status": volume.status, "node": node });
+        json!({ "Name": volume.name, "Mountpoint": self.mount_point_if_used(&volume.name), "Status": status })
+    }
+
+    /// The options are those of `levee volume create`, which checks them.
+    async fn create(&self, meta: &MetaClient, name: &str, options: &BTreeMap<String, String>) -> Result<()> {
+        let (mut flags, mut file_system) = (Vec::new(), "auto");
+        for (key, value) in options {
+            match (key.as_str(), value.as_str()) {
+                ("size" | "copies" | "min-copies" | "class" | "type" | "from", _) => {
+                    flags.push(format!("--{key}={value}"));
+                }
+                ("encrypt" | "protect", "true") => flags.push(format!("--{key}")),
+                ("encrypt" | "protect", "false") => {}
+                ("fs", _) => file_system = value.parse::<FileSystem>().map_err(Error::msg)?.name(),
+                _ => bail!(
+                    "{key}={value} is not an option: use size, fs, from, copies, min-copies, class, type, \
+                     encrypt=true or protect=true"
+                ),
+            }
+        }
+        if !options.contains_key("size") && !options.contains_key("from") {
+            flags.push(format!("--size={}", self.default_size));
+        }
+        flags.push(format!("--label={LABEL}={file_system}"));
+        let args: Vec<_> = ["volume", "create", name].into_iter().chain(flags.iter().map(String::as_str)).collect();
+        match self.levee.run::<Value>(&args) {
+            Err(error) if levee_mount::kind(&error) == "exists" => find(meta, name).await.map(drop),
+            created => created.map(drop),
+        }
+    }
+
+    async fn remove(&self, meta: &MetaClient, name: &str, dockerd: Option<i32>) -> Result<()> {
+        match meta.volume(name).await {
+            Err(error) if error.is(ProblemKind::NotFound) => return Ok(()),
+            found => labelled(found?)?,
+        };
+        // A dockerd removes only what it does not use. Its unmount may have been lost while the plugin was down.
+        ensure!(self.release(meta, name, dockerd).await?, "volume '{name}' is in use: stop its containers");
+        Ok(meta.delete_volume(name, false).await?)
+    }
+
+    async fn mount(&self, meta: &MetaClient, name: &str, user: &Path, dockerd: Option<i32>) -> Result<()> {
+        let file_system = find(meta, name).await?.labels[LABEL].parse().ok();
+        let volume = Volume::lock(&self.levee, &meta.full_name(name).await?)?;
+        let target = self.mount_point(name);
+        if table::at(&target)?.is_none() {
+            // Any users are from before a `levee unmount`.
+            let _ = fs::remove_dir_all(self.users(name));
+        }
+        // From here on, the sweep cleans up after a failure.
+        create_private(&self.users(name))?;
+        volume.mount(&target, &Options { file_system, ..Default::default() })?;
+        // Docker fills only empty volumes from the image, and databases want an empty directory. This fails unless
+        // lost+found is there and empty; e2fsck creates it when needed.
+        let _ = fs::remove_dir(target.join("lost+found"));
+        Ok(fs::write(user, dockerd.map(|pid| pid.to_string()).unwrap_or_default())?)
+    }
+
+    /// Frees a volume for other hosts unless it is in use, and returns whether it did.
+    async fn release(&self, meta: &MetaClient, name: &str, ignored: Option<i32>) -> Result<bool> {
+        let volume = Volume::lock(&self.levee, &meta.full_name(name).await?)?;
+        if self.has_users(name, ignored) || !volume.unmount(&self.mount_point(name))? {
+            return Ok(false);
+        }
+        self.detach_leftover(meta, name).await?;
+        // Any of them may be missing. A mount point is never removed with its content.
+        let _ = fs::remove_dir_all(self.users(name));
+        let _ = fs::remove_dir(self.mount_point(name));
+        let _ = fs::remove_dir(self.dir.join(name));
+        Ok(true)
+    }
+
+    /// Unmapping keeps an attachment from before a crash of this host.
+    async fn detach_leftover(&self, meta: &MetaClient, name: &str) -> Result<()> {
+        let volume = match meta.volume(name).await {
+            Err(error) if error.is(ProblemKind::NotFound) => return Ok(()),
+            found => found?,
+        };
+        match redundancy::user(&volume).filter(|_| volume.job.is_none()) {
+            Some(user) if user.node_name == local_node(meta, self.levee.node.as_deref()).await? => {
+                release(meta, name, Some(user.tenure())).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Users that belong to the dockerd `ignored` do not count. Those of other programs never expire.
+    fn has_users(&self, name: &str, ignored: Option<i32>) -> bool {
+        fs::read_dir(self.users(name)).into_iter().flatten().flatten().any(|user| {
+            let dockerd = fs::read_to_string(user.path()).ok().and_then(|pid| pid.parse().ok());
+            dockerd.is_none_or(|pid| Some(pid) != ignored && is_dockerd(pid))
+        })
+    }
+
+    fn users(&self, name: &str) -> PathBuf {
+        self.dir.join(name).join("users")
+    }
+
+    fn mount_point(&self, name: &str) -> PathBuf {
+        self.dir.join(name).join("data")
+    }
+
+    fn mount_point_if_used(&self, name: &str) -> PathBuf {
+        if self.has_users(name, None) { self.mount_point(name) } else { PathBuf::new() }
+    }
+}
+
+fn is_dockerd(pid: i32) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|program| program.trim_end() == "dockerd")
+}
+
+async fn find(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
+    labelled(meta.volume(name).await?)
+}
+
+fn labelled(volume: VolumeInfo) -> Result<VolumeInfo> {
+    let (name, is_ours) = (&volume.name, volume.labels.contains_key(LABEL));
+    ensure!(is_ours, "volume '{name}' is not Docker's: `levee volume label {name} {LABEL}=auto` hands it over");
+    Ok(volume)
+}

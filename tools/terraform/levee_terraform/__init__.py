@@ -1,0 +1,1 @@
+"""The OpenTofu and Terraform provider for Levee."""

@@ -1,0 +1,1 @@
+../../cinder/levee_cinder/api.py
