@@ -116,12 +116,19 @@ fn measure_round(options: &SuiteOptions, systems: &Systems, round: u32, record: 
             }
             let turn = format!("{} on {system}", workload.name);
             say(&turn);
+            flush_disk(&options.place.dir).context("cannot flush the disk between two runs")?;
             let measured = systems.measure(system, workload, options.time).context(turn)?;
             record.runs.push(Run { round, system: system.into(), workload: workload.name.clone(), measured });
         }
     }
     record.round_trips_us.push(loopback::round_trip(options.time.min(LONGEST_LOOPBACK))?);
     Ok(())
+}
+
+/// A system that does not flush leaves its writes in the disk's cache. Without this, the first durable write of the
+/// next system would wait for them, on a virtual disk for up to a second.
+fn flush_disk(dir: &std::path::Path) -> std::io::Result<()> {
+    Ok(nix::unistd::syncfs(std::fs::File::open(dir)?)?)
 }
 
 #[cfg(test)]
