@@ -5,6 +5,7 @@
 
 use super::redundancy;
 use super::temporary_attach::{host_of, is_here};
+use super::tenure::Tenure;
 use crate::client::{ClientError, MetaClient};
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECONNECT_LEASE};
 use anyhow::{Context, Result, ensure};
@@ -32,6 +33,7 @@ pub struct Follower {
     disk: Disk,
     /// The volume as it was when the disk was connected.
     first: VolumeInfo,
+    pub tenure: Tenure,
     at: Position,
     /// When it last asked whether the volume can return to this host.
     looked_home: Instant,
@@ -49,7 +51,14 @@ enum Position {
 impl Follower {
     pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
         let at = Position::Local(redundancy::user(&volume).map_or(0, |user| user.attachment));
-        Follower { disk, first: volume, at, looked_home: Instant::now(), is_exclusive: false }
+        Follower {
+            disk,
+            tenure: Tenure::of(&volume),
+            first: volume,
+            at,
+            looked_home: Instant::now(),
+            is_exclusive: false,
+        }
     }
 
     /// For a user whose cache must never meet what another one has written: a detached volume is lost, and the disk
@@ -62,7 +71,7 @@ impl Follower {
     async fn look(&self, meta: &MetaClient) -> Result<VolumeInfo, ClientError> {
         let (asked, answer) = (Instant::now(), meta.volume(&self.first.name).await);
         let may_reconnect = match &answer {
-            Ok(volume) => self.own(volume).is_some(),
+            Ok(volume) => self.tenure.own(volume).is_some(),
             // Credentials that have expired must not turn a restart of the daemon into an outage.
             Err(error) => error.is(ProblemKind::Unauthenticated) || matches!(error, ClientError::Untrusted { .. }),
         };
@@ -81,8 +90,8 @@ impl Follower {
                 continue;
             }
             let outcome = match timeout(FOLLOW_PATIENCE, self.look(meta)).await {
-                Ok(Ok(volume)) if self.is_migrating(&volume) => continue,
-                Ok(Ok(volume)) if self.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
+                Ok(Ok(volume)) if self.tenure.is_migrating(&volume) => continue,
+                Ok(Ok(volume)) if self.tenure.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
                 Ok(Ok(volume)) if self.is_lost(&volume) => break,
                 Ok(Ok(volume)) => self.step(meta, peers, &volume).await,
                 Ok(Err(error)) if error.is(ProblemKind::NotFound) => break,
@@ -102,33 +111,14 @@ impl Follower {
         anyhow::anyhow!("volume '{name}' was taken from this host, so its requests fail: see `levee events`")
     }
 
-    fn tenure(&self) -> Option<u64> {
-        redundancy::user(&self.first).map(Attachment::tenure)
-    }
-
-    /// During a migration the daemons pass the volume back and forth themselves.
-    fn is_migrating(&self, volume: &VolumeInfo) -> bool {
-        volume.migration.as_ref().is_some_and(|it| [Some(it.id), Some(it.source_tenure)].contains(&self.tenure()))
-    }
-
-    fn has_migrated(&self, volume: &VolumeInfo) -> bool {
-        self.own(volume).is_none() && volume.last_migration >= self.tenure() && volume.seizures == self.first.seizures
-    }
-
-    /// The volume's attachment, if it is still this user's.
-    fn own<'a>(&self, volume: &'a VolumeInfo) -> Option<&'a Attachment> {
-        let tenure = self.tenure()?;
-        redundancy::user(volume).filter(|user| user.tenure() == tenure)
-    }
-
     /// Where failover plays no part, a disk waits for a detached volume to be attached again, as a guest does.
     fn is_lost(&self, volume: &VolumeInfo) -> bool {
         let may_wait = !self.is_exclusive && volume.failover.is_none() && matches!(self.at, Position::Local(_));
-        volume.seizures != self.first.seizures || self.own(volume).is_none() && !may_wait
+        self.tenure.is_seized(volume) || self.tenure.own(volume).is_none() && !may_wait
     }
 
     async fn step(&mut self, meta: &MetaClient, peers: Option<&Peers>, volume: &VolumeInfo) -> Result<()> {
-        let Some(user) = self.own(volume) else { return Ok(()) };
+        let Some(user) = self.tenure.own(volume) else { return Ok(()) };
         let link = self.disk.link();
         // NBD tells the size only to a new connection.
         let is_outdated = link == Link::Broken || link == Link::Up && volume.size > self.disk.size();

@@ -53,6 +53,7 @@ mod security_steps;
 mod snapshot;
 mod status;
 mod temporary_attach;
+mod tenure;
 mod token;
 mod top;
 mod transfer;

@@ -2,9 +2,11 @@
 
 use super::follow::{PIN, connect_pinned};
 use super::hold::{Held, hold, notify_ready, release};
+use super::tenure::Tenure;
 use super::{diff, gateway};
 use crate::cli::Nbd;
 use crate::client::MetaClient;
+use crate::limits::FOLLOW_PATIENCE;
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::values;
@@ -57,6 +59,12 @@ impl Volumes {
         Ok(())
     }
 
+    /// A pinned export has no tenure: it ends with its connection.
+    async fn is_over(&self, name: &str, tenure: Option<Tenure>) -> Result<bool> {
+        let Some(tenure) = tenure else { return Ok(false) };
+        Ok(tenure.is_over(&tokio::time::timeout(FOLLOW_PATIENCE, self.meta.volume(name)).await??))
+    }
+
     fn exports(&self, name: &str) -> bool {
         let names = &self.args.names;
         names.is_empty() || names.iter().any(|allowed| allowed == name || allowed == volume_of(name))
@@ -102,19 +110,28 @@ impl Catalog for Volumes {
     fn open<'a>(&'a self, name: &'a str) -> Answer<'a, Opened<'a>> {
         Box::pin(async move {
             let (meta, read_only) = (&self.meta, self.args.read_only);
-            let (disk, follow, attachment): (_, Answer<'_, _>, _) = match name.split_once(PIN) {
-                Some((name, pin)) => (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None),
+            let (disk, follow, attachment, tenure): (_, Answer<'_, _>, _, _) = match name.split_once(PIN) {
+                Some((name, pin)) => {
+                    (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None, None)
+                }
                 None => {
                     let Held { disk, follower, attachment } = hold(meta, name, read_only, &self.args.place).await?;
-                    (disk, Box::pin(async move { Err(follower.run(meta, self.peers.as_ref()).await) }), attachment)
+                    let tenure = Some(follower.tenure);
+                    (
+                        disk,
+                        Box::pin(async move { Err(follower.run(meta, self.peers.as_ref()).await) }),
+                        attachment,
+                        tenure,
+                    )
                 }
             };
+            let is_over = Box::new(move || -> Answer<'a, bool> { Box::pin(self.is_over(name, tenure)) });
             let closed = disk.clone();
             let release = Box::pin(async move {
                 closed.close().await;
                 release(&self.meta, name, attachment).await
             });
-            Ok(Opened { disk, follow, release })
+            Ok(Opened { disk, follow, is_over, release })
         })
     }
 

@@ -28,6 +28,8 @@ pub struct Opened<'a> {
     pub disk: Disk,
     /// Keeps the disk connected to its volume. It ends if the volume is lost.
     pub follow: Answer<'a, Infallible>,
+    /// Asks whether the volume is lost, which `follow` may not have noticed yet.
+    pub is_over: Box<dyn Fn() -> Answer<'a, bool> + 'a>,
     /// Closes the disk and gives the volume back, when it is awaited.
     pub release: Answer<'a, ()>,
 }

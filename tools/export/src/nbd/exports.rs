@@ -55,12 +55,13 @@ impl Exports {
 }
 
 async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::UnboundedReceiver<Client>) {
-    while let Ok(first) = queue.try_recv() {
+    let mut next = None;
+    while let Some(first) = next.take().or_else(|| queue.try_recv().ok()) {
         if first.is_closed() {
             continue;
         }
-        let (disk, mut follow, release) = match catalog.open(&name).await {
-            Ok(Opened { disk, follow, release }) => (Rc::new(disk), follow, release),
+        let (disk, mut follow, is_over, release) = match catalog.open(&name).await {
+            Ok(Opened { disk, follow, is_over, release }) => (Rc::new(disk), follow, is_over, release),
             Err(error) => {
                 let _ = first.send(Err(error));
                 continue;
@@ -70,6 +71,11 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
         loop {
             tokio::select! {
                 client = queue.recv() => match client {
+                    // The target of a second migration, for example, must not inherit the disk of a cancelled one.
+                    Some(client) if is_over().await.unwrap_or(false) => {
+                        next = Some(client);
+                        break;
+                    }
                     Some(client) => drop(client.send(Ok(disk.clone()))),
                     None => break,
                 },
