@@ -245,5 +245,7 @@ pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
 
 /// How often the leader looks for volumes whose node is down.
 pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
-/// How long an attachment waits to learn whether the node that has the volume is down.
+/// How long attaching or detaching a volume waits for word of the node that has it.
 pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
+/// How often detaching looks whether that node has reported.
+pub const REPORT_LOOK: Duration = Duration::from_millis(10);

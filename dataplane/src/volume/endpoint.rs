@@ -7,7 +7,7 @@ use crate::ports::GlommioRuntime;
 use crate::stats::IoStats;
 use levee_core::control::Admission;
 use levee_proto::api::StandbyIntent;
-use levee_vhost::{Access, IoLimits, ServeError, ServerConfig, ServerHandle};
+use levee_vhost::{Access, FrontEnd, IoLimits, ServeError, ServerConfig, ServerHandle};
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -57,6 +57,11 @@ impl Endpoint {
         let server = self.listen(socket, options, IoLimits::default(), news).await?;
         self.standby.replace(Some(server));
         Ok(())
+    }
+
+    /// Who is connected to a socket that was not handed over yet.
+    pub(super) fn front_end(&self) -> FrontEnd {
+        self.standby.borrow().as_ref().map(ServerHandle::front_end).unwrap_or_default()
     }
 
     /// Opens the socket, or hands over the one that is open.

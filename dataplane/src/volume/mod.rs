@@ -267,7 +267,7 @@ impl Volume {
             load: VolumeLoad { throttled: self.0.qos.borrow().throttled(), ..self.0.stats.load() },
             front_end: match &*self.0.state.borrow() {
                 State::Serving(Some(server)) => front_end(server.front_end()),
-                _ => FrontEndReport::default(),
+                _ => front_end(self.0.endpoint.front_end()),
             },
             stall,
         };

@@ -7,7 +7,7 @@ use super::keys;
 use super::labels::Labelled;
 use crate::error::Error;
 use crate::health;
-use crate::limits::MAX_SERVED;
+use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
     Attach, Change, Command, DeleteVolume, Detach, EndJob, Flatten, OnVolume, RecoverEpochs, State, TrashVolume,
@@ -15,6 +15,7 @@ use levee_meta_state::{
 use levee_proto::NodeId;
 use levee_proto::api::*;
 use serde::Deserialize;
+use std::time::Instant;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
@@ -250,7 +251,7 @@ pub async fn detach(
 ) -> Result<Answer<VolumeInfo>, Error> {
     if !forced.force {
         call.barrier.pass().await?;
-        let volume = look_at(&call, &name)?;
+        let volume = once_reported(&call, &name).await?;
         let is_up = |node| call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
         check_unused(&volume, is_up)?;
         call.replicated.read(|state| state.check_not_migrating(volume.id, "detached"))?;
@@ -265,6 +266,30 @@ pub struct Forced {
     /// Detach even if a guest is connected.
     #[serde(default)]
     force: bool,
+}
+
+/// The volume, once its node has said who uses it. A new leader or a new gateway has no report yet, although a guest
+/// may be connected. A node that is alive reports before it would count as down.
+async fn once_reported(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
+    let asked = Instant::now();
+    loop {
+        let (volume, is_awaited) = health::with_view(call, |view| {
+            let mut volume = view.state.volume_named(name)?;
+            view.fill_volume(&mut volume);
+            let user = view.state.volume(volume.id).and_then(|volume| volume.user());
+            // The target of a migration has its socket before it opens the volume.
+            let may_be_used = user.filter(|user| user.opened_by.is_some() || user.continues.is_some());
+            let is_awaited = may_be_used
+                .is_some_and(|user| view.observed.node_state(user.node, view.now) != NodeState::Down)
+                && view.observed.report(view.state, volume.id).is_none()
+                && asked.elapsed() < view.policy.down_after.min(VERDICT_WAIT);
+            Ok::<_, Problem>((volume, is_awaited))
+        })?;
+        if !is_awaited {
+            return Ok(volume);
+        }
+        tokio::time::sleep(REPORT_LOOK).await;
+    }
 }
 
 /// A volume whose socket somebody is connected to is not taken away without a word. What a node said last that is away

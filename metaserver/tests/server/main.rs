@@ -5,6 +5,7 @@ mod api;
 mod capacity;
 mod common;
 mod conventions;
+mod detach;
 mod group;
 mod hostile;
 mod keys;
