@@ -24,6 +24,11 @@ sub volume () { levee("volume show pve:$disk") }
 sub refused ($words, $call) { like(eval { $call->(); 'no error' } // $@, qr/\Q$words/, "refused: $words") }
 sub listed (@filter) { [map { $_->{volid} } on('node-2')->list_images('s', $scfg, @filter)->@*] }
 
+# The meta servers learn of a connection with its node's next heartbeat.
+sub await_user ($name) {
+    sleep 0.1 until levee("volume show pve:$name")->{attachment}{report}{front_end}{connected};
+}
+
 sub serve ($host) {
     waitpid $servers{$host}, 0 if $servers{$host} && kill KILL => $servers{$host};
     $servers{$host} = (fork // die "fork: $!") || exec 'serve', $host;
@@ -73,6 +78,7 @@ subtest 'a running machine' => sub {
     ok($vm->io(write => 2));
     holds(1, $disk, 'First_one');
     refused('shut the virtual machine down', sub { on('node-2')->volume_resize($scfg, 's', $disk, 16 << 20, 1) });
+    await_user($disk);
     refused('in use', sub { on('node-3')->free_image('s', $scfg, $disk, 0, 'raw') });
     refused('not on this host', sub { start('node-3') });
     on('node-3')->deactivate_volume('s', $scfg, $disk, undef, {});
@@ -104,6 +110,7 @@ subtest 'live migration' => sub {
 
 subtest 'a machine is recovered after its host has died' => sub {
     $Stubs::guests{200}{node} = 'node-2';
+    await_user($disk);
     refused('node-3', sub { start('node-2') });
     levee("--dir $ENV{WORK}/.. down --kill node-3");
     kill KILL => delete $servers{'node-3'};
@@ -134,6 +141,7 @@ subtest 'a disk keeps all snapshots if one is in use' => sub {
         { driver => 'null-co' },
         '-blockdev', encode_json({ %$blockdev, 'node-name' => 'late', 'read-only' => JSON::PP::true }),
     );
+    await_user("$name\@late");
     refused('in use', sub { $plugin->free_image('s', $scfg, $name, 0, 'raw') });
     is_deeply([map { $_->{state} } levee("snapshot list pve:$name")->@*], [qw(done done)]);
     undef $reader;
