@@ -21,8 +21,16 @@ fn a_link_uses_rdma_if_there_is_a_device() {
     run(|| async {
         let server = serve(Rc::new(Echo::default())).await;
         let client = client(&server);
-        client.request(numbered(1), Bytes::new()).await.expect("an answer");
-        assert_eq!(client.is_rdma(), !levee_rdma::devices().is_empty());
+        let has_device = !levee_rdma::devices().is_empty();
+        // On a slow machine a link begins over TCP, and changes to RDMA between two requests.
+        for _ in 0..120 {
+            client.request(numbered(1), Bytes::new()).await.expect("an answer");
+            if client.is_rdma() == has_device {
+                break;
+            }
+            glommio::timer::sleep(Duration::from_millis(500)).await;
+        }
+        assert_eq!(client.is_rdma(), has_device);
         server.stop().await;
     });
 }
