@@ -40,7 +40,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: proxmox-test ansible-test terraform-test help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short cinder-short cinder-faults libvirt-short libvirt-test failover-short failover-faults migrate-short migrate-faults bench-migrate export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean containers-short bench-containers csi-short csi-page csi-faults
+.PHONY: proxmox-test ansible-test terraform-test help build deb deb-check docs deps test lint format unit-build unit faults-short guest-short guest-uefi guest-rdma images-short backup-short backup-faults nbd-short map-short cinder-short cinder-faults libvirt-short libvirt-test failover-short failover-faults migrate-short migrate-faults bench-migrate export-faults bench-export walk guide-test fuzz-api fuzz-short fuzz-ports dashboard-test demo faults kill bench bench-guest bench-compare bench-repair bench-snapshots bench-upkeep bench-qos bench-security bench-backup bench-api bench-idle bench-index bench-failover bench-many bench-moves bench-rdma levee-sim sim model mutants clean containers-short bench-containers csi-short csi-page csi-faults
 
 help: ## This list
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
@@ -266,6 +266,9 @@ bench-security: build ## Compare open, authenticated and encrypted clusters: gue
 
 bench-backup: build deps ## Measure incremental backups and instant restores against an S3 server (builds s3s-fs once)
 	@ROUNDS=$(ROUNDS) scripts/bench-backup
+
+bench-idle: build deps ## Measure what idle volumes cost, and how long the first read after a pause takes
+	@scripts/bench-idle
 
 bench-index: ## Measure what the index of 200 GiB, written 4 KiB at a time, takes in memory, and how long a start takes
 	$(CARGO) run --release -q -p levee-dataplane --example index_memory -- $(TARGET)/index.disk 200G 200M
