@@ -1,6 +1,6 @@
 # Shared by the tests of NBD exports and block devices; sourced after lib.sh and cluster.sh, never run.
 #
-# The caller sets CLUSTER_DIR and BASE_PORT, and may define `undo` for what else it has to clean up.
+# The caller sets CLUSTER_DIR and BASE_PORT, and may set DISK_SIZE and define `undo` for what else it has to clean up.
 
 WORK=$CLUSTER_DIR/files
 KILLS=${KILLS:-2}
@@ -31,7 +31,7 @@ start_cluster() {
     rm -rf "$CLUSTER_DIR"
     trap cleanup EXIT
     trap 'exit 143' TERM INT HUP
-    levee up --detach --base-port "$BASE_PORT" --nodes "$NODES" --disk-size 4G "$@" >/dev/null
+    levee up --detach --base-port "$BASE_PORT" --nodes "$NODES" --disk-size "${DISK_SIZE:-4G}" "$@" >/dev/null
     mkdir "$WORK"
 }
 
