@@ -24,6 +24,11 @@ def levee(*arguments):
     return json.loads(subprocess.check_output(["levee", "--json", "--dir", os.environ["CLUSTER_DIR"], *arguments]))
 
 
+def usage(name):
+    """Of an attached volume. It is unknown while the volume's node restarts."""
+    return api.wait(f"the usage of {name}", lambda: levee("volume", "show", f"openstack:{name}")["usage"])
+
+
 def signal_service(node, number):
     with contextlib.suppress(ProcessLookupError):
         os.kill(int((WORK / f"{node}.pid").read_text()), number)

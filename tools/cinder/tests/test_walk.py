@@ -40,7 +40,8 @@ class Walk(unittest.TestCase):
         for volume in call("GET", "volumes?all_tenants=1"):
             delete("volume", volume["id"])
         self.assertEqual(api.items("volumes"), [])
-        self.assertEqual([link for links in rig.LINKS.values() for link in links.glob("openstack:*")], [])
+        # A host whose node was down learns of the deletion a moment later.
+        api.wait("the devices to go", lambda: not any(any(links.glob("openstack:*")) for links in rig.LINKS.values()))
         # The disks are small, and no leader may last long enough to purge the trash by itself.
         for volume in api.items("trash"):
             api.find("trash/purge", "POST", {"ids": [volume["id"]]})
@@ -181,10 +182,11 @@ class Walk(unittest.TestCase):
             os.pwrite(file.fileno(), b"image", FAR)
         subprocess.check_call(["qemu-img", "convert", "-O", "qcow2", raw, rig.WORK / "images" / image])
         first, second, third = (new(size, imageRef=image) for size in (2, 1, 3))
-        self.assertEqual(in_levee(first)["chunks"], 1, "zeros must take no space")
         self.assertEqual(in_levee(second)["parent"], in_levee(third)["parent"])
         self.assertEqual((in_levee(first)["size"], in_levee(third)["chunks"]), (2 * GIB, 0))
         with Attachment(second, "node-2") as device:
+            # Not the number of chunks: empty ones are allocated ahead of a writer, and freed in the background.
+            self.assertEqual(rig.usage(f"volume-{second}")["written"], rig.BLOCK, "zeros must take no space")
             upload = act(second, "os-volume_upload_image", "in-use", image_name="up", disk_format="qcow2", force=True)
             self.assertEqual(device.read(FAR), b"image")
         subprocess.check_call(["qemu-img", "compare", "-q", raw, rig.WORK / "images" / upload["image_id"]])
@@ -195,6 +197,7 @@ class Walk(unittest.TestCase):
             device.write(b"saved", FAR)
             trash = api.items("trash")
             backup = create("backup", volume_id=volume, force=True)
+            api.wait("the temporary clone to be deleted", lambda: len(api.items("volumes")) == 1)
             self.assertEqual(api.items("trash"), trash, "the temporary clone must be purged")
             device.write(b"later", FAR)
         restored = call("POST", f"backups/{backup}/restore", {"restore": {}})["volume_id"]
