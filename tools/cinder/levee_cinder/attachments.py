@@ -86,9 +86,13 @@ def _prepare(volumes, name, node):
         return
     if REQUEST + nodes[0] not in labels(volume):
         raise LeveeError("conflict", f"volume '{name}' is attached to {nodes[0]}, but not by Cinder: detach it first")
-    # A node that is restarting cannot become a target.
-    volumes.api.wait(f"{node} to be up", lambda: not _is_down(volumes.api, node))
+    # A node that is restarting cannot become a target. A new leader finds that out only after a while.
+    volumes.api.wait(f"{node} to be up", lambda: _is_up(volumes.api, node))
     volumes.post(name, "migrate", {"node": node})
+
+
+def _is_up(api, name):
+    return any(node["state"] == "up" for node in api.items("nodes") if node["name"] == name)
 
 
 def _is_down(api, name):
