@@ -1,6 +1,7 @@
 """The rules hold while the driver, the processes of devices and the daemons are killed."""
 
 import fcntl
+import itertools
 import os
 import random
 import signal
@@ -10,7 +11,7 @@ from pathlib import Path
 
 from plugin import block, retried, until
 from rules import NAMES, Rules, clone, controller, create, free_space, levee, mapping, node, other_node
-from rules import read, run, write
+from rules import driver, read, run, write
 
 KILLS = int(os.environ.get("KILLS", 1))
 
@@ -62,6 +63,18 @@ class Faults(Rules):
             child.end()
             self.assertEqual(levee("mapped"), [])
             free_space()
+
+    def test_overtaken_calls(self):
+        """CreateSnapshot: “This operation MUST be idempotent.” The request of a killed driver may still be under way
+        when its successor repeats it; here, two drivers send it at once."""
+        drivers, source = (controller, driver("rival", "--mode=controller")), create().volume_id
+        self.addCleanup(drivers[1].kill)
+        with ThreadPoolExecutor() as pool:
+            for name in itertools.islice(NAMES, 10):
+                one, other = pool.map(lambda via: via.CreateSnapshot(source_volume_id=source, name=name), drivers)
+                self.assertEqual(one, other)
+                one, other = pool.map(lambda via: create(name, via=via), drivers)
+                self.assertEqual(one, other)
 
     def test_dead_device(self):
         """NodePublishVolume: “SP MUST ensure the CO can use the published volume as described. Otherwise SP MUST

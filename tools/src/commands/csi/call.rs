@@ -86,6 +86,12 @@ pub fn found<T>(outcome: Result<T, impl Into<anyhow::Error>>) -> Result<Option<T
     }
 }
 
+/// Whether the meta servers refused a name as taken. If it was free a moment ago, the request of an interrupted call
+/// may have been committed meanwhile.
+pub fn is_taken(error: &anyhow::Error) -> bool {
+    errors::kind(error) == "exists"
+}
+
 fn status(error: &anyhow::Error) -> Status {
     if let Some(status) = error.downcast_ref::<Status>() {
         return status.clone();

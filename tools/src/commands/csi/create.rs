@@ -1,6 +1,6 @@
 //! Creates a volume: empty, from a snapshot, or from another volume by way of a temporary snapshot.
 
-use super::call::{Driver, found};
+use super::call::{Driver, found, is_taken};
 use super::snapshots::{self, FOR_CLONE};
 use super::volumes::describe;
 use crate::client::MetaClient;
@@ -42,9 +42,11 @@ pub async fn create(driver: &Driver, request: CreateVolumeRequest) -> Result<Cre
     if let Some(temporary) = plan.from.as_ref().filter(|_| plan.is_temporary) {
         found(meta.delete_snapshot(temporary).await)?;
     }
-    created?;
-
-    let info = meta.volume(&plan.name).await?;
+    let info = match created {
+        Ok(()) => meta.volume(&plan.name).await?,
+        Err(error) if is_taken(&error) => found(meta.volume(&plan.name).await)?.ok_or(error)?,
+        Err(error) => return Err(error),
+    };
     let volume = Volume { content_source: request.volume_content_source, ..describe(&info) };
     nodes.retain(|node| volume.accessible_topology.iter().any(|place| topology::contains(place, node)));
     let is_compatible = info.labels.get(REQUEST) == plan.parameters.options.labels.get(REQUEST)

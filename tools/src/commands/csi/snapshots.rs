@@ -1,6 +1,6 @@
 //! Calls about snapshots. CSI's names are unique across volumes and Levee's are not, so a label repeats the name.
 
-use super::call::{Driver, found};
+use super::call::{Driver, found, is_taken};
 use crate::client::MetaClient;
 use crate::commands::snapshot::{self, name_of};
 use anyhow::{Result, ensure};
@@ -32,10 +32,17 @@ pub fn describe(snapshot: &SnapshotInfo) -> Snapshot {
 /// Takes snapshots at one point in time, unless that was done before. Only a complete snapshot is known to lack later
 /// writes, so this waits for them.
 pub async fn take(meta: &MetaClient, key: &str, name: &str, volumes: BTreeSet<&str>) -> Result<Vec<SnapshotInfo>> {
+    match find_or_take(meta, key, name, &volumes).await {
+        Err(error) if is_taken(&error) => find_or_take(meta, key, name, &volumes).await,
+        taken => taken,
+    }
+}
+
+async fn find_or_take(meta: &MetaClient, key: &str, name: &str, volumes: &BTreeSet<&str>) -> Result<Vec<SnapshotInfo>> {
     let known = meta.snapshots_labelled(key, name).await?.into_iter();
     let (deleted, taken): (Vec<_>, Vec<_>) = known.partition(|snapshot| snapshot.state == SnapshotState::Deleting);
     if !taken.is_empty() {
-        let is_same = volumes == taken.iter().map(|snapshot| snapshot.volume.as_str()).collect();
+        let is_same = *volumes == taken.iter().map(|snapshot| snapshot.volume.as_str()).collect();
         ensure!(is_same, Status::already_exists(format!("the snapshot '{name}' exists, but of other volumes")));
         return snapshot::wait_complete(meta, taken, WAIT_TIME).await;
     }
