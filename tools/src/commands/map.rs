@@ -174,7 +174,7 @@ pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     if let Some(pid) = records::process(name) {
         ensure!(pid > 0, "'{name}' was mapped outside of this container: unmap it there");
         kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("cannot stop process {pid}"))?;
-        let ended = wait_for(MAP_TIME, async || anyhow::Ok(has_ended(pid).then_some(()))).await?;
+        let ended = wait_for(MAP_TIME, async || anyhow::Ok(has_ended(name, pid).then_some(()))).await?;
         ended.with_context(|| format!("process {pid} is still unmapping '{name}': check `levee mapped` later"))?;
     }
     let complaint = take_complaint(name, logged);
@@ -189,9 +189,9 @@ pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     }
 }
 
-/// A zombie has no program any more, and counts as ended.
-fn has_ended(pid: i32) -> bool {
-    fs::read_link(format!("/proc/{pid}/exe")).is_err()
+/// A zombie has no program any more, and counts as ended. A killed process loses its program before its lock.
+fn has_ended(name: &str, pid: i32) -> bool {
+    fs::read_link(format!("/proc/{pid}/exe")).is_err() && records::process(name) != Some(pid)
 }
 
 /// Deletes the log of a process that has ended, and returns its last line after the first `skip` bytes.
