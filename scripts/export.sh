@@ -44,6 +44,7 @@ refused() {
 }
 
 is_detached() { levee --json volume show "$1" | jq -e '.name and (.attachment == null or .attachment.repair)' >/dev/null; }
+is_unused() { levee --json volume show "$1" | jq -e '.attachment.report.front_end.connected == false' >/dev/null; }
 
 # Each pass has another pattern, so that a lost write cannot hide behind the pass before.
 verify_with_fio() {

@@ -20,6 +20,7 @@ refused busy levee unmount plain <'a b/file'
 step 'a dead device is replaced'
 kill -KILL "$(mapped pid)"
 verify 'mapped pid' null
+wait_for 60 'its node to report that' is_unused plain
 equal "$(formats plain './a b') $(cat 'a b/file')" 'false kept'
 silently levee mount plain ./a
 silently levee unmount './a b'
