@@ -31,12 +31,26 @@ struct Kind {
     bytes: u64,
     /// Microseconds, from the request's arrival to its answer.
     latency: Histogram<u64>,
+    /// Of `latency`, unless a request came since. Every heartbeat asks for them, and each takes a walk over it.
+    quantiles: Option<[u64; 3]>,
 }
 
 impl Kind {
+    fn new() -> Kind {
+        let latency = Histogram::new_with_max(MAX_US, 2).expect("constant bounds are valid");
+        Kind { bytes: 0, latency, quantiles: Some([0; 3]) }
+    }
+
     fn record(&mut self, bytes: u64, us: u64) {
         self.bytes += bytes;
         self.latency.saturating_record(us.min(MAX_US));
+        self.quantiles = None;
+    }
+
+    fn snapshot(&mut self, parts: Parts) -> IoSnapshot {
+        let walk = || [0.5, 0.99, 0.999].map(|quantile| self.latency.value_at_quantile(quantile));
+        let [p50_us, p99_us, p999_us] = *self.quantiles.get_or_insert_with(walk);
+        IoSnapshot { requests: self.latency.len(), bytes: self.bytes, parts, p50_us, p99_us, p999_us }
     }
 }
 
@@ -144,10 +158,8 @@ pub struct IoSnapshot {
 
 impl IoStats {
     pub fn new() -> IoStats {
-        let kind =
-            || Kind { bytes: 0, latency: Histogram::new_with_max(MAX_US, 2).expect("constant bounds are valid") };
         IoStats(RefCell::new(Inner {
-            kinds: KINDS.iter().map(|_| kind()).collect(),
+            kinds: KINDS.iter().map(|_| Kind::new()).collect(),
             recent: Recent::new(),
             ledger: Ledger::default(),
             pending: Begun::default(),
@@ -188,17 +200,14 @@ impl IoStats {
 
     /// One snapshot per kind, in the order of [`KINDS`].
     pub fn snapshot(&self) -> Vec<IoSnapshot> {
-        let inner = self.0.borrow();
-        let of = |(k, parts): (&Kind, Parts)| IoSnapshot {
-            requests: k.latency.len(),
-            bytes: k.bytes,
-            parts,
-            p50_us: k.latency.value_at_quantile(0.5),
-            p99_us: k.latency.value_at_quantile(0.99),
-            p999_us: k.latency.value_at_quantile(0.999),
-        };
+        let inner = &mut *self.0.borrow_mut();
         let [reads, writes] = inner.ledger.totals();
-        inner.kinds.iter().zip([reads, writes, Parts::default()]).map(of).collect()
+        inner
+            .kinds
+            .iter_mut()
+            .zip([reads, writes, Parts::default()])
+            .map(|(kind, parts)| kind.snapshot(parts))
+            .collect()
     }
 
     /// Looks at what was done since the last look: about once a second. `hot`: the busiest chunks.
@@ -256,6 +265,17 @@ mod tests {
         assert_eq!(stats.0.borrow().pending.slots.len(), 2, "a slot is used again");
         drop((young, again));
         assert_eq!(stats.waiting(Duration::ZERO), None);
+    }
+
+    #[test]
+    fn quantiles_follow_new_requests() {
+        let stats = IoStats::new();
+        let slowest = || stats.snapshot()[IoKind::Discard as usize].p999_us;
+        assert_eq!(slowest(), 0);
+        for us in [100, 200] {
+            stats.discarded(4096, Duration::from_micros(us));
+            assert_eq!((slowest(), slowest()), (us, us));
+        }
     }
 
     #[test]
