@@ -1,6 +1,7 @@
 //! The task that works an executor's ring.
 
 use crate::ring::Ring;
+use crate::timer::is_due_soon;
 use crate::turn::{Habit, REACTOR_PAUSE, reacted, runs, set_awake, time_to_reactor, turn};
 use glommio::io::BufferedFile;
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -127,7 +128,7 @@ impl Driver {
         }
         // Nobody has anything to do. A write takes its time, and other daemons of the machine can use the core.
         match time_to_reactor() {
-            _ if idle_for >= REACTOR_PAUSE => ring.submit().map(|()| Next::Sleep),
+            _ if idle_for >= REACTOR_PAUSE || is_due_soon() => ring.submit().map(|()| Next::Sleep),
             Some(time) => ring.submit_and_wait(time).map(|()| Next::Round),
             None => ring.submit().map(|()| Next::Turn),
         }

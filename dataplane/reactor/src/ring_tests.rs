@@ -166,3 +166,26 @@ fn what_is_asked_for_together_costs_one_system_call() {
         }
     });
 }
+
+/// Background work that waited for the reactor's next turn after each step would use an idle disk a tenth of the time.
+#[test]
+fn brief_waits_of_an_idle_executor_end_before_the_reactor_is_due() {
+    const STEPS: u32 = 20;
+    let file = OwnedFd::from(tempfile::tempfile().unwrap());
+    on_executor(move |ring| async move {
+        let file = Rc::new(file);
+        ring.write(&file, 0, Buffer::new(PAGE), false).await.unwrap();
+        // A busy machine may delay many attempts, but not all.
+        for _ in 0..500 {
+            let begun = Instant::now();
+            for _ in 0..STEPS {
+                ring.read(&file, 0, Buffer::new(PAGE)).await.unwrap();
+                crate::sleep(Duration::from_micros(100)).await;
+            }
+            if begun.elapsed() < REACTOR_PAUSE * STEPS / 2 {
+                return;
+            }
+        }
+        panic!("every wait lasted until the reactor's next turn");
+    });
+}

@@ -14,7 +14,7 @@ pub async fn add_holdings(all: &mut Holdings, disk: DiskId, shards: Option<Serve
         all.add_fences(shard);
         for some in shard.all_replicas().chunks(SLICE) {
             all.add_replicas(disk, shard, some);
-            glommio::timer::sleep(Duration::from_micros(1)).await;
+            levee_reactor::sleep(Duration::from_micros(1)).await;
         }
     }
 }
