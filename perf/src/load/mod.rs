@@ -84,7 +84,7 @@ impl Stop {
         self.0.store(true, Ordering::Release);
     }
 
-    fn is_told(&self) -> bool {
+    pub fn is_told(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
 }

@@ -1,11 +1,14 @@
 //! What a steady load notices of the work that daemons do beside it: scrubbing, snapshots, and compaction, with the
 //! checkpoints that belong to writing.
+//!
+//! The machine's own rare stalls decide a 99.9th percentile, and a longer measurement meets more of them. So all
+//! measurements are equally long, and they take turns.
 
 use std::fmt::Write;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use levee_proto::units::{parse_size, show_size};
 use serde::Serialize;
@@ -14,8 +17,9 @@ use crate::cluster::{Cluster, Shape};
 use crate::figures;
 use crate::foreground::Foreground;
 use crate::load::latency::Percentiles;
-use crate::load::{self, LoadOptions, Pattern, Until};
+use crate::load::{self, LoadOptions, Pattern, Stop, Until};
 use crate::options::{Place, say, seconds};
+use crate::spread::Spread;
 
 /// Asked: the 99.9th percentile beside any of it, over that of the load alone.
 pub const ASKED: f64 = 2.0;
@@ -26,6 +30,8 @@ const NODES: usize = 3;
 /// Of the volume, for each node's disk.
 const DISK_SIZES: u64 = 4;
 const SNAPSHOT_PAUSE: Duration = Duration::from_millis(250);
+/// Of the load, within its warm-up.
+const HEAD_START: Duration = Duration::from_millis(500);
 /// Load that uses up a disk's free room.
 const OVERWRITE: Duration = Duration::from_secs(5);
 const OVERWRITE_DEPTH: usize = 32;
@@ -40,25 +46,28 @@ pub struct UpkeepOptions {
     #[arg(long, default_value = "1G", value_parser = parse_size, value_name = "SIZE")]
     pub size: u64,
     /// Seconds of each measurement
-    #[arg(long, default_value = "15", value_parser = seconds, value_name = "SECONDS")]
+    #[arg(long, default_value = "10", value_parser = seconds, value_name = "SECONDS")]
     pub time: Duration,
+    /// Number of rounds; results are medians
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub rounds: u32,
     /// File for the figures, as JSON
     #[arg(long, default_value = "target/bench/upkeep.json", value_name = "FILE")]
     pub out: PathBuf,
 }
 
-/// The file that a run leaves. Latencies are those of the load, microseconds.
-#[derive(Clone, Debug, Serialize)]
+/// The file that a run leaves. Latencies are those of the load in each round, microseconds.
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct Figures {
     pub size: u64,
     /// Requests per second.
     pub pace: f64,
-    pub alone: Percentiles,
-    pub scrubbing: Percentiles,
+    pub alone: Vec<Percentiles>,
+    pub scrubbing: Vec<Percentiles>,
     /// While snapshots are taken and deleted, a few each second.
-    pub snapshots: Percentiles,
+    pub snapshots: Vec<Percentiles>,
     /// On disks whose log has been written to its end: room comes from compaction only.
-    pub compacting: Percentiles,
+    pub compacting: Vec<Percentiles>,
 }
 
 /// Measures, writes the file, and returns the table for people.
@@ -72,31 +81,45 @@ pub fn run(options: &UpkeepOptions) -> Result<String> {
     let socket = cluster.attach_at(VOLUME, GATEWAY)?.socket;
     load::fill(&socket, options.size)?;
     let load = Foreground::new(&socket, options.size)?;
-    let alone = load.run_for(options.time)?.latency_us;
-    say("scrubbing");
-    let (_, scrubbing) = load.run_while(|| for_a_while(options.time, || scrub(&cluster)))?;
-    say("taking and deleting snapshots");
-    let (_, snapshots) = load.run_while(|| for_a_while(options.time, || take_and_delete(&cluster)))?;
+    let mut figures = Figures { size: options.size, pace: load.pace, ..Figures::default() };
+    for round in 1..=options.rounds {
+        say(&format!("round {round} of {}: alone, beside scrubbing, beside snapshots", options.rounds));
+        figures.alone.push(load.run_for(options.time)?.latency_us);
+        figures.scrubbing.push(beside(&load, options.time, || scrub(&cluster))?);
+        figures.snapshots.push(beside(&load, options.time, || take_and_delete(&cluster))?);
+    }
+    // This cannot be undone, so it comes last.
     say("writing until the disks have to be compacted");
     let mut written = 0.0;
     while written < disk_size as f64 {
         let report = load::run(&overwrite(&socket, options.size)).context("writing at random")?;
         written += report.iops * OVERWRITE.as_secs_f64() * BLOCK as f64;
     }
-    let compacting = load.run_for(options.time)?.latency_us;
+    for _ in 0..options.rounds {
+        figures.compacting.push(load.run_for(options.time)?.latency_us);
+    }
     cluster.destroy()?;
-    let (scrubbing, snapshots) = (scrubbing.latency_us, snapshots.latency_us);
-    let figures = Figures { size: options.size, pace: load.pace, alone, scrubbing, snapshots, compacting };
     figures::write(&options.out, &figures)?;
     Ok(show(&figures))
 }
 
-fn for_a_while(time: Duration, mut work: impl FnMut() -> Result<()>) -> Result<()> {
-    let begun = Instant::now();
-    while begun.elapsed() < time {
-        work()?;
-    }
-    Ok(())
+/// Measures the load while `work` is repeated. Its last repetition may go on after the load has ended.
+fn beside(load: &Foreground, time: Duration, work: impl Fn() -> Result<()> + Sync) -> Result<Percentiles> {
+    let stop = Stop::default();
+    std::thread::scope(|scope| {
+        let worker = scope.spawn(|| {
+            // Without a guest, background work would not hold back.
+            std::thread::sleep(HEAD_START);
+            while !stop.is_told() {
+                work()?;
+            }
+            Ok(())
+        });
+        let report = load.run_for(time);
+        stop.tell();
+        worker.join().unwrap_or_else(|_| bail!("the thread beside the load panicked"))?;
+        Ok(report?.latency_us)
+    })
 }
 
 /// Has all copies read, to the end.
@@ -133,16 +156,21 @@ fn show(f: &Figures) -> String {
         show_size(f.size),
         f.pace
     );
-    for (name, p) in [
+    let Some(alone) = Spread::of(f.alone.iter().map(|p| p.p999)) else { return out };
+    for (name, rounds) in [
         ("alone", &f.alone),
         ("beside scrubbing", &f.scrubbing),
         ("beside snapshots", &f.snapshots),
         ("beside compaction", &f.compacting),
     ] {
-        let (p50, p99, p999, ratio) = (p.p50, p.p99, p.p999, p.p999 / f.alone.p999);
+        let of = |figure: fn(&Percentiles) -> f64| Spread::of(rounds.iter().map(figure));
+        let (Some(p50), Some(p99), Some(p999)) = (of(|p| p.p50), of(|p| p.p99), of(|p| p.p999)) else { continue };
+        let (p50, p99, Spread { median, min, max, .. }, ratio) =
+            (p50.median, p99.median, p999, p999.median / alone.median);
         let _ = writeln!(
             out,
-            "  {name:<18} p50 {p50:>6.0} us, p99 {p99:>6.0}, p99.9 {p999:>7.0}: {ratio:.2} of alone (asked: {ASKED})"
+            "  {name:<18} p50 {p50:>6.0} us, p99 {p99:>6.0}, p99.9 {median:>7.0} ({min:.0} to {max:.0}): {ratio:.2} of \
+             alone (asked: {ASKED})"
         );
     }
     out
