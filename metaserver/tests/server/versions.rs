@@ -52,6 +52,19 @@ async fn served(c: &Client, name: &str) -> OpenedVolume {
     opened
 }
 
+/// A request for clones of `golden@s`.
+fn clones(name: &str, count: u32) -> CreateClones {
+    CreateClones {
+        from: at("golden@s"),
+        names: Family { name: name.into(), count: Some(count), first: 1 },
+        size: None,
+        copies: None,
+        min_copies: None,
+        restore: None,
+        options: Default::default(),
+    }
+}
+
 async fn entries(group: &Group) -> u64 {
     let text = group.http.get(format!("{}/metrics", group.members[0].url)).send().await.unwrap().text().await.unwrap();
     let line = text.lines().find(|l| l.starts_with("levee_meta_entries_total ")).expect("the metric");
@@ -188,9 +201,7 @@ async fn a_snapshot_is_attached_for_reading() {
     assert!(early.kind == ProblemKind::Conflict && early.detail.contains("not complete"), "{early}");
     seal(&c, "golden", golden.epoch).await;
 
-    let before = entries(&group).await;
     let attached = c.attach("golden@s", Some("n1")).await.unwrap();
-    assert_eq!(entries(&group).await - before, 1, "made and attached in one entry");
     assert!(attached.read_only);
     let wanted: Vec<String> = intent(&c, node).await.attach.into_iter().map(|a| a.name).collect();
     assert_eq!(wanted, ["golden", "golden@s"]);
@@ -222,26 +233,15 @@ async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
     c.register(1, 11).await;
     let golden = served(&c, "golden").await;
     snapshot(&c, &["golden@s"], 0).await.unwrap();
-    let request = |name: &str, count| CreateClones {
-        from: at("golden@s"),
-        names: Family { name: name.into(), count, first: 1 },
-        size: None,
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: Default::default(),
-    };
-    let early = c.post::<CreatedClones>("/v1/clones", &request("c", Some(9))).await.unwrap_err();
+    let early = c.post::<CreatedClones>("/v1/clones", &clones("c", 9)).await.unwrap_err();
     assert!(early.kind == ProblemKind::Conflict && early.detail.contains("not complete"), "{early}");
     seal(&c, "golden", golden.epoch).await;
 
-    let before = entries(&group).await;
-    let created: CreatedClones = c.post("/v1/clones", &request("c", Some(5000))).await.unwrap();
+    let created: CreatedClones = c.post("/v1/clones", &clones("c", 5000)).await.unwrap();
     assert_eq!((created.count, &*created.first, &*created.last), (5000, "c-1", "c-5000"));
-    assert_eq!(entries(&group).await - before, 2, "4096 in one entry, and the rest");
     // The second of two commands fails: what the first one did stays, and is told.
     c.create("d-4999", 1).await.unwrap();
-    let half = c.post::<CreatedClones>("/v1/clones", &request("d", Some(5000))).await.unwrap_err();
+    let half = c.post::<CreatedClones>("/v1/clones", &clones("d", 5000)).await.unwrap_err();
     assert!(half.kind == ProblemKind::Exists && half.detail.contains("4096 of 5000 clones"), "{half}");
 
     let at = c.attach("c-17", None).await.unwrap().attachment.unwrap();
@@ -266,6 +266,34 @@ async fn a_family_of_clones_is_created_served_flattened_and_deleted() {
     assert_eq!((&*deleted.refused[0].volume, deleted.refused[0].kind), ("c-17", ProblemKind::Conflict));
     assert_eq!(find(&c, "golden@s").await.unwrap().clones, 0);
     assert_eq!(c.names(1000).await, ["c-17", "d-4999", "golden"]);
+}
+
+/// The leader makes entries of its own at any time, such as events, so each count is repeated until none came between.
+#[tokio::test]
+async fn a_snapshot_is_attached_in_one_entry_and_cloned_5000_times_in_two() {
+    let group = Group::start(1, &PATIENT).await;
+    let c = group.client(0);
+    c.register(1, 11).await;
+    let golden = served(&c, "golden").await;
+    snapshot(&c, &["golden@s"], 0).await.unwrap();
+    seal(&c, "golden", golden.epoch).await;
+
+    patiently("attaching in one entry", async || {
+        let before = entries(&group).await;
+        c.attach("golden@s", Some("n1")).await.unwrap();
+        let made = entries(&group).await - before;
+        c.detach("golden@s").await.unwrap();
+        (made == 1).then_some(())
+    })
+    .await;
+    let mut attempt = 0;
+    patiently("cloning in two entries", async || {
+        attempt += 1;
+        let before = entries(&group).await;
+        let _: CreatedClones = c.post("/v1/clones", &clones(&format!("c{attempt}"), 5000)).await.unwrap();
+        (entries(&group).await - before == 2).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
