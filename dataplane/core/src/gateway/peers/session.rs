@@ -195,10 +195,11 @@ impl Session {
         tell.into_iter().for_each(|late| late.send(()));
     }
 
-    /// It did not answer in time.
-    pub fn strike(&self, now: Duration) {
+    /// It did not answer in time. If most other disks were late as well, the pause says nothing about this one, and its
+    /// quarantine is the shortest.
+    pub fn strike(&self, now: Duration, are_most_late: bool) {
         let recent = self.struck.replace(Some(now)).is_some_and(|at| at + PARDON > now);
-        self.strikes.set(if recent { self.strikes.get() + 1 } else { 1 });
+        self.strikes.set(if recent && !are_most_late { self.strikes.get() + 1 } else { 1 });
     }
 
     /// Until when it is better left alone.
