@@ -17,6 +17,8 @@ const RETRY: Duration = Duration::from_millis(1);
 const READ_SPIN: Duration = Duration::from_micros(100);
 /// How long anything is looked for.
 const SPIN: Duration = Duration::from_micros(20);
+/// If nothing has completed for so long when the reactor is due, the executor sleeps there at once.
+const QUIET: Duration = Duration::from_millis(2);
 /// How often tasks get their turn before what they have asked for is handed over. A completion passes through a few of
 /// them on its way to the guest, which is told first.
 const TURNS_FIRST: u32 = 4;
@@ -130,6 +132,7 @@ impl Driver {
         match time_to_reactor() {
             _ if idle_for >= REACTOR_PAUSE || is_due_soon() => ring.submit().map(|()| Next::Sleep),
             Some(time) => ring.submit_and_wait(time).map(|()| Next::Round),
+            None if idle_for >= QUIET => ring.submit().map(|()| Next::Sleep),
             None => ring.submit().map(|()| Next::Turn),
         }
     }

@@ -1,14 +1,18 @@
 //! Timers that are in no hurry ring together: each time that an idle executor wakes costs some 100 µs.
 
+use crate::clock::now;
 use std::cell::Cell;
 use std::time::Duration;
 
-/// Longer waits end at multiples of this, and so does whatever happens all the time.
+/// Whatever happens all the time does so at multiples of this.
 const TICK: Duration = Duration::from_millis(40);
-/// And much longer ones at multiples of this.
-const LONG_TICK: Duration = Duration::from_millis(200);
-/// Waits end at ticks that are at least ten times as long as these; others when they should.
-const TIMES: u32 = 10;
+/// Waits of at least the first time end at a multiple of the second; the first row that fits counts. Each tick is a
+/// multiple of the shorter ones, so that waits of all lengths end together.
+const TICKS: [(Duration, Duration); 3] = [
+    (Duration::from_secs(4), Duration::from_secs(1)),
+    (Duration::from_secs(2), Duration::from_millis(200)),
+    (Duration::from_millis(400), TICK),
+];
 /// Background work waits at most so long between two steps, only to let guests' requests go first.
 const BRIEF: Duration = Duration::from_micros(250);
 
@@ -37,32 +41,25 @@ pub(crate) fn is_due_soon() -> bool {
     BRIEF_WAITS.get() > 0
 }
 
-/// Waits for `time`, or up to a tenth longer. It may also last until the reactor's next turn, unless it is brief
-/// and the executor has nothing else to do.
+/// Waits for `time`, or up to a tenth longer; from 4 s on, up to a second longer. It may also last until the reactor's
+/// next turn, unless it is brief and the executor has nothing else to do.
 pub async fn sleep(time: Duration) {
     let _brief = (time <= BRIEF).then(BriefWait::begin);
-    let tick = [LONG_TICK, TICK].into_iter().find(|tick| time >= *tick * TIMES);
-    let more = tick.map_or(Duration::ZERO, |tick| to_next(tick, now() + time));
+    let tick = TICKS.into_iter().find(|(least, _)| time >= *least);
+    let more = tick.map_or(Duration::ZERO, |(_, tick)| to_next(tick, now() + time));
     glommio::timer::sleep(time + more).await;
 }
 
-/// Waits for so many ticks: for what an executor does all the time.
+/// Waits for the next multiple of so many ticks: for what an executor does all the time.
 pub async fn ticks(count: u32) {
-    let at_least = TICK * count - TICK / 2;
-    glommio::timer::sleep(at_least + to_next(TICK, now() + at_least)).await;
+    let at_least = TICK / 2;
+    glommio::timer::sleep(at_least + to_next(TICK * count, now() + at_least)).await;
 }
 
 /// From a moment to the next tick.
 fn to_next(tick: Duration, moment: Duration) -> Duration {
     let over = moment.as_nanos() % tick.as_nanos();
     Duration::from_nanos(((tick.as_nanos() - over) % tick.as_nanos()) as u64)
-}
-
-/// Of a clock that all executors share.
-fn now() -> Duration {
-    use nix::time::{ClockId, clock_gettime};
-    // It always works: the clock exists, and so does the memory for the answer.
-    clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -73,5 +70,10 @@ mod tests {
     fn moments_are_moved_to_the_next_tick() {
         let ms = Duration::from_millis;
         assert_eq!([0, 1, 39, 40, 41].map(|moment| to_next(TICK, ms(moment))), [0, 39, 1, 0, 39].map(ms));
+    }
+
+    #[test]
+    fn long_waits_end_together_with_shorter_ones() {
+        assert!(TICKS.windows(2).all(|w| w[0].0 > w[1].0 && to_next(w[1].1, w[0].1).is_zero()));
     }
 }

@@ -29,6 +29,8 @@ use tracing::{debug, info, warn};
 
 /// How often chunks are looked at when nothing is heard.
 const POLL: Duration = Duration::from_secs(1);
+/// The same while no chunk needs attention, so that an idle volume rarely wakes its core.
+const IDLE_POLL: Duration = Duration::from_secs(5);
 /// Before members that did not come to be attested are tried again.
 const RETRY: Duration = Duration::from_millis(100);
 /// After a refusal: there may be room later.
@@ -52,7 +54,8 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         while !self.volume.is_stopped() {
             let changed = self.volume.changed.listen();
             if self.plans().is_empty() {
-                timeout(&self.volume.rt, POLL, changed).await;
+                let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
+                timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
                 continue;
             }
             // Background work makes way; then changes are made as they are right by then.
