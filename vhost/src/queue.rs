@@ -136,19 +136,19 @@ pub(crate) struct Pace {
 
 /// Runs a queue until its control says otherwise or its ring breaks.
 pub(crate) async fn run<D: BlockDevice>(
-    start: Start,
+    mut start: Start,
     reactor: Rc<levee_reactor::Ring>,
     device: Rc<D>,
     share: Rc<Share>,
     pace: Pace,
 ) {
-    let Start { name, ring, kick, control, shared, has_arrived, ended } = start;
-    if has_arrived {
+    let (kick, ended) = (Kick::new(start.kick.take(), reactor.clone()), start.ended.clone());
+    if start.has_arrived {
         device.guest_arrived();
     }
-    let queue = Rc::new(Queue::new(name, ring, control, shared, device, share, pace.poll));
+    let queue = Rc::new(Queue::new(start, reactor, device, share, pace.poll));
     let publisher = spawn_local(queue.clone().publish_as_completed());
-    if let Err(broken) = queue.serve(&Kick::new(kick, reactor)).await {
+    if let Err(broken) = queue.serve(kick).await {
         queue.break_off(&broken);
     }
     queue.share.overdraw_during(queue.drain(pace.drain)).await;
@@ -164,6 +164,7 @@ pub(crate) async fn run<D: BlockDevice>(
 pub(crate) struct Queue<D> {
     name: String,
     pub ring: Ring,
+    reactor: Rc<levee_reactor::Ring>,
     size: usize,
     control: Arc<Control>,
     shared: Arc<Shared>,
@@ -183,19 +184,13 @@ pub(crate) struct Queue<D> {
 }
 
 impl<D: BlockDevice> Queue<D> {
-    fn new(
-        name: String,
-        ring: Ring,
-        control: Arc<Control>,
-        shared: Arc<Shared>,
-        device: Rc<D>,
-        share: Rc<Share>,
-        poll: Duration,
-    ) -> Self {
+    fn new(start: Start, reactor: Rc<levee_reactor::Ring>, device: Rc<D>, share: Rc<Share>, poll: Duration) -> Self {
+        let Start { name, ring, control, shared, .. } = start;
         Queue {
             name,
             size: ring.size(),
             ring,
+            reactor,
             control,
             shared,
             read_only: device.is_read_only(),
@@ -212,7 +207,7 @@ impl<D: BlockDevice> Queue<D> {
         }
     }
 
-    async fn serve(self: &Rc<Self>, kick: &Kick) -> Result<(), Broken> {
+    async fn serve(self: &Rc<Self>, kick: Kick) -> Result<(), Broken> {
         let mut batch = Batch::default();
         self.resume(&mut batch).await?;
         self.ring.disable_kicks()?;
@@ -223,7 +218,7 @@ impl<D: BlockDevice> Queue<D> {
                 sleep(pause).await;
             }
             if self.control.signal.swap(false, Ordering::AcqRel) {
-                self.ring.signal()?;
+                self.ring.signal(&self.reactor)?;
             }
             let (in_flight, seen) = (self.outstanding.get(), self.device.now());
             self.ring.take(self.size.saturating_sub(in_flight), self.device.capacity(), &mut batch)?;
@@ -351,7 +346,7 @@ impl<D: BlockDevice> Queue<D> {
         if completed.is_empty() || self.detached.get() {
             return;
         }
-        let published = self.ring.publish(&completed);
+        let published = self.ring.publish(&completed, &self.reactor);
         completed.clear();
         drop(completed);
         if let Err(broken) = published {

@@ -191,7 +191,7 @@ impl Ring {
     }
 
     /// Returns chains to the guest, and signals it once if it wants to know.
-    pub fn publish(&self, completions: &[Completion]) -> Result<(), Broken> {
+    pub fn publish(&self, completions: &[Completion], reactor: &levee_reactor::Ring) -> Result<(), Broken> {
         let mem = self.memory.memory();
         let mut state = self.vring.get_mut();
         let queue = state.get_queue_mut();
@@ -209,12 +209,12 @@ impl Ring {
         }
         mark_used_ring(queue, &self.dirty);
         self.check_memory()?;
-        if queue.needs_notification(&*mem)? { self.signal() } else { Ok(()) }
+        if queue.needs_notification(&*mem)? { self.signal(reactor) } else { Ok(()) }
     }
 
     /// Signals the guest, whether it has something to see or not.
-    pub fn signal(&self) -> Result<(), Broken> {
-        self.call.signal().map_err(Broken::Call)
+    pub fn signal(&self, reactor: &levee_reactor::Ring) -> Result<(), Broken> {
+        self.call.signal(reactor).map_err(Broken::Call)
     }
 
     pub fn check_memory(&self) -> Result<(), Broken> {

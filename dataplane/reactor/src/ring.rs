@@ -15,6 +15,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ const ENTRIES: u32 = 256;
 const COUNTER_LEN: usize = 8;
 /// Of what nobody waits for.
 const NOBODY: u64 = u64::MAX;
+/// Of the write of [`Ring::try_count`].
+const COUNTING: u64 = u64::MAX - 1;
 
 /// The `io_uring` of an executor.
 pub struct Ring {
@@ -35,6 +38,12 @@ pub struct Ring {
     reads: Cell<usize>,
     /// The arena is registered, as buffer 0.
     has_arena: Cell<bool>,
+    /// The eventfd of [`Ring::try_count`], kept open until the kernel has answered.
+    counting: Cell<Option<Arc<OwnedFd>>>,
+    /// The kernel's answer.
+    counted: Cell<Option<i32>>,
+    /// An operation has ended since the driver last asked.
+    has_completed: Cell<bool>,
     /// Something was asked for, or has completed while the driver slept.
     pub(crate) work: Signal,
     #[cfg(test)]
@@ -79,6 +88,9 @@ impl Ring {
             queued: RefCell::default(),
             reads: Cell::default(),
             has_arena: Cell::default(),
+            counting: Cell::default(),
+            counted: Cell::default(),
+            has_completed: Cell::default(),
             work: Signal::default(),
             #[cfg(test)]
             system_calls: Cell::default(),
@@ -160,6 +172,34 @@ impl Ring {
         }
     }
 
+    /// Adds one to an eventfd's counter before it returns, with the system call that also hands over whatever else was
+    /// asked for. Unlike `write`, it does not wait if the descriptor is a blocking one.
+    ///
+    /// # Errors
+    ///
+    /// `EAGAIN` if the counter is full, the descriptor is a blocking one, or the kernel takes nothing now; old kernels
+    /// always refuse. `EINTR` if the descriptor was made to block during the call, and a signal ended the wait.
+    pub fn try_count(&self, event: &Arc<OwnedFd>) -> Result<(), Errno> {
+        static ONE: [u8; COUNTER_LEN] = 1u64.to_ne_bytes();
+        if let Some(unanswered) = self.counting.replace(Some(event.clone())) {
+            self.counting.set(Some(unanswered));
+            return Err(Errno::EAGAIN);
+        }
+        self.counted.set(None);
+        let write = opcode::Write::new(types::Fd(event.as_raw_fd()), ONE.as_ptr(), COUNTER_LEN as u32);
+        // It comes first, because a disk's doorbell takes microseconds.
+        self.queued.borrow_mut().push_front(write.rw_flags(libc::RWF_NOWAIT).build().user_data(COUNTING));
+        if self.submit().is_err() {
+            self.work.set();
+        }
+        self.end_completed();
+        match self.counted.get() {
+            Some(0..) => Ok(()),
+            Some(error) => Err(Errno::from_raw(-error)),
+            None => Err(Errno::EAGAIN),
+        }
+    }
+
     fn start(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, buffer: Option<Buffer>, kind: Kind) -> Started {
         let operation = Operation { kind, _file: file.clone(), buffer, state: State::Waiting(None) };
         let number = self.operations.borrow_mut().insert(operation);
@@ -218,8 +258,8 @@ impl Ring {
     fn fill(&self, room: &mut squeue::SubmissionQueue) -> bool {
         let queued = &mut *self.queued.borrow_mut();
         while let Some(entry) = queued.front() {
-            // SAFETY: buffer and file are in `operations` until the operation has completed. A buffer's memory stays
-            // where it is when the buffer is moved.
+            // SAFETY: buffer and file are in `operations` or `counting`, or are static, until the operation has
+            // completed. A buffer's memory stays where it is when the buffer is moved.
             if unsafe { room.push(entry) }.is_err() {
                 return false;
             }
@@ -228,17 +268,25 @@ impl Ring {
         true
     }
 
-    /// Ends what has completed; whether anything has.
+    /// Ends what has completed; whether anything has since the last call.
     pub(crate) fn reap(&self) -> bool {
-        let mut has_completed = false;
+        self.end_completed();
+        self.has_completed.take()
+    }
+
+    fn end_completed(&self) {
         loop {
-            let Some(done) = self.uring.borrow_mut().completion().next() else { return has_completed };
-            if done.user_data() == NOBODY {
-                continue;
-            }
-            has_completed = true;
-            if let Some(waker) = self.end(done.user_data() as usize, done.result()) {
-                waker.wake();
+            let Some(done) = self.uring.borrow_mut().completion().next() else { return };
+            match done.user_data() {
+                NOBODY => {}
+                COUNTING => {
+                    self.counting.set(None);
+                    self.counted.set(Some(done.result()));
+                }
+                number => {
+                    self.has_completed.set(true);
+                    self.end(number as usize, done.result()).into_iter().for_each(Waker::wake);
+                }
             }
         }
     }

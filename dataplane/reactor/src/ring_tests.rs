@@ -142,14 +142,30 @@ fn an_event_that_never_blocks_is_waited_for_as_well() {
     }
 }
 
+#[test]
+fn counting_never_waits() {
+    for flags in [EfdFlags::empty(), EfdFlags::EFD_NONBLOCK] {
+        on_executor(move |ring| async move {
+            let event = EventFd::from_flags(flags | EfdFlags::EFD_CLOEXEC).unwrap();
+            let file = Arc::new(event.as_fd().try_clone_to_owned().unwrap());
+            let counted = (0..3).filter(|_| ring.try_count(&file).is_ok()).count() as u64;
+            assert!(counted == 3 || flags.is_empty(), "the kernel refuses a descriptor that never blocks");
+            event.write(u64::MAX - 1 - counted).unwrap();
+            assert_eq!(ring.try_count(&file), Err(Errno::EAGAIN));
+            assert_eq!((event.read().unwrap(), Arc::strong_count(&file)), (u64::MAX - 1, 1));
+        });
+    }
+}
+
 /// The test's file is in the page cache: a read has completed when it was submitted.
 #[test]
-fn what_is_asked_for_together_costs_one_system_call() {
+fn reads_that_come_together_cost_one_system_call_and_their_signal_another() {
     const ROUNDS: u64 = 500;
     let file = tempfile::tempfile().unwrap();
     file.set_len(PAGE as u64).unwrap();
     on_executor(move |ring| async move {
         let file = Rc::new(OwnedFd::from(file));
+        let call = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC).unwrap().into());
         for depth in [1, 32] {
             let (before, begun) = (ring.system_calls.get(), Instant::now());
             for _ in 0..ROUNDS {
@@ -158,11 +174,12 @@ fn what_is_asked_for_together_costs_one_system_call() {
                     async move { ring.read(&file, 0, Buffer::new(PAGE)).await }
                 });
                 assert!(all(reads).await.iter().all(Result::is_ok));
+                ring.try_count(&call).unwrap();
             }
             // The executor's own timers interrupt it.
             let pauses = begun.elapsed().as_millis() / REACTOR_PAUSE.as_millis() + 1;
             let calls = ring.system_calls.get() - before;
-            assert!(calls <= ROUNDS + 4 * pauses as u64, "{calls} system calls for {ROUNDS} times {depth} reads");
+            assert!(calls <= 2 * ROUNDS + 4 * pauses as u64, "{calls} system calls for {ROUNDS} times {depth} reads");
         }
     });
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
 use virtio_driver::{
@@ -63,6 +64,11 @@ pub fn drive(options: &LoadOptions) -> Result<(Latencies, Duration)> {
     let queues =
         Queue::setup_queues(&mut *transport, options.queues, LOAD_RING_SIZE).context("cannot set up the queues")?;
     let transport = &*transport;
+    for queue in 0..options.queues {
+        // As QEMU's are. qemu-storage-daemon would make them so by itself, and Levee leaves them alone.
+        fcntl(transport.get_completion_fd(queue).as_fd(), FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
+            .context("cannot make a queue's call descriptor non-blocking")?;
+    }
     let started = Instant::now();
     let results: Vec<Result<Latencies>> = std::thread::scope(|scope| {
         let spawn = |(index, queue)| {
