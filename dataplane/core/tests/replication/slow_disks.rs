@@ -95,38 +95,43 @@ fn one_quick_copy_is_not_enough_and_one_slow_one_is_left_behind() {
 /// A host or a shared controller that pauses again and again must not keep one disk in quarantine for ever longer.
 #[test]
 fn pauses_of_all_disks_do_not_lengthen_a_quarantine() {
-    scenario(|world| async move {
-        let (gateway, _) = world.attach();
-        put(&world, &gateway, 1, 1).await;
-        pass(&world, 500).await;
-        for stamp in 2..20 {
-            set_pace(&world, 1..=3, SLOW);
-            put(&world, &gateway, 1, stamp).await;
-            set_pace(&world, 1..=3, Duration::ZERO);
-            pass(&world, 4000).await;
-            assert_eq!(gateway.health().degraded, 0, "4 s after pause {}", stamp - 1);
-        }
-        assert_heals(&world, &gateway).await;
-    });
+    for nodes in [3, 7] {
+        told(5, nodes, 2, |world| async move {
+            let (gateway, _) = world.attach();
+            put(&world, &gateway, 1, 1).await;
+            pass(&world, 500).await;
+            for stamp in 2..20 {
+                set_pace(&world, 1..=nodes, SLOW);
+                put(&world, &gateway, 1, stamp).await;
+                set_pace(&world, 1..=nodes, Duration::ZERO);
+                pass(&world, 4000).await;
+                assert_eq!(gateway.health().degraded, 0, "{nodes} nodes, 4 s after pause {}", stamp - 1);
+            }
+            assert_heals(&world, &gateway).await;
+        });
+    }
 }
 
-/// The quarantine of a disk that is slow alone does grow.
+/// While one copy of a chunk is quick, the quarantine of the slow ones does grow.
 #[test]
-fn a_disk_that_stays_slow_is_tried_ever_more_rarely() {
-    scenario(|world| async move {
-        let (gateway, _) = world.attach();
-        put(&world, &gateway, 1, 1).await;
-        pass(&world, 500).await;
-        set_pace(&world, 2..=2, SLOW);
-        for stamp in 2..1200 {
-            put(&world, &gateway, 1, stamp).await;
-            pass(&world, 100).await;
-        }
-        let evictions = gateway.report().evictions;
-        assert!((5..=12).contains(&evictions), "it was left behind {evictions} times in two minutes");
-        set_pace(&world, 2..=2, Duration::ZERO);
-        assert_heals(&world, &gateway).await;
-    });
+fn disks_that_stay_slow_are_tried_ever_more_rarely() {
+    for slow in [1, 2] {
+        scenario(|world| async move {
+            let (gateway, _) = world.attach();
+            put(&world, &gateway, 1, 1).await;
+            pass(&world, 500).await;
+            set_pace(&world, 2..=1 + slow, SLOW);
+            let end = world.rt().now() + Duration::from_secs(120);
+            while world.rt().now() < end {
+                put(&world, &gateway, 1, 2).await;
+                pass(&world, 100).await;
+            }
+            let evictions = gateway.report().evictions;
+            assert!((5..=14).contains(&evictions), "{slow} slow: left behind {evictions} times in two minutes");
+            set_pace(&world, 2..=3, Duration::ZERO);
+            assert_heals(&world, &gateway).await;
+        });
+    }
 }
 
 #[test]

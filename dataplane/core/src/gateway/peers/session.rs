@@ -195,11 +195,11 @@ impl Session {
         tell.into_iter().for_each(|late| late.send(()));
     }
 
-    /// It did not answer in time. If most other disks were late as well, the pause says nothing about this one, and its
+    /// It did not answer in time. A pause that `is_shared` with other disks says nothing about this one, so its
     /// quarantine is the shortest.
-    pub fn strike(&self, now: Duration, are_most_late: bool) {
+    pub fn strike(&self, now: Duration, is_shared: bool) {
         let recent = self.struck.replace(Some(now)).is_some_and(|at| at + PARDON > now);
-        self.strikes.set(if recent && !are_most_late { self.strikes.get() + 1 } else { 1 });
+        self.strikes.set(if recent && !is_shared { self.strikes.get() + 1 } else { 1 });
     }
 
     /// Until when it is better left alone.

@@ -54,20 +54,22 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
             }
             let now = rt.now();
             sessions.iter().for_each(|s| s.tell_late(now));
-            let mut are_most_late = None;
+            let mut is_shared = None;
             for session in sessions.iter().filter(|s| self.is_too_late(s, now)) {
                 // This is decided before the first disk is left behind, which ends its requests.
-                let are_most_late = *are_most_late.get_or_insert_with(|| self.are_most_late(&sessions, now));
-                self.leave_behind(session, now, are_most_late);
+                let is_shared = *is_shared.get_or_insert_with(|| self.is_pause_shared(&sessions, now));
+                self.leave_behind(session, now, is_shared);
             }
         }
     }
 
-    /// Whether most of the volume's disks are late, as when a host or a controller that they share pauses. Their
-    /// requests were not all sent at the same time, so half the limit counts as late.
-    fn are_most_late(&self, sessions: &[Rc<Session>], now: Duration) -> bool {
+    /// Whether guests wait for as many late disks as a chunk has copies, as when a host or a controller that they share
+    /// pauses. Their requests were not all sent at the same time, so half the limit counts as late.
+    fn is_pause_shared(&self, sessions: &[Rc<Session>], now: Duration) -> bool {
         let limit = self.volume.options.answer_timeout / 2;
-        sessions.iter().filter(|s| s.is_overdue(now, limit, false)).count() * 2 > sessions.len()
+        let up = || sessions.iter().filter(|s| s.is_up());
+        let late = up().filter(|s| s.is_overdue(now, limit, true)).count();
+        late > 1 && late >= up().count().min(usize::from(self.volume.opened.copies))
     }
 
     /// Whether a disk takes so long to answer that it is better left behind.
@@ -88,9 +90,9 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         session.is_overdue(now, limit * BACKGROUND_FACTOR, false)
     }
 
-    fn leave_behind(&self, session: &Session, now: Duration, are_most_late: bool) {
+    fn leave_behind(&self, session: &Session, now: Duration, is_shared: bool) {
         if session.is_up() {
-            session.strike(now, are_most_late);
+            session.strike(now, is_shared);
             count(&self.volume.counters.evictions, 1);
         }
         self.peers.lose(session, "no answer in time");
