@@ -15,6 +15,8 @@ use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Ta
 
 /// Disks count as full when no write was answered for so long.
 const QUIET: Duration = Duration::from_secs(2);
+/// How long the daemon may be away when the volume is to be filled.
+const CONNECT_LIMIT: Duration = Duration::from_secs(60);
 /// How long discards may take.
 const FREE_LIMIT: Duration = Duration::from_secs(60);
 const TICK: Duration = Duration::from_millis(50);
@@ -34,9 +36,17 @@ pub struct Filler {
 }
 
 impl Filler {
+    /// Waits for the daemon, which a second fault of the same round may have killed since the volume was attached.
     pub fn connect(socket: &Path) -> Result<Filler> {
-        let front = FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data: MAX_DATA })?;
-        Ok(Filler { front, submitted: 0, in_flight: 0, discards: HashSet::new() })
+        let deadline = Instant::now() + CONNECT_LIMIT;
+        loop {
+            interrupt::check()?;
+            match FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data: MAX_DATA }) {
+                Ok(front) => return Ok(Filler { front, submitted: 0, in_flight: 0, discards: HashSet::new() }),
+                Err(e) if Instant::now() >= deadline => return Err(e),
+                Err(_) => std::thread::sleep(TICK),
+            }
+        }
     }
 
     /// Writes until nothing is answered any more; answers with how many bytes that took.
