@@ -56,7 +56,7 @@ impl Call {
             match reactor.try_count(fd) {
                 Ok(()) => return Ok(()),
                 Err(Errno::EINTR) => return Err(CallError::Blocked),
-                Err(_) => *is_refused = true,
+                Err(e) => *is_refused = e != Errno::EBUSY,
             }
         }
         let mut room = [PollFd::new(fd.as_fd(), PollFlags::POLLOUT)];

@@ -177,13 +177,14 @@ impl Ring {
     ///
     /// # Errors
     ///
-    /// `EAGAIN` if the counter is full, the descriptor is a blocking one, or the kernel takes nothing now; old kernels
-    /// always refuse. `EINTR` if the descriptor was made to block during the call, and a signal ended the wait.
+    /// `EAGAIN` if the counter is full or the descriptor is a blocking one; old kernels always refuse. `EBUSY` if the
+    /// kernel has not answered yet, and may still count. `EINTR` if the descriptor was made to block during the call,
+    /// and a signal ended the wait.
     pub fn try_count(&self, event: &Arc<OwnedFd>) -> Result<(), Errno> {
         static ONE: [u8; COUNTER_LEN] = 1u64.to_ne_bytes();
         if let Some(unanswered) = self.counting.replace(Some(event.clone())) {
             self.counting.set(Some(unanswered));
-            return Err(Errno::EAGAIN);
+            return Err(Errno::EBUSY);
         }
         self.counted.set(None);
         let write = opcode::Write::new(types::Fd(event.as_raw_fd()), ONE.as_ptr(), COUNTER_LEN as u32);
@@ -196,7 +197,7 @@ impl Ring {
         match self.counted.get() {
             Some(0..) => Ok(()),
             Some(error) => Err(Errno::from_raw(-error)),
-            None => Err(Errno::EAGAIN),
+            None => Err(Errno::EBUSY),
         }
     }
 
