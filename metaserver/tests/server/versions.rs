@@ -289,6 +289,7 @@ async fn a_snapshot_is_attached_in_one_entry_and_cloned_5000_times_in_two() {
     let mut attempt = 0;
     patiently("cloning in two entries", async || {
         attempt += 1;
+        assert!(attempt <= 20, "cloning takes more than two entries");
         let before = entries(&group).await;
         let _: CreatedClones = c.post("/v1/clones", &clones(&format!("c{attempt}"), 5000)).await.unwrap();
         (entries(&group).await - before == 2).then_some(())
