@@ -3,7 +3,7 @@
 //! A shard is written 4 KiB at a time, in no order, on a disk that keeps what is not zero in a sparse file. So hundreds
 //! of GiB take a few. The figures are of the process: index, buffers, and what the allocator keeps.
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::{Disk, Runtime};
 use levee_core::store::{self, NewReplica, Shard, Superblock};
 use levee_proto::units::{counted, parse_size, show_size};

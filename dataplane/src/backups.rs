@@ -2,8 +2,8 @@
 //! from them has to be unpacked. What was read last is kept for a while, for all volumes.
 
 use anyhow::Result;
-use bytes::Bytes;
 use levee_backup::{Cache, Key, Restore};
+use levee_buffer::Bytes;
 use levee_core::gateway::NotDone;
 use levee_proto::api::{ByteRange, RestoreSource};
 use levee_proto::units::BLOCK_SIZE;
@@ -142,10 +142,10 @@ impl Restores {
         let slot = self.slot(source.id);
         let restore = slot.get_or_try_init(|| self.open(source)).await?;
         if range.length <= GUEST_READ {
-            return restore.read(range.offset, range.length).await;
+            return restore.read(range.offset, range.length).await.map(Bytes::from);
         }
         let _turn = self.pieces.clone().acquire_owned().await?;
-        let bytes = restore.read(range.offset, range.length).await?;
+        let bytes = Bytes::from(restore.read(range.offset, range.length).await?);
         Ok(if bytes.is_empty() { bytes } else { Bytes::from_owner(Piece { bytes, _turn }) })
     }
 

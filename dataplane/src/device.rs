@@ -1,7 +1,7 @@
 //! A volume as a block device for virtual machines.
 
 use crate::stats::IoStats;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::control::Admission;
 use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;

@@ -64,7 +64,7 @@ where
 /// Root may be exempt from its limit, and can safely try if the limit is too low to be used up by this.
 fn register_buffers() {
     let limit = getrlimit(Resource::RLIMIT_MEMLOCK).map_or(0, |(limit, _)| limit);
-    if (limit == RLIM_INFINITY || nix::unistd::geteuid().is_root() && limit < levee_reactor::arena().1 as u64)
+    if (limit == RLIM_INFINITY || nix::unistd::geteuid().is_root() && limit < levee_buffer::arena().1 as u64)
         && let Err(e) = Ring::of_executor().and_then(|ring| ring.register_buffers())
     {
         tracing::info!("buffers cannot be registered with io_uring, so disk I/O takes slightly more CPU time: {e}");

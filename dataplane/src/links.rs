@@ -4,7 +4,7 @@
 use crate::backups::Backups;
 use crate::meta_requests::{Asks, Attached};
 use crate::open_links::OpenLinks;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_client::heartbeats;
 use levee_core::gateway::{Accomplished, Answer, Cluster, LinkDown, NotDone};
 use levee_core::shared::SharedBlocks;

@@ -3,7 +3,7 @@
 use crate::disks::DaemonDisk;
 use crate::ports::GlommioRuntime;
 use crate::volume::Volumes;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::replica::ReplicaService;
 use levee_proto::NodeId;
 use levee_proto::wire::Request;

@@ -4,12 +4,12 @@
 //!
 //! It is over RDMA if a device has the address.
 
-use bytes::Bytes;
 use glommio::timer::sleep;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::wire::{BlockKind, Crcs, Reply, Request, Target};
 use levee_proto::{BLOCK_SIZE, Caller, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId};
 use levee_rdma::{Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service};
-use levee_reactor::{Buffer, run};
+use levee_reactor::run;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -8,7 +8,7 @@ use crate::loopback::Loopback;
 use crate::peer::Peer;
 use crate::pending::Done;
 use crate::responder::{Service, dropped};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_ports::sync::oneshot;
 use levee_proto::wire::{MAX_DATA, Request};
 use levee_proto::{Caller, NodeId, VolumeId};

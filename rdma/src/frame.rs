@@ -2,7 +2,7 @@
 
 use crate::limits::{KEPT_HEADS, MAX_PIECES};
 use crate::seal::Seal;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, MAX_DATA, MAX_META, REPLY_BIT, Reply, Spent, Status};
 use std::io::IoSlice;
 use zerocopy::IntoBytes;

@@ -70,7 +70,7 @@ pub use responder::{Responder, Service};
 pub use server::{Identity, Server};
 pub use verbs::devices;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::Reply;
 
 /// What became of a request: the peer's reply and the data beside it, or why there is none.

@@ -11,7 +11,7 @@ use crate::handshake::Secured;
 use crate::recv::RecvBuffer;
 use crate::seal::Seal;
 use crate::stream::Stream;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_reactor::turn;
 use levee_trust::Peer;
 use std::cell::{Cell, OnceCell, RefCell};

@@ -6,7 +6,7 @@ use crate::later::Later;
 use crate::limits::ClientLimits;
 use crate::pending::Done;
 use crate::responder::{LocalCall, LocalJob, Responder, Service};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::Request;
 use std::cell::RefCell;

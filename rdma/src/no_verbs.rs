@@ -1,7 +1,7 @@
 //! What stands in for RDMA where it is not built in: there are no devices, and so no streams.
 
 use crate::frame::Batch;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;

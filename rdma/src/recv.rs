@@ -10,7 +10,8 @@
 use crate::frame::Frame;
 use crate::limits::{KEPT_SLABS, MIN_ROOM, SLAB_SIZE};
 use crate::seal::Seal;
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
+use levee_buffer::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, Malformed};
 use std::collections::VecDeque;
 
@@ -125,7 +126,7 @@ impl RecvBuffer {
         }
         self.filled -= total;
         self.buf.advance(HEADER_LEN);
-        if total == HEADER_LEN { Bytes::new() } else { self.buf.split_to(total - HEADER_LEN).freeze() }
+        if total == HEADER_LEN { Bytes::new() } else { self.buf.split_to(total - HEADER_LEN).freeze().into() }
     }
 
     /// Part of a frame is left of what was lent: the rest of it comes elsewhere.

@@ -7,7 +7,7 @@ use crate::later::{Job, Later};
 use crate::limits::MAX_DETAIL;
 use crate::pending::Done;
 use crate::server::Conn;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{Reply, Request, Status};
 use std::cell::RefCell;

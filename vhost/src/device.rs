@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
 use smallvec::SmallVec;
 

@@ -4,10 +4,9 @@
 //! so that what comes out can be given to the disk. The header may be split over descriptors; the status
 //! is the last writable byte.
 
-use bytes::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::wire::Crcs;
-use levee_reactor::Buffer;
 use smallvec::SmallVec;
 use virtio_bindings::bindings::virtio_blk::{
     VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_UNSUPP, VIRTIO_BLK_T_DISCARD, VIRTIO_BLK_T_FLUSH, VIRTIO_BLK_T_GET_ID,

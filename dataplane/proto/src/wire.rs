@@ -17,15 +17,17 @@ mod codes;
 mod frame;
 mod limits;
 mod needs;
+mod read_entries;
 mod reply;
 mod request;
 mod spent;
 
-pub use block::{BlockEntry, Crcs, Digest, ReadEntries, mix};
+pub use block::{BlockEntry, Crcs, Digest, mix};
 pub use codes::{BlockKind, Status};
 pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;
 pub use needs::Need;
+pub use read_entries::ReadEntries;
 pub use reply::{ReplicaSummary, Reply};
 pub use request::{GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;

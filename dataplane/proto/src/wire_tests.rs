@@ -4,7 +4,7 @@ use crate::callers::{Caller, Ticket};
 use crate::ids::*;
 use crate::units::{BLOCK_SIZE, BLOCKS_PER_CHUNK};
 use crate::view::View;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use zerocopy::IntoBytes;
 
 fn target() -> Target {

@@ -14,7 +14,6 @@
 //! Tasks are to be started with [`spawn`] or [`spawn_local`] here: the driver has to know whether any has run. One that
 //! goes on without waiting for anything gives way with [`turn`].
 
-mod buffer;
 pub mod clock;
 mod driver;
 mod reuse;
@@ -24,7 +23,6 @@ mod signal;
 mod timer;
 mod turn;
 
-pub use buffer::{Buffer, arena};
 pub use reuse::{boxed, spawn};
 pub use ring::Ring;
 pub use run::run;

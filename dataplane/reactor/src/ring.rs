@@ -3,9 +3,9 @@
 //! A buffer belongs to the kernel from the submission to the completion, whether anybody still waits or not: until then
 //! the ring holds it, and the open file.
 
-use crate::buffer::{Buffer, arena};
 use crate::signal::Signal;
 use io_uring::{IoUring, opcode, squeue, types};
+use levee_buffer::{Buffer, arena, is_in_arena};
 use nix::errno::Errno;
 use nix::sys::eventfd::EventFd;
 use slab::Slab;
@@ -108,8 +108,8 @@ impl Ring {
         Ok(())
     }
 
-    fn is_registered(&self, buffer: &Buffer) -> bool {
-        self.has_arena.get() && buffer.is_of_arena()
+    fn is_registered(&self, memory: &[u8]) -> bool {
+        self.has_arena.get() && is_in_arena(memory)
     }
 
     /// Reads into the whole buffer.

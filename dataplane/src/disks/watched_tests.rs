@@ -1,5 +1,5 @@
 use super::watched::{BAD_PLACES_PERIOD, MAX_BAD_PLACES, Watched};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::load::Totals;
 use levee_core::ports::{Disk, Runtime};
 use levee_core::store::{self, NewReplica, Shard, Superblock};

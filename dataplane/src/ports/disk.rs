@@ -1,9 +1,10 @@
 //! A disk over direct I/O.
 
 use crate::disks::lock;
+use levee_buffer::Buffer;
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
-use levee_reactor::{Buffer, Ring};
+use levee_reactor::Ring;
 use std::fs::OpenOptions;
 use std::io;
 use std::os::fd::OwnedFd;

@@ -10,7 +10,7 @@ pub use endpoint::{Endpoint, ServeOptions};
 use crate::links::VolumeLinks;
 use crate::ports::GlommioRuntime;
 use crate::stats::{IoSnapshot, IoStats};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{

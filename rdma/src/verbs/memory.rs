@@ -2,7 +2,7 @@
 //! the device reads.
 
 use super::check;
-use levee_reactor::arena;
+use levee_buffer::{arena, is_in_arena};
 use rdma_sys::*;
 use std::io;
 use std::ops::{Deref, DerefMut};
@@ -53,10 +53,11 @@ impl Domain {
 
     /// Data for a work request, if it is in the arena. Who posts it keeps it until the device is done.
     pub fn piece(&self, data: &[u8]) -> Option<ibv_sge> {
-        let (start, len) = arena();
-        let at = data.as_ptr().addr();
-        let is_there = at >= start && at + data.len() <= start + len;
-        is_there.then(|| ibv_sge { addr: at as u64, length: data.len() as u32, lkey: self.arena.key() })
+        is_in_arena(data).then(|| ibv_sge {
+            addr: data.as_ptr().addr() as u64,
+            length: data.len() as u32,
+            lkey: self.arena.key(),
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::memory::{Domain, Slot};
 use crate::frame::Batch;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use rdma_sys::ibv_sge;
 
 /// Data from which on it costs less to have it read where it is than to copy it, bytes.

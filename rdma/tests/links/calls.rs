@@ -1,12 +1,11 @@
 //! Requests and answers over TCP between real executors.
 
 use crate::common::*;
-use bytes::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::callers::Ticket;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Reply, Request, Scope, Spent, Status};
 use levee_proto::{BLOCK_SIZE, Epoch, NodeId, Seq, Version, View};
 use levee_rdma::{Callers, Client, LinkError, Responder, ServeError, Server, ServerLimits, Service};
-use levee_reactor::Buffer;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;

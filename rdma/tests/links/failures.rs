@@ -1,8 +1,8 @@
 //! Links that break, are refused, overloaded or silent.
 
 use crate::common::*;
-use bytes::Bytes;
 use glommio::timer::sleep;
+use levee_buffer::Bytes;
 use levee_proto::callers::Ticket;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, REPLY_BIT, Reply, Request, Status};
 use levee_proto::{Caller, NodeId};

@@ -1,7 +1,7 @@
 //! Peers that send what they must not: they lose their link, and nobody else anything.
 
 use crate::common::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::callers::Ticket;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Hello, MAX_DATA, REPLY_BIT, Reply, Request, Status};
 use levee_proto::{Caller, NodeId};

@@ -1,7 +1,7 @@
 //! The link of a core to itself.
 
 use crate::common::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{Request, Status};
 use levee_rdma::{Client, ClientLimits, LinkError, Responder, Service};

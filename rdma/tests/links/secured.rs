@@ -1,7 +1,7 @@
 //! Links with certificates and grants.
 
 use crate::common::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_ports::sync::oneshot;
 use levee_proto::api::{Attachments, Grant, Principal};
 use levee_proto::wire::{BlockKind, Crcs, Reply, Request, Target};

@@ -1,7 +1,7 @@
 //! A caller that makes another link: the older one is dead from then on, whatever is still under way on it.
 
 use crate::common::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::Caller;
 use levee_proto::callers::Ticket;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Reply, Request, Status};

@@ -5,7 +5,7 @@ use crate::faults;
 use crate::guest::Guest;
 use crate::snapshots;
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_meta_state::{AttachRepair, DetachRepair};

@@ -3,7 +3,7 @@
 //! The seed decides apart from everything else, so a run is the same with and without encryption.
 
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::reached;
 use levee_core::xts::{Xts, unit};
 use levee_meta_state::{ChangeKey, KeyChange, ProviderKey, Rewrapped, State, VolumeKey};

@@ -3,7 +3,7 @@
 use crate::meta::MetaError;
 use crate::process::{Process, core_of_shard};
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::control::refusal;
 use levee_core::gateway::{Accomplished, Answer, Cluster, Done, Gateway, NotDone};
 use levee_core::ports::Runtime;

@@ -8,7 +8,7 @@
 use crate::device::Device;
 use crate::snapshots::Snapshots;
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
 use levee_core::ports::Runtime;
 use levee_core::reached;

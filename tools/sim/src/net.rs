@@ -6,7 +6,7 @@
 //! later link of the same caller enters, by the same rule as in what ships ([`levee_proto::callers`]).
 
 use crate::process::Process;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::{Done, LinkDown};
 use levee_core::ports::Runtime;
 use levee_core::sync::Event;

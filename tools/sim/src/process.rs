@@ -7,7 +7,7 @@ use crate::gateway::SimGateway;
 use crate::meta::MetaError;
 use crate::net::Link;
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::control::{Admission, Controller, Leaving};
 use levee_core::ports::Runtime;
 use levee_core::replica::{DiskShards, ReplicaService};

@@ -13,7 +13,7 @@ use crate::faults;
 use crate::guest::Guest;
 use crate::process::{Process, core_of_shard};
 use crate::world::World;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::sync::oneshot;

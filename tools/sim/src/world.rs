@@ -8,7 +8,7 @@ use crate::meta::Meta;
 use crate::net::Net;
 use crate::process::{Process, SimDisk};
 use crate::setup::Setup;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::store::{self, NewReplica, RecoveryReport, Shard, Superblock};

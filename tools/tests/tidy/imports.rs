@@ -6,6 +6,7 @@ use crate::{report, root, source};
 
 /// Folders in which no files use each other in a circle.
 const WITHOUT_CIRCLES: &[&str] = &[
+    "dataplane/buffer/src",
     "dataplane/core/ports/src",
     "dataplane/core/src/gateway",
     "dataplane/core/src/store",

@@ -18,21 +18,23 @@ use std::path::{Path, PathBuf};
 
 /// Which workspace crates each crate may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
-    ("levee-proto", &[]),
-    ("levee-ports", &["levee-proto"]),
-    ("levee-core", &["levee-ports", "levee-proto"]),
+    ("levee-buffer", &[]),
+    ("levee-proto", &["levee-buffer"]),
+    ("levee-ports", &["levee-buffer", "levee-proto"]),
+    ("levee-core", &["levee-buffer", "levee-ports", "levee-proto"]),
     ("levee-testing", &["levee-ports", "levee-proto"]),
     ("levee-trust", &["levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
     ("levee-meta-state", &["levee-proto"]),
-    ("levee-reactor", &[]),
-    ("levee-vhost", &["levee-ports", "levee-proto", "levee-reactor"]),
-    ("levee-rdma", &["levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
+    ("levee-reactor", &["levee-buffer"]),
+    ("levee-vhost", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor"]),
+    ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
         &[
             "levee-backup",
+            "levee-buffer",
             "levee-client",
             "levee-core",
             "levee-vhost",
@@ -72,8 +74,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
-    ("levee-sim", &["levee-core", "levee-meta-state", "levee-proto", "levee-testing"]),
-    ("levee-perf", &["levee-client", "levee-frontend", "levee-proto", "levee-trust"]),
+    ("levee-sim", &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-testing"]),
+    ("levee-perf", &["levee-buffer", "levee-client", "levee-frontend", "levee-proto", "levee-trust"]),
     ("levee-model", &[]),
 ];
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::common::Served;
 use crate::common::ram::RamDisk;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape};
 use levee_proto::wire::Crcs;
 use levee_vhost::{BlockDevice, IoError, ReadData};

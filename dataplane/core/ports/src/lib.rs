@@ -10,7 +10,7 @@ pub mod sync;
 
 pub use spares::Spares;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use std::future::Future;
 use std::io;
 use std::ops::{Deref, DerefMut};

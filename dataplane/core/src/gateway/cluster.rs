@@ -1,7 +1,7 @@
 //! The cluster as a gateway sees it: what it asks of daemons and of the meta server, and what they answer.
 
 use crate::shared::SharedBlocks;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::{
     ByteRange, ChangedReplicas, ChunkInfo, ParentInfo, ReplicaChange, RestoreSource, VolumeVersions,
 };

@@ -39,9 +39,9 @@ pub use volume::{Failure, Health, Invalid, Options, Stopped, Trace, check_chunks
 
 use crate::ports::Runtime;
 use crate::sync::timeout;
-use bytes::Bytes;
 use clones::Ancestors;
 use io::{Reader, Writer};
+use levee_buffer::Bytes;
 use levee_proto::api::{
     ChunkLoad, DataMap, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
 };

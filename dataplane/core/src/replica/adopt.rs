@@ -5,7 +5,7 @@ use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{CommitPoint, Shard};
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{Reply, Status};
 use levee_proto::{ChunkId, DiskId, Epoch, ReplicaId, Seq, VolumeId};
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ use super::{ReplicaService, Respond, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use crate::sync::{join_all, timeout};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{MAX_FENCED_DISKS, MAX_SUMMARIES, ReplicaSummary, Reply, Status};
 use levee_proto::{ChunkId, DiskId, Epoch, Era, Fence, VolumeId};
 use std::rc::Rc;

@@ -26,8 +26,8 @@ pub use fence::MAX_EPOCH_GAP;
 
 use crate::ports::{Disk, Runtime};
 use crate::store::{NewReplica, Shard, StoreError, span};
-use bytes::Bytes;
 use disks::ServedDisk;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, MAX_LIST, Reply, Request, Spent, Status, Target};
 use levee_proto::{ChunkId, DiskId, Epoch, Era, Fence, ReplicaId, Seq, Version, View, VolumeId};
 use std::cell::RefCell;

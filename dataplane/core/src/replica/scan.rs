@@ -7,7 +7,7 @@ use super::{ReplicaService, Respond, has_lost_entries, refuse, refuse_lost};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Shard, StoreError};
 use crate::sync::Event;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, Reply, Status, Target};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version};
 use std::cell::Cell;

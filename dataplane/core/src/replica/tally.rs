@@ -3,7 +3,7 @@
 use super::{ReplicaService, Respond};
 use crate::ports::{Disk, Runtime};
 use crate::store::Tally;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::View;
 use levee_proto::wire::{Reply, Target};
 use std::time::Duration;

@@ -10,7 +10,7 @@ use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Seal, Shard};
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::view::Keep;
 use levee_proto::wire::{Reply, Status};
 use levee_proto::{BLOCKS_PER_CHUNK, Epoch, Version, View, VolumeId};

@@ -18,7 +18,6 @@ use super::tickets::Ticket;
 use super::walk::{FoundBatch, Window};
 use crate::ports::{Disk, Runtime};
 use crate::sync::timeout;
-use bytes::BytesMut;
 use levee_proto::wire::BlockKind;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version};
 use std::time::Duration;
@@ -36,7 +35,7 @@ struct Mover<'a, D, R> {
     segment: u32,
     bad_blocks: BadBlocks,
     moved: Vec<Moved>,
-    data: BytesMut,
+    data: Vec<u8>,
     lost: Vec<Moved>,
     /// The record before, on its way.
     sent: Option<Ticket>,
@@ -49,7 +48,7 @@ struct Interrupted;
 pub async fn empty<D: Disk, R: Runtime>(inner: &Inner<D, R>, segment: u32, bad_blocks: BadBlocks) {
     crate::reached!("segment compacted");
     let _pin = inner.state.borrow().segments.pin(segment);
-    let (moved, data, lost) = (Vec::new(), BytesMut::new(), Vec::new());
+    let (moved, data, lost) = (Vec::new(), Vec::new(), Vec::new());
     let mut mover = Mover { inner, segment, bad_blocks, moved, data, lost, sent: None };
     if mover.run().await.is_ok() && inner.state.borrow().segments.live(segment) > 0 {
         tracing::warn!(shard = inner.geometry.shard, segment, "blocks cannot be read: the segment is left as it is");
@@ -220,7 +219,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         let mut items = Vec::new();
         if !self.moved.is_empty() {
             let record = Record::Move { blocks: std::mem::take(&mut self.moved) };
-            items.push(Item { data: self.data.split().freeze(), ..Item::of(record) });
+            items.push(Item { data: std::mem::take(&mut self.data).into(), ..Item::of(record) });
         }
         if !self.lost.is_empty() {
             items.push(Item::of(Record::Lost { blocks: std::mem::take(&mut self.lost) }));

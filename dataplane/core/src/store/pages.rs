@@ -18,7 +18,6 @@ use super::record::Record;
 use super::segments::Pin;
 use crate::ports::{Disk, Runtime};
 use crate::sync::{join_all, timeout};
-use bytes::BytesMut;
 use levee_proto::ChunkId;
 use levee_proto::wire::Crcs;
 use std::time::Duration;
@@ -187,9 +186,9 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
 /// What is written to the log for a page.
 fn item(chunk: ChunkId, first: u32, entries: &Packed) -> Item {
     let bytes = entries.bytes();
-    let mut data = BytesMut::with_capacity(bytes.len().next_multiple_of(BLOCK));
+    let mut data = Vec::with_capacity(bytes.len().next_multiple_of(BLOCK));
     data.extend_from_slice(bytes);
     data.resize(bytes.len().next_multiple_of(BLOCK), 0);
     let (len, crc, crcs) = (bytes.len() as u32, crc32c::crc32c(bytes), Crcs::of(&data));
-    Item { data: data.freeze(), ..Item::of(Record::Page { chunk, first, len, crc, crcs }) }
+    Item { data: data.into(), ..Item::of(Record::Page { chunk, first, len, crc, crcs }) }
 }

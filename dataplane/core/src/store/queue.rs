@@ -4,7 +4,7 @@ use super::layout::BATCH_HEADER_LEN;
 use super::limits::*;
 use super::record::Record;
 use super::tickets::{Subject, Ticket, Tickets, Write};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::BlockKind;
 use std::collections::VecDeque;
 

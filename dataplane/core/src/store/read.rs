@@ -10,7 +10,7 @@ use super::shard::Shard;
 use super::slot::{Place, Slot};
 use crate::ports::{Disk, Runtime};
 use crate::sync::join_all;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::wire::{BlockEntry, BlockKind, ReadEntries};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version, View};
 use smallvec::{SmallVec, smallvec};
@@ -146,7 +146,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             return Err(e.clone());
         }
         let r = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?;
-        let mut plan = Plan { entries: ReadEntries::with_capacity(max), runs: Few::new(), lost: Vec::new() };
+        let mut plan = Plan { entries: ReadEntries::default(), runs: Few::new(), lost: Vec::new() };
+        plan.entries.reserve(max);
         let now = self.inner().rt.recently();
         find(r, &mut |block, slot| {
             if slot.place == Place::LOST || s.unreadable.knows(&slot, now) {
@@ -182,9 +183,7 @@ fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: Few<B>) -> Bytes {
     if stored.len() <= 1 {
         return stored.pop().map(Into::into).unwrap_or_default();
     }
-    let mut whole = BytesMut::with_capacity(stored.iter().map(|piece| piece.len()).sum());
-    stored.iter().for_each(|piece| whole.extend_from_slice(piece));
-    whole.freeze()
+    Buffer::concat(&stored).into()
 }
 
 /// Verifies and collects data as it comes, in the order of the entries.

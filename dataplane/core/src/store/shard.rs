@@ -18,7 +18,7 @@ use super::superblock::Superblock;
 use super::tickets::{Earlier, Ticket, Write};
 use crate::ports::{Disk, Runtime};
 use crate::sync::Event;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Scope, Spent};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use std::cell::{Cell, RefCell};

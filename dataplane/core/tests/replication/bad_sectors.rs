@@ -5,7 +5,7 @@ use crate::cases::{
     LONG, N1, N2, N3, N4, assert_heals, content, get, healthy, pass, put, put_later, scenario, stamp_of, told, within,
 };
 use crate::world::{Fate, TestGateway, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
 use levee_core::sync::timeout;
 use levee_proto::api::DiskState;

@@ -3,7 +3,7 @@
 //! Three nodes, and blocks of chunk 0, whose members are on nodes 2, 3 and 1 in this order; gateways run on node 1.
 
 use crate::world::{Fate, TestGateway, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_proto::wire::{Request, Status};

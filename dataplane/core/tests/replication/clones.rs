@@ -4,7 +4,7 @@
 use crate::cases::{N1, N2, assert_heals, content, get, pass, put, within};
 use crate::snapshots::{scenario, shown, snapshot, snapshot_of, until};
 use crate::world::{Fate, VOLUME, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{Request, Status};
 use levee_proto::{BLOCK_SIZE, VolumeId};
 

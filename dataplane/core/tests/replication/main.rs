@@ -27,7 +27,7 @@ mod usage;
 mod versions;
 mod world;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_proto::api::DiskState;
 use levee_proto::wire::{BlockKind, Request, Status};

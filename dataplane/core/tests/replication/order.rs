@@ -3,7 +3,7 @@
 
 use crate::cases::{content, get, pass, put, told, within};
 use crate::world::{Fate, TestGateway, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
 use levee_core::ports::Runtime;
 use levee_proto::BLOCK_SIZE;

@@ -3,7 +3,7 @@
 use crate::cases::{get, pass, put, within};
 use crate::snapshots::{scenario, snapshot};
 use crate::world::{Fate, TestGateway, VOLUME, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::OpenedVolume;

@@ -4,7 +4,7 @@ mod disks;
 mod poison;
 mod versions;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::ports::Disk;
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::store::{self, Shard};

@@ -3,7 +3,7 @@
 
 use crate::cases::{assert_heals, content, get, pass, put, put_later, told, within};
 use crate::world::{TestGateway, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::Trace;
 use levee_core::ports::Runtime;
 use levee_proto::wire::Request;

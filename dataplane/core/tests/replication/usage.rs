@@ -3,7 +3,7 @@
 use crate::cases::{assert_heals, pass, within};
 use crate::snapshots::{scenario, snapshot_of};
 use crate::world::{Fate, TestGateway, VOLUME, VOLUME_SIZE, World};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::VolumeUsage;
 use levee_proto::wire::{Request, Status};
 use levee_proto::{BLOCK_SIZE, NodeId, Version, View, VolumeId};

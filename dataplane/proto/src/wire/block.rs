@@ -24,9 +24,6 @@ impl BlockEntry {
     }
 }
 
-/// The entries that answer a read. Up to 16 KiB they need no allocation.
-pub type ReadEntries = SmallVec<[BlockEntry; 4]>;
-
 /// Incremental digest over `(block, kind, version, seq, crc)` entries: a sum of 128-bit hashes, so
 /// that entries can be added and taken away in any order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]

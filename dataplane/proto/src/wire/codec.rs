@@ -9,7 +9,7 @@ use crate::callers::Caller;
 use crate::ids::*;
 use crate::units::BLOCKS_PER_CHUNK;
 use crate::view::View;
-use bytes::{Buf, Bytes};
+use levee_buffer::Bytes;
 
 /// Writes little-endian fields one after the other.
 pub(super) struct Out<'a>(pub &'a mut Vec<u8>);

@@ -1,16 +1,17 @@
 //! What a daemon answers.
 
-use super::block::{BlockEntry, Digest, ReadEntries};
+use super::block::{BlockEntry, Digest};
 use super::codec::{In, Out};
 use super::codes::{BlockKind, Status};
 use super::frame::{Decoded, Malformed, REPLY_BIT};
 use super::limits::*;
+use super::read_entries::ReadEntries;
 use super::request::kind;
 use super::spent::Spent;
 use crate::callers::Ticket;
 use crate::ids::*;
 use crate::units::BLOCK_SIZE;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 
 /// What a replica says of itself when it is fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::callers::{Caller, Ticket};
 use crate::ids::*;
 use crate::units::{BLOCK_SIZE, BLOCKS_PER_CHUNK};
 use crate::view::View;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 
 /// Which replica, for whom. Carried by every request about one chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

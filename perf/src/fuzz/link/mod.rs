@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{Hello, REPLY_BIT, Reply, Request};
 use levee_proto::{Caller, DiskId, Epoch, Era, NodeId, VolumeId};
 

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, Hello, Reply, Request, Status};
 use zerocopy::IntoBytes;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Malformed, Reply, Request, Scope, Target};
 use levee_proto::{
     BLOCK_SIZE, BLOCKS_PER_CHUNK, ChunkId, ConfigNo, DiskId, Epoch, Era, NodeId, ReplicaId, Seq, Version, View,

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::VolumeId;
 use levee_proto::api::Principal;
 use levee_proto::callers::Ticket;

@@ -1,8 +1,8 @@
 //! Executors, services and peers for the tests of links.
 #![allow(dead_code, reason = "each test binary uses its part")]
 
-use bytes::Bytes;
 use glommio::timer::sleep;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, Hello, Reply, Request, Target};
 use levee_proto::{Caller, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use levee_rdma::{Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::Served;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
 use levee_vhost::{BlockDevice, IoError, ReadData, ServerConfig};
 

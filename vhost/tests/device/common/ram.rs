@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
 use levee_vhost::{BlockDevice, IoError, ReadData};
 

@@ -242,7 +242,7 @@ impl Member {
 mod tests {
     use super::*;
     use crate::gateway::chunk::Payload;
-    use bytes::Bytes;
+    use levee_buffer::Bytes;
     use levee_proto::{DiskId, Epoch, NodeId, ReplicaId};
 
     fn write(counter: u64, blocks: Range<u32>) -> Rc<WriteOp> {

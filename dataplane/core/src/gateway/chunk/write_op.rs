@@ -4,7 +4,7 @@ use super::locks::Held;
 use super::round_trip::RoundTrip;
 use super::slots::{Slot, Slots};
 use crate::sync::Sender;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use levee_proto::{Seq, Version};
 use std::cell::Cell;

@@ -12,7 +12,7 @@ use crate::gateway::cluster::{Answer, Cluster, LinkDown};
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use crate::sync::{Receiver, oneshot, timeout};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{Reply, Request};
 use std::pin::{Pin, pin};
 use std::rc::Rc;

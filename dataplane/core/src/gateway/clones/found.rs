@@ -3,7 +3,7 @@
 use crate::bitmap::BlockSet;
 use crate::gateway::volume::ChunkCipher;
 use crate::shared::Content;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::BLOCKS_PER_CHUNK;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
@@ -11,7 +11,7 @@ use std::ops::Range;
 
 pub struct Found {
     pub blocks: Range<u32>,
-    bytes: BytesMut,
+    bytes: Buffer,
     /// Nobody who was asked has an entry of them.
     missing: BlockSet,
 }
@@ -25,7 +25,7 @@ impl Found {
 
     /// Nobody has to look for the others.
     pub fn all_but(blocks: Range<u32>, missing: BlockSet) -> Found {
-        Found { bytes: BytesMut::zeroed(blocks.len() * BLOCK_SIZE), blocks, missing }
+        Found { bytes: Buffer::zeroed(blocks.len() * BLOCK_SIZE), blocks, missing }
     }
 
     /// Takes in what a layer has, and decrypts it. `data`: that of entries of kind Data, in order.
@@ -83,6 +83,6 @@ impl Found {
 
     /// The blocks; what no layer has reads as zeros.
     pub fn into_bytes(self) -> Bytes {
-        self.bytes.freeze()
+        self.bytes.into()
     }
 }

@@ -8,7 +8,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::ByteRange;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::{BLOCKS_PER_CHUNK, Geometry};

@@ -8,7 +8,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, is_answer};
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Reply, Request, Status};
 use std::ops::Range;
 use std::rc::Rc;
@@ -116,15 +116,15 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         index: u32,
         blocks: &Range<u32>,
     ) -> Result<Option<Blocks>, Unread> {
-        let (mut entries, mut data) = (Vec::with_capacity(blocks.len()), BytesMut::new());
+        let (mut entries, mut data) = (Vec::with_capacity(blocks.len()), Vec::new());
         for block in blocks.clone() {
             let Some((entry, bytes)) = Box::pin(self.read_blocks(layer, index, &(block..block + 1))).await? else {
                 return Ok(None);
             };
-            entries.extend(entry);
+            entries.extend_from_slice(&entry);
             data.extend_from_slice(&bytes);
         }
-        Ok(Some((entries.into(), data.freeze())))
+        Ok(Some((entries.into(), data.into())))
     }
 
     /// The blocks that an ancestor has of a chunk; `None`: it has nothing of the chunk any more.

@@ -6,7 +6,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
 use std::cell::Cell;
@@ -89,10 +89,10 @@ fn with_zeros(entries: &[BlockEntry], data: Bytes) -> Bytes {
     if data.len() == entries.len() * BLOCK_SIZE {
         return data;
     }
-    let mut whole = BytesMut::zeroed(entries.len() * BLOCK_SIZE);
+    let mut whole = Buffer::zeroed(entries.len() * BLOCK_SIZE);
     let places = whole.chunks_exact_mut(BLOCK_SIZE).zip(entries).filter(|(_, e)| e.kind == BlockKind::Data);
     for ((place, _), block) in places.zip(data.chunks_exact(BLOCK_SIZE)) {
         place.copy_from_slice(block);
     }
-    whole.freeze()
+    whole.into()
 }

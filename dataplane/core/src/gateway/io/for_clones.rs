@@ -6,7 +6,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{ChunkCipher, Failure, Trace};
 use crate::ports::Runtime;
 use crate::sync::timeout;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind, Reply, Status};
 use levee_proto::{Seq, Version};
@@ -27,7 +27,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             return refuse(Status::Invalid, "a range that no clone reads");
         }
         match timeout(&self.volume.rt, LOST, self.read(at, len, &Trace::default())).await {
-            Some(Ok(pieces)) => describe(blocks, &pieces.concat().into(), self.volume.ciphers.own(index)),
+            Some(Ok(pieces)) => describe(blocks, &Buffer::concat(&pieces), self.volume.ciphers.own(index)),
             Some(Err(Failure::Lost)) => refuse(Status::Corrupt, "no copy can read it"),
             Some(Err(Failure::Stopped(why))) => refuse(Status::Unavailable, &why.0),
             None => refuse(Status::Unavailable, "the repository has not answered yet"),
@@ -36,19 +36,19 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 }
 
 /// As a replica would answer: encrypted, if the volume is.
-fn describe(blocks: Range<u32>, bytes: &Bytes, cipher: ChunkCipher<'_>) -> (Reply, Bytes) {
+fn describe(blocks: Range<u32>, bytes: &[u8], cipher: ChunkCipher<'_>) -> (Reply, Bytes) {
     let cipher = if crate::mutant!("clones of a backup are sent plaintext") { ChunkCipher::PLAIN } else { cipher };
-    let mut data = BytesMut::with_capacity(bytes.len());
+    let mut data = Vec::with_capacity(bytes.len());
     let entry = |(block, content): (u32, &[u8])| {
         let (kind, crc) = if content.iter().all(|byte| *byte == 0) {
             (BlockKind::Zero, 0)
         } else {
-            let stored = cipher.encrypt(block, bytes.slice_ref(content));
+            let stored = cipher.encrypt(block, Buffer::concat(&[content]).into());
             data.extend_from_slice(&stored);
             (BlockKind::Data, crc32c::crc32c(&stored))
         };
         BlockEntry { block, kind, version: Version::FIRST, seq: Seq::ZERO, crc }
     };
     let entries: Vec<_> = blocks.zip(bytes.chunks_exact(BLOCK_SIZE)).map(entry).collect();
-    (Reply::read(entries), data.freeze())
+    (Reply::read(entries), data.into())
 }

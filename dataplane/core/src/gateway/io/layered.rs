@@ -11,7 +11,7 @@ use crate::gateway::clones::Found;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Trace, Unread};
 use crate::ports::Runtime;
-use bytes::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::Seq;
 use std::ops::Range;
 use std::rc::Rc;
@@ -58,7 +58,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         self.volume.check_stopped()?;
         let Some(chunk) = chunk else {
             self.volume.let_go(index, held);
-            return Ok(Bytes::from(vec![0; blocks.len() * BLOCK as usize]));
+            return Ok(Buffer::zeroed(blocks.len() * BLOCK as usize).into());
         };
         self.read_own(&chunk, blocks, trace).await
     }

@@ -5,7 +5,7 @@ use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace, Unread};
 use crate::ports::Runtime;
-use bytes::{Bytes, BytesMut};
+use levee_buffer::Bytes;
 use levee_proto::units::Extent;
 use std::pin::pin;
 use std::rc::Rc;
@@ -75,9 +75,9 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     async fn merged(&self, chunk: &Rc<Chunk>, e: &Extent, data: &[u8]) -> Result<Bytes, Unread> {
         let blocks = blocks_of(e);
         let old = self.reader.read_held(chunk, blocks.clone(), &Trace::default()).await?;
-        let mut whole = BytesMut::from(&old[..]);
+        let mut whole = old.into_buffer();
         let at = (e.offset - blocks.start * BLOCK) as usize;
         whole[at..at + data.len()].copy_from_slice(data);
-        Ok(whole.freeze())
+        Ok(whole.into())
     }
 }

@@ -6,7 +6,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace, Unread};
 use crate::ports::Runtime;
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::units::Extent;
 use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
@@ -67,7 +67,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Nothing of the chunk was ever written to this volume.
     async fn read_unallocated(&self, index: u32, blocks: Range<u32>, trace: &Trace) -> Result<Bytes, Unread> {
         if !self.ancestors.have(index) {
-            return Ok(Bytes::from(vec![0; blocks.len() * BLOCK as usize]));
+            return Ok(Buffer::zeroed(blocks.len() * BLOCK as usize).into());
         }
         self.read_layered(None, index, blocks, trace).await
     }

@@ -6,7 +6,7 @@ use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::{PeerError, SentWrite, Session, WriteAnswers};
 use crate::gateway::volume::{Stopped, count};
 use crate::ports::Runtime;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::ops::Range;
 use std::rc::Rc;

@@ -6,7 +6,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace};
 use crate::ports::Runtime;
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::units::Extent;
 use levee_proto::wire::Crcs;
 use std::rc::Rc;

@@ -3,7 +3,7 @@
 use super::Peers;
 use crate::gateway::cluster::{Cluster, NotDone};
 use crate::ports::Runtime;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::{ByteRange, RestoreSource};
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use super::{Harmless, PeerError, Peers, Session, Waits};
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::wire::{Reply, Request};
 use levee_proto::{ChunkId, DiskId, ReplicaId, Seq, Version, View};

@@ -9,7 +9,7 @@ use crate::gateway::cluster::{Cluster, LinkDown};
 use crate::ports::Runtime;
 use crate::replica::MAX_EPOCH_GAP;
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use crate::bitmap::BlockSet;
 use crate::gateway::chunk::{Chunk, RoundTrip, Slot, WriteOp};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::ports::Runtime;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{
     BlockEntry, BlockKind, Crcs, Digest, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,

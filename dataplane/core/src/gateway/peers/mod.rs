@@ -22,7 +22,7 @@ use super::cluster::{Answer, Cluster, Done, LinkDown};
 use super::volume::Volume;
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, Oneshots};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, NodeId, Seq, VolumeId};

@@ -7,7 +7,7 @@ use crate::gateway::chunk::{Chunk, Slot, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use crate::sync::join_all;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, MAX_BLOCKS, Scope};
 use levee_proto::{Epoch, Seq, Version};
 use std::collections::BTreeMap;

@@ -15,7 +15,7 @@ use crate::gateway::takeover::differences;
 use crate::gateway::volume::{Volume, count};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
-use bytes::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_proto::wire::Scope;
 use levee_proto::{Seq, Version};
 use std::cell::{Cell, RefCell};
@@ -166,7 +166,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
         chunk.begin_sending(slot, &runs, version);
         let reads = join_all(runs.iter().map(|run| self.read(chunk, source, run.clone(), version))).await;
         let (entries, data): (Vec<_>, Vec<_>) = reads.into_iter().flatten().unzip();
-        let entries = entries.concat();
+        let entries: Vec<_> = entries.iter().flat_map(|run| run.iter().copied()).collect();
         let mut blocks: Vec<u32> = entries.iter().map(|e| e.block).collect();
         let bytes = data.iter().map(|d| d.len() as u64).sum();
         let is_copied = !entries.is_empty()
@@ -238,5 +238,5 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
 
 /// The pieces, one after the other; mostly there is but one.
 fn one_buffer(mut pieces: Vec<Bytes>) -> Bytes {
-    if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() }
+    if pieces.len() == 1 { pieces.remove(0) } else { Buffer::concat(&pieces).into() }
 }

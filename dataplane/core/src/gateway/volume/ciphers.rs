@@ -5,7 +5,7 @@
 //! encrypted: it reads as zeros.
 
 use crate::xts::{Xts, unit};
-use bytes::{Bytes, BytesMut};
+use levee_buffer::Bytes;
 use levee_proto::api::OpenedVolume;
 use levee_proto::wire::{BlockEntry, BlockKind};
 use levee_proto::{BLOCK_SIZE, VolumeId};
@@ -55,9 +55,9 @@ impl ChunkCipher<'_> {
     /// Encrypts consecutive blocks.
     pub fn encrypt(self, first: u32, data: Bytes) -> Bytes {
         let Some(key) = self.key else { return data };
-        let mut data = BytesMut::from(data);
+        let mut data = data.into_buffer();
         key.encrypt(unit(self.index, first), &mut data);
-        data.freeze()
+        data.into()
     }
 
     /// Decrypts the data of a replica's answer.
@@ -65,10 +65,10 @@ impl ChunkCipher<'_> {
         if self.key.is_none() {
             return data;
         }
-        let mut data = BytesMut::from(data);
+        let mut data = data.into_buffer();
         let stored = entries.iter().filter(|e| e.kind == BlockKind::Data);
         stored.zip(data.chunks_exact_mut(BLOCK_SIZE)).for_each(|(e, data)| self.decrypt_block(e.block, data));
-        data.freeze()
+        data.into()
     }
 
     pub fn decrypt_block(self, block: u32, data: &mut [u8]) {

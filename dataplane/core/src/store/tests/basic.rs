@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::store::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs, Scope};
 use levee_proto::{BLOCK_SIZE, ChunkId, Epoch, Fence, ReplicaId, Seq, Version};
 use levee_testing::CrashStyle;

@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::store::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::wire::Scope;
 use levee_proto::{BLOCK_SIZE, Epoch, Seq, Version};
 use levee_testing::CrashStyle;

@@ -2,7 +2,7 @@
 
 use crate::store::superblock::format_as;
 use crate::store::*;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_proto::view::{Keep, View};
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Scope};
 use levee_proto::{ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};

@@ -2,7 +2,7 @@
 
 use super::{CORES, Fate, World, core_of};
 use crate::cases::content;
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;

@@ -1,7 +1,7 @@
 //! The meta server: which epochs, chunks, versions and snapshots volumes have.
 
 use super::{BACKUP_SIZE, Backup, VOLUME, VOLUME_SIZE, Volume, World, core_of};
-use bytes::Bytes;
+use levee_buffer::Bytes;
 use levee_core::gateway::{Accomplished, NotDone, Options};
 use levee_core::ports::Runtime;
 use levee_core::replica::MAX_EPOCH_GAP;
