@@ -40,6 +40,7 @@ mod credits;
 mod errors;
 mod frame;
 mod handshake;
+mod large;
 mod latency;
 mod later;
 mod limits;

@@ -32,6 +32,14 @@ pub(crate) const KEPT_HEADS: usize = 256 << 10;
 /// Size of a receive buffer: what one read can bring, bytes. Data comes in powers of two, and the extra page is for its
 /// headers: without it, every frame of 128 KiB would overhang its buffer and be copied to the next one.
 pub(crate) const SLAB_SIZE: usize = (512 + 4) << 10;
+/// Least data of a frame that is received into a buffer of its own, bytes. That takes a system call of its own,
+/// while many smaller frames share one.
+pub(crate) const LEAST_LARGE: usize = 32 << 10;
+/// Most data of such a frame, bytes: a piece of a guest's request. The buffer is taken on the word of a header, and
+/// larger ones would let a peer use up the arena in sizes that no guest needs.
+pub(crate) const MOST_LARGE: usize = 128 << 10;
+/// What is read behind a large frame, bytes: enough for the next header, and little to move if that frame is large too.
+pub(crate) const READ_AHEAD: usize = 512;
 /// Receive buffers that a link keeps for reuse while slices of them are still in use elsewhere.
 pub(crate) const KEPT_SLABS: usize = 4;
 /// Free room below which a link turns to another receive buffer, bytes.

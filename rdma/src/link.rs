@@ -203,7 +203,7 @@ pub(crate) async fn receive(
         }
         match read {
             Ok(0) => return "the peer closed the connection".into(),
-            Ok(_) if buf.is_full() => turn().await,
+            Ok(_) if buf.needs_pause() => turn().await,
             Ok(_) => {}
             Err(e) => return format!("the connection broke: {e}").into(),
         }

@@ -5,12 +5,16 @@
 //! rest of its buffer is moved to a fresh one as soon as its header is known, a frame larger than
 //! a buffer gets memory of its own size.
 //!
+//! A frame with a large piece of a guest's request goes into a [`LargeFrame`], unless it has arrived whole already. Such
+//! frames mostly follow each other, so after one, little more than the next header is read.
+//!
 //! A stream may also lend the memory that it received into. Frames that are there as a whole are sliced out of it.
 
 use crate::frame::Frame;
-use crate::limits::{KEPT_SLABS, MIN_ROOM, SLAB_SIZE};
+use crate::large::LargeFrame;
+use crate::limits::{KEPT_SLABS, MIN_ROOM, READ_AHEAD, SLAB_SIZE};
 use crate::seal::Seal;
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use levee_buffer::Bytes;
 use levee_proto::wire::{FrameHeader, HEADER_LEN, Malformed};
 use std::collections::VecDeque;
@@ -29,6 +33,14 @@ pub(crate) struct RecvBuffer {
     max_frame: usize,
     /// Bytes that the frame at the front needs, once its header is known.
     needed: usize,
+    /// The frame at the front, if it is large and did not come in one piece. Nothing else is here then.
+    large: Option<(FrameHeader, LargeFrame)>,
+    /// Whether the last header was that of a large frame.
+    expects_large: bool,
+    /// Length of the last [`RecvBuffer::room`].
+    offered: usize,
+    /// Bytes of the last reads that all filled their room.
+    unbroken: usize,
     /// Present on a secured link.
     pub seal: Option<Seal>,
 }
@@ -43,6 +55,10 @@ impl RecvBuffer {
             used: VecDeque::new(),
             max_frame,
             needed: HEADER_LEN,
+            large: None,
+            expects_large: false,
+            offered: 0,
+            unbroken: 0,
             seal: None,
         }
     }
@@ -54,11 +70,27 @@ impl RecvBuffer {
 
     /// Whether part of a frame is here.
     pub fn is_partial(&self) -> bool {
-        self.filled > 0
+        self.filled > 0 || self.large.is_some()
     }
 
     /// Where the next bytes go; never empty.
     pub fn room(&mut self) -> &mut [u8] {
+        if self.large.is_none() {
+            self.make_room();
+        }
+        let room = match &mut self.large {
+            Some((_, large)) => large.room(),
+            None => {
+                let end =
+                    if self.expects_large { self.buf.len().min(self.filled + READ_AHEAD) } else { self.buf.len() };
+                &mut self.buf[self.filled..end]
+            }
+        };
+        self.offered = room.len();
+        room
+    }
+
+    fn make_room(&mut self) {
         if self.filled == 0 {
             self.rewind();
             if self.buf.len() < MIN_ROOM {
@@ -67,12 +99,15 @@ impl RecvBuffer {
         } else if self.buf.len() < self.needed || self.buf.len() == self.filled {
             self.change(self.needed.max(self.filled + 1));
         }
-        &mut self.buf[self.filled..]
     }
 
     /// Notes that `n` bytes were put into [`RecvBuffer::room`].
     pub fn advance(&mut self, n: usize) {
-        self.filled += n;
+        match &mut self.large {
+            Some((_, large)) => large.advance(n),
+            None => self.filled += n,
+        }
+        self.unbroken = if n == self.offered { self.unbroken % SLAB_SIZE + n } else { 0 };
     }
 
     /// Whether [`RecvBuffer::lend`] may be used: nothing else is here, and frames need not be decrypted in place.
@@ -86,59 +121,97 @@ impl RecvBuffer {
         self.lent = bytes;
     }
 
-    /// Whether there was no room for more than has come.
-    pub fn is_full(&self) -> bool {
-        self.filled == self.buf.len() || !self.lent.is_empty()
+    /// Whether more has probably come than there was room for.
+    pub fn expects_more(&self) -> bool {
+        self.unbroken > 0
+    }
+
+    /// Whether so much has come without a wait that other tasks should have a turn.
+    pub fn needs_pause(&self) -> bool {
+        self.unbroken >= SLAB_SIZE || !self.lent.is_empty()
     }
 
     /// The next whole frame.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, Malformed> {
-        let here = if self.lent.is_empty() { &self.buf[..self.filled] } else { &self.lent[..] };
-        let (header, total) = match measure(here, self.max_frame, self.seal.as_ref().map_or(0, Seal::overhead))? {
-            Front::Whole(header, total) => (header, total),
-            Front::Needs(len) => {
-                self.needed = len;
-                self.keep_lent();
-                return Ok(None);
-            }
-        };
-        let (meta_len, data_len) = (header.meta_len.get() as usize, header.data_len.get() as usize);
-        let gap = match &mut self.seal {
-            None => header.check_meta(&here[HEADER_LEN..][..meta_len]).map(|()| 0),
-            Some(seal) if seal.encrypts => seal.decrypt(&mut self.buf[..total]).map(|()| 0),
-            Some(seal) => seal.verify(&here[..total], meta_len).map(|()| seal.overhead()),
-        }?;
-        let mut meta = self.take(total);
-        let data = meta.slice(meta_len + gap..meta_len + gap + data_len);
-        meta.truncate(meta_len);
-        Ok(Some(Frame { header, meta, data }))
-    }
-
-    /// What follows the header of a frame.
-    fn take(&mut self, total: usize) -> Bytes {
-        if !self.lent.is_empty() {
-            let frame = self.lent.split_to(total);
-            if self.lent.is_empty() {
-                // It would still hold what it is a part of.
-                self.lent = Bytes::new();
-            }
-            return frame.slice(HEADER_LEN..);
+        if self.large.is_some() {
+            let whole = self.large.take_if(|(_, large)| large.is_whole());
+            return whole.map(|(header, large)| self.open_large(header, large)).transpose();
         }
-        self.filled -= total;
-        self.buf.advance(HEADER_LEN);
-        if total == HEADER_LEN { Bytes::new() } else { self.buf.split_to(total - HEADER_LEN).freeze().into() }
+        let here = if self.lent.is_empty() { &self.buf[..self.filled] } else { &self.lent[..] };
+        let Some((header, total)) = measure(here, self.max_frame, self.seal.as_ref().map_or(0, Seal::overhead))? else {
+            self.wait_for(HEADER_LEN);
+            return Ok(None);
+        };
+        let data_at = self.data_at(&header);
+        self.expects_large = LargeFrame::suits(data_at, header.data_len.get() as usize);
+        if here.len() < total && self.expects_large {
+            self.large = Some((header, LargeFrame::new(total, data_at, here)));
+            (self.lent, self.filled) = (Bytes::new(), 0);
+            return Ok(None);
+        } else if here.len() < total {
+            self.wait_for(total);
+            return Ok(None);
+        }
+        match self.lent.is_empty() {
+            true => open(&mut self.seal, &header, &mut self.buf[..total])?,
+            false => check(&mut self.seal, &header, &self.lent[..total])?,
+        }
+        let frame = self.take(total);
+        Ok(Some(self.cut(header, frame)))
     }
 
-    /// Part of a frame is left of what was lent: the rest of it comes elsewhere.
-    fn keep_lent(&mut self) {
-        let rest = std::mem::take(&mut self.lent);
-        if !rest.is_empty() {
-            self.rewind();
-            if self.buf.len() < self.needed {
-                self.change(self.needed);
+    fn open_large(&mut self, header: FrameHeader, mut large: LargeFrame) -> Result<Frame, Malformed> {
+        let (frame, behind) = large.parts();
+        open(&mut self.seal, &header, frame)?;
+        self.needed = HEADER_LEN;
+        self.keep(behind);
+        Ok(self.cut(header, large.into_bytes()))
+    }
+
+    /// Bytes of a frame in front of its data.
+    fn data_at(&self, header: &FrameHeader) -> usize {
+        let gap = self.seal.as_ref().filter(|seal| !seal.encrypts).map_or(0, Seal::overhead);
+        HEADER_LEN + header.meta_len.get() as usize + gap
+    }
+
+    fn cut(&self, header: FrameHeader, mut frame: Bytes) -> Frame {
+        let data_at = self.data_at(&header);
+        let data = frame.slice(data_at..data_at + header.data_len.get() as usize);
+        frame.truncate(HEADER_LEN + header.meta_len.get() as usize);
+        frame.advance(HEADER_LEN);
+        Frame { header, meta: if frame.is_empty() { Bytes::new() } else { frame }, data }
+    }
+
+    /// Takes a frame off the front.
+    fn take(&mut self, total: usize) -> Bytes {
+        match self.lent.len() {
+            0 => {
+                self.filled -= total;
+                self.buf.split_to(total).freeze().into()
             }
-            self.buf[..rest.len()].copy_from_slice(&rest);
-            self.filled = rest.len();
+            // An empty rest would still hold what it is a part of.
+            len if len == total => std::mem::take(&mut self.lent),
+            _ => self.lent.split_to(total),
+        }
+    }
+
+    /// The frame at the front needs so many bytes. If its beginning was lent, the rest of it comes elsewhere.
+    fn wait_for(&mut self, needed: usize) {
+        self.needed = needed;
+        let rest = std::mem::take(&mut self.lent);
+        self.keep(&rest);
+    }
+
+    /// Copies bytes that have arrived elsewhere into the empty buffer.
+    fn keep(&mut self, arrived: &[u8]) {
+        if !arrived.is_empty() {
+            self.rewind();
+            let len = self.needed.max(arrived.len());
+            if self.buf.len() < len {
+                self.change(len);
+            }
+            self.buf[..arrived.len()].copy_from_slice(arrived);
+            self.filled = arrived.len();
         }
     }
 
@@ -175,22 +248,28 @@ impl RecvBuffer {
     }
 }
 
-/// What received bytes begin with.
-enum Front {
-    /// A frame of so many bytes.
-    Whole(FrameHeader, usize),
-    /// Part of one that, as far as is known, has so many.
-    Needs(usize),
+/// The header that `bytes` begin with, if it is whole, and the length of its frame.
+fn measure(bytes: &[u8], max_frame: usize, overhead: usize) -> Result<Option<(FrameHeader, usize)>, Malformed> {
+    let Some(header) = bytes.get(..HEADER_LEN) else { return Ok(None) };
+    let header = FrameHeader::parse(header)?;
+    let len = HEADER_LEN + header.meta_len.get() as usize + header.data_len.get() as usize;
+    if len > max_frame { Err(Malformed("frame too large")) } else { Ok(Some((header, len + overhead))) }
 }
 
-fn measure(bytes: &[u8], max_frame: usize, overhead: usize) -> Result<Front, Malformed> {
-    let Some(header) = bytes.get(..HEADER_LEN) else { return Ok(Front::Needs(HEADER_LEN)) };
-    let header = FrameHeader::parse(header)?;
-    let total = overhead + HEADER_LEN + header.meta_len.get() as usize + header.data_len.get() as usize;
-    match total {
-        _ if total > max_frame + overhead => Err(Malformed("frame too large")),
-        _ if total > bytes.len() => Ok(Front::Needs(total)),
-        _ => Ok(Front::Whole(header, total)),
+/// Checks a whole frame, and decrypts it where it is if the link is encrypted.
+fn open(seal: &mut Option<Seal>, header: &FrameHeader, frame: &mut [u8]) -> Result<(), Malformed> {
+    match seal {
+        Some(seal) if seal.encrypts => seal.decrypt(frame),
+        _ => check(seal, header, frame),
+    }
+}
+
+/// Checks a whole frame that is not encrypted.
+fn check(seal: &mut Option<Seal>, header: &FrameHeader, frame: &[u8]) -> Result<(), Malformed> {
+    let meta_len = header.meta_len.get() as usize;
+    match seal {
+        Some(seal) => seal.verify(frame, meta_len),
+        None => header.check_meta(&frame[HEADER_LEN..][..meta_len]),
     }
 }
 

@@ -37,20 +37,21 @@ impl Stream {
     /// Reads what is there into `buffer`, or has it use that where it is; returns how many bytes, 0 at the end of the
     /// stream.
     pub async fn fill(&self, buffer: &mut RecvBuffer) -> io::Result<usize> {
-        if let Stream::Rdma(stream) = self {
-            stream.readable().await?;
-            if buffer.can_borrow()
-                && let Some(lent) = stream.lend()
-            {
-                let len = lent.len();
-                buffer.lend(lent);
-                return Ok(len);
+        let len = match self {
+            Stream::Tcp(stream) if buffer.expects_more() => stream.read_expected(buffer.room()).await?,
+            Stream::Tcp(stream) => stream.read(buffer.room()).await?,
+            Stream::Rdma(stream) => {
+                stream.readable().await?;
+                if buffer.can_borrow()
+                    && let Some(lent) = stream.lend()
+                {
+                    let len = lent.len();
+                    buffer.lend(lent);
+                    return Ok(len);
+                }
+                stream.take(buffer.room())?
             }
-            let len = stream.take(buffer.room())?;
-            buffer.advance(len);
-            return Ok(len);
-        }
-        let len = self.read(buffer.room()).await?;
+        };
         buffer.advance(len);
         Ok(len)
     }

@@ -55,10 +55,15 @@ impl Stream {
 
     /// Reads what is there into `room`; 0 at the end of the stream.
     pub async fn read(&self, room: &mut [u8]) -> io::Result<usize> {
+        self.ring.ready(&self.socket, false).await?;
+        self.read_expected(room).await
+    }
+
+    /// The same where something has probably come already: it only waits if nothing has.
+    pub async fn read_expected(&self, room: &mut [u8]) -> io::Result<usize> {
         loop {
-            self.ring.ready(&self.socket, false).await?;
             match socket::recv(self.socket.as_raw_fd(), room, MsgFlags::MSG_DONTWAIT) {
-                Err(Errno::EAGAIN | Errno::EINTR) => {}
+                Err(Errno::EAGAIN | Errno::EINTR) => self.ring.ready(&self.socket, false).await?,
                 read => return Ok(read?),
             }
         }

@@ -4,7 +4,7 @@
 //! other takes a few turns for each. So each executor has a [`Ring`] of its own, an `io_uring`, for whatever is hot.
 //! What all tasks ask of it in one turn is submitted with one system call, which also waits if nobody has anything
 //! else to do. glommio's reactor has the rest: timers, connecting, messages from other threads. It gets its turn every
-//! [`REACTOR_PAUSE`], and when the executor has been idle for as long, it waits there, for both.
+//! [`REACTOR_PAUSE`], and an executor that has been idle for a few milliseconds waits there, for both.
 //!
 //! ```text
 //!  disks, sockets, kicks ──▶ ring ──▶ driver: submits, ends what has completed, waits

@@ -4,8 +4,8 @@
 //! the ring holds it, and the open file.
 
 use crate::signal::Signal;
-use io_uring::{IoUring, opcode, squeue, types};
-use levee_buffer::{Buffer, arena, is_in_arena};
+use io_uring::{IoUring, Probe, opcode, squeue, types};
+use levee_buffer::{Buffer, Bytes, arena, is_in_arena};
 use nix::errno::Errno;
 use nix::sys::eventfd::EventFd;
 use slab::Slab;
@@ -38,10 +38,14 @@ pub struct Ring {
     reads: Cell<usize>,
     /// The arena is registered, as buffer 0.
     has_arena: Cell<bool>,
+    /// The kernel can gather a write from registered memory, as Linux can since 6.15.
+    gathers_registered: bool,
+    /// Lists that earlier writes have used.
+    spare_vectors: RefCell<Vec<Vec<libc::iovec>>>,
     /// The eventfd of [`Ring::try_count`], kept open until the kernel has answered.
     counting: Cell<Option<Arc<OwnedFd>>>,
     /// The kernel's answer.
-    counted: Cell<Option<i32>>,
+    count_result: Cell<Option<i32>>,
     /// An operation has ended since the driver last asked.
     has_completed: Cell<bool>,
     /// Something was asked for, or has completed while the driver slept.
@@ -62,8 +66,19 @@ struct Operation {
     kind: Kind,
     /// Kept open until the kernel is done with it.
     _file: Rc<OwnedFd>,
-    buffer: Option<Buffer>,
+    memory: Memory,
     state: State,
+}
+
+/// What the kernel uses until an operation has completed.
+#[derive(Default)]
+enum Memory {
+    #[default]
+    None,
+    /// It is read into.
+    Target(Buffer),
+    /// The pieces are written, and the vectors point to them.
+    Source { _pieces: Rc<Vec<Bytes>>, vectors: Vec<libc::iovec> },
 }
 
 enum State {
@@ -82,14 +97,18 @@ impl Ring {
         }
         uring.submitter().register_eventfd(event.as_raw_fd())?;
         uring.completion().disable_eventfd();
+        let mut probe = Probe::new();
+        uring.submitter().register_probe(&mut probe)?;
         Ok(Ring {
+            gathers_registered: probe.is_supported(opcode::WritevFixed::CODE),
+            spare_vectors: RefCell::default(),
             uring: RefCell::new(uring),
             operations: RefCell::default(),
             queued: RefCell::default(),
             reads: Cell::default(),
             has_arena: Cell::default(),
             counting: Cell::default(),
-            counted: Cell::default(),
+            count_result: Cell::default(),
             has_completed: Cell::default(),
             work: Signal::default(),
             #[cfg(test)]
@@ -119,8 +138,8 @@ impl Ring {
             true => opcode::ReadFixed::new(fd, buffer.as_mut_ptr(), len as u32, 0).offset(pos).build(),
             false => opcode::Read::new(fd, buffer.as_mut_ptr(), len as u32).offset(pos).build(),
         };
-        match self.start(entry, file, Some(buffer), Kind::DiskRead).await? {
-            (done, Some(buffer)) if done as usize == len => Ok(buffer),
+        match self.start(entry, file, Memory::Target(buffer), Kind::DiskRead).await? {
+            (done, Memory::Target(buffer)) if done as usize == len => Ok(buffer),
             (done, _) => {
                 let what = format!("read {done} of {len} bytes at {pos}");
                 Err(io::Error::new(io::ErrorKind::UnexpectedEof, what))
@@ -128,17 +147,39 @@ impl Ring {
         }
     }
 
-    /// Writes the whole buffer; `durable`: it is when this returns.
-    pub async fn write(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, buffer: Buffer, durable: bool) -> io::Result<()> {
-        let (fd, len) = (types::Fd(file.as_raw_fd()), buffer.len());
+    /// Writes all pieces, one after the other; `durable`: they are when this returns. There may be up to 1,024.
+    pub async fn write(
+        self: &Rc<Self>,
+        file: &Rc<OwnedFd>,
+        pos: u64,
+        pieces: Rc<Vec<Bytes>>,
+        durable: bool,
+    ) -> io::Result<()> {
+        let (fd, len) = (types::Fd(file.as_raw_fd()), pieces.iter().map(|piece| piece.len()).sum::<usize>());
         let flags = if durable { libc::RWF_DSYNC } else { 0 };
-        let entry = match self.is_registered(&buffer) {
-            true => opcode::WriteFixed::new(fd, buffer.as_ptr(), len as u32, 0).offset(pos).rw_flags(flags).build(),
-            false => opcode::Write::new(fd, buffer.as_ptr(), len as u32).offset(pos).rw_flags(flags).build(),
+        let is_registered = pieces.iter().all(|piece| self.is_registered(piece));
+        let mut vectors = self.spare_vectors.borrow_mut().pop().unwrap_or_default();
+        let vector = |piece: &Bytes| libc::iovec { iov_base: piece.as_ptr().cast_mut().cast(), iov_len: piece.len() };
+        vectors.clear();
+        vectors.extend(pieces.iter().map(vector));
+        let (first, count) = (vectors.as_ptr(), vectors.len() as u32);
+        let entry = match &pieces[..] {
+            [one] if is_registered => {
+                opcode::WriteFixed::new(fd, one.as_ptr(), len as u32, 0).offset(pos).rw_flags(flags).build()
+            }
+            _ if is_registered && self.gathers_registered => {
+                opcode::WritevFixed::new(fd, first, count, 0).offset(pos).rw_flags(flags).build()
+            }
+            _ => opcode::Writev::new(fd, first, count).offset(pos).rw_flags(flags).build(),
         };
-        match self.start(entry, file, Some(buffer), Kind::DiskWrite).await?.0 {
-            done if done as usize == len => Ok(()),
-            done => Err(io::Error::new(io::ErrorKind::WriteZero, format!("wrote {done} of {len} bytes at {pos}"))),
+        let (done, memory) =
+            self.start(entry, file, Memory::Source { _pieces: pieces, vectors }, Kind::DiskWrite).await?;
+        if let Memory::Source { vectors, .. } = memory {
+            self.spare_vectors.borrow_mut().push(vectors);
+        }
+        match done as usize == len {
+            true => Ok(()),
+            false => Err(io::Error::new(io::ErrorKind::WriteZero, format!("wrote {done} of {len} bytes at {pos}"))),
         }
     }
 
@@ -146,27 +187,27 @@ impl Ring {
     pub async fn sync(self: &Rc<Self>, file: &Rc<OwnedFd>) -> io::Result<()> {
         let fd = types::Fd(file.as_raw_fd());
         let entry = opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build();
-        self.start(entry, file, None, Kind::DiskWrite).await.map(|_| ())
+        self.start(entry, file, Memory::None, Kind::DiskWrite).await.map(|_| ())
     }
 
     /// Has the file system give a file room for `len` bytes.
     pub async fn allocate(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, len: usize) -> io::Result<()> {
         let entry = opcode::Fallocate::new(types::Fd(file.as_raw_fd()), len as u64).offset(pos).build();
-        self.start(entry, file, None, Kind::DiskWrite).await.map(|_| ())
+        self.start(entry, file, Memory::None, Kind::DiskWrite).await.map(|_| ())
     }
 
     /// Waits until a socket can be read (`writable`: written) without waiting, or has ended.
     pub async fn ready(self: &Rc<Self>, socket: &Rc<OwnedFd>, writable: bool) -> io::Result<()> {
         let events = if writable { libc::POLLOUT } else { libc::POLLIN };
         let entry = opcode::PollAdd::new(types::Fd(socket.as_raw_fd()), events as u32).build();
-        self.start(entry, socket, None, Kind::Event).await.map(|_| ())
+        self.start(entry, socket, Memory::None, Kind::Event).await.map(|_| ())
     }
 
     /// Waits for an eventfd's counter and takes it back to zero.
     pub async fn counted(self: &Rc<Self>, event: &Rc<OwnedFd>) -> io::Result<()> {
         let mut counter = Buffer::new(COUNTER_LEN);
         let entry = opcode::Read::new(types::Fd(event.as_raw_fd()), counter.as_mut_ptr(), COUNTER_LEN as u32).build();
-        match self.start(entry, event, Some(counter), Kind::Event).await?.0 as usize {
+        match self.start(entry, event, Memory::Target(counter), Kind::Event).await?.0 as usize {
             COUNTER_LEN => Ok(()),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
@@ -186,7 +227,7 @@ impl Ring {
             self.counting.set(Some(unanswered));
             return Err(Errno::EBUSY);
         }
-        self.counted.set(None);
+        self.count_result.set(None);
         let write = opcode::Write::new(types::Fd(event.as_raw_fd()), ONE.as_ptr(), COUNTER_LEN as u32);
         // It comes first, because a disk's doorbell takes microseconds.
         self.queued.borrow_mut().push_front(write.rw_flags(libc::RWF_NOWAIT).build().user_data(COUNTING));
@@ -194,15 +235,15 @@ impl Ring {
             self.work.set();
         }
         self.end_completed();
-        match self.counted.get() {
+        match self.count_result.get() {
             Some(0..) => Ok(()),
             Some(error) => Err(Errno::from_raw(-error)),
             None => Err(Errno::EBUSY),
         }
     }
 
-    fn start(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, buffer: Option<Buffer>, kind: Kind) -> Started {
-        let operation = Operation { kind, _file: file.clone(), buffer, state: State::Waiting(None) };
+    fn start(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, memory: Memory, kind: Kind) -> Started {
+        let operation = Operation { kind, _file: file.clone(), memory, state: State::Waiting(None) };
         let number = self.operations.borrow_mut().insert(operation);
         self.reads.set(self.reads.get() + usize::from(kind == Kind::DiskRead));
         self.queue(entry.user_data(number as u64));
@@ -259,8 +300,8 @@ impl Ring {
     fn fill(&self, room: &mut squeue::SubmissionQueue) -> bool {
         let queued = &mut *self.queued.borrow_mut();
         while let Some(entry) = queued.front() {
-            // SAFETY: buffer and file are in `operations` or `counting`, or are static, until the operation has
-            // completed. A buffer's memory stays where it is when the buffer is moved.
+            // SAFETY: memory and file are in `operations` or `counting`, or are static, until the operation has
+            // completed. Buffers and vectors stay where they are when their owner is moved.
             if unsafe { room.push(entry) }.is_err() {
                 return false;
             }
@@ -282,7 +323,7 @@ impl Ring {
                 NOBODY => {}
                 COUNTING => {
                     self.counting.set(None);
-                    self.counted.set(Some(done.result()));
+                    self.count_result.set(Some(done.result()));
                 }
                 number => {
                     self.has_completed.set(true);
@@ -318,32 +359,34 @@ impl Ring {
     }
 }
 
-/// Buffers that the kernel may still write to are never freed.
+/// Memory that the kernel may still use is never freed.
 impl Drop for Ring {
     fn drop(&mut self) {
         let mut operations = self.operations.take();
-        operations.retain(|_, operation| operation.buffer.is_some() && !matches!(operation.state, State::Done(_)));
+        operations.retain(|_, operation| {
+            !matches!((&operation.memory, &operation.state), (Memory::None, _) | (_, State::Done(_)))
+        });
         std::mem::forget(operations);
     }
 }
 
-/// An operation under way: what the kernel answers, and the buffer.
+/// An operation under way: what the kernel answers, and its memory.
 struct Started {
     ring: Rc<Ring>,
     number: usize,
 }
 
 impl Future for Started {
-    type Output = io::Result<(u32, Option<Buffer>)>;
+    type Output = io::Result<(u32, Memory)>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut operations = self.ring.operations.borrow_mut();
         let operation = &mut operations[self.number];
         match &mut operation.state {
             State::Done(result) => {
-                let (result, buffer) = (*result, operation.buffer.take());
+                let (result, memory) = (*result, std::mem::take(&mut operation.memory));
                 Poll::Ready(
-                    u32::try_from(result).map(|n| (n, buffer)).map_err(|_| io::Error::from_raw_os_error(-result)),
+                    u32::try_from(result).map(|n| (n, memory)).map_err(|_| io::Error::from_raw_os_error(-result)),
                 )
             }
             state => {

@@ -23,6 +23,26 @@ async fn all<T: 'static>(tasks: impl Iterator<Item = impl Future<Output = T> + '
 }
 
 #[test]
+fn pieces_are_written_in_order_whether_registered_or_not() {
+    let file = OwnedFd::from(tempfile::tempfile().unwrap());
+    on_executor(move |ring| async move {
+        let file = Rc::new(file);
+        // A limit on locked memory may refuse it, and then all rounds take the same way.
+        let _ = ring.register_buffers();
+        let pooled = |fill, pages| Bytes::from(Buffer::concat(&[vec![fill; pages * PAGE]]));
+        for pieces in [
+            vec![pooled(1, 3)],
+            vec![pooled(2, 1), pooled(3, 34).slice(PAGE..33 * PAGE), pooled(4, 2)],
+            vec![pooled(5, 1), vec![6; PAGE].into()],
+        ] {
+            let expected = pieces.concat();
+            ring.write(&file, PAGE as u64, Rc::new(pieces), true).await.unwrap();
+            assert!(ring.read(&file, PAGE as u64, Buffer::new(expected.len())).await.unwrap()[..] == expected);
+        }
+    });
+}
+
+#[test]
 fn more_than_fits_the_ring_is_written_and_read_at_once() {
     const BLOCKS: u64 = 4 * ENTRIES as u64;
     let file = OwnedFd::from(tempfile::tempfile().unwrap());
@@ -34,7 +54,7 @@ fn more_than_fits_the_ring_is_written_and_read_at_once() {
             async move {
                 let mut buffer = Buffer::new(PAGE);
                 buffer.fill(n as u8);
-                ring.write(&file, at(n), buffer, n.is_multiple_of(64)).await
+                ring.write(&file, at(n), Rc::new(vec![buffer.into()]), n.is_multiple_of(64)).await
             }
         });
         assert!(all(writes).await.iter().all(Result::is_ok));
@@ -43,7 +63,7 @@ fn more_than_fits_the_ring_is_written_and_read_at_once() {
         drop(ring.start(
             opcode::Fsync::new(types::Fd(file.as_raw_fd())).build(),
             &file,
-            Some(Buffer::new(PAGE)),
+            Memory::Target(Buffer::new(PAGE)),
             Kind::DiskWrite,
         ));
         let reads = (0..BLOCKS).map(|n| {
@@ -109,7 +129,7 @@ fn what_nobody_waits_for_any_more_is_taken_back() {
             drop(ring.start(
                 opcode::PollAdd::new(types::Fd(near.as_raw_fd()), libc::POLLIN as u32).build(),
                 &near,
-                None,
+                Memory::None,
                 Kind::Event,
             ));
         }
@@ -191,7 +211,7 @@ fn brief_waits_of_an_idle_executor_end_before_the_reactor_is_due() {
     let file = OwnedFd::from(tempfile::tempfile().unwrap());
     on_executor(move |ring| async move {
         let file = Rc::new(file);
-        ring.write(&file, 0, Buffer::new(PAGE), false).await.unwrap();
+        ring.write(&file, 0, Rc::new(vec![Buffer::new(PAGE).into()]), false).await.unwrap();
         // A busy machine may delay many attempts, but not all.
         for _ in 0..500 {
             let begun = Instant::now();

@@ -6,6 +6,7 @@
 //! cannot be taken back. They are run to their end, and until the last one has ended nobody may open the same place
 //! again: a late write would land in the successor's log.
 
+use levee_buffer::Bytes;
 use levee_core::load::Totals;
 use levee_core::ports::{Disk, Runtime, is_no_space};
 use levee_proto::BLOCK_SIZE;
@@ -301,9 +302,9 @@ impl<D: Disk, R: Runtime> Disk for Watched<D, R> {
         self.written(allocated, 0)
     }
 
-    async fn write_durable(&self, pos: u64, buf: D::WriteBuf) -> io::Result<()> {
-        let (disk, len) = (self.disk.clone(), buf.len());
-        let written = self.run(async move { disk.write_durable(pos, buf).await }).await;
+    async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
+        let (disk, len) = (self.disk.clone(), pieces.iter().map(|piece| piece.len()).sum());
+        let written = self.run(async move { disk.write_gathered(pos, pieces, durable).await }).await;
         self.written(written, len)
     }
 

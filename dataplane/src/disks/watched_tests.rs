@@ -1,11 +1,12 @@
 use super::watched::{BAD_PLACES_PERIOD, MAX_BAD_PLACES, Watched};
-use levee_buffer::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_core::load::Totals;
 use levee_core::ports::{Disk, Runtime};
 use levee_core::store::{self, NewReplica, Shard, Superblock};
 use levee_proto::wire::{BlockKind, Crcs};
 use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, Epoch, ReplicaId, Seq, Version, View, VolumeId};
 use levee_testing::{MemDisk, TestRuntime};
+use std::rc::Rc;
 use std::time::Duration;
 
 const SIZE: u64 = 256 << 20;
@@ -19,13 +20,17 @@ fn block() -> Vec<u8> {
     vec![7; BLOCK_SIZE]
 }
 
+fn pieces() -> Rc<Vec<Bytes>> {
+    Rc::new(vec![Buffer::concat(&[block()]).into()])
+}
+
 #[test]
 fn a_disk_that_works_is_only_counted() {
     let rt = TestRuntime::new(1);
     let (_, disk) = watched(&rt);
     rt.block_on(async {
         disk.write(0, block()).await.unwrap();
-        disk.write_durable(4096, block()).await.unwrap();
+        disk.write_gathered(4096, pieces(), true).await.unwrap();
         disk.sync().await.unwrap();
         assert_eq!(disk.read(4096, BLOCK_SIZE).await.unwrap(), block());
     });
@@ -42,7 +47,7 @@ fn the_first_failed_write_or_sync_ends_it() {
         let (mem, disk) = watched(&rt);
         fail(&mem);
         rt.block_on(async {
-            assert!(disk.write_durable(0, block()).await.is_err());
+            assert!(disk.write_gathered(0, pieces(), true).await.is_err());
             let (reads, writes) = (mem.reads(), mem.writes());
             let why = disk.read(0, BLOCK_SIZE).await.unwrap_err().to_string();
             assert!(why.contains("out of service") && why.contains("injected"), "{why}");

@@ -1,7 +1,7 @@
 //! A disk over direct I/O.
 
 use crate::disks::lock;
-use levee_buffer::Buffer;
+use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
 use levee_reactor::Ring;
@@ -67,7 +67,7 @@ impl Disk for DirectDisk {
     }
 
     async fn write(&self, pos: u64, buf: Buffer) -> io::Result<()> {
-        self.ring.write(&self.file, pos, buf, false).await
+        self.write_gathered(pos, Rc::new(vec![buf.into()]), false).await
     }
 
     async fn allocate(&self, pos: u64, len: usize) -> io::Result<()> {
@@ -78,8 +78,8 @@ impl Disk for DirectDisk {
         }
     }
 
-    async fn write_durable(&self, pos: u64, buf: Buffer) -> io::Result<()> {
-        self.ring.write(&self.file, pos, buf, true).await
+    async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
+        self.ring.write(&self.file, pos, pieces, durable).await
     }
 
     async fn read(&self, pos: u64, len: usize) -> io::Result<Buffer> {

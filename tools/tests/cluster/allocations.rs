@@ -1,9 +1,12 @@
-//! What a small request allocates in all daemons together: the reference count of its buffer, and nothing else.
+//! A request allocates nothing, in any daemon.
 
 use crate::cluster::Cluster;
 use crate::guest::{BLOCK, Guest};
+use std::time::Instant;
 
-const REQUESTS: u64 = 1000;
+const REQUESTS: u64 = 8000;
+/// What the timers and reports of three busy daemons may allocate in a second, whatever the number of requests.
+const EACH_SECOND: f64 = 3000.0;
 
 fn allocations(cluster: &Cluster) -> f64 {
     let of = |node| cluster.metric_values(node)["levee_memory_allocations_total{}"];
@@ -11,20 +14,20 @@ fn allocations(cluster: &Cluster) -> f64 {
 }
 
 #[test]
-fn small_requests_allocate_next_to_nothing() {
+fn small_requests_allocate_nothing() {
     let cluster = Cluster::start(&["--disk-size", "1G", "--cores", "1"]);
     cluster.create("v", &["--size", "64M"]);
     let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
     let read = |guest: &mut Guest, offset| drop(guest.read(offset, BLOCK));
     for request in [Guest::begin_block, read] {
-        // The first round fills the pools. Timers and reports allocate too, the more the slower the machine is.
-        cluster.until("a round with fewer than five allocations per request", |cluster| {
-            let before = allocations(cluster);
+        // The first round fills the pools.
+        cluster.until("a round without allocations for its requests", |cluster| {
+            let (begun, before) = (Instant::now(), allocations(cluster));
             (0..REQUESTS).for_each(|block| request(&mut guest, block * BLOCK as u64));
             guest.finish();
-            let each = (allocations(cluster) - before) / REQUESTS as f64;
-            println!("{each:.2} allocations per request");
-            (each < 5.0).then_some(())
+            let (made, seconds) = (allocations(cluster) - before, begun.elapsed().as_secs_f64());
+            println!("{made} allocations for {REQUESTS} requests in {seconds:.2} s");
+            (made < EACH_SECOND * seconds + REQUESTS as f64 / 4.0).then_some(())
         });
     }
     guest.close();

@@ -11,14 +11,16 @@ pub mod sync;
 pub use spares::Spares;
 
 use levee_buffer::Bytes;
+use levee_proto::BLOCK_SIZE;
 use std::future::Future;
-use std::io;
+use std::io::{self, Write};
 use std::ops::{Deref, DerefMut};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// One disk as seen by one shard: positioned, unbuffered, asynchronous I/O.
 ///
-/// Positions and lengths are bytes and multiples of [`levee_proto::BLOCK_SIZE`].
+/// Positions and lengths are bytes and multiples of [`BLOCK_SIZE`].
 pub trait Disk: 'static {
     /// An aligned buffer to write from.
     type WriteBuf: DerefMut<Target = [u8]>;
@@ -74,11 +76,16 @@ pub trait Disk: 'static {
     /// Makes every completed write durable on the medium.
     fn sync(&self) -> impl Future<Output = io::Result<()>>;
 
-    /// Writes the whole buffer and makes it durable on the medium: for devices that do both in one operation.
-    fn write_durable(&self, pos: u64, buf: Self::WriteBuf) -> impl Future<Output = io::Result<()>> {
+    /// Writes `pieces` one after the other, like one buffer given to [`Disk::write`]. Each is
+    /// [aligned](Bytes::is_aligned) and consists of whole blocks, so a device can take them from where they are.
+    /// `durable`: they are on the medium when this returns, which some devices do in the same operation.
+    fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> impl Future<Output = io::Result<()>> {
         async move {
+            assert!(pieces.iter().all(|piece| piece.is_aligned() && piece.len().is_multiple_of(BLOCK_SIZE)));
+            let mut buf = self.alloc(pieces.iter().map(|piece| piece.len()).sum());
+            pieces.iter().try_fold(&mut buf[..], |mut rest, piece| rest.write_all(piece).map(|()| rest))?;
             self.write(pos, buf).await?;
-            self.sync().await
+            if durable { self.sync().await } else { Ok(()) }
         }
     }
 }

@@ -5,6 +5,7 @@
 //! all at once, and their requests complete. A write or sync that fails stops the shard for good:
 //! after a failed sync nobody can say what is on the medium.
 
+use super::gather::gather;
 use super::image::StoredPage;
 use super::index::Index;
 use super::inner::Inner;
@@ -13,6 +14,7 @@ use super::limits::*;
 use super::queue::Batch;
 use super::state::{OpenSegment, State};
 use crate::ports::{Disk, Runtime, is_no_space};
+use levee_buffer::Bytes;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,7 +29,7 @@ enum Step {
 
 /// Runs until the shard stops or fails.
 pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
-    let mut batch = Batch::default();
+    let (mut batch, mut pieces) = (Batch::default(), Rc::default());
     loop {
         batch.clear();
         let work = inner.work.listen();
@@ -35,8 +37,11 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
         let result = match step {
             Step::Write(open, id) => {
                 read_ahead(&inner, &batch);
-                match write_with_patience(&inner, &batch, open, id).await {
-                    Ok(len) => bring_back(&inner, &batch).await.map(|()| finish(&inner, &batch, open, len)),
+                let len = encode(&inner, &batch, open, id, Rc::make_mut(&mut pieces));
+                let written = write(&inner, open, &pieces).await;
+                Rc::make_mut(&mut pieces).clear();
+                match written {
+                    Ok(()) => bring_back(&inner, &batch).await.map(|()| finish(&inner, &batch, open, len)),
                     Err(e) => Err(e),
                 }
             }
@@ -126,50 +131,47 @@ fn open_segment(s: &mut State, segment: u32) {
     s.next_generation += 1;
 }
 
-/// Writes a batch, as soon as there is room for it below the disk. It stays the same at the same place: whatever was
-/// written of it before is written over.
-async fn write_with_patience<D: Disk, R: Runtime>(
-    inner: &Inner<D, R>,
-    batch: &Batch,
-    open: OpenSegment,
-    id: BatchId,
-) -> io::Result<u32> {
+/// Writes and syncs a batch, as soon as there is room for it below the disk. It stays the same at the same place:
+/// whatever was written of it before is written over.
+async fn write<D: Disk, R: Runtime>(inner: &Inner<D, R>, open: OpenSegment, pieces: &Rc<Vec<Bytes>>) -> io::Result<()> {
+    let pos = inner.geometry.segment_pos(open.segment) + u64::from(open.offset);
+    let needs_sync = !(inner.power_safe_cache || crate::mutant!("log not synced"));
     loop {
-        match write(inner, batch, open, id).await {
+        let begun = inner.rt.now();
+        match inner.disk.write_gathered(pos, pieces.clone(), needs_sync).await {
             Err(e) if is_no_space(&e) && !inner.state.borrow().closing => {
                 tracing::warn!(shard = inner.geometry.shard, "writing the log waits for space in the file system: {e}");
                 inner.rt.sleep(Duration::from_millis(NO_SPACE_PAUSE_MS)).await;
             }
-            done => return done,
+            done => return done.map(|()| inner.state.borrow_mut().last_batch = begun..inner.rt.now()),
         }
     }
 }
 
-/// Writes and syncs a batch; returns its length in the segment.
-async fn write<D: Disk, R: Runtime>(
+/// Puts all that is written for a batch into `pieces`; returns its length in the segment.
+fn encode<D: Disk, R: Runtime>(
     inner: &Inner<D, R>,
     batch: &Batch,
     open: OpenSegment,
     id: BatchId,
-) -> io::Result<u32> {
+    pieces: &mut Vec<Bytes>,
+) -> u32 {
     let start = if open.offset == 0 { BLOCK } else { 0 };
-    let len = start + batch.header_len() + batch.data_len();
-    let mut buf = inner.disk.alloc(len + zeros_behind(inner, batch, open, len as u32) as usize);
-    buf[len..].fill(0);
-    if start > 0 {
-        let header = SegmentHeader::new(&inner.geometry, SegmentUse::Log, open.generation, id.number);
-        buf[..size_of::<SegmentHeader>()].copy_from_slice(header.as_bytes());
-        buf[size_of::<SegmentHeader>()..BLOCK].fill(0);
-    }
-    encode(inner, batch, id, &mut buf[start..len]);
-    let pos = inner.geometry.segment_pos(open.segment) + u64::from(open.offset);
-    let begun = inner.rt.now();
-    match inner.power_safe_cache || crate::mutant!("log not synced") {
-        true => inner.disk.write(pos, buf).await?,
-        false => inner.disk.write_durable(pos, buf).await?,
-    }
-    inner.state.borrow_mut().last_batch = begun..inner.rt.now();
-    Ok(len as u32)
+    let headers_len = start + batch.header_len();
+    let len = (headers_len + batch.data_len()) as u32;
+    let zeros = zeros_behind(inner, batch, open, len) as usize;
+    let write_headers = |headers: &mut [u8]| {
+        if start > 0 {
+            let header = SegmentHeader::new(&inner.geometry, SegmentUse::Log, open.generation, id.number);
+            headers[..size_of::<SegmentHeader>()].copy_from_slice(header.as_bytes());
+            headers[size_of::<SegmentHeader>()..BLOCK].fill(0);
+        }
+        let (header, count) = (&mut headers[start..], batch.items.len() as u32);
+        batch.items.iter().fold(&mut header[BATCH_HEADER_LEN..], |rest, item| item.record.encode(rest)).fill(0);
+        BatchHeader::seal(&inner.geometry, id, count, batch.record_len(), batch.data_len(), header);
+    };
+    gather(headers_len, write_headers, batch.items.iter().map(|item| &item.data), zeros, pieces);
+    len
 }
 
 /// Bytes of zeros that are written behind a batch of `len` bytes: see [`Disk::zeros_ahead`]. They are part of the same
@@ -180,20 +182,6 @@ fn zeros_behind<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, open: O
         return 0;
     }
     (inner.disk.zeros_ahead() as u32).min(inner.geometry.segment_size - end)
-}
-
-fn encode<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, id: BatchId, buf: &mut [u8]) {
-    let (header, mut data) = buf.split_at_mut(batch.header_len());
-    let mut rest = &mut header[BATCH_HEADER_LEN..];
-    for item in &batch.items {
-        rest = item.record.encode(rest);
-        let (to, left) = std::mem::take(&mut data).split_at_mut(item.data.len());
-        to.copy_from_slice(&item.data);
-        data = left;
-    }
-    rest.fill(0);
-    let count = batch.items.len() as u32;
-    BatchHeader::seal(&inner.geometry, id, count, batch.record_len(), batch.data_len(), header);
 }
 
 /// The batch is durable: its records take effect and its requests complete.

@@ -26,6 +26,7 @@ mod checkpoint;
 mod compact;
 mod counts;
 mod error;
+mod gather;
 mod holding;
 mod image;
 mod index;
