@@ -63,7 +63,8 @@ impl Default for Ledger {
 }
 
 impl Ledger {
-    /// Enters a request; returns what it took.
+    /// Enters a request; returns what it took. It is not inlined, so that a profile shows what the ledger costs.
+    #[inline(never)]
     pub fn enter(&mut self, request: &Answered, trace: &Trace) -> Duration {
         let parts = parts(request, trace);
         self.sums[usize::from(request.is_write)].add(&parts);

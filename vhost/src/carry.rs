@@ -133,10 +133,12 @@ impl<D: BlockDevice> Queue<D> {
     async fn read(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
         let (begun, trace) = (self.device.now(), D::Trace::default());
         let data = self.device.read(offset, len, &trace).await?;
-        let returned = self.device.now();
+        // Reading the clock would add a noticeable share to the copy of a single block.
+        let returned = (len > BLOCK_SIZE).then(|| self.device.now());
         let copied =
             self.copy_to_guest(piece, |mem| request::scatter(mem, &piece.data, data.iter().map(|part| &part[..])))?;
         let done = self.device.now();
+        let returned = returned.unwrap_or(done);
         self.device.answered(&Answered { is_write: false, offset, len, arrival, begun, returned, done }, &trace);
         Ok(copied)
     }

@@ -40,7 +40,7 @@ pub struct Answered {
     pub arrival: Arrival,
     /// It was the volume's turn.
     pub begun: Duration,
-    /// The disk had done with it.
+    /// The disk had done with it. For writes, and reads of up to one block, this is the same as `done`.
     pub returned: Duration,
     /// The guest has its data.
     pub done: Duration,

@@ -10,6 +10,8 @@ thread_local! {
     static IN_TASK: Cell<bool> = const { Cell::new(false) };
     /// That task's last reading.
     static LAST: Cell<Option<Duration>> = const { Cell::new(None) };
+    /// The reading after the last look for completions.
+    static POLLED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Time since some fixed moment, the same for all threads.
@@ -23,6 +25,18 @@ pub fn now() -> Duration {
 /// The last answer of [`now`] since the calling task last waited, or a new one.
 pub fn recently() -> Duration {
     LAST.get().unwrap_or_else(now)
+}
+
+/// When this thread last looked for completed I/O, which costs no reading. For a task that has waited for I/O, it is
+/// between the end of that and [`now`].
+pub fn last_polled() -> Duration {
+    POLLED.get()
+}
+
+/// Like [`now`], for whoever has just looked for completions.
+pub(crate) fn polled_now() -> Duration {
+    POLLED.set(now());
+    POLLED.get()
 }
 
 /// Polls a task.

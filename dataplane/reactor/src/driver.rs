@@ -1,5 +1,6 @@
 //! The task that works an executor's ring.
 
+use crate::clock;
 use crate::ring::Ring;
 use crate::timer::is_due_soon;
 use crate::turn::{Habit, REACTOR_PAUSE, reacted, runs, set_awake, time_to_reactor, turn};
@@ -9,7 +10,7 @@ use std::cell::OnceCell;
 use std::io;
 use std::os::fd::{FromRawFd, IntoRawFd, OwnedFd};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Before the kernel is asked again.
 const RETRY: Duration = Duration::from_millis(1);
@@ -55,7 +56,7 @@ async fn drive(ring: Rc<Ring>) {
                 ring.sleep().await;
                 // Whatever woke it came through the reactor, or from a task that did.
                 reacted();
-                driver.since = Instant::now();
+                driver.since = clock::now();
             }
             // It may be short of memory, or have been interrupted.
             Err(e) => {
@@ -77,7 +78,7 @@ struct Driver {
     reads_are_quick: Habit,
     all_is_quick: Habit,
     /// When something last completed, or the driver woke.
-    since: Instant,
+    since: Duration,
     /// How often tasks had run in the last round.
     runs: u64,
     /// For how many rounds what is asked for has waited.
@@ -91,7 +92,7 @@ impl Driver {
         Driver {
             reads_are_quick: Habit::default(),
             all_is_quick: Habit::default(),
-            since: Instant::now(),
+            since: clock::now(),
             runs: 0,
             waited: 0,
             passing: 0,
@@ -101,7 +102,7 @@ impl Driver {
     fn round(&mut self, ring: &Ring) -> io::Result<Next> {
         let was_reading = ring.is_reading();
         let has_completed = ring.reap();
-        let now = Instant::now();
+        let now = clock::polled_now();
         if has_completed {
             let took = now - self.since;
             if was_reading {

@@ -3,6 +3,7 @@
 //! A buffer belongs to the kernel from the submission to the completion, whether anybody still waits or not: until then
 //! the ring holds it, and the open file.
 
+use crate::clock;
 use crate::signal::Signal;
 use io_uring::{IoUring, Probe, opcode, squeue, types};
 use levee_buffer::{Buffer, Bytes, arena, is_in_arena};
@@ -235,6 +236,10 @@ impl Ring {
             self.work.set();
         }
         self.end_completed();
+        if self.has_completed.get() {
+            // The tasks that were woken may run before the driver does.
+            clock::polled_now();
+        }
         match self.count_result.get() {
             Some(0..) => Ok(()),
             Some(error) => Err(Errno::from_raw(-error)),

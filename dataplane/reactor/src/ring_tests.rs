@@ -37,7 +37,9 @@ fn pieces_are_written_in_order_whether_registered_or_not() {
         ] {
             let expected = pieces.concat();
             ring.write(&file, PAGE as u64, Rc::new(pieces), true).await.unwrap();
+            let begun = clock::now();
             assert!(ring.read(&file, PAGE as u64, Buffer::new(expected.len())).await.unwrap()[..] == expected);
+            assert!((begun..=clock::now()).contains(&clock::last_polled()));
         }
     });
 }

@@ -16,6 +16,10 @@ impl Runtime for GlommioRuntime {
         clock::now()
     }
 
+    fn last_polled(&self) -> Duration {
+        clock::last_polled()
+    }
+
     fn recently(&self) -> Duration {
         clock::recently()
     }

@@ -41,7 +41,7 @@ Space is counted in blocks of 4 KiB; the counts are exact while nothing is writt
   link        the way to the last copy that is needed, and back
   remote      waiting at that copy's node, mostly for its previous write
   disk        waiting for that copy's disk
-  completion  completing the request, and copying the data of a read to the guest
+  completion  completing the request, and copying the data of a read of several blocks to the guest
 
 Examples:
   levee volume show vm1

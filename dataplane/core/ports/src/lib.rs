@@ -115,6 +115,12 @@ pub trait Runtime: Clone + 'static {
         self.now()
     }
 
+    /// When the executor last looked for completed I/O. It costs nothing, and is only good for timing I/O that the
+    /// calling task has just waited for: otherwise it may be long ago.
+    fn last_polled(&self) -> Duration {
+        self.now()
+    }
+
     /// Completes after `time`. Background work that has nothing to wait for ends each slice with a
     /// short sleep, so that foreground I/O is not starved.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;

@@ -185,7 +185,8 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             match shard.read(target.chunk, blocks.start, blocks.end - blocks.start, &view).await {
                 Ok(_) if has_lost_entries(&shard, target.chunk, false) => refuse_lost(reply),
                 Ok((entries, data)) => {
-                    reply(Reply::Read { entries, spent: Spent::new(Duration::ZERO, rt.now() - arrived) }, data);
+                    let spent = Spent::new(Duration::ZERO, rt.last_polled().saturating_sub(arrived));
+                    reply(Reply::Read { entries, spent }, data);
                 }
                 Err(e) => reply(store_refusal(&e), Bytes::new()),
             }

@@ -46,7 +46,7 @@ pub struct Parts {
     pub remote_ns: u64,
     /// Waiting for the copy's disk.
     pub disk_ns: u64,
-    /// Completing the request, which includes copying the data of a read to the guest.
+    /// Completing the request, which includes copying the data of a read of several blocks to the guest.
     pub completion_ns: u64,
 }
 
