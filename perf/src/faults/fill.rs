@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::connect::connect_within;
 use super::interrupt;
 use crate::limits::{MAX_DATA, SLOTS_PER_QUEUE};
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Tag};
@@ -38,15 +39,9 @@ pub struct Filler {
 impl Filler {
     /// Waits for the daemon, which a second fault of the same round may have killed since the volume was attached.
     pub fn connect(socket: &Path) -> Result<Filler> {
-        let deadline = Instant::now() + CONNECT_LIMIT;
-        loop {
-            interrupt::check()?;
-            match FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data: MAX_DATA }) {
-                Ok(front) => return Ok(Filler { front, submitted: 0, in_flight: 0, discards: HashSet::new() }),
-                Err(e) if Instant::now() >= deadline => return Err(e),
-                Err(_) => std::thread::sleep(TICK),
-            }
-        }
+        let options = FrontEndOptions { socket: socket.into(), queues: 1, max_data: MAX_DATA };
+        let front = connect_within(&options, CONNECT_LIMIT)?;
+        Ok(Filler { front, submitted: 0, in_flight: 0, discards: HashSet::new() })
     }
 
     /// Writes until nothing is answered any more; answers with how many bytes that took.

@@ -5,6 +5,7 @@
 //! the cluster must become whole by itself, all copies must be equal, and every block must hold what the
 //! model says. The first violation ends the run.
 
+pub(crate) mod connect;
 mod disk;
 mod fill;
 mod health;

@@ -6,9 +6,10 @@
 
 use super::{Port, mutate};
 use crate::cluster::Cluster;
+use crate::faults::connect::connect_within;
 use crate::rng::Rng;
 use anyhow::{Context, Result, ensure};
-use levee_frontend::{FrontEnd, FrontEndOptions, Operation, Shape};
+use levee_frontend::{FrontEndOptions, Operation, Shape};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use nix::sys::memfd::{MFdFlags, memfd_create};
@@ -106,13 +107,7 @@ impl Port for FrontEndPort {
     fn check(&mut self, _cluster: &Cluster) -> Result<()> {
         let begun = Instant::now();
         let options = FrontEndOptions { socket: self.socket.clone(), queues: 1, max_data: 4096 };
-        let mut front = loop {
-            match FrontEnd::connect(options.clone()) {
-                Ok(front) => break front,
-                Err(e) if begun.elapsed() > PATIENCE => return Err(e.context("an honest front end is not served")),
-                Err(_) => std::thread::sleep(Duration::from_millis(100)),
-            }
-        };
+        let mut front = connect_within(&options, PATIENCE).context("an honest front end is not served")?;
         for operation in [Operation::Write { offset: 0, len: 4096 }, Operation::Read { offset: 0, len: 4096 }] {
             let tag = front.free_slot(0).context("no slot is free")?;
             front.submit(tag, operation, Shape::default());
