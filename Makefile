@@ -270,10 +270,8 @@ bench-backup: build deps ## Measure incremental backups and instant restores aga
 bench-idle: build deps ## Measure what idle volumes cost, and how long the first read after a pause takes
 	@scripts/bench-idle
 
-# With the features of the tests: those of one package alone would have all its dependencies compiled again.
-bench-index: ## Measure what the index of 200 GiB, written 4 KiB at a time, takes in memory, and how long a start takes
-	$(CARGO) build --release $(OTHER_TESTS) --example index_memory
-	$(BIN)/examples/index_memory $(TARGET)/index.disk 200G 200M
+bench-index: build ## Measure the memory of a daemon with 200 GiB of random 4 KiB writes, and its restart (root, 12 GiB of memory)
+	@scripts/bench-index
 
 bench-api: build ## Measure how many volumes a second a meta server creates, one by one and in batches
 	$(BIN)/levee-bench api --dir $(TARGET)/bench --out $(TARGET)/bench/api.json

@@ -53,13 +53,25 @@ pub struct Shape {
     /// How long a node may be silent before copies of its data are made elsewhere; absent: as is usual.
     pub repair_after: Option<Duration>,
     pub security: Security,
+    /// A device that `levee disk add` may format.
+    pub allow_format: Option<String>,
 }
 
 impl Shape {
     /// A secured cluster with one meta server and one disk per node.
     pub fn new(base_port: u16, nodes: usize, disk_size: u64) -> Shape {
-        let security = Security::Encrypted;
-        Shape { base_port, nodes, metas: 1, disks_per_node: 1, disk_size, network: None, repair_after: None, security }
+        let (network, repair_after, security, allow_format) = (None, None, Security::Encrypted, None);
+        Shape {
+            base_port,
+            nodes,
+            metas: 1,
+            disks_per_node: 1,
+            disk_size,
+            network,
+            repair_after,
+            security,
+            allow_format,
+        }
     }
 
     fn arguments(&self) -> Vec<String> {
@@ -78,7 +90,8 @@ impl Shape {
             Security::Authenticated => Some("--trusted-network".into()),
             Security::Encrypted => None,
         };
-        let options = options.chain(network).chain(repair);
+        let formats = self.allow_format.iter().map(|path| ("--allow-format", path.clone()));
+        let options = options.chain(network).chain(repair).chain(formats);
         options.flat_map(|(name, value)| [name.to_string(), value]).chain(security).collect()
     }
 }

@@ -6,6 +6,7 @@
 //! - [`failover`]: how long changes wait when the leader of the meta servers is taken away.
 //! - [`load`]: an unverified, fast load generator over crate `virtio-driver`.
 //! - [`api`]: how many changes a second the meta server takes.
+//! - [`index`]: how much memory a daemon with a full disk takes, and how soon it serves after a crash.
 //! - [`many`]: what hundreds of nodes and thousands of volumes cost the meta servers.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
 //! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
@@ -26,6 +27,7 @@ mod figures;
 mod foreground;
 pub mod fuzz;
 pub mod http;
+pub mod index;
 pub mod limits;
 pub mod load;
 pub mod many;

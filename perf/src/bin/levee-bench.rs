@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use levee_perf::api::{self, ApiOptions};
 use levee_perf::failover::{self, FailoverOptions};
+use levee_perf::index::{self, IndexOptions};
 use levee_perf::load::{self, LoadOptions};
 use levee_perf::many::{self, ManyOptions};
 use levee_perf::moves::{self, MoveOptions};
@@ -35,6 +36,7 @@ use levee_perf::upkeep::{self, UpkeepOptions};
   levee-bench failover --rounds 100                            fail the meta servers' leader, and measure the failover
   levee-bench moves                                            rebalance to a new node, drain a node, remove a disk
   levee-bench api                                              measure how fast volumes are created
+  levee-bench index --disk /dev/zram0                          fill a disk, and measure the memory of its daemon
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
   levee-bench qos --time 60                                    measure how exactly I/O limits hold
   levee-bench security                                         compare open, authenticated and encrypted clusters
@@ -74,6 +76,8 @@ enum Command {
     Moves(MoveOptions),
     /// Measure the effect of scrubbing, snapshots and compaction on guests
     Upkeep(UpkeepOptions),
+    /// Measure the memory of a daemon whose disk was written in small random blocks, and its restart
+    Index(IndexOptions),
     /// Measure how exactly I/O limits and weights hold, and what they cost other volumes
     Qos(QosOptions),
     /// Measure the cost of authenticated links, of encrypted links, and of authentication in the API
@@ -111,6 +115,7 @@ fn bench(args: Args) -> Result<()> {
             return Ok(());
         }
         Some(Command::Upkeep(options)) => (upkeep::run(&options)?, options.out),
+        Some(Command::Index(options)) => (index::run(&options)?, options.out),
         Some(Command::Security(options)) => (security::run(&options)?, options.out),
         Some(Command::Qos(options)) => (qos::run(&options)?, options.out),
         Some(Command::Moves(options)) => (moves::run(&options)?, options.out),
