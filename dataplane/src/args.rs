@@ -123,7 +123,7 @@ pub struct RunArgs {
     pub poll_us: u64,
     /// Memory for the block index, per TiB of disks, at least 64 MiB per disk; entries not used lately are read from
     /// the disk when needed
-    #[arg(long, default_value = "1G", value_parser = memory)]
+    #[arg(long, default_value = "768M", value_parser = memory)]
     pub index_memory: u64,
     /// Cache for data that clones read from their images and snapshots, shared by all volumes of the host; 0: none
     #[arg(long, default_value = "256M", value_parser = parse_size)]

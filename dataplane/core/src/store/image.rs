@@ -85,13 +85,13 @@ impl Summary {
     /// Of entries, each with its block in the chunk.
     pub fn of(entries: impl Iterator<Item = (u32, Slot)>, has_older: bool) -> Summary {
         let mut all = Summary { has_older, ..Summary::default() };
-        for (block, slot) in entries {
+        entries.for_each(|(block, slot)| {
             all.entries += 1;
             all.data_entries += u32::from(is_data(slot));
             all.newest_version = all.newest_version.max(slot.version);
             all.max_seq = all.max_seq.max(slot.seq());
             all.digest.add(&slot.entry(block));
-        }
+        });
         all
     }
 }

@@ -276,6 +276,14 @@ impl Index {
         }
     }
 
+    /// The same of several records, each page once.
+    pub fn stored_for_all<'a>(&self, records: impl Iterator<Item = &'a Record>) -> Vec<StoredPage> {
+        if self.counts.stored_pages == 0 {
+            return Vec::new();
+        }
+        StoredPage::each_once(records.flat_map(|record| self.stored_for(record)))
+    }
+
     /// The entries of a page were read from the log. `None`: they are lost, and the replica lacks them. Whether that is
     /// new.
     pub fn bring_back(&mut self, page: &StoredPage, read: Option<Packed>, ledger: &mut impl Ledger) -> bool {
@@ -326,7 +334,12 @@ impl Index {
         self.counts.memory > self.memory.limit
     }
 
-    /// The same, if something can be done.
+    /// Whether they take so much more that writing pages to the log evidently does not keep up with the requests.
+    pub fn is_far_too_large(&self) -> bool {
+        self.counts.memory.saturating_sub(self.memory.limit) > (self.memory.limit / 16).max(LEAST_EXCESS)
+    }
+
+    /// Whether they take more than they may, and something can be done.
     pub fn wants_to_shrink(&self) -> bool {
         self.is_too_large() && self.counts.memory >= self.memory.stuck_at
     }
@@ -372,9 +385,10 @@ impl Index {
     /// replica is among these: the next call starts over then.
     pub fn next_unstored(&mut self) -> (Vec<(ChunkId, u32)>, bool) {
         let mut found = Vec::new();
+        let enough = if self.is_too_large() { PAGES_WHEN_TOO_LARGE } else { PAGES_AT_ONCE };
         let behind = self.replicas.range((Bound::Excluded(self.memory.last_stored), Bound::Unbounded));
         for (looks, (chunk, r)) in behind.enumerate() {
-            if found.len() >= PAGES_AT_ONCE || looks == EVICT_AT_ONCE {
+            if found.len() >= enough || looks == EVICT_AT_ONCE {
                 return (found, false);
             }
             found.extend(r.chains.unstored().map(|(first, _)| (*chunk, first)));

@@ -64,6 +64,13 @@ pub const PAGE_SLOTS: usize = 256;
 pub const MAX_IMAGE: usize = 256 << 10;
 /// Pages that are read from the log, or written there, at a time.
 pub const PAGES_AT_ONCE: usize = 64;
+/// Pages that are written to the log at a time while the index takes more memory than it may.
+pub const PAGES_WHEN_TOO_LARGE: usize = 192;
+/// Records of requests in a batch while the index takes far more memory than it may. Each may change another page, and
+/// pages are written with every second batch, so this many let the index shrink.
+pub const RECORDS_WHEN_TOO_LARGE: usize = PAGES_WHEN_TOO_LARGE / 3;
+/// The least by which the index exceeds its limit before requests are held back, bytes: more than its open pages take.
+pub const LEAST_EXCESS: u64 = 32 << 10;
 /// Replicas whose pages are looked at before others have their turn.
 pub const EVICT_AT_ONCE: usize = 256;
 /// Pages whose entries are kept so that they can be changed at once, 5 KiB each: those written last. Few

@@ -79,10 +79,7 @@ async fn bring_back<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch) -> 
 }
 
 fn stored_for(index: &Index, batch: &Batch) -> Vec<StoredPage> {
-    if index.stored_pages() == 0 {
-        return Vec::new();
-    }
-    StoredPage::each_once(batch.items.iter().flat_map(|item| index.stored_for(&item.record)))
+    index.stored_for_all(batch.items.iter().map(|item| &item.record))
 }
 
 fn next_step(s: &mut State, batch: &mut Batch) -> Step {
@@ -112,13 +109,19 @@ fn next_step(s: &mut State, batch: &mut Batch) -> Step {
     }
 }
 
-/// Foreground requests first; compaction gets what is left, and the reserve for itself.
+/// Foreground requests first; compaction gets what is left, and the reserve for itself. But requests that change pages
+/// of the index faster than those are written have to make way, or its memory would have no bound.
 fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch) {
     let room = open.room(&s.geometry);
-    if !open.reserved || s.foreground_may_open() {
-        batch.foreground_done = batch.fill(&mut s.foreground, room);
+    let makes_way = s.index.is_far_too_large() && s.may_store();
+    if makes_way {
+        batch.moves_done = batch.fill(&mut s.moves, room, usize::MAX);
     }
-    batch.moves_done = batch.fill(&mut s.moves, room);
+    if !open.reserved || s.foreground_may_open() {
+        let most = if makes_way { RECORDS_WHEN_TOO_LARGE } else { usize::MAX };
+        batch.foreground_done = batch.fill(&mut s.foreground, room, most);
+    }
+    batch.moves_done += batch.fill(&mut s.moves, room, usize::MAX);
 }
 
 fn open_segment(s: &mut State, segment: u32) {

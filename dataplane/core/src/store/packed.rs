@@ -53,12 +53,13 @@ impl Last {
 impl Packed {
     /// Packs entries that are sorted by version, the newest first, then by block.
     pub fn new(entries: &[(u32, Slot)]) -> Packed {
-        let mut bytes = Vec::with_capacity(entries.len() * 12);
+        let mut bytes = Vec::with_capacity(entries.len() * 16);
         let mut last = Last::NONE;
         for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
             last = encode(run, last, &mut bytes);
         }
-        Packed(bytes.into())
+        // A copy, because an allocation that is shrunk may keep up to twice its new size.
+        Packed::from_bytes(&bytes)
     }
 
     /// Entries that were packed before: what [`Packed::bytes`] gave.

@@ -75,7 +75,8 @@ impl Page {
             Page::Empty => Vec::new(),
             Page::Open(page) => page.entries(),
             Page::Packed(page, _) => {
-                let mut entries: Vec<_> = page.entries().collect();
+                let mut entries = Vec::with_capacity(PAGE_SLOTS);
+                page.entries().for_each(|entry| entries.push(entry));
                 // Stable: the newest stay first.
                 entries.sort_by_key(|(block, _)| *block);
                 entries
@@ -121,7 +122,7 @@ impl Page {
         match self {
             Page::Empty | Page::Stored(_) => 0,
             Page::Open(_) => size_of::<[Slot; PAGE_SLOTS]>(),
-            Page::Packed(page, _) => page.bytes().len(),
+            Page::Packed(page, _) => allocated(page.bytes().len()),
         }
     }
 
@@ -178,8 +179,11 @@ impl Page {
         if let Some(image) = self.image() {
             image.retire(ledger);
         }
-        if !self.is_open() {
-            *self = Page::Open(OpenPage::of(self.entries()));
+        match self {
+            Page::Empty => *self = Page::Open(OpenPage::of(std::iter::empty())),
+            Page::Open(_) => {}
+            Page::Packed(page, _) => *self = Page::Open(OpenPage::of(page.entries())),
+            Page::Stored(_) => not_read(),
         }
     }
 
@@ -230,15 +234,13 @@ fn not_read() -> ! {
 }
 
 impl OpenPage {
-    /// Of entries in the order of [`Page::entries`].
-    fn of(entries: Vec<(u32, Slot)>) -> OpenPage {
+    /// Of entries in which the newest of each block comes before its others.
+    fn of(entries: impl Iterator<Item = (u32, Slot)>) -> OpenPage {
         let mut page = OpenPage { heads: Box::new([Slot::ABSENT; PAGE_SLOTS]), older: BTreeMap::new(), used: false };
-        for (block, slot) in entries {
-            match &mut page.heads[block as usize] {
-                head if head.place == Place::ABSENT => *head = slot,
-                _ => _ = page.older.insert((block, Reverse(slot.version)), slot),
-            }
-        }
+        entries.for_each(|(block, slot)| match &mut page.heads[block as usize] {
+            head if head.place == Place::ABSENT => *head = slot,
+            _ => _ = page.older.insert((block, Reverse(slot.version)), slot),
+        });
         page
     }
 
@@ -280,10 +282,11 @@ impl OpenPage {
     fn entries(&self) -> Vec<(u32, Slot)> {
         let mut entries = Vec::with_capacity(PAGE_SLOTS + self.older.len());
         let heads = (0..).zip(self.heads.iter()).filter(|(_, head)| head.place != Place::ABSENT);
+        let mut older = self.older.iter().map(|((block, _), slot)| (*block, *slot)).peekable();
         for (block, head) in heads {
             entries.push((block, *head));
-            if !self.older.is_empty() {
-                entries.extend(self.older_of(block, Version::MAX).map(|slot| (block, slot)));
+            while let Some(entry) = older.next_if(|(of, _)| *of == block) {
+                entries.push(entry);
             }
         }
         entries
@@ -319,5 +322,20 @@ impl OpenPage {
             self.older.insert((block, Reverse(version)), new)
         };
         old.unwrap_or(Slot::ABSENT)
+    }
+}
+
+/// Bytes that the allocator takes for `len`: like most, mimalloc has four sizes between two powers of two.
+fn allocated(len: usize) -> usize {
+    len.next_multiple_of((len.next_power_of_two() / 8).max(8))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_is_counted_in_the_allocators_sizes() {
+        assert_eq!([0, 1, 1024, 1025, 3072, 3073].map(allocated), [0, 8, 1024, 1280, 3072, 3584]);
     }
 }

@@ -129,7 +129,7 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         match unstored.is_empty() {
             true if is_last => self.state.borrow_mut().index.shrink_later(),
             true => {}
-            false => self.store(&unstored).await,
+            false => _ = self.store(&unstored).await,
         }
     }
 
@@ -142,22 +142,23 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
                 if s.failed.is_some() || s.is_low() || !s.may_store() {
                     return;
                 }
+                s.index.evict_some();
                 s.index.next_unstored()
             };
-            if !unstored.is_empty() {
-                self.store(&unstored).await;
-            }
+            let has_waited = self.store(&unstored).await;
             if is_last {
                 return;
             }
-            // Others have their turn.
-            self.rt.sleep(Duration::from_micros(1)).await;
+            // Others have their turn. On a busy core that takes milliseconds, in which the index would go on growing.
+            if !(has_waited && self.state.borrow().index.is_too_large()) {
+                self.rt.sleep(Duration::from_micros(1)).await;
+            }
         }
     }
 
     /// Writes the entries of pages to the log, unless they were changed since. Waits for that only as long as the log
-    /// does not wait for space, which is to be made by who waits here.
-    async fn store(&self, pages: &[(ChunkId, u32)]) {
+    /// does not wait for space, which is to be made by who waits here. Returns whether it has waited.
+    async fn store(&self, pages: &[(ChunkId, u32)]) -> bool {
         let written = {
             let s = &mut *self.state.borrow_mut();
             let still =
@@ -171,15 +172,16 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
             let items: Vec<Item> = fitting.map(|(chunk, first, entries)| item(chunk, first, entries)).collect();
             if items.is_empty() || !s.moves.is_empty() { None } else { Some(s.moves.push(items)) }
         };
-        let Some(mut written) = written else { return };
+        let Some(mut written) = written else { return false };
         self.work.notify();
         let pause = Duration::from_millis(SHORT_OF_SPACE_POLL_MS);
         while timeout(&self.rt, pause, &mut written).await.is_none() {
             let s = self.state.borrow();
             if s.failed.is_some() || s.stopping || s.segments.is_starved() || s.moves_are_stuck() {
-                return;
+                break;
             }
         }
+        true
     }
 }
 

@@ -114,10 +114,12 @@ impl Batch {
         header_len(self.record_len)
     }
 
-    /// Takes what fits into `room` bytes off the queue.
-    pub fn fill(&mut self, queue: &mut Queue, room: usize) -> u64 {
+    /// Takes at most `most` records off the queue, as far as they fit into `room` bytes; returns how many requests they
+    /// complete.
+    pub fn fill(&mut self, queue: &mut Queue, room: usize, most: usize) -> u64 {
         let mut done = 0;
-        while let Some(front) = queue.items.front_mut() {
+        for _ in 0..most {
+            let Some(front) = queue.items.front_mut() else { break };
             let (item, stop) = match self.fit(&front.record, room) {
                 Fit::Whole => (queue.items.pop_front().expect("there is a front"), false),
                 Fit::Part(blocks) => (split(front, blocks), true),

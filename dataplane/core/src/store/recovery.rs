@@ -12,7 +12,7 @@
 use super::error::StoreError;
 use super::index::Index;
 use super::layout::ShardGeometry;
-use super::limits::BLOCK;
+use super::limits::{BLOCK, PAGES_AT_ONCE};
 use super::load::{self, Checkpoint};
 use super::pages;
 use super::queue::Queue;
@@ -24,6 +24,7 @@ use super::state::{CheckpointState, State};
 use super::unreadable::Unreadable;
 use super::walk::{FoundBatch, Window};
 use crate::ports::Disk;
+use crate::sync::join_all;
 use levee_proto::ChunkId;
 use levee_proto::units::counted;
 use std::fmt;
@@ -287,6 +288,7 @@ impl Attempt<'_> {
     }
 
     async fn apply<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: &FoundBatch) {
+        self.read_ahead(disk, g, batch).await;
         let mut location = g.location(batch.segment, batch.data_offset);
         for (r, number) in batch.records.iter().zip(batch.first_record..) {
             if !(crate::mutant!("adoptions forgotten at a restart") && matches!(r, Record::Adopt { .. })) {
@@ -298,6 +300,17 @@ impl Attempt<'_> {
         self.report.batches += 1;
         self.report.records += batch.records.len() as u64;
         self.log_bytes += u64::from(batch.data_len) + BLOCK as u64;
+    }
+
+    /// Reads the pages that a batch needs, many at a time. One that cannot be read is not given up yet: a record of the
+    /// batch may say that it has moved.
+    async fn read_ahead<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: &FoundBatch) {
+        for some in self.index.stored_for_all(batch.records.iter()).chunks(PAGES_AT_ONCE) {
+            let read = join_all(some.iter().map(|page| pages::read(disk, g, &page.image))).await;
+            for (page, entries) in some.iter().zip(read).filter(|(_, entries)| entries.is_some()) {
+                self.index.bring_back(page, entries, &mut self.segments);
+            }
+        }
     }
 
     /// Reads the entries that a record may change, if only the log has them.

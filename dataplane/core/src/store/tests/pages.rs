@@ -2,6 +2,7 @@
 
 use super::world::*;
 use crate::ports::Runtime;
+use crate::sync::join_all;
 use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, ChunkId};
 use levee_testing::{CrashStyle, TestRng};
 use std::time::Duration;
@@ -41,6 +42,24 @@ fn memory_is_bounded_and_nothing_is_missing() {
     assert!(reads < 24 + 20, "{reads} reads: a start does not read all entries");
     assert_eq!(shard.usage().used, usage.used, "what has not been read counts, too");
     w.assert_state(&shard, &model);
+}
+
+/// Each write changes another page, and there are always more than a batch takes.
+#[test]
+fn memory_stays_bounded_under_a_flood_of_scattered_writes() {
+    const CHUNKS: u64 = 128;
+    let w = World::sized(1, (128 << 20) / SEGMENT);
+    w.disk.become_device();
+    let shard = w.open();
+    (1..=CHUNKS).for_each(|chunk| w.run(&shard, Op::Create(ChunkId(chunk), chunk)).expect("works"));
+    let pages = (0..BLOCKS_PER_CHUNK).step_by(PAGE as usize).flat_map(|block| (1..=CHUNKS).map(move |c| (c, block)));
+    let write =
+        |(n, (chunk, block))| Op::Write { chunk: ChunkId(chunk), version: 1, seq: seq(1, n), block, count: 1, n };
+    let writes: Vec<Op> = (1..).zip(pages).map(write).collect();
+    let sample = async |op: &Op| op.issue(&shard).await.map(|()| shard.usage().memory).expect("there is room");
+    let most = w.rt.block_on(join_all(writes.iter().map(sample))).into_iter().max();
+    // All pages together take 200 KiB.
+    assert!(most < Some(80 << 10), "{most:?}");
 }
 
 /// What could not be read is not taken for what was never there.
