@@ -5,8 +5,8 @@
 //! rest of its buffer is moved to a fresh one as soon as its header is known, a frame larger than
 //! a buffer gets memory of its own size.
 //!
-//! A frame with a large piece of a guest's request goes into a [`LargeFrame`], unless it has arrived whole already. Such
-//! frames mostly follow each other, so after one, little more than the next header is read.
+//! A frame with a large piece of a guest's request goes into a [`LargeFrame`], unless it has arrived whole already.
+//! Such frames mostly follow each other, so after one, little more than the next header is read.
 //!
 //! A stream may also lend the memory that it received into. Frames that are there as a whole are sliced out of it.
 
