@@ -8,7 +8,7 @@ use super::temporary_attach::{host_of, is_here};
 use super::tenure::Tenure;
 use crate::client::{ClientError, MetaClient};
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECONNECT_LEASE};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Link, Route};
 use levee_proto::NodeId;
@@ -41,8 +41,9 @@ pub struct Follower {
 }
 
 enum Position {
-    /// The front end reconnects to this attachment's socket by itself.
-    Local(u64),
+    /// The front end reconnects to this node's socket by itself, also after the target of a migration has borrowed the
+    /// volume, which gives it a new attachment.
+    Local(NodeId),
     /// The attachment is not served yet. Its route is known if it is on another host.
     Opening(u64, Option<Route>),
     Remote(u64),
@@ -50,7 +51,7 @@ enum Position {
 
 impl Follower {
     pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
-        let at = Position::Local(redundancy::user(&volume).map_or(0, |user| user.attachment));
+        let at = Position::Local(redundancy::user(&volume).map(|user| user.node).unwrap_or_default());
         Follower {
             disk,
             tenure: Tenure::of(&volume),
@@ -90,7 +91,7 @@ impl Follower {
                 continue;
             }
             let outcome = match timeout(FOLLOW_PATIENCE, self.look(meta)).await {
-                Ok(Ok(volume)) if self.tenure.is_migrating(&volume) => continue,
+                Ok(Ok(volume)) if self.tenure.is_migrating(&volume) => self.step_in_migration(meta, &volume).await,
                 Ok(Ok(volume)) if self.tenure.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
                 Ok(Ok(volume)) if self.is_lost(&volume) => break,
                 Ok(Ok(volume)) => self.step(meta, peers, &volume).await,
@@ -127,27 +128,43 @@ impl Follower {
         {
             return Ok(());
         }
-        match &mut self.at {
-            Position::Local(attachment) if *attachment == user.attachment => {}
-            Position::Remote(attachment) if *attachment == user.attachment && !is_outdated => {}
-            Position::Opening(attachment, remote) if *attachment == user.attachment => {
-                let Some(socket) = socket_of(user) else { return Ok(()) };
-                let (route, at) = match remote.take() {
-                    Some(route) => (route, Position::Remote(user.attachment)),
-                    None => {
-                        let route = Route::socket(socket.into()).await?;
-                        // Another user's attachment would have the same socket.
-                        let now = meta.volume(&volume.name).await?.attachment;
-                        ensure!(now.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
-                        (route, Position::Local(user.attachment))
-                    }
-                };
-                self.at = at;
-                self.disk.reroute(route);
-                eprintln!("levee: volume '{}' continues on {}", volume.name, user.node_name);
-            }
-            _ => self.resume(meta, peers, user, &node(meta, user.node).await?).await?,
+        match self.at {
+            Position::Local(node) if node == user.node && user.home.is_none() => Ok(()),
+            Position::Remote(attachment) if attachment == user.attachment && !is_outdated => Ok(()),
+            Position::Opening(attachment, _) if attachment == user.attachment => self.connect(meta, user).await,
+            _ => self.resume(meta, peers, user, &node(meta, user.node).await?).await,
         }
+    }
+
+    /// The meta servers grant no new attachment during a migration, but one that they have granted can be connected.
+    async fn step_in_migration(&mut self, meta: &MetaClient, volume: &VolumeInfo) -> Result<()> {
+        match (&self.at, self.tenure.own(volume)) {
+            (Position::Opening(attachment, _), Some(user)) if *attachment == user.attachment => {
+                self.connect(meta, user).await
+            }
+            _ if self.disk.link() == Link::Broken => {
+                bail!("requests wait until its migration ends: see `levee volume show {}`", volume.name)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reroutes the disk to the attachment that is being opened, if that is served now.
+    async fn connect(&mut self, meta: &MetaClient, user: &Attachment) -> Result<()> {
+        let (Position::Opening(_, remote), Some(socket)) = (&mut self.at, socket_of(user)) else { return Ok(()) };
+        let (route, at) = match remote.take() {
+            Some(route) => (route, Position::Remote(user.attachment)),
+            None => {
+                let route = Route::socket(socket.into()).await?;
+                // Another user's attachment would have the same socket.
+                let now = meta.volume(&self.first.name).await?.attachment;
+                ensure!(now.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
+                (route, Position::Local(user.node))
+            }
+        };
+        self.at = at;
+        self.disk.reroute(route);
+        eprintln!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
         Ok(())
     }
 
