@@ -3,9 +3,14 @@ HOST=10.9.0.1
 PORT=18400
 CLUSTER=/tmp/faults/cluster
 
+# The guest's files end with it, so this shows what tells a stuck daemon from a stuck kernel.
 fail() {
     echo "$*"
     tail -n 8 /tmp/*.log
+    tail -n 60 $CLUSTER/log/*.log
+    dmesg | tail -n 20
+    grep MemAvailable /proc/meminfo
+    ps -o stat,pid,comm | grep '^D'
     exit 1
 }
 
