@@ -19,7 +19,7 @@ impl Chunk {
     pub fn begin(&self, op: &Rc<WriteOp>) -> Slots {
         let mut state = self.state_mut();
         debug_assert_eq!(state.stage, Stage::Served);
-        state.open.insert(op.seq, op.clone());
+        state.open.insert(op);
         let live: Slots = state.present().filter(|(_, m)| m.live).map(|(slot, _)| slot).collect();
         let away: Slots = state.present().filter(|(_, m)| !m.live).map(|(slot, _)| slot).collect();
         live.iter().for_each(|slot| state.owe(slot, op));
@@ -35,7 +35,7 @@ impl Chunk {
             return vec![];
         }
         let lacks = |op: &&Rc<WriteOp>| !op.acked.get().contains(slot) && !op.is_owed_by(slot);
-        let lacking: Vec<_> = state.open.values().filter(lacks).cloned().collect();
+        let lacking: Vec<_> = state.open.iter().filter(lacks).cloned().collect();
         lacking.iter().for_each(|op| state.owe(slot, op));
         lacking
     }
@@ -90,10 +90,10 @@ impl Chunk {
     pub fn abandon(&self) {
         let open = {
             let mut state = self.state_mut();
-            state.members.iter_mut().for_each(|m| m.owes.clear());
-            std::mem::take(&mut state.open)
+            state.members.iter_mut().for_each(|m| drop(m.owes.take()));
+            state.open.take()
         };
-        open.values().for_each(|op| drop(op.waiter.take()));
+        open.iter().for_each(|op| drop(op.waiter.take()));
         self.changed.notify();
     }
 }

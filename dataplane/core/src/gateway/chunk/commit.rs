@@ -25,7 +25,7 @@ impl Chunk {
             return None;
         }
         let state = self.state.borrow();
-        let next = state.open.first_key_value().map_or(state.next, |(seq, _)| seq.counter());
+        let next = state.open.iter().next().map_or(state.next, |op| op.seq.counter());
         // What older epochs left is part of what was adopted. Without a write in this one, members hold nothing so
         // high.
         let point = Seq::new(epoch, next - 1);

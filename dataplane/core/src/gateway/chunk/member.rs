@@ -3,12 +3,12 @@
 use super::entry_set::EntrySet;
 use super::missing::{Entries, Missing, Replica, Sync};
 use super::write_op::WriteOp;
+use super::writes::Writes;
 use crate::bitmap::BlockSet;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::{Seq, Version};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::Duration;
 
 /// A member that owes more writes is slow, and not worth finding out whether it could be read.
@@ -44,7 +44,7 @@ pub struct Member {
     /// It holds everything that was ever written at versions up to this one, and knows that.
     pub(super) sealed: Version,
     /// Writes sent in this session that it has not acknowledged.
-    pub(super) owes: BTreeMap<Seq, Rc<WriteOp>>,
+    pub(super) owes: Writes,
     /// Of those: the blocks of which it acknowledged something newer.
     overtaken: BTreeMap<Seq, BlockSet>,
 }
@@ -61,7 +61,7 @@ impl Member {
             bad: EntrySet::default(),
             acked: Seq::ZERO,
             sealed: Version(0),
-            owes: BTreeMap::new(),
+            owes: Writes::default(),
             overtaken: BTreeMap::new(),
         }
     }
@@ -119,9 +119,9 @@ impl Member {
     /// It acknowledged a write: what it owes of older ones to these entries does not matter any more.
     pub(super) fn overtake(&mut self, op: &WriteOp) {
         let same = |older: &WriteOp| older.version == op.version && older.overlaps(&op.blocks());
-        for (seq, older) in self.owes.range(..op.seq).filter(|(_, older)| same(older)) {
+        for older in self.owes.before(op.seq).filter(|older| same(older)) {
             let blocks = op.block.max(older.block)..op.blocks().end.min(older.blocks().end);
-            self.overtaken.entry(*seq).or_default().insert_range(blocks);
+            self.overtaken.entry(older.seq).or_default().insert_range(blocks);
         }
     }
 
@@ -133,7 +133,7 @@ impl Member {
 
     /// It does not owe the write any more.
     pub(super) fn forgive(&mut self, op: &WriteOp) {
-        self.owes.remove(&op.seq);
+        self.owes.remove(op.seq);
         self.overtaken.remove(&op.seq);
     }
 
@@ -197,7 +197,7 @@ impl Member {
         self.is_known()
             && !self.missing().is_some_and(|m| m.dirty.meets(blocks) || m.sending.meets(blocks))
             && self.owes.len() <= MAX_OWED_WHEN_READ
-            && !self.owes.values().any(|op| op.overlaps(blocks))
+            && !self.owes.iter().any(|op| op.overlaps(blocks))
     }
 
     /// Whether it is noted to miss this version of a block.
@@ -206,7 +206,7 @@ impl Member {
     }
 
     fn owes_entry(&self, block: u32, version: Version) -> bool {
-        self.owes.values().any(|op| op.version == version && op.overlaps(&(block..block + 1)))
+        self.owes.iter().any(|op| op.version == version && op.overlaps(&(block..block + 1)))
     }
 
     /// Whether it holds the newest state of this version of a block.
@@ -244,6 +244,7 @@ mod tests {
     use crate::gateway::chunk::Payload;
     use levee_buffer::Bytes;
     use levee_proto::{DiskId, Epoch, NodeId, ReplicaId};
+    use std::rc::Rc;
 
     fn write(counter: u64, blocks: Range<u32>) -> Rc<WriteOp> {
         let seq = Seq::new(Epoch(1), counter);
@@ -258,7 +259,7 @@ mod tests {
         let mut member = Member::new(place, Missing::default());
         member.live = true;
         let (refused, newer) = (write(1, 1..5), write(2, 2..4));
-        member.owes.insert(refused.seq, refused.clone());
+        member.owes.insert(&refused);
         member.overtake(&newer);
         member.miss_write(&refused);
         member.forgive(&refused);

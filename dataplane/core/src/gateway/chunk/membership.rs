@@ -38,12 +38,12 @@ impl Chunk {
             let member = &mut state[slot];
             member.live = false;
             member.fall_behind().abort_sending();
-            for op in std::mem::take(&mut member.owes).into_values() {
+            for op in member.owes.take().iter() {
                 crate::reached!("member lost while it owed writes");
                 if !crate::mutant!("a lost copy misses nothing") {
-                    state[slot].miss_write(&op);
+                    state[slot].miss_write(op);
                 }
-                state.forgive(slot, &op);
+                state.forgive(slot, op);
             }
         }
         self.changed.notify();

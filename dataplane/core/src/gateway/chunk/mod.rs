@@ -28,6 +28,7 @@ mod state;
 mod table;
 mod traffic;
 mod write_op;
+mod writes;
 
 pub use leaving::Leaving;
 pub use locks::{Held, Mode};

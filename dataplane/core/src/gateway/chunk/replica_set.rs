@@ -82,7 +82,7 @@ impl Chunk {
         let mut state = self.state_mut();
         state.attested = Slots::NONE;
         let is_ready = |op: &&Rc<WriteOp>| !op.is_answered() && state.is_durable(op, min_copies);
-        let durable: Vec<_> = state.open.values().filter(is_ready).cloned().collect();
+        let durable: Vec<_> = state.open.iter().filter(is_ready).cloned().collect();
         for op in &durable {
             op.answered.set(true);
             state.retire(op);
@@ -119,11 +119,11 @@ impl Chunk {
     pub fn end(&self, now: Duration) {
         {
             let mut state = self.state_mut();
-            debug_assert!(state.open.values().all(|op| op.is_answered()), "freed with a write under way");
+            debug_assert!(state.open.iter().all(|op| op.is_answered()), "freed with a write under way");
             state.stage = Stage::Freed;
             let present: Vec<Slot> = state.present().map(|(slot, _)| slot).collect();
             present.into_iter().for_each(|slot| state.remove_member(slot, now));
-            state.open.clear();
+            state.open.take();
         }
         self.changed.notify();
     }
@@ -134,9 +134,9 @@ impl State {
         let member = &mut self[slot];
         member.gone = Some(now);
         member.live = false;
-        let owes = std::mem::take(&mut member.owes);
+        let owes = member.owes.take();
         self.forget_acks(slot);
-        owes.values().for_each(|op| self.forgive(slot, op));
+        owes.iter().for_each(|op| self.forgive(slot, op));
     }
 
     fn add_member(&mut self, place: ReplicaPlace, now: Duration) {

@@ -9,12 +9,12 @@ impl Chunk {
     /// nothing of those versions, and when every write of them in the chunk is answered.
     pub fn to_seal(&self, version: Version) -> Vec<ReplicaPlace> {
         let state = self.state.borrow();
-        let is_written = !state.open.values().any(|op| op.version <= version && !op.is_answered());
+        let is_written = !state.open.iter().any(|op| op.version <= version && !op.is_answered());
         if state.stage != Stage::Served || !is_written {
             return vec![];
         }
         let due = state.present().filter(|(_, m)| {
-            let owes = m.owes.values().any(|op| op.version <= version);
+            let owes = m.owes.iter().any(|op| op.version <= version);
             m.is_good() && m.sealed < version && (!owes || crate::mutant!("sealed while it owes writes"))
         });
         due.map(|(_, m)| m.place).collect()

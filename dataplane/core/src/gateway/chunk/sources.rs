@@ -23,7 +23,7 @@ fn wanted_and_held(wanted: &BlockSet, source: &Member, version: Version) -> Bloc
         doubtful.into_iter().flatten().for_each(|blocks| can.subtract(blocks));
     }
     source.bad.at(version).into_iter().for_each(|blocks| can.subtract(blocks));
-    let owed = source.owes.values().filter(|op| op.version == version);
+    let owed = source.owes.iter().filter(|op| op.version == version);
     owed.for_each(|op| can.remove_range(op.blocks()));
     can
 }
@@ -70,7 +70,7 @@ impl Chunk {
     pub fn doubtful(&self, slot: Slot) -> EntrySet {
         let member = &self.state.borrow()[slot];
         let mut entries = member.missing().map(Missing::doubtful).unwrap_or_default();
-        member.owes.values().for_each(|op| entries.insert_range(op.blocks(), op.version));
+        member.owes.iter().for_each(|op| entries.insert_range(op.blocks(), op.version));
         entries
     }
 

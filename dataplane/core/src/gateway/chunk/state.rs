@@ -3,8 +3,8 @@
 use super::member::Member;
 use super::slots::{Slot, Slots};
 use super::write_op::WriteOp;
-use levee_proto::{ConfigNo, Seq};
-use std::collections::BTreeMap;
+use super::writes::Writes;
+use levee_proto::ConfigNo;
 use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 
@@ -32,7 +32,7 @@ pub struct State {
     /// Members of which each is to hold every acknowledged write, while the replica set is being changed.
     pub(super) attested: Slots,
     /// Writes that are not answered, or that a member owes.
-    pub(super) open: BTreeMap<Seq, Rc<WriteOp>>,
+    pub(super) open: Writes,
 }
 
 impl Index<Slot> for State {
@@ -51,7 +51,7 @@ impl IndexMut<Slot> for State {
 
 impl State {
     pub(super) fn new(stage: Stage, config: ConfigNo, members: Vec<Member>) -> State {
-        State { stage, config, next: 1, members, attested: Slots::NONE, open: BTreeMap::new() }
+        State { stage, config, next: 1, members, attested: Slots::NONE, open: Writes::default() }
     }
 
     /// All members, those that are gone included.
@@ -80,13 +80,13 @@ impl State {
     /// Whether each of these members is up to date and has every acknowledged write.
     pub(super) fn hold_everything(&self, slots: Slots) -> bool {
         let owed = |op: &Rc<WriteOp>| op.answered.get() && op.owed_by.get().meets(slots);
-        slots.iter().all(|slot| self[slot].is_good()) && !self.open.values().any(owed)
+        slots.iter().all(|slot| self[slot].is_good()) && !self.open.iter().any(owed)
     }
 
     /// The member is sent the write, and has not acknowledged it.
     pub(super) fn owe(&mut self, slot: Slot, op: &Rc<WriteOp>) {
         op.owed_by.set(op.owed_by.get().with(slot));
-        self[slot].owes.insert(op.seq, op.clone());
+        self[slot].owes.insert(op);
     }
 
     /// The member does not owe the write any more.
@@ -99,12 +99,12 @@ impl State {
     /// Forgets a write that is answered and that nobody owes.
     pub(super) fn retire(&mut self, op: &WriteOp) {
         if op.answered.get() && op.owed_by.get().is_empty() {
-            self.open.remove(&op.seq);
+            self.open.remove(op.seq);
         }
     }
 
     /// What the member acknowledged is not to be relied on: it is to be sent it again.
     pub(super) fn forget_acks(&mut self, slot: Slot) {
-        self.open.values().for_each(|op| op.acked.set(op.acked.get().without(slot)));
+        self.open.iter().for_each(|op| op.acked.set(op.acked.get().without(slot)));
     }
 }
