@@ -138,23 +138,24 @@ impl Chains {
     #[inline]
     pub fn put(&mut self, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) {
         let (page, at) = locate(block);
-        if self.pages.get(page).is_none_or(|page| !page.is_open()) {
-            self.change(page, |page| page.open(ledger));
-        }
-        let old = self.pages[page].opened().map_or(Slot::ABSENT, |page| page.put(at, version, new));
+        let old = match self.pages.get_mut(page) {
+            Some(Page::Open(page)) => page.put(at, version, new),
+            _ => self.change(page, |page| page.put(at, version, new, ledger)),
+        };
         self.account(block, old, new, ledger);
     }
 
-    /// Makes a change to a page that is none to its entries.
+    /// Makes a change to a page, and keeps all counts right but those of its entries.
     #[cold]
-    fn change(&mut self, page: usize, change: impl FnOnce(&mut Page)) {
+    fn change<T>(&mut self, page: usize, change: impl FnOnce(&mut Page) -> T) -> T {
         if self.pages.len() <= page {
             self.pages.resize_with(if page == 0 { 1 } else { PAGES }, Page::default);
         }
         let page = &mut self.pages[page];
         self.counts -= counts(page);
-        change(page);
+        let result = change(page);
         self.counts += counts(page);
+        result
     }
 
     fn change_all(&mut self, change: impl Fn(&mut Page)) {

@@ -156,3 +156,19 @@ fn what_is_not_written_any_more_is_packed() {
     c.settle();
     assert_eq!(c.counts().open_pages, 1);
 }
+
+#[test]
+fn a_packed_page_is_opened_by_many_changes_or_by_one_while_it_is_written_to_the_log() {
+    let mut c = Chains::default();
+    let open_after_write = |c: &mut Chains| {
+        c.put(9, Version(1), slot(1), &mut Unheard);
+        c.counts().open_pages
+    };
+    open_after_write(&mut c);
+    c.pack();
+    assert!((0..super::super::limits::EDITS_WHILE_PACKED).all(|_| open_after_write(&mut c) == 0));
+    assert_eq!(open_after_write(&mut c), 1);
+    c.pack();
+    c.unstored_at(0).expect("it is packed").set_editable(false);
+    assert_eq!(open_after_write(&mut c), 1);
+}

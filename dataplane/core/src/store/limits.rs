@@ -78,6 +78,9 @@ pub const EVICT_AT_ONCE: usize = 256;
 pub const OPEN_PAGES: u64 = if cfg!(any(test, feature = "mutants")) { LEAST_OPEN_PAGES } else { 4096 };
 /// So many are kept even where there is no memory for them.
 pub const LEAST_OPEN_PAGES: u64 = 4;
+/// Changes of a packed page before it is opened. Together they cost about as much as opening and packing it, which
+/// writes that are scattered over many pages are thus spared.
+pub const EDITS_WHILE_PACKED: u8 = 4;
 
 /// A piece of a checkpoint is closed when it is this long; one replica's entries may exceed it.
 pub const PIECE_TARGET: usize = 256 << 10;

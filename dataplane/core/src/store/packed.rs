@@ -13,18 +13,24 @@
 //! CRCs     4 bytes for each block, if it has data
 //! ```
 
-use super::limits::PAGE_SLOTS;
+use super::limits::{EDITS_WHILE_PACKED, PAGE_SLOTS};
 use super::slot::{Place, Slot};
 use levee_proto::wire::BlockKind;
 use levee_proto::{Seq, Version};
+use smallvec::SmallVec;
+use std::cell::Cell;
+use std::cmp::Reverse;
 use std::ops::Range;
 
 const SKIPS: u64 = 1;
 const OTHER_VERSION: u64 = 2;
 
 /// Entries of the blocks of a page, counted from its start.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Packed(Box<[u8]>);
+pub struct Packed {
+    bytes: Box<[u8]>,
+    /// How often [`Packed::put`] may still be used.
+    edits_left: Cell<u8>,
+}
 
 /// Blocks with one version and seq that lie one after the other, in the page and on the disk.
 #[derive(Clone, Copy)]
@@ -54,26 +60,72 @@ impl Packed {
     /// Packs entries that are sorted by version, the newest first, then by block.
     pub fn new(entries: &[(u32, Slot)]) -> Packed {
         let mut bytes = Vec::with_capacity(entries.len() * 16);
-        let mut last = Last::NONE;
-        for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
-            last = encode(run, last, &mut bytes);
-        }
+        encode_all(entries, Last::NONE, &mut bytes);
         // A copy, because an allocation that is shrunk may keep up to twice its new size.
         Packed::from_bytes(&bytes)
     }
 
     /// Entries that were packed before: what [`Packed::bytes`] gave.
     pub fn from_bytes(bytes: &[u8]) -> Packed {
-        Packed(bytes.into())
+        Packed { bytes: bytes.into(), edits_left: Cell::new(EDITS_WHILE_PACKED) }
     }
 
     pub fn bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
+    }
+
+    /// The entry of a block at a version.
+    pub fn get(&self, block: u32, version: Version) -> Slot {
+        let run = self.runs().find(|run| run.end() > order(block, version)).filter(|run| run.version() == version);
+        run.and_then(|run| run.entries(&(block..block + 1)).next()).map_or(Slot::ABSENT, |(_, slot)| slot)
+    }
+
+    /// Whether the next change should be made by [`Packed::put`], instead of unpacking the entries.
+    pub fn is_editable(&self) -> bool {
+        self.edits_left.get() > 0
+    }
+
+    /// Forbids [`Packed::put`], or allows it again.
+    pub fn set_editable(&self, is_editable: bool) {
+        self.edits_left.set(if is_editable { EDITS_WHILE_PACKED } else { 0 });
+    }
+
+    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. Only the runs
+    /// around it are encoded again, to the bytes that [`Packed::new`] would make.
+    pub fn put(&mut self, block: u32, version: Version, new: Slot) -> Slot {
+        let key = order(block, version);
+        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
+        let (mut head, mut last_of_head, mut tail) = (0, last, &[][..]);
+        let mut near = SmallVec::<[_; 4]>::new();
+        while let Some(run) = decode(&mut rest, &mut last) {
+            if run.end() < key {
+                (head, last_of_head) = (self.bytes.len() - rest.len(), last);
+                continue;
+            }
+            near.extend(run.entries(&(0..PAGE_SLOTS as u32)));
+            // This one cannot merge with the entry, but it is told by its difference to the run before.
+            if order(run.block, run.version()) > order(block + 1, version) {
+                tail = rest;
+                break;
+            }
+        }
+        let (at, old) = match near.binary_search_by_key(&key, |(block, slot)| order(*block, slot.version)) {
+            Ok(at) => (at, near.remove(at).1),
+            Err(at) => (at, Slot::ABSENT),
+        };
+        if new.place != Place::ABSENT {
+            near.insert(at, (block, new));
+        }
+        let mut middle = Vec::with_capacity(near.len() * 16);
+        encode_all(&near, last_of_head, &mut middle);
+        self.bytes = [&self.bytes[..head], &middle, tail].concat().into();
+        self.edits_left.set(self.edits_left.get() - 1);
+        old
     }
 
     /// The runs, by version, the newest first, then by block.
     pub fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        let (mut rest, mut last) = (&self.0[..], Last::NONE);
+        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
         std::iter::from_fn(move || decode(&mut rest, &mut last))
     }
 
@@ -88,6 +140,11 @@ impl<'a> Run<'a> {
         self.first.version
     }
 
+    /// The position behind its last entry.
+    fn end(&self) -> (Reverse<Version>, u32) {
+        order(self.block + self.count, self.version())
+    }
+
     /// Those entries that are of blocks of a range.
     pub fn entries(self, blocks: &Range<u32>) -> impl Iterator<Item = (u32, Slot)> + use<'a> {
         let wanted = self.block.max(blocks.start)..(self.block + self.count).min(blocks.end);
@@ -97,6 +154,17 @@ impl<'a> Run<'a> {
     fn slot(&self, at: u32) -> Slot {
         let crc = self.crcs.get(at as usize * 4..).and_then(|c| c.first_chunk()).map_or(0, |c| u32::from_le_bytes(*c));
         Slot::new(self.first.version, self.first.seq(), crc, self.first.place.plus(at))
+    }
+}
+
+/// What entries are sorted by.
+fn order(block: u32, version: Version) -> (Reverse<Version>, u32) {
+    (Reverse(version), block)
+}
+
+fn encode_all(entries: &[(u32, Slot)], mut last: Last, out: &mut Vec<u8>) {
+    for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
+        last = encode(run, last, out);
     }
 }
 
@@ -123,11 +191,13 @@ fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
 }
 
 /// The next run, if there is one and it is whole.
+#[inline]
 fn decode<'a>(rest: &mut &'a [u8], last: &mut Last) -> Option<Run<'a>> {
     let tag = varint(rest)?;
     let count = u32::try_from(tag >> 2).ok()?.checked_add(1)?;
     if tag & OTHER_VERSION != 0 {
-        last.version = last.version.checked_sub(varint(rest)?.try_into().ok()?)?;
+        let lower_by = varint(rest).filter(|difference| *difference > 0)?;
+        last.version = last.version.checked_sub(lower_by.try_into().ok()?)?;
         last.end = 0;
     }
     let skipped = if tag & SKIPS != 0 { rest.split_off_first().copied()? } else { 0 };
@@ -149,6 +219,7 @@ fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
+#[inline]
 fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (mut n, mut shift) = (0, 0);
     loop {
@@ -166,7 +237,6 @@ mod tests {
     use super::super::limits::MAX_SHARD_BLOCKS;
     use super::*;
     use proptest::prelude::*;
-    use std::cmp::Reverse;
     use std::collections::BTreeMap;
 
     fn slots() -> impl Strategy<Value = Slot> {
@@ -184,6 +254,20 @@ mod tests {
         })
     }
 
+    /// Few blocks and seqs, so that runs are often split and merged.
+    fn edits() -> impl Strategy<Value = (u32, Version, Slot)> {
+        let (block, version) = (prop_oneof![0..8u32, 252..256u32], prop_oneof![1..3u32, Just(u32::MAX)]);
+        (block, version.prop_map(Version), 0..6u64).prop_map(|(block, version, kind)| match kind {
+            0 => (block, version, Slot::ABSENT),
+            1 => (block, version, Slot::new(version, Seq(1), 0, Place::ZERO)),
+            _ => (block, version, Slot::new(version, Seq(kind / 5 * 1000), block * 7, Place(block))),
+        })
+    }
+
+    fn listed(entries: &BTreeMap<(Reverse<Version>, u32), Slot>) -> Vec<(u32, Slot)> {
+        entries.iter().map(|((_, block), slot)| (*block, *slot)).collect()
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -197,14 +281,28 @@ mod tests {
                     entries.insert((Reverse(slot.version), block + at), slot.moved_to(slot.place.plus(at)));
                 }
             }
-            let entries: Vec<(u32, Slot)> = entries.into_iter().map(|((_, block), slot)| (block, slot)).collect();
-            let packed = Packed::new(&entries);
-            prop_assert_eq!(packed.entries().collect::<Vec<_>>(), entries);
+            prop_assert_eq!(Packed::new(&listed(&entries)).entries().collect::<Vec<_>>(), listed(&entries));
+        }
+
+        /// A replay recognizes the pages that the log has by their bytes.
+        #[test]
+        fn edits_give_the_bytes_that_packing_gives(edits in prop::collection::vec(edits(), 0..200)) {
+            let (mut packed, mut entries) = (Packed::new(&[]), BTreeMap::new());
+            for (block, version, new) in edits {
+                let key = order(block, version);
+                let old = if new == Slot::ABSENT { entries.remove(&key) } else { entries.insert(key, new) };
+                let old = old.unwrap_or(Slot::ABSENT);
+                packed.set_editable(true);
+                prop_assert_eq!((packed.get(block, version), packed.put(block, version, new)), (old, old));
+                prop_assert_eq!(&packed.bytes, &Packed::new(&listed(&entries)).bytes);
+            }
         }
 
         #[test]
         fn any_bytes_are_taken_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            Packed(bytes.into()).runs().for_each(drop);
+            let mut packed = Packed::from_bytes(&bytes);
+            packed.runs().for_each(drop);
+            packed.put(100, Version::MAX, Slot::new(Version::MAX, Seq(1), 0, Place::ZERO));
         }
     }
 
@@ -218,7 +316,7 @@ mod tests {
         let together = |b: u32| Slot::new(Version(3), Seq((7 << 40) | 9), b, Place(5_000 + b));
         let discarded = |_| Slot::new(Version(3), Seq((7 << 40) | 9), 0, Place::ZERO);
         let size =
-            |slot: &dyn Fn(u32) -> Slot| Packed::new(&(0..256).map(|b| (b, slot(b))).collect::<Vec<_>>()).0.len();
+            |slot: &dyn Fn(u32) -> Slot| Packed::new(&(0..256).map(|b| (b, slot(b))).collect::<Vec<_>>()).bytes.len();
         assert!(size(&random) <= 12 * 256, "{}", size(&random));
         assert!(size(&together) <= 4 * 256 + 20, "{}", size(&together));
         assert!(size(&discarded) <= 20, "{}", size(&discarded));

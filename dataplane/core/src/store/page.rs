@@ -6,6 +6,7 @@ use super::limits::{MAX_IMAGE, PAGE_SLOTS};
 use super::packed::Packed;
 use super::slot::{Ledger, Place, Slot};
 use levee_proto::{Seq, Version, View};
+use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -39,10 +40,7 @@ impl Page {
         match self {
             Page::Empty => Slot::ABSENT,
             Page::Open(page) => page.get(block, version),
-            Page::Packed(page, _) => {
-                let mut runs = page.runs().filter(|run| run.version() == version);
-                runs.find_map(|run| run.entries(&(block..block + 1)).next()).map_or(Slot::ABSENT, |(_, slot)| slot)
-            }
+            Page::Packed(page, _) => page.get(block, version),
             Page::Stored(_) => not_read(),
         }
     }
@@ -54,7 +52,7 @@ impl Page {
             Page::Empty => blocks.for_each(|block| each(block, Slot::ABSENT)),
             Page::Open(page) => blocks.for_each(|block| each(block, page.visible(block, view))),
             Page::Packed(page, _) => {
-                let mut found = vec![Slot::ABSENT; blocks.len()];
+                let mut found = SmallVec::<[_; 32]>::from_elem(Slot::ABSENT, blocks.len());
                 for run in page.runs().filter(|run| view.sees(run.version())) {
                     for (block, slot) in run.entries(&blocks) {
                         match &mut found[(block - blocks.start) as usize] {
@@ -145,7 +143,10 @@ impl Page {
     /// The log has its entries there.
     pub fn set_image(&mut self, new: Image) {
         match self {
-            Page::Packed(_, image) => *image = Some(Box::new(new)),
+            Page::Packed(entries, image) => {
+                entries.set_editable(true);
+                *image = Some(Box::new(new));
+            }
             Page::Stored(image) => **image = new,
             Page::Empty | Page::Open(_) => {}
         }
@@ -162,29 +163,28 @@ impl Page {
         matches!(self, Page::Open(_))
     }
 
-    /// It is being changed.
-    #[inline]
-    pub fn opened(&mut self) -> Option<&mut OpenPage> {
-        match self {
-            Page::Open(page) => {
-                page.used = true;
-                Some(page)
-            }
-            _ => None,
-        }
-    }
-
-    /// Makes it one that can be changed: what the log has will not be what it holds.
-    pub fn open(&mut self, ledger: &mut impl Ledger) {
+    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. What the log has
+    /// of the page is outdated then.
+    pub fn put(&mut self, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) -> Slot {
         if let Some(image) = self.image() {
             image.retire(ledger);
         }
-        match self {
-            Page::Empty => *self = Page::Open(OpenPage::of(std::iter::empty())),
-            Page::Open(_) => {}
-            Page::Packed(page, _) => *self = Page::Open(OpenPage::of(page.entries())),
+        let mut open = match std::mem::take(self) {
+            Page::Empty => OpenPage::of(std::iter::empty()),
+            Page::Open(page) => page,
+            Page::Packed(mut page, _) if page.is_editable() => {
+                let old = page.put(block, version, new);
+                if !page.bytes().is_empty() {
+                    *self = Page::Packed(page, None);
+                }
+                return old;
+            }
+            Page::Packed(page, _) => OpenPage::of(page.entries()),
             Page::Stored(_) => not_read(),
-        }
+        };
+        let old = open.put(block, version, new);
+        *self = Page::Open(open);
+        old
     }
 
     /// Packs it, unless it was written since this was last tried.
@@ -237,6 +237,7 @@ impl OpenPage {
     /// Of entries in which the newest of each block comes before its others.
     fn of(entries: impl Iterator<Item = (u32, Slot)>) -> OpenPage {
         let mut page = OpenPage { heads: Box::new([Slot::ABSENT; PAGE_SLOTS]), older: BTreeMap::new(), used: false };
+        // `for_each` is much faster than a loop over the nested iterators of a packed page.
         entries.for_each(|(block, slot)| match &mut page.heads[block as usize] {
             head if head.place == Place::ABSENT => *head = slot,
             _ => _ = page.older.insert((block, Reverse(slot.version)), slot),
@@ -295,6 +296,7 @@ impl OpenPage {
     /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent.
     #[inline]
     pub fn put(&mut self, block: u32, version: Version, new: Slot) -> Slot {
+        self.used = true;
         let head = self.heads[block as usize];
         if head.place != Place::ABSENT && head.version != version {
             return self.put_beside(block, head, version, new);

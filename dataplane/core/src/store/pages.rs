@@ -18,6 +18,7 @@ use super::record::Record;
 use super::segments::Pin;
 use crate::ports::{Disk, Runtime};
 use crate::sync::{join_all, timeout};
+use levee_buffer::Buffer;
 use levee_proto::ChunkId;
 use levee_proto::wire::Crcs;
 use std::time::Duration;
@@ -187,10 +188,11 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
 
 /// What is written to the log for a page.
 fn item(chunk: ChunkId, first: u32, entries: &Packed) -> Item {
+    // Until the record is applied, a change opens the page. Otherwise only a CRC would tell that the record is outdated.
+    entries.set_editable(false);
     let bytes = entries.bytes();
-    let mut data = Vec::with_capacity(bytes.len().next_multiple_of(BLOCK));
-    data.extend_from_slice(bytes);
-    data.resize(bytes.len().next_multiple_of(BLOCK), 0);
+    let mut data = Buffer::zeroed(bytes.len().next_multiple_of(BLOCK));
+    data[..bytes.len()].copy_from_slice(bytes);
     let (len, crc, crcs) = (bytes.len() as u32, crc32c::crc32c(bytes), Crcs::of(&data));
     Item { data: data.into(), ..Item::of(Record::Page { chunk, first, len, crc, crcs }) }
 }
