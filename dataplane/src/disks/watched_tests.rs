@@ -142,7 +142,7 @@ const CHUNK: ChunkId = ChunkId(4);
 
 async fn open(rt: &TestRuntime, mem: &MemDisk, sb: &Superblock) -> Shard<Watched<MemDisk, TestRuntime>, TestRuntime> {
     let disk = Watched::new(mem.clone(), rt.clone());
-    let (shard, report) = Shard::open(disk, rt.clone(), sb, 0).await.unwrap();
+    let (shard, report) = Shard::open(disk, rt.clone(), sb, 0, u64::MAX).await.unwrap();
     assert!(report.is_clean(), "{report}");
     shard
 }

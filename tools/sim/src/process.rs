@@ -169,11 +169,11 @@ impl Process {
                 }
             };
             for number in 0..superblock.shards {
-                let shard = Shard::open(disk.disk.clone(), self.rt.clone(), &superblock, number);
+                let shard =
+                    Shard::open(disk.disk.clone(), self.rt.clone(), &superblock, number, world.setup().index_memory);
                 match shard.await {
                     Ok((shard, report)) => {
                         world.recovered(self, disk, number, &report);
-                        shard.limit_index(world.setup().index_memory);
                         shards.insert(number, shard);
                     }
                     Err(e) => {

@@ -160,7 +160,7 @@ impl World {
     async fn fill(&self, disk: &MemDisk, superblock: &Superblock) {
         let rt = self.0.rt.process(0);
         for number in 0..superblock.shards {
-            let opened = Shard::open(disk.clone(), rt.clone(), superblock, number).await;
+            let opened = Shard::open(disk.clone(), rt.clone(), superblock, number, u64::MAX).await;
             let (shard, _) = opened.expect("a fresh disk can be opened");
             let chunk = ChunkId(FILLER_CHUNK + u64::from(number));
             let replica =

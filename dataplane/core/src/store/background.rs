@@ -100,10 +100,12 @@ fn decide(s: &mut State, now: Duration) -> Action {
     {
         return Action::Allocate(segment);
     }
-    if s.segments.are_uncounted() {
+    // Counting takes long on a large disk. Meanwhile the log must not grow without bounds, nor the index.
+    let is_due = s.checkpoint_due() && !s.checkpoint.no_room;
+    if s.segments.are_uncounted() && (!is_due || s.is_low()) {
         return Action::Count;
     }
-    if s.checkpoint_due() && !s.checkpoint.no_room {
+    if is_due {
         return Action::Checkpoint;
     }
     if s.index.wants_to_shrink() {

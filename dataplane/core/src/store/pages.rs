@@ -104,15 +104,21 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
     }
 
     /// Counts as live what the entries of some pages refer to that have not been read since the start. Until all are
-    /// counted nobody knows which segments are empty.
+    /// counted nobody knows which segments are empty. Memory is given back in between.
     pub async fn count_pages(&self) -> Result<(), StoreError> {
         let uncounted = self.state.borrow_mut().index.next_uncounted(PAGES_AT_ONCE);
         self.read_pages(&uncounted).await?;
-        let s = &mut *self.state.borrow_mut();
-        uncounted.iter().for_each(|page| s.index.evict(page.chunk));
-        if s.index.uncounted() == 0 {
-            s.segments.all_are_counted();
-            self.work.notify();
+        let wants_to_shrink = {
+            let s = &mut *self.state.borrow_mut();
+            uncounted.iter().for_each(|page| s.index.evict(page.chunk));
+            if s.index.uncounted() == 0 {
+                s.segments.all_are_counted();
+                self.work.notify();
+            }
+            s.index.wants_to_shrink() && !s.is_low()
+        };
+        if wants_to_shrink {
+            self.shrink().await;
         }
         Ok(())
     }

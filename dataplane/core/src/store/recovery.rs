@@ -145,8 +145,8 @@ pub struct Recovered {
     pub root: Root,
 }
 
-/// Recovers the state of a shard. Changes nothing on the disk.
-pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry) -> Result<Recovered, StoreError> {
+/// Recovers the state of a shard, whose entries may take `index_memory` bytes. Changes nothing on the disk.
+pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) -> Result<Recovered, StoreError> {
     let roots = root::read_all(disk, g).await;
     let Some(newest) = roots.first() else {
         return Err(StoreError::Unrecoverable("both roots are damaged".into()));
@@ -156,7 +156,7 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry) -> Result<Recovered, 
     let mut best: Option<Attempt> = None;
     let mut reasons = Vec::new();
     for root in &roots {
-        match attempt(disk, g, root, &found, newest.replay.next_batch).await {
+        match attempt(disk, g, root, &found, newest.replay.next_batch, index_memory).await {
             Ok(a) if a.report.is_complete() => {
                 best = Some(a);
                 break;
@@ -181,10 +181,12 @@ async fn attempt<'a, D: Disk>(
     root: &'a Root,
     found: &[Found],
     at_least_to: u64,
+    index_memory: u64,
 ) -> Result<Attempt<'a>, String> {
     let mut segments = SegmentTable::new(g.segments, g.segment_blocks());
-    let Checkpoint { index, bad_pieces, incomplete, segments: with_live_blocks } =
+    let Checkpoint { mut index, bad_pieces, incomplete, segments: with_live_blocks } =
         load::load(disk, g, root, &mut segments).await?;
+    index.limit_memory(index_memory);
     let report = RecoveryReport { bad_pieces, ..RecoveryReport::default() };
     let (next_batch, next_record) = (root.replay.next_batch, root.replay.next_record);
     let (log_bytes, has_gap, tail) = (0, false, None);
@@ -294,6 +296,11 @@ impl Attempt<'_> {
             if !(crate::mutant!("adoptions forgotten at a restart") && matches!(r, Record::Adopt { .. })) {
                 self.bring_back(disk, g, r).await;
                 self.index.apply(r, number, location, &mut self.segments);
+            }
+            if let Record::Page { chunk, .. } = r
+                && self.index.is_too_large()
+            {
+                self.index.evict(*chunk);
             }
             location += r.data_blocks();
         }

@@ -67,15 +67,17 @@ impl<D: Disk, R: Runtime> Clone for Shard<D, R> {
 }
 
 impl<D: Disk, R: Runtime> Shard<D, R> {
-    /// Recovers the shard and starts its tasks.
+    /// Recovers the shard and starts its tasks. The entries of blocks may take `index_memory` bytes; beyond that, those
+    /// that nobody has touched for long are in the log alone, and read when they are needed.
     pub async fn open(
         disk: D,
         rt: R,
         superblock: &Superblock,
         shard_no: u16,
+        index_memory: u64,
     ) -> Result<(Shard<D, R>, RecoveryReport), StoreError> {
         let geometry = superblock.shard(shard_no).ok_or(StoreError::NoSuchShard(shard_no))?;
-        let recovered = recovery::recover(&disk, &geometry).await?;
+        let recovered = recovery::recover(&disk, &geometry, index_memory).await?;
         rewrite::make_durable(&disk, &geometry, &recovered).await?;
         let (mut state, report) = (recovered.state, recovered.report);
         state.thin = disk.is_thin();
@@ -136,13 +138,6 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// All replicas, by chunk.
     pub fn all_replicas(&self) -> Vec<ReplicaMeta> {
         self.0.state.borrow().index.replicas().map(|r| r.meta()).collect()
-    }
-
-    /// Sets how much memory the entries of blocks may take, bytes. Those that nobody has touched for long are then in
-    /// the log alone, and read when they are needed.
-    pub fn limit_index(&self, bytes: u64) {
-        self.0.state.borrow_mut().index.limit_memory(bytes);
-        self.0.background.notify();
     }
 
     /// Reads the entries of blocks into memory, as far as they are in the log alone. They stay there until the caller

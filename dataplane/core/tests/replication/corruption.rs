@@ -98,7 +98,7 @@ impl Patient {
         let superblock = store::read_superblock(&copy).await.unwrap();
         for shard in 0..superblock.shards {
             let rt = self.world.rt().clone();
-            match Shard::open(copy.clone(), rt, &superblock, shard).await {
+            match Shard::open(copy.clone(), rt, &superblock, shard, u64::MAX).await {
                 Ok((shard, _)) => shard.close().await.unwrap(),
                 Err(_) => return false,
             }

@@ -25,7 +25,7 @@ async fn open_disk<D: Disk + Clone>(rt: &TestRuntime, disk: &D) -> DiskShards<D,
     let superblock = store::read_superblock(disk).await.unwrap();
     let mut mine = BTreeMap::new();
     for n in 0..superblock.shards {
-        let (shard, report) = Shard::open(disk.clone(), rt.clone(), &superblock, n).await.unwrap();
+        let (shard, report) = Shard::open(disk.clone(), rt.clone(), &superblock, n, u64::MAX).await.unwrap();
         assert!(report.is_clean());
         mine.insert(n, shard);
     }

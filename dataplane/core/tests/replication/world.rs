@@ -241,13 +241,11 @@ impl World {
         let superblock = store::read_superblock(&disk).await.unwrap();
         let (mut services, mut all, mut clean) = (vec![], vec![], true);
         for core in 0..CORES {
-            let opened = Shard::open(disk.clone(), self.0.rt.clone(), &superblock, core).await;
+            // One member leaves all that it knows of blocks to its log.
+            let index_memory = if node.0 % 3 == 2 { 0 } else { u64::MAX };
+            let opened = Shard::open(disk.clone(), self.0.rt.clone(), &superblock, core, index_memory).await;
             let (shard, report) = opened.unwrap();
             clean &= report.is_clean();
-            if node.0 % 3 == 2 {
-                // One member leaves all that it knows of blocks to its log.
-                shard.limit_index(0);
-            }
             all.push(shard.clone());
             let shards = DiskShards { total: CORES, mine: BTreeMap::from([(core, shard)]) };
             services.push(ReplicaService::new(self.0.rt.clone(), BTreeMap::from([(DiskId(node.0), shards)])));

@@ -35,10 +35,10 @@ pub async fn recover(
     index_memory: u64,
 ) -> Result<(DaemonShard, DaemonDisk, RecoveryReport), Error> {
     let disk = Watched::new(open(path, superblock).await?, GlommioRuntime);
-    let opened = Shard::open(disk.clone(), GlommioRuntime, superblock, number).await;
-    let (shard, report) = opened.map_err(|e| Error::new(ErrorKind::Disk, e.to_string()))?;
     let of_disk = u128::from(superblock.size) * u128::from(index_memory) / u128::from(TIB);
-    shard.limit_index(LEAST_INDEX.max(of_disk as u64) / u64::from(superblock.shards));
+    let of_shard = LEAST_INDEX.max(of_disk as u64) / u64::from(superblock.shards);
+    let opened = Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard).await;
+    let (shard, report) = opened.map_err(|e| Error::new(ErrorKind::Disk, e.to_string()))?;
     Ok((shard, disk, report))
 }
 

@@ -163,7 +163,7 @@ fn a_gap_is_not_forgotten_when_the_checkpoint_is_interrupted() {
         spoil(&w, 2);
         w.disk.power_off_after(power);
         let disk = w.disk.clone();
-        let open = Shard::open(w.disk.clone(), w.rt.clone(), &w.sb, 0);
+        let open = Shard::open(w.disk.clone(), w.rt.clone(), &w.sb, 0, u64::MAX);
         w.rt.run_until(open, || disk.is_off());
         w.crash(CrashStyle::Random);
         let (shard, report) = w.try_open().expect("opens");

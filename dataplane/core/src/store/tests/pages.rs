@@ -62,6 +62,16 @@ fn memory_stays_bounded_under_a_flood_of_scattered_writes() {
     assert!(most < Some(80 << 10), "{most:?}");
 }
 
+#[test]
+fn a_replay_keeps_no_more_in_memory_than_the_shard_did() {
+    let (w, _shard, model) = written();
+    w.crash(CrashStyle::KeepAll);
+    let geometry = w.sb.shard(0).expect("it has one");
+    let replayed = w.rt.block_on(crate::store::recovery::recover(&w.disk, &geometry, 0)).expect("recovers");
+    assert!(replayed.report.records > 0 && replayed.state.index.stored_pages() >= 12);
+    w.assert_state(&w.open(), &model);
+}
+
 /// What could not be read is not taken for what was never there.
 #[test]
 fn a_page_that_is_lost_flags_its_replica() {

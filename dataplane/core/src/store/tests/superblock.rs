@@ -19,11 +19,11 @@ fn a_disk_is_formatted_claimed_and_recognised() {
     let other = rt.block_on(claim(&disk, &claimed, [8; 16], DiskId(4), NodeId(2)));
     assert_eq!(other, Err(FormatError::OtherCluster));
     for shard in 0..3 {
-        let opened = Shard::open(disk.clone(), rt.clone(), &claimed, shard);
+        let opened = Shard::open(disk.clone(), rt.clone(), &claimed, shard, u64::MAX);
         let (_, report) = rt.block_on(opened).expect("opens");
         assert_eq!(report, RecoveryReport::default());
     }
-    let none = rt.block_on(Shard::open(disk.clone(), rt.clone(), &claimed, 3));
+    let none = rt.block_on(Shard::open(disk.clone(), rt.clone(), &claimed, 3, u64::MAX));
     assert_eq!(none.err(), Some(StoreError::NoSuchShard(3)));
     rt.abort_all();
 }

@@ -276,9 +276,7 @@ impl World {
     }
 
     pub fn try_open(&self) -> Result<(TestShard, RecoveryReport), StoreError> {
-        let (shard, report) = self.rt.block_on(Shard::open(self.disk.clone(), self.rt.clone(), &self.sb, 0))?;
-        shard.limit_index(self.index);
-        Ok((shard, report))
+        self.rt.block_on(Shard::open(self.disk.clone(), self.rt.clone(), &self.sb, 0, self.index))
     }
 
     /// Opens a shard that must be undamaged.

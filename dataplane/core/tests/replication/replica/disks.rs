@@ -184,7 +184,7 @@ fn a_disk_that_may_have_forgotten_replicas_says_so() {
         let superblock = store::read_superblock(&again).await.unwrap();
         let mut mine = BTreeMap::new();
         for n in 0..2 {
-            let (shard, report) = Shard::open(again.clone(), rt.clone(), &superblock, n).await.unwrap();
+            let (shard, report) = Shard::open(again.clone(), rt.clone(), &superblock, n, u64::MAX).await.unwrap();
             assert_eq!(report.log_gap, n == 1, "{report}");
             mine.insert(n, shard);
         }
