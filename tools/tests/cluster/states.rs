@@ -55,13 +55,13 @@ fn a_guest_that_waits_is_seen_by_everybody() {
     assert!(
         text.contains("levee_condition{kind=\"volume\",subject=\"vol\",condition=\"stalled\",severity=\"error\"} 1")
     );
+    // Conditions become events only now and then, so one that ends too soon is none.
+    cluster.until("it is an event", |c| events(c).contains("is stalled: ").then_some(()));
     cluster.up();
     guest.finish();
     is_well(&cluster);
     cluster
         .until("its end is an event", |c| events(c).contains("its guest's requests are answered again").then_some(()));
-    let told = events(&cluster);
-    assert!(told.contains("is stalled: "), "{told}");
     guest.close();
 }
 
