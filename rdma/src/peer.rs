@@ -11,15 +11,15 @@ use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
 use crate::later::{Job, Later};
-use crate::limits::{MAX_FRAME, MAX_HELLO_FRAME};
+use crate::limits::{MAX_FRAME, MAX_HELLO_FRAME, MOST_PATIENCE, RDMA_TIMEOUT};
 use crate::link::{Link, receive, receive_one, transmit};
 use crate::pending::{Done, Pending, Table};
 use crate::recv::RecvBuffer;
 use crate::responder::dropped;
 use crate::rights::Presented;
 use crate::stream::Stream;
-use crate::tcp::resolve;
 use crate::upgrade::{self, Upgrade};
+use crate::{tcp, verbs};
 use futures_lite::future;
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
@@ -155,7 +155,7 @@ impl Peer {
 
     pub async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let address = self.address.borrow().clone();
-        resolve(address).await
+        tcp::resolve(address).await
     }
 
     /// Starts the task that keeps the link connected, if it does not run yet.
@@ -347,8 +347,9 @@ async fn drive(peer: Rc<Peer>) {
     // This is first polled inside a call, in which nothing may fail yet.
     levee_reactor::turn().await;
     let mut backoff = Backoff::new(peer.config.caller.node, peer.config.to, peer.config.core);
+    let mut patience = 1;
     while !peer.is_closed() {
-        match connect(&peer).await {
+        match connect(&peer, &mut patience).await {
             Ok(connected) => {
                 tracing::debug!("link to {} is up", peer.name());
                 backoff.reset();
@@ -417,22 +418,39 @@ struct Connected {
     buf: RecvBuffer,
 }
 
-/// Connects and says hello, within the time allowed.
-async fn connect(peer: &Peer) -> Result<Connected, Reason> {
-    let allowed = peer.config.limits.connect_timeout;
+/// Connects and says hello. `patience` multiplies the time allowed, and grows while greetings fail: an attempt that is
+/// given up has cost both ends a handshake, so on overloaded hosts a fixed limit would keep all of them from succeeding.
+async fn connect(peer: &Peer, patience: &mut u32) -> Result<Connected, Reason> {
+    let factor = std::mem::replace(patience, 1);
+    let stream = reach(peer, RDMA_TIMEOUT * factor).await?;
+    let greeted = within(peer.config.limits.connect_timeout * factor, greet(peer, stream)).await;
+    greeted.inspect_err(|_| *patience = (2 * factor).min(MOST_PATIENCE))
+}
+
+/// Connects over RDMA if that may be tried and works within `rdma_timeout`, and else over TCP.
+async fn reach(peer: &Peer, rdma_timeout: Duration) -> Result<Stream, Reason> {
+    if let Some(stream) = peer.upgrade.take() {
+        return Ok(Stream::Rdma(stream));
+    }
+    let (allowed, io) = (peer.config.limits.connect_timeout, |e: io::Error| Reason::from(e.to_string()));
+    let addresses = within(allowed, async { peer.addresses().await.map_err(io) }).await?;
+    if peer.upgrade.is_trusted()
+        && let Some(stream) = verbs::Stream::connect(&addresses, rdma_timeout).await
+    {
+        return Ok(Stream::Rdma(stream));
+    }
+    within(allowed, async { tcp::Stream::connect(&addresses).await.map(Stream::Tcp).map_err(io) }).await
+}
+
+async fn within<T>(allowed: Duration, step: impl Future<Output = Result<T, Reason>>) -> Result<T, Reason> {
     let late = async {
         sleep(allowed).await;
         Err(format!("no answer within {} ms", allowed.as_millis()).into())
     };
-    future::or(greet(peer), late).await
+    future::or(step, late).await
 }
 
-async fn greet(peer: &Peer) -> Result<Connected, Reason> {
-    let io = |e: io::Error| Reason::from(e.to_string());
-    let stream = match peer.upgrade.take() {
-        Some(stream) => Stream::Rdma(stream),
-        None => Stream::connect(&peer.addresses().await.map_err(io)?, peer.upgrade.is_trusted()).await.map_err(io)?,
-    };
+async fn greet(peer: &Peer, stream: Stream) -> Result<Connected, Reason> {
     let ClientConfig { cluster, caller, to, core, .. } = peer.config;
     let hello = Request::Hello(Hello { cluster, caller, to, core });
     let label = Label::request(hello.kind(), HELLO_ID);

@@ -4,11 +4,6 @@ use crate::frame::Batch;
 use crate::recv::RecvBuffer;
 use crate::{tcp, verbs};
 use std::io;
-use std::net::SocketAddr;
-use std::time::Duration;
-
-/// A peer without a device does not answer at all.
-const RDMA_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Shared by the task that reads and the task that writes.
 pub(crate) enum Stream {
@@ -17,15 +12,6 @@ pub(crate) enum Stream {
 }
 
 impl Stream {
-    /// Connects to the first of `addresses` that answers, over RDMA if that may be tried.
-    pub async fn connect(addresses: &[SocketAddr], try_rdma: bool) -> io::Result<Stream> {
-        let by_rdma = if try_rdma { verbs::Stream::connect(addresses, RDMA_TIMEOUT).await } else { None };
-        match by_rdma {
-            Some(stream) => Ok(Stream::Rdma(stream)),
-            None => tcp::Stream::connect(addresses).await.map(Stream::Tcp),
-        }
-    }
-
     /// Reads what is there into `room`; 0 at the end of the stream.
     pub async fn read(&self, room: &mut [u8]) -> io::Result<usize> {
         match self {

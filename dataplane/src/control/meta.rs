@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 use uuid::Uuid;
 
-/// Longest wait for a TCP connection.
+/// Longest wait for a connection, its TLS handshake included.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// An answer has to come within this, beside what the call itself waits for.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -108,6 +108,10 @@ impl MetaClient {
         loop {
             sleep(PROBE_TIME).await;
             let urls = self.members.in_order();
+            // There is no other to turn to, and probes would only add handshakes to the load of a slow one.
+            if urls.len() == 1 {
+                continue;
+            }
             let answers = join_all(urls.iter().map(|url| timeout(PROBE_TIME, self.cluster_at(url)))).await;
             if answers.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
                 let silent = urls.into_iter().zip(answers).filter(|(_, answer)| answer.is_err());

@@ -164,20 +164,21 @@ fn the_grant_is_kept_and_what_exceeds_the_queue_is_overload() {
     });
 }
 
-/// A peer that accepts one connection after the other, perhaps says hello, and then only listens.
-fn silent_peer(hello: bool) -> std::net::SocketAddr {
+/// A peer that accepts one connection after the other, perhaps says hello after some time, and then only listens.
+fn slow_peer(hello_after: Option<Duration>) -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = listener.local_addr().expect("its address");
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
-            if hello {
+            if let Some(delay) = hello_after {
                 let reply = Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1) };
                 let mut meta = vec![];
                 reply.encode(&mut meta);
                 let header = FrameHeader::new(1 | REPLY_BIT, 0, Status::Ok, &meta, 0);
                 let mut request = [0; HEADER_LEN];
                 let _ = stream.read_exact(&mut request);
+                std::thread::sleep(delay);
                 let _ = stream.write_all(&[header.as_bytes(), &meta].concat());
             }
             // Until the other side gives up.
@@ -190,7 +191,7 @@ fn silent_peer(hello: bool) -> std::net::SocketAddr {
 #[test]
 fn a_silent_peer_is_given_up() {
     run(|| async {
-        let mut config = config(silent_peer(true));
+        let mut config = config(slow_peer(Some(Duration::ZERO)));
         config.limits.tick = Duration::from_millis(20);
         config.limits.down_ticks = 10;
         let client = Client::remote(config);
@@ -208,11 +209,24 @@ fn a_silent_peer_is_given_up() {
 fn a_peer_that_never_says_hello_is_given_up() {
     run(|| async {
         let limits = ClientLimits { connect_timeout: Duration::from_millis(200), ..patient() };
-        let client = Client::remote(ClientConfig { limits, ..config(silent_peer(false)) });
+        let client = Client::remote(ClientConfig { limits, ..config(slow_peer(None)) });
         match client.request(numbered(1), Bytes::new()).await {
             Err(LinkError::Down(reason)) => assert!(reason.contains("no answer within"), "{reason}"),
             other => panic!("{other:?} from a silent peer"),
         }
+    });
+}
+
+/// On an overloaded host, attempts that are given up would keep each other from ever succeeding.
+#[test]
+fn a_peer_that_is_slow_to_say_hello_gets_more_time() {
+    run(|| async {
+        let connect_timeout = Duration::from_millis(200);
+        let address = slow_peer(Some(connect_timeout * 3 / 2));
+        let client =
+            Client::remote(ClientConfig { limits: ClientLimits { connect_timeout, ..patient() }, ..config(address) });
+        client.connect();
+        until(|| client.is_up()).await;
     });
 }
 
@@ -259,7 +273,7 @@ fn an_executor_may_end_with_requests_outstanding() {
 fn a_dropped_client_fails_what_waits_for_a_connection() {
     run(|| async {
         let limits = ClientLimits { connect_timeout: Duration::from_millis(200), ..patient() };
-        let client = Client::remote(ClientConfig { limits, ..config(silent_peer(false)) });
+        let client = Client::remote(ClientConfig { limits, ..config(slow_peer(None)) });
         let answers = Answers::default();
         answers.call(&client, 1);
         drop(client);
