@@ -52,6 +52,20 @@ pub fn wait_until_whole(
     }
 }
 
+/// Compares the copies of a volume; an error if they differ. An overloaded cluster that asks to try again is asked
+/// again, for up to `limit`.
+pub fn verify(cluster: &Cluster, volume: &str, limit: Duration) -> Result<()> {
+    let begun = Instant::now();
+    loop {
+        match cluster.verify(volume) {
+            Err(e) if e.to_string().contains("again in a moment") && begun.elapsed() < limit => {
+                std::thread::sleep(LOOK_PAUSE);
+            }
+            done => return done.map(drop),
+        }
+    }
+}
+
 /// The first thing that is missing.
 fn missing(cluster: &Cluster, volumes: &[String]) -> Option<String> {
     let status = match cluster.status() {

@@ -308,12 +308,10 @@ impl Run<'_> {
         let restarted = mender.map(|mender| mender.restarted).unwrap_or_default();
         for name in loads.names() {
             // What rotted is found by the first comparison, and replaced.
-            let first = self.cluster.verify(&name);
-            if doubts.rot && first.is_err() {
-                self.cluster.verify(&name)?
-            } else {
-                first?
-            };
+            if doubts.rot && health::verify(self.cluster, &name, WHOLE_LIMIT).is_ok() {
+                continue;
+            }
+            health::verify(self.cluster, &name, WHOLE_LIMIT)?;
         }
         loads.read_back()?;
         *doubts = Doubts::default();
