@@ -1,6 +1,7 @@
 """Every operation through Cinder's API, checked by the data on the devices, while daemons are killed."""
 
 import concurrent.futures
+import faulthandler
 import os
 import subprocess
 import threading
@@ -15,6 +16,7 @@ from rig import api, volumes
 
 GIB = 1 << 30
 FAR = 900 << 20
+STALL_SECONDS = 600
 
 
 def setUpModule():
@@ -29,6 +31,11 @@ def new(size=1, **fields):
 
 
 class Walk(unittest.TestCase):
+    def setUp(self):
+        """A request to a stalled device never returns, so nothing else would tell where the test waits."""
+        faulthandler.dump_traceback_later(STALL_SECONDS)
+        self.addCleanup(faulthandler.cancel_dump_traceback_later)
+
     def tearDown(self):
         """Deleting all that Cinder knows must leave nothing in the cluster."""
         for kind in ("group_snapshot", "snapshot", "backup"):
