@@ -8,8 +8,6 @@ const REQUESTS: u64 = 8000;
 /// What three daemons may allocate in a second for timers, reports and going to sleep, which they do more often on a
 /// crowded machine.
 const EACH_SECOND: f64 = 8000.0;
-/// For each write. Many writes in flight to one chunk fill nodes of B-trees, which come and go.
-const EACH_WRITE: f64 = 0.7;
 
 fn allocations(cluster: &Cluster) -> f64 {
     let of = |node| cluster.metric_values(node)["levee_memory_allocations_total{}"];
@@ -22,7 +20,7 @@ fn small_requests_have_no_allocation_of_their_own() {
     cluster.create("v", &["--size", "64M"]);
     let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
     let read = |guest: &mut Guest, offset| drop(guest.read(offset, BLOCK));
-    for (request, each) in [Guest::begin_block, read].into_iter().zip([EACH_WRITE, 0.0]) {
+    for request in [Guest::begin_block, read] {
         // The first round fills the pools.
         cluster.until("a round without allocations for its requests", |cluster| {
             let (begun, before) = (Instant::now(), allocations(cluster));
@@ -30,7 +28,7 @@ fn small_requests_have_no_allocation_of_their_own() {
             guest.finish();
             let (made, seconds) = (allocations(cluster) - before, begun.elapsed().as_secs_f64());
             println!("{made} allocations for {REQUESTS} requests in {seconds:.2} s");
-            (made < EACH_SECOND * seconds + REQUESTS as f64 * each).then_some(())
+            (made < EACH_SECOND * seconds).then_some(())
         });
     }
     guest.close();
