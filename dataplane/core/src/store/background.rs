@@ -46,7 +46,10 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
         let result = match action {
             Action::Allocate(segment) => inner.allocate(segment).await,
             Action::Checkpoint => run_checkpoint(&inner).await,
-            Action::Count => inner.count_pages().await.map_err(|e| std::io::Error::other(e.to_string())),
+            Action::Count => {
+                inner.shrink_meanwhile().await;
+                inner.count_pages().await.map_err(|e| std::io::Error::other(e.to_string()))
+            }
             Action::Shrink => {
                 inner.shrink().await;
                 Ok(())

@@ -139,7 +139,13 @@ impl Chains {
     pub fn put(&mut self, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) {
         let (page, at) = locate(block);
         let old = match self.pages.get_mut(page) {
-            Some(Page::Open(page)) => page.put(at, version, new),
+            Some(Page::Open(page)) => {
+                let (before, old) = (page.memory() as u64, page.put(at, version, new));
+                for count in [&mut self.counts.memory, &mut self.counts.open_memory] {
+                    *count = *count + page.memory() as u64 - before;
+                }
+                old
+            }
             _ => self.change(page, |page| page.put(at, version, new, ledger)),
         };
         self.account(block, old, new, ledger);
@@ -354,6 +360,7 @@ fn counts(page: &Page) -> Counts {
     let uncounted = page.image().filter(|image| !image.counted).map_or(0, |image| image.summary.data_entries);
     Counts {
         open_pages: u64::from(page.is_open()),
+        open_memory: if page.is_open() { page.memory() as u64 } else { 0 },
         memory: page.memory() as u64,
         uncounted: u64::from(uncounted),
         stored_pages: u64::from(matches!(page, Page::Stored(_))),

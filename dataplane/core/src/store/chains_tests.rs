@@ -158,6 +158,16 @@ fn what_is_not_written_any_more_is_packed() {
 }
 
 #[test]
+fn the_older_entries_of_an_open_page_count_as_memory() {
+    let mut c = Chains::default();
+    (1..=100).for_each(|version| c.put(9, Version(version), slot(version), &mut Unheard));
+    assert!(c.counts().open_memory as usize > (PAGE_SLOTS + 99) * size_of::<Slot>());
+    assert_eq!(c.counts().memory, c.counts().open_memory);
+    c.pack();
+    assert!(c.counts().open_memory == 0 && c.counts().memory < 2048);
+}
+
+#[test]
 fn a_packed_page_is_opened_by_many_changes_or_by_one_while_it_is_written_to_the_log() {
     let mut c = Chains::default();
     let open_after_write = |c: &mut Chains| {

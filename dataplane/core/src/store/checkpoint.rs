@@ -100,6 +100,7 @@ async fn write_pieces<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &mut Writer) 
             Some(cursor) => next = cursor,
             None => return Ok(Outcome::Done),
         }
+        inner.shrink_meanwhile().await;
     }
 }
 

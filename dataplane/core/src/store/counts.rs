@@ -11,6 +11,8 @@ pub struct Counts {
     pub data_entries: u64,
     /// Pages that are open.
     pub open_pages: u64,
+    /// Bytes that these take, which are a part of `memory`.
+    pub open_memory: u64,
     /// Pages whose entries are in the log alone.
     pub stored_pages: u64,
     /// Blocks of the log that have entries of pages.
@@ -26,6 +28,7 @@ impl AddAssign for Counts {
         self.entries += other.entries;
         self.data_entries += other.data_entries;
         self.open_pages += other.open_pages;
+        self.open_memory += other.open_memory;
         self.stored_pages += other.stored_pages;
         self.image_blocks += other.image_blocks;
         self.memory += other.memory;
@@ -38,6 +41,7 @@ impl SubAssign for Counts {
         self.entries -= other.entries;
         self.data_entries -= other.data_entries;
         self.open_pages -= other.open_pages;
+        self.open_memory -= other.open_memory;
         self.stored_pages -= other.stored_pages;
         self.image_blocks -= other.image_blocks;
         self.memory -= other.memory;

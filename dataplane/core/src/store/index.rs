@@ -16,7 +16,7 @@ use super::packed::Packed;
 use super::page::span;
 use super::record::{NewReplica, Record, Seal};
 use super::replica::*;
-use super::slot::{Ledger, Place, Slot};
+use super::slot::{Ledger, Place};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Fence, Version, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -237,11 +237,11 @@ impl Index {
         }
     }
 
-    /// Packs pages that have not been written lately, while more than [`OPEN_PAGES`] are open, or while these take more
-    /// than half the memory.
+    /// Packs pages that have not been written lately, while open ones take more than [`OPEN_MEMORY`], or more than half
+    /// the memory.
     fn settle(&mut self) {
-        let affordable = self.memory.limit / 2 / size_of::<[Slot; PAGE_SLOTS]>() as u64;
-        while self.counts.open_pages > OPEN_PAGES.min(affordable).max(LEAST_OPEN_PAGES) {
+        let affordable = OPEN_MEMORY.min(self.memory.limit / 2);
+        while self.counts.open_memory > affordable && self.counts.open_pages > LEAST_OPEN_PAGES {
             let behind = self.with_open_pages.range((Bound::Excluded(self.last_settled), Bound::Unbounded)).next();
             let Some(next) = behind.or(self.with_open_pages.first()) else { return };
             self.last_settled = *next;

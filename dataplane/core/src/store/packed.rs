@@ -191,7 +191,6 @@ fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
 }
 
 /// The next run, if there is one and it is whole.
-#[inline]
 fn decode<'a>(rest: &mut &'a [u8], last: &mut Last) -> Option<Run<'a>> {
     let tag = varint(rest)?;
     let count = u32::try_from(tag >> 2).ok()?.checked_add(1)?;
@@ -219,7 +218,6 @@ fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
-#[inline]
 fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (mut n, mut shift) = (0, 0);
     loop {

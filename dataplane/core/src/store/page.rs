@@ -119,7 +119,7 @@ impl Page {
     pub fn memory(&self) -> usize {
         match self {
             Page::Empty | Page::Stored(_) => 0,
-            Page::Open(_) => size_of::<[Slot; PAGE_SLOTS]>(),
+            Page::Open(page) => page.memory(),
             Page::Packed(page, _) => allocated(page.bytes().len()),
         }
     }
@@ -243,6 +243,12 @@ impl OpenPage {
             _ => _ = page.older.insert((block, Reverse(slot.version)), slot),
         });
         page
+    }
+
+    /// Bytes that its entries take. The nodes of a tree that is filled in order are about half full.
+    #[inline]
+    pub fn memory(&self) -> usize {
+        size_of::<[Slot; PAGE_SLOTS]>() + self.older.len() * 2 * size_of::<(u32, Version, Slot)>()
     }
 
     #[inline]

@@ -104,23 +104,24 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
     }
 
     /// Counts as live what the entries of some pages refer to that have not been read since the start. Until all are
-    /// counted nobody knows which segments are empty. Memory is given back in between.
+    /// counted nobody knows which segments are empty.
     pub async fn count_pages(&self) -> Result<(), StoreError> {
         let uncounted = self.state.borrow_mut().index.next_uncounted(PAGES_AT_ONCE);
         self.read_pages(&uncounted).await?;
-        let wants_to_shrink = {
-            let s = &mut *self.state.borrow_mut();
-            uncounted.iter().for_each(|page| s.index.evict(page.chunk));
-            if s.index.uncounted() == 0 {
-                s.segments.all_are_counted();
-                self.work.notify();
-            }
-            s.index.wants_to_shrink() && !s.is_low()
-        };
-        if wants_to_shrink {
-            self.shrink().await;
+        let s = &mut *self.state.borrow_mut();
+        uncounted.iter().for_each(|page| s.index.evict(page.chunk));
+        if s.index.uncounted() == 0 {
+            s.segments.all_are_counted();
+            self.work.notify();
         }
         Ok(())
+    }
+
+    /// Shrinks between two steps of long background work, unless space is waiting for that work.
+    pub async fn shrink_meanwhile(&self) {
+        if self.state.borrow().index.wants_to_shrink() && !self.state.borrow().is_low() {
+            self.shrink().await;
+        }
     }
 
     /// Gives memory back: leaves entries to the log that it has, or else writes some there.
