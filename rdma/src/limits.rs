@@ -51,7 +51,7 @@ pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(10);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long a connection over RDMA is waited for at first. A peer without a device does not answer at all.
 pub(crate) const RDMA_TIMEOUT: Duration = Duration::from_millis(300);
-/// Largest factor by which an attempt to connect may take longer after greetings have failed.
+/// Largest factor by which an attempt to connect may take longer after greetings have timed out.
 pub(crate) const MOST_PATIENCE: u32 = 4;
 /// Addresses of one host name that are tried.
 pub(crate) const MAX_ADDRESSES: usize = 4;
@@ -77,7 +77,7 @@ pub struct ClientLimits {
     pub queue_bytes: usize,
     /// Requests in flight, if the server grants more.
     pub max_in_flight: u32,
-    /// Each step of connecting: resolving the name, TCP, and the greeting, which gets longer once it has failed.
+    /// Each step of connecting: resolving the name, TCP, and the greeting, which gets longer once it has timed out.
     pub connect_timeout: Duration,
     /// How often a link is looked at.
     pub tick: Duration,

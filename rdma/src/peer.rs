@@ -31,7 +31,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Id of the link's own pings; no request has it.
 const PING_ID: u64 = u64::MAX;
@@ -418,13 +418,14 @@ struct Connected {
     buf: RecvBuffer,
 }
 
-/// Connects and says hello. `patience` multiplies the time allowed, and grows while greetings fail: an attempt that is
-/// given up has cost both ends a handshake, so on overloaded hosts a fixed limit would keep all of them from succeeding.
+/// Connects and says hello. `patience` multiplies the time allowed, and grows while greetings time out. Each of those
+/// has cost both ends a handshake, so on overloaded hosts a fixed limit would keep all attempts from succeeding.
 async fn connect(peer: &Peer, patience: &mut u32) -> Result<Connected, Reason> {
     let factor = std::mem::replace(patience, 1);
     let stream = reach(peer, RDMA_TIMEOUT * factor).await?;
-    let greeted = within(peer.config.limits.connect_timeout * factor, greet(peer, stream)).await;
-    greeted.inspect_err(|_| *patience = (2 * factor).min(MOST_PATIENCE))
+    let (begun, allowed) = (Instant::now(), peer.config.limits.connect_timeout);
+    let greeted = within(allowed * factor, greet(peer, stream)).await;
+    greeted.inspect_err(|_| *patience = if begun.elapsed() < allowed { factor } else { MOST_PATIENCE.min(2 * factor) })
 }
 
 /// Connects over RDMA if that may be tried and works within `rdma_timeout`, and else over TCP.
