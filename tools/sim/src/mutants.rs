@@ -21,6 +21,7 @@ pub const MUTANTS: &[&str] = &[
     "a lost copy misses nothing",
     "a newcomer counts as filled",
     "a removed copy is still read",
+    "a replay forgets its lost pages",
     "a snapshot is written to",
     "a torn tail is taken for whole",
     "acknowledged by one copy too few",
@@ -94,6 +95,10 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
+    (
+        "a replay forgets its lost pages",
+        "store::tests::pages::a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows",
+    ),
     ("a snapshot is written to", "readers::a_snapshot_is_read_while_its_volume_is_written"),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),
     ("an ancestor's answer is not checked", "shared::an_answer_that_is_not_what_its_checksum_says_is_not_remembered"),

@@ -105,7 +105,7 @@ fn decide(s: &mut State, now: Duration) -> Action {
     }
     // Counting takes long on a large disk. Meanwhile the log must not grow without bounds, nor the index.
     let is_due = s.checkpoint_due() && !s.checkpoint.no_room;
-    if s.segments.are_uncounted() && (!is_due || s.is_low()) {
+    if s.segments.are_uncounted() && (!is_due || s.is_low() || now < s.checkpoint.yields_until) {
         return Action::Count;
     }
     if is_due {
@@ -143,6 +143,7 @@ fn make_space(s: &State) -> Action {
 }
 
 async fn run_checkpoint<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> std::io::Result<()> {
+    let begun = inner.rt.now();
     inner.store_pages().await;
     let asked = inner.state.borrow().checkpoint.requested;
     let outcome = checkpoint::write(inner).await?;
@@ -150,6 +151,7 @@ async fn run_checkpoint<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> std::io::Re
         let s = &mut *inner.state.borrow_mut();
         s.checkpoint.served = asked;
         s.checkpoint.no_room = outcome == Outcome::NoRoom;
+        s.checkpoint.yields_until = inner.rt.now() * 2 - begun;
     }
     inner.work.notify();
     inner.checkpoints.notify();

@@ -94,10 +94,7 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
             given_up |= s.index.bring_back(page, entries, &mut s.segments);
         }
         if given_up {
-            s.segments.count_anew();
-            s.index.declare_anew(&mut s.segments);
-            // That entries are missing must not depend on finding it again.
-            s.checkpoint.requested += 1;
+            s.recover_from_lost_page();
             self.background.notify();
         }
         Ok(())

@@ -41,6 +41,8 @@ pub struct CheckpointState {
     pub served: u64,
     /// There was no room for the last attempt.
     pub no_room: bool,
+    /// Until then, counting what is live goes before a checkpoint that is due. So it gets at least half the time.
+    pub yields_until: Duration,
 }
 
 impl OpenSegment {
@@ -180,6 +182,14 @@ impl State {
     pub fn is_low(&self) -> bool {
         let margin = LOW_FREE_SEGMENTS.max(self.segments.count() / LOW_FREE_FRACTION);
         self.segments.free() < self.reserve() + margin
+    }
+
+    /// The entries of a page were given up, and nobody knows what they referred to.
+    pub fn recover_from_lost_page(&mut self) {
+        self.segments.count_anew();
+        self.index.declare_anew(&mut self.segments);
+        // That entries are missing must not depend on finding it again.
+        self.checkpoint.requested += 1;
     }
 
     /// Somebody waits for space.

@@ -101,6 +101,21 @@ fn a_page_that_is_lost_flags_its_replica() {
     }
 }
 
+/// The log says that the replica was repaired, but that was before the page was lost.
+#[test]
+fn a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows() {
+    let (w, shard, _) = written();
+    w.rt.block_on(shard.checkpoint()).expect("works");
+    let page = *shard.inner().state.borrow().index.stored(CHUNK, 0..BLOCKS_PER_CHUNK).first().expect("there are some");
+    w.run(&shard, write(2000, page.first, 1)).expect("works");
+    w.rt.block_on(shard.clear_damaged(CHUNK)).expect("works");
+    let lost = shard.inner().geometry.block_pos(page.image.at);
+    w.crash(CrashStyle::KeepAll);
+    w.disk.flip_bit(lost + 9, 1);
+    let (_shard, report) = w.try_open().expect("opens");
+    assert_eq!(report.damaged, [CHUNK]);
+}
+
 /// Segments are reused all the time, and a start at any moment finds all that the last checkpoint says is there.
 #[test]
 fn a_restart_finds_the_entries_that_its_checkpoint_names() {
