@@ -74,8 +74,8 @@ pub const LEAST_EXCESS: u64 = 32 << 10;
 /// Replicas whose pages are looked at before others have their turn.
 pub const EVICT_AT_ONCE: usize = 256;
 /// Memory for the pages written last, which are kept so that they can be changed at once: 5 KiB each, and more with
-/// snapshots. None in simulations, where little is written, so that packing and opening are part of them.
-pub const OPEN_MEMORY: u64 = if cfg!(any(test, feature = "mutants")) { 0 } else { 20 << 20 };
+/// snapshots. Little in simulations, where little is written, so that packing and opening are part of them.
+pub const OPEN_MEMORY: u64 = if cfg!(any(test, feature = "mutants")) { 16 << 10 } else { 20 << 20 };
 /// So many such pages are kept even where there is no memory for them.
 pub const LEAST_OPEN_PAGES: u64 = 4;
 /// Changes of a packed page before it is opened. Together they cost about as much as opening and packing it, which

@@ -163,8 +163,8 @@ impl Page {
         matches!(self, Page::Open(_))
     }
 
-    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. What the log has
-    /// of the page is outdated then.
+    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. What the log
+    /// has of the page is outdated then.
     pub fn put(&mut self, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) -> Slot {
         if let Some(image) = self.image() {
             image.retire(ledger);

@@ -192,7 +192,8 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
 
 /// What is written to the log for a page.
 fn item(chunk: ChunkId, first: u32, entries: &Packed) -> Item {
-    // Until the record is applied, a change opens the page. Otherwise only a CRC would tell that the record is outdated.
+    // Until the record is applied, a change opens the page. Otherwise only a CRC would tell that the record is
+    // outdated, as it has to for the few such records of a replay.
     entries.set_editable(false);
     let bytes = entries.bytes();
     let mut data = Buffer::zeroed(bytes.len().next_multiple_of(BLOCK));
