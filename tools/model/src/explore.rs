@@ -54,7 +54,7 @@ pub struct Outcome {
     pub states: usize,
     pub depth: usize,
     pub took: Duration,
-    /// The shortest execution that breaks an invariant.
+    /// An execution that breaks an invariant: the shortest, unless the scenario is large.
     pub broken: Option<Broken>,
 }
 
@@ -66,36 +66,48 @@ pub struct Broken {
 
 /// Explores a scenario under some rules. `live`: it is also an error if the chunk stays unserved.
 pub fn explore(scenario: &Scenario, rules: Rules, live: bool, threads: usize) -> Outcome {
-    let bounds = scenario.bounds;
+    let (bounds, large) = (scenario.bounds, scenario.large);
     match scenario.kind {
         Kind::Replication => {
             let setup = Setup { bounds, rules, live };
-            run(setup, threads, |path| {
+            run(setup, threads, large, |path| {
                 let (steps, invariant) = tell(&path.into_states(), &setup);
                 Broken { invariant, steps }
             })
         }
-        Kind::Versions => run(Versions { bounds, rules }, threads, |path| {
+        Kind::Versions => run(Versions { bounds, rules }, threads, large, |path| {
             let invariant = path.last_state().broken;
             Broken { invariant, steps: tell_plainly(path) }
         }),
-        Kind::Allocation => run(Allocation { bounds, rules }, threads, |path| {
+        Kind::Allocation => run(Allocation { bounds, rules }, threads, large, |path| {
             let invariant = path.last_state().broken;
             Broken { invariant, steps: tell_plainly(path) }
         }),
     }
 }
 
-/// Breadth first, so that what is found is the shortest there is, or nearly so with several threads.
-fn run<M>(model: M, threads: usize, tell: impl FnOnce(Path<M::State, M::Action>) -> Broken) -> Outcome
+/// Breadth first, so that what is found is the shortest there is, or nearly so with several threads. A `large` model is
+/// explored depth first, because the states of one level do not fit into memory.
+fn run<M>(model: M, threads: usize, large: bool, tell: impl FnOnce(Execution<M>) -> Broken) -> Outcome
 where
     M: Model + Send + Sync + 'static,
     M::State: Send + Sync + Hash + Clone + std::fmt::Debug + PartialEq + 'static,
     M::Action: Send + Sync + Clone + std::fmt::Debug + PartialEq,
 {
     let begin = Instant::now();
-    let checker = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
-    let took = begin.elapsed();
-    let (states, depth) = (checker.unique_state_count(), checker.max_depth());
-    Outcome { states, depth, took, broken: checker.discovery(SAFE).map(tell) }
+    let checker = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures);
+    let (states, depth, path) = if large { finish(checker.spawn_dfs()) } else { finish(checker.spawn_bfs()) };
+    Outcome { states, depth, took: begin.elapsed(), broken: path.map(tell) }
+}
+
+type Execution<M> = Path<<M as Model>::State, <M as Model>::Action>;
+
+/// Waits for a checker. Returns the number of states, the depth, and an execution that breaks an invariant.
+fn finish<M: Model>(checker: impl Checker<M>) -> (usize, usize, Option<Execution<M>>)
+where
+    M::State: Clone + PartialEq,
+    M::Action: Clone + PartialEq,
+{
+    let checker = checker.join();
+    (checker.unique_state_count(), checker.max_depth(), checker.discovery(SAFE))
 }
