@@ -64,9 +64,13 @@ impl<D: BlockDevice> Job<D> {
         if all.is_err() {
             self.rest.take();
         }
-        if self.running.get() == 0 && self.rest.borrow().is_none() {
+        if self.is_over() {
             self.queue.ended(self, all);
         }
+    }
+
+    fn is_over(&self) -> bool {
+        self.running.get() == 0 && self.rest.borrow().is_none()
     }
 }
 
@@ -79,7 +83,7 @@ impl<D: BlockDevice> Work for Job<D> {
         self.has_begun.get()
     }
 
-    fn begin(mut self: Rc<Self>) {
+    fn begin(self: Rc<Self>) {
         let Some(mut piece) = self.rest.take() else { return };
         self.has_begun.set(true);
         let cost = piece.cost(PIECE_LEN);
@@ -96,7 +100,10 @@ impl<D: BlockDevice> Work for Job<D> {
             if let Some(cost) = cost {
                 queue.share.release(cost);
             }
-            queue.spare_jobs.keep(&mut self, |_| {});
+            // A job that did not have to wait is still in its lane.
+            if self.is_over() {
+                queue.spare_jobs.keep_shared(self);
+            }
         });
     }
 

@@ -3,12 +3,11 @@
 use std::future::Future;
 use std::time::Duration;
 
-use levee_buffer::Bytes;
+use levee_buffer::{Bytes, List};
 use levee_proto::wire::Crcs;
-use smallvec::SmallVec;
 
 /// The data of a read, in pieces that follow each other.
-pub type ReadData = SmallVec<[Bytes; 1]>;
+pub type ReadData = List<Bytes>;
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,6 +20,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
+use levee_buffer::PAGE;
 use levee_proto::api::{DEFAULT_IO_WEIGHT, io_amounts};
 use levee_reactor::{clock, spawn, spawn_local, turn};
 
@@ -50,7 +51,17 @@ pub(crate) struct Cost {
 
 impl Cost {
     fn memory(self) -> u64 {
+        self.data().next_multiple_of(PAGE as u64)
+    }
+
+    /// Bytes that are read or written.
+    fn data(self) -> u64 {
         if self.lane == Lane::Other { 0 } else { self.bytes }
+    }
+
+    /// What it takes of its lane: a few sectors hold a whole page.
+    fn room(self) -> u64 {
+        self.bytes.max(self.memory())
     }
 }
 
@@ -257,7 +268,7 @@ impl Share {
     /// Gives back what a piece took.
     pub fn release(&self, cost: Cost) {
         let lane = &self.lanes[cost.lane as usize];
-        lane.bytes.set(lane.bytes.get() - cost.bytes);
+        lane.bytes.set(lane.bytes.get() - cost.room());
         lane.pieces.set(lane.pieces.get() - 1);
         self.core.in_flight.set(self.core.in_flight.get() - cost.memory());
         self.used_at.set(Some(clock::recently()));
@@ -354,7 +365,7 @@ impl Share {
         if !self.throttle.borrow().is_limited() {
             return true;
         }
-        let amounts = io_amounts(cost.lane != Lane::Read, u64::from(!work.has_begun()), cost.memory());
+        let amounts = io_amounts(cost.lane != Lane::Read, u64::from(!work.has_begun()), cost.data());
         let overdraft = if self.stopping.get() > 0 { MAX_OVERDRAFT } else { Duration::ZERO };
         let now = Instant::now();
         if self.throttle.borrow_mut().admit(amounts, overdraft, now) {
@@ -388,7 +399,7 @@ impl Share {
 
     fn take(&self, cost: Cost) {
         let lane = &self.lanes[cost.lane as usize];
-        lane.bytes.set(lane.bytes.get() + cost.bytes);
+        lane.bytes.set(lane.bytes.get() + cost.room());
         lane.pieces.set(lane.pieces.get() + 1);
         if lane.pieces.get() >= COMPETING_DEPTH {
             self.competed_at.set(self.used_at.get());
@@ -413,7 +424,7 @@ impl Share {
                 return false;
             }
         }
-        let fits = lane.bytes.get() + cost.bytes <= most.max(PIECE_LEN);
+        let fits = lane.bytes.get() + cost.room() <= most.max(PIECE_LEN);
         if !fits {
             self.competed_at.set(self.used_at.get());
         }

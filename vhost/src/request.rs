@@ -4,10 +4,9 @@
 //! so that what comes out can be given to the disk. The header may be split over descriptors; the status
 //! is the last writable byte.
 
-use levee_buffer::{Buffer, Bytes};
+use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::wire::Crcs;
-use smallvec::SmallVec;
 use virtio_bindings::bindings::virtio_blk::{
     VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_UNSUPP, VIRTIO_BLK_T_DISCARD, VIRTIO_BLK_T_FLUSH, VIRTIO_BLK_T_GET_ID,
     VIRTIO_BLK_T_IN, VIRTIO_BLK_T_OUT, VIRTIO_BLK_T_WRITE_ZEROES,
@@ -26,8 +25,8 @@ const RANGE_LEN: usize = 16;
 /// The only flag of a range: write-zeroes may unmap.
 const RANGE_UNMAP: u32 = 1;
 
-/// The guest's memory for a request. Four pages and the status need no allocation.
-type Segments = SmallVec<[Segment; 5]>;
+/// The guest's memory for a request. Four pages and the status are stored inline.
+type Segments = List<Segment, 5>;
 
 /// What the guest wants done. Offsets and lengths are bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,7 +221,7 @@ fn check_segments(mem: &GuestRegions, chain: &[Segment]) -> Result<(), Fault> {
 
 /// Fills `front` with the first bytes of `segments` and returns what is left, or `None` if they are too short.
 fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Option<Segments> {
-    let mut rest = Segments::with_capacity(segments.len().saturating_sub(1));
+    let mut rest = Segments::new();
     let mut filled = 0;
     for segment in segments {
         let taken = (segment.len as usize).min(front.len() - filled);
@@ -238,7 +237,7 @@ fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Opt
 
 /// The writable pieces without their last byte.
 fn without_status(writable: &[Segment]) -> Segments {
-    let mut data = Segments::from_slice(writable);
+    let mut data: Segments = writable.iter().copied().collect();
     if let Some(last) = data.last_mut() {
         last.len -= 1;
         if last.len == 0 {
@@ -329,8 +328,7 @@ pub(crate) fn gather(mem: &GuestRegions, data: &[Segment], len: usize, mut crcs:
             }
         }
     }
-    // A few sectors must not hold on to a whole page, which the volume's memory budget does not count.
-    (filled == len).then(|| if len < BLOCK_SIZE { Bytes::copy_from_slice(&buffer) } else { buffer.into() })
+    (filled == len).then(|| buffer.into())
 }
 
 /// Copies `pieces` into guest memory and returns how many bytes; `None` if they do not fill `data` exactly or the

@@ -1,14 +1,18 @@
 //! Memory for the data of requests: aligned for direct I/O, and used again without asking the allocator.
 //!
 //! A [`Buffer`] has one owner, who fills it. Then it becomes [`Bytes`], which links and disks share without copying.
-//! When the last of them is done, the memory serves the next buffer of that thread.
+//! When the last of them is done, the memory serves the next buffer of that thread. So does that of a
+//! [`List`], and of whatever else is kept as a [`spare`].
 #![forbid(unsafe_code)]
 
 mod arena;
 mod buffer;
+mod list;
 mod pool;
 mod shared;
+pub mod spare;
 
 pub use arena::{PAGE, arena, is_in_arena};
 pub use buffer::Buffer;
+pub use list::List;
 pub use shared::Bytes;

@@ -9,6 +9,7 @@ use crate::pool::Lease;
 use std::borrow::Borrow;
 use std::fmt;
 use std::ops::{Bound, Deref, Range, RangeBounds};
+use std::sync::Arc;
 
 /// Immutable bytes. Clones and slices share the memory, which is held until the last of them is dropped.
 #[derive(Clone)]
@@ -17,6 +18,7 @@ pub struct Bytes(Memory);
 #[derive(Clone)]
 enum Memory {
     Pooled(Lease, Range<usize>),
+    Lent(Arc<dyn AsRef<[u8]> + Send + Sync>, Range<usize>),
     Other(bytes::Bytes),
 }
 
@@ -36,6 +38,12 @@ impl Bytes {
     /// The bytes of `owner`, which is dropped with the last of them. This allocates.
     pub fn from_owner(owner: impl AsRef<[u8]> + Send + 'static) -> Bytes {
         bytes::Bytes::from_owner(owner).into()
+    }
+
+    /// The bytes of `memory`, without an allocation. Their owner has them back when its reference is the only one.
+    pub fn lent(memory: Arc<impl AsRef<[u8]> + Send + Sync + 'static>) -> Bytes {
+        let all = 0..(*memory).as_ref().len();
+        Bytes(Memory::Lent(memory, all))
     }
 
     /// A copy in memory of its own size, for what is small or is kept for long. This allocates.
@@ -59,11 +67,11 @@ impl Bytes {
             Bound::Excluded(before) => before + 1,
             Bound::Unbounded => 0,
         };
+        let part = |all: &Range<usize>| all.start + start..all.start + start + len;
         match &self.0 {
             _ if len == 0 => Bytes::new(),
-            Memory::Pooled(pages, all) => {
-                Bytes(Memory::Pooled(pages.clone(), all.start + start..all.start + start + len))
-            }
+            Memory::Pooled(pages, all) => Bytes(Memory::Pooled(pages.clone(), part(all))),
+            Memory::Lent(memory, all) => Bytes(Memory::Lent(memory.clone(), part(all))),
             Memory::Other(bytes) => bytes.slice(start..start + len).into(),
         }
     }
@@ -80,7 +88,7 @@ impl Bytes {
     #[inline]
     pub fn advance(&mut self, len: usize) {
         match &mut self.0 {
-            Memory::Pooled(_, range) => {
+            Memory::Pooled(_, range) | Memory::Lent(_, range) => {
                 assert!(len <= range.len(), "{len} of {} bytes", range.len());
                 range.start += len;
             }
@@ -92,7 +100,7 @@ impl Bytes {
     #[inline]
     pub fn truncate(&mut self, len: usize) {
         match &mut self.0 {
-            Memory::Pooled(_, range) => range.end = range.start + len.min(range.len()),
+            Memory::Pooled(_, range) | Memory::Lent(_, range) => range.end = range.start + len.min(range.len()),
             Memory::Other(bytes) => bytes.truncate(len),
         }
     }
@@ -113,6 +121,7 @@ impl Deref for Bytes {
     fn deref(&self) -> &[u8] {
         match &self.0 {
             Memory::Pooled(pages, range) => &pages.bytes()[range.clone()],
+            Memory::Lent(memory, range) => &(**memory).as_ref()[range.clone()],
             Memory::Other(bytes) => bytes,
         }
     }
@@ -184,11 +193,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn both_kinds_of_memory_are_cut_like_a_slice(
+        fn all_kinds_of_memory_are_cut_like_a_slice(
             content in prop::collection::vec(any::<u8>(), 0..200),
             cuts in prop::collection::vec((0..4u8, any::<usize>()), 0..8),
         ) {
-            for mut bytes in [Bytes::from(content.clone()), Buffer::concat(&[&content[..]]).into()] {
+            let lent = Bytes::lent(Arc::new(content.clone()));
+            for mut bytes in [lent, content.clone().into(), Buffer::concat(&[&content[..]]).into()] {
                 let mut expected = &content[..];
                 for (how, at) in &cuts {
                     let at = at % (expected.len() + 1);

@@ -1,5 +1,6 @@
 //! A set of the blocks of one chunk.
 
+use levee_buffer::spare;
 use levee_proto::BLOCKS_PER_CHUNK;
 use std::ops::Range;
 
@@ -11,10 +12,23 @@ pub struct BlockSet {
     words: Option<Box<[u64; WORDS]>>,
 }
 
+/// Every read of a clone makes such sets, so their memory is used again.
+impl Drop for BlockSet {
+    fn drop(&mut self) {
+        self.words.take().map(spare::keep);
+    }
+}
+
+fn no_words() -> Box<[u64; WORDS]> {
+    let mut words = spare::take().unwrap_or_else(|| Box::new([0; WORDS]));
+    words.fill(0);
+    words
+}
+
 impl BlockSet {
     /// The set with these bits, the lowest of each byte first; `None` if they are not as many as a chunk has blocks.
     pub fn from_bits(bits: &[u8]) -> Option<BlockSet> {
-        let mut words = Box::new([0; WORDS]);
+        let mut words = no_words();
         if bits.len() != WORDS * 8 {
             return None;
         }
@@ -31,7 +45,7 @@ impl BlockSet {
 
     /// Puts a block in.
     pub fn insert(&mut self, block: u32) {
-        self.words.get_or_insert_with(|| Box::new([0; WORDS]))[block as usize / 64] |= 1 << (block % 64);
+        self.words.get_or_insert_with(no_words)[block as usize / 64] |= 1 << (block % 64);
     }
 
     /// Takes a block out.
@@ -64,7 +78,7 @@ impl BlockSet {
     /// Puts in what `other` has.
     pub fn extend(&mut self, other: &BlockSet) {
         if let Some(theirs) = &other.words {
-            let words = self.words.get_or_insert_with(|| Box::new([0; WORDS]));
+            let words = self.words.get_or_insert_with(no_words);
             words.iter_mut().zip(theirs.iter()).for_each(|(w, t)| *w |= t);
         }
     }
@@ -108,6 +122,13 @@ impl BlockSet {
         found
     }
 
+    /// The runs within a range.
+    pub fn runs_in(&self, range: Range<u32>) -> impl Iterator<Item = Range<u32>> {
+        let (len, end) = (range.len() as u32, range.end);
+        let from = move |from| self.next_run(from, len).map(|run| run.start..run.end.min(end));
+        std::iter::successors(from(range.start), move |run| from(run.end)).take_while(|run| !run.is_empty())
+    }
+
     fn first_at(&self, from: u32) -> Option<u32> {
         let words = self.words.as_ref()?;
         let mut word = from as usize / 64;
@@ -137,6 +158,10 @@ mod tests {
         assert_eq!(s.runs(12, 9), [60..70, BLOCKS_PER_CHUNK - 1..BLOCKS_PER_CHUNK]);
         assert_eq!(s.runs(4, 9), vec![60..64; 1]);
         assert_eq!(s.runs(100, 1), vec![60..70; 1]);
+        s.insert(72);
+        assert!(s.runs_in(65..80).eq([65..70, 72..73]) && s.runs_in(0..62).eq(Some(60..62)));
+        assert_eq!(s.runs_in(0..60).chain(s.runs_in(65..65)).count(), 0);
+        s.remove(72);
         s.remove(BLOCKS_PER_CHUNK - 1);
         assert_eq!(s.next_run(70, 100), None);
         assert_eq!(s.next_run(BLOCKS_PER_CHUNK, 1), None);

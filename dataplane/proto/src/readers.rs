@@ -33,7 +33,7 @@ impl Readers {
         }
         let group = |(hidden, mut versions): (&Hidden, Vec<_>)| {
             versions.sort_unstable();
-            (View { version: Version::MAX, hidden: hidden.to_vec() }, versions)
+            (View { version: Version::MAX, hidden: hidden.to_vec().into() }, versions)
         };
         Readers { groups: groups.into_iter().map(group).collect() }
     }

@@ -9,7 +9,9 @@
 
 use crate::ids::Version;
 use crate::readers::{Reader, Readers};
-use serde::{Deserialize, Serialize};
+use levee_buffer::List;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
 use utoipa::ToSchema;
 
 /// Most ranges that a view hides: one per rollback that did not swallow an earlier one.
@@ -20,8 +22,21 @@ pub const MAX_HIDDEN: usize = 32;
 pub struct View {
     pub version: Version,
     /// Ranges, both ends included: what was written in them has been rolled back.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub hidden: Vec<(Version, Version)>,
+    #[serde(default, skip_serializing_if = "SmallVec::is_empty")]
+    #[serde(serialize_with = "write_hidden", deserialize_with = "read_hidden")]
+    #[schema(value_type = Vec<(Version, Version)>)]
+    pub hidden: Hidden,
+}
+
+/// Every read has a copy of its view.
+type Hidden = List<(Version, Version), 2>;
+
+fn write_hidden<S: Serializer>(hidden: &Hidden, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(hidden)
+}
+
+fn read_hidden<'de, D: Deserializer<'de>>(from: D) -> Result<Hidden, D::Error> {
+    Vec::deserialize(from).map(List::from)
 }
 
 impl Default for View {
@@ -34,7 +49,7 @@ impl Default for View {
 impl View {
     /// Everything up to `version`: the view of a volume that was never rolled back.
     pub fn of(version: Version) -> View {
-        View { version, hidden: Vec::new() }
+        View { version, hidden: List::new() }
     }
 
     /// What was written at exactly this version.
@@ -55,15 +70,6 @@ impl View {
     #[inline]
     pub fn sees(&self, version: Version) -> bool {
         version <= self.version && (self.hidden.is_empty() || self.hiding(version).is_none())
-    }
-
-    /// The largest version that may be visible among those up to `version`. `None`: none is.
-    pub fn newest_from(&self, version: Version) -> Option<Version> {
-        let mut at = version.min(self.version);
-        while let Some((first, _)) = self.hiding(at) {
-            at = Version(first.0.checked_sub(1)?);
-        }
-        Some(at)
     }
 
     /// The view of the head after a volume, whose head was at `head`, was rolled back to this snapshot. `None` if that

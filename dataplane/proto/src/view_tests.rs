@@ -9,11 +9,6 @@ fn a_view_sees_what_is_not_later_and_not_hidden() {
     let v = view(9, &[(2, 3), (6, 6)]);
     let seen: Vec<u32> = (0..12).filter(|n| v.sees(Version(*n))).collect();
     assert_eq!(seen, [0, 1, 4, 5, 7, 8, 9]);
-    assert_eq!(v.newest_from(Version(20)), Some(Version(9)));
-    assert_eq!(v.newest_from(Version(6)), Some(Version(5)));
-    assert_eq!(v.newest_from(Version(3)), Some(Version(1)));
-    assert_eq!(view(9, &[(0, 8)]).newest_from(Version(8)), None);
-    assert_eq!(view(9, &[(3, 4), (5, 8)]).newest_from(Version(8)), Some(Version(2)));
 }
 
 #[test]

@@ -17,7 +17,6 @@ mod codes;
 mod frame;
 mod limits;
 mod needs;
-mod read_entries;
 mod reply;
 mod request;
 mod spent;
@@ -27,8 +26,7 @@ pub use codes::{BlockKind, Status};
 pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;
 pub use needs::Need;
-pub use read_entries::ReadEntries;
-pub use reply::{ReplicaSummary, Reply};
+pub use reply::{ReadEntries, ReplicaSummary, Reply};
 pub use request::{GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;
 

@@ -23,7 +23,7 @@ fn entry(block: u32) -> BlockEntry {
 }
 
 fn view() -> View {
-    View { version: Version(9), hidden: vec![(Version(2), Version(3)), (Version(5), Version(5))] }
+    View { version: Version(9), hidden: vec![(Version(2), Version(3)), (Version(5), Version(5))].into() }
 }
 
 fn hello() -> Hello {
@@ -227,7 +227,7 @@ fn bytes_of_requests_about_snapshots_are_fixed() {
 
 #[test]
 fn views_out_of_order_are_refused() {
-    let bad = View { version: Version(9), hidden: vec![(Version(5), Version(5)), (Version(2), Version(3))] };
+    let bad = View { version: Version(9), hidden: vec![(Version(5), Version(5)), (Version(2), Version(3))].into() };
     let mut meta = vec![];
     Request::Read { target: target(), block: 4, count: 1, view: bad, reconcile: true }.encode(&mut meta);
     assert_eq!(Request::decode(kind::READ, meta.into(), 0), Err(Malformed("view")));

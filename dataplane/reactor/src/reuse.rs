@@ -3,35 +3,12 @@
 //! Each thread keeps what is idle by the type of its future, which fixes its size.
 
 use crate::turn::{count_run, spawn_local};
-use std::any::{Any, TypeId};
+use levee_buffer::spare;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
-
-/// Most idle tasks or boxes of one type.
-const MAX_IDLE: usize = 256;
-
-thread_local! {
-    /// A `Vec<T>` for each `T`.
-    static IDLE: RefCell<BTreeMap<TypeId, Box<dyn Any>>> = const { RefCell::new(BTreeMap::new()) };
-}
-
-fn with_idle<T: 'static, R>(change: impl FnOnce(&mut Vec<T>) -> R) -> R {
-    IDLE.with_borrow_mut(|idle| {
-        let list = idle.entry(TypeId::of::<T>()).or_insert_with(|| Box::new(Vec::<T>::new()));
-        change(list.downcast_mut().expect("a list is filed under the type of its items"))
-    })
-}
-
-/// Returns whether there was room.
-fn keep<T: 'static>(item: T) -> bool {
-    let mut item = Some(item);
-    with_idle(|idle: &mut Vec<T>| idle.extend(item.take_if(|_| idle.len() < MAX_IDLE)));
-    item.is_none()
-}
 
 /// Memory for one future after the other.
 type Place<F> = Pin<Box<Option<F>>>;
@@ -46,12 +23,12 @@ fn poll_in<F: Future>(place: &mut Place<F>, cx: &mut Context<'_>) -> Poll<F::Out
 
 /// Like [`Box::pin`]; the box serves another future once this one is ready.
 pub fn boxed<F: Future + 'static>(future: F) -> impl Future<Output = F::Output> + Unpin {
-    let mut place: Place<F> = with_idle(Vec::pop).unwrap_or_else(|| Box::pin(None));
+    let mut place: Place<F> = spare::take().unwrap_or_else(|| Box::pin(None));
     place.set(Some(future));
     let mut place = Some(place);
     poll_fn(move |cx| {
         let output = ready!(poll_in(place.as_mut().expect("a future is not polled after it was ready"), cx));
-        place.take().map(keep);
+        place.take().map(spare::keep);
         Poll::Ready(output)
     })
 }
@@ -64,13 +41,13 @@ struct IdleTask<F> {
 
 /// Runs `future` to its end, like a detached [`spawn_local`]: it is polled at once, inside the caller.
 pub fn spawn<F: Future<Output = ()> + 'static>(future: F) {
-    let Some(task) = with_idle(Vec::<IdleTask<F>>::pop) else { return spawn_new(future) };
+    let Some(task) = spare::take::<IdleTask<F>>() else { return spawn_new(future) };
     count_run();
     let mut place = task.place.borrow_mut();
     place.set(Some(future));
     if poll_in(&mut place, &mut Context::from_waker(&task.waker)).is_ready() {
         drop(place);
-        with_idle(|idle| idle.push(task));
+        spare::keep(task);
     }
 }
 
@@ -78,7 +55,7 @@ fn spawn_new<F: Future<Output = ()> + 'static>(future: F) {
     let place = Rc::new(RefCell::new(Box::pin(Some(future))));
     let task = poll_fn(move |cx| {
         ready!(poll_in(&mut place.borrow_mut(), cx));
-        let is_kept = keep(IdleTask { place: place.clone(), waker: cx.waker().clone() });
+        let is_kept = spare::keep(IdleTask { place: place.clone(), waker: cx.waker().clone() });
         if is_kept { Poll::Pending } else { Poll::Ready(()) }
     });
     spawn_local(task).detach();
@@ -93,7 +70,7 @@ mod tests {
     fn tasks_begin_at_once_and_drop_their_futures_whether_new_or_reused() {
         crate::run(|| async {
             let steps = Rc::new(RefCell::new(0));
-            for (tasks, turns) in [(1, 0), (3, 2), (2 * MAX_IDLE, 1), (5, 0), (2 * MAX_IDLE, 3)] {
+            for (tasks, turns) in [(1, 0), (3, 2), (2 * spare::MOST_KEPT, 1), (5, 0), (2 * spare::MOST_KEPT, 3)] {
                 for steps in vec![steps.clone(); tasks] {
                     spawn(async move {
                         *steps.borrow_mut() += 1;

@@ -146,7 +146,7 @@ fn a_deleted_volume_stays_out_of_sight_for_its_clones() {
     let at_node = intent.attach[0].attachment;
     let request = OpenVolume { node: NodeId(2), incarnation: uuid(102), attachment: at_node, fenced: None };
     let opened = state.apply(&OnVolume { name: ".deleted-1".into(), request }).unwrap();
-    assert_eq!(opened.view, View { version: Version(3), hidden: vec![(Version(2), Version(2))] });
+    assert_eq!(opened.view, View { version: Version(3), hidden: vec![(Version(2), Version(2))].into() });
     assert_eq!(state.volume_parent("d").unwrap().parent.unwrap().parent.unwrap().volume, VolumeId(1));
 
     delete(&mut state, "d").unwrap();

@@ -245,7 +245,7 @@ fn a_volume_is_written_above_every_version_that_was_written() {
     world.all_tell(&mut state);
     let opened = open(&mut state, "v", 101).unwrap();
     assert_eq!(opened.version, Version(4));
-    assert_eq!(opened.view, View { version: Version(4), hidden: vec![] });
+    assert_eq!(opened.view, View { version: Version(4), hidden: vec![].into() });
 }
 
 #[test]

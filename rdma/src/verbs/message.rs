@@ -2,7 +2,7 @@
 
 use super::memory::{Domain, Slot};
 use crate::frame::Batch;
-use levee_buffer::Bytes;
+use levee_buffer::{Bytes, List};
 use rdma_sys::ibv_sge;
 
 /// Data from which on it costs less to have it read where it is than to copy it, bytes.
@@ -20,14 +20,14 @@ pub(super) struct Message {
     /// Bytes of the slot that are used.
     copied: usize,
     /// What is read where it is.
-    data: Vec<Bytes>,
+    data: List<Bytes>,
 }
 
 impl Message {
     /// What comes next of a batch, `limit` bytes at most. Frames that fit into one message are not spread over two, so
     /// that the peer can use them where they arrive.
     pub fn next_of(batch: &Batch, slot: Slot, domain: &Domain, limit: usize) -> Message {
-        let mut message = Message { pieces: NONE, count: 0, len: 0, slot, copied: 0, data: Vec::new() };
+        let mut message = Message { pieces: NONE, count: 0, len: 0, slot, copied: 0, data: List::new() };
         for (head, data, owner) in batch.rest() {
             let (wanted, room) = (head.len() + data.len(), limit - message.len);
             let is_for_next = message.len > 0 && wanted > room && wanted <= limit;

@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Bytes of a message that is received, at most: data of 128 KiB with what is said about it.
@@ -64,7 +64,6 @@ struct Shared {
     /// What the peer has posted.
     theirs: Setup,
     state: RefCell<State>,
-    returned: Returned,
     /// There may be room to send.
     writable: Signal,
     /// Somebody waits for messages to have been sent.
@@ -86,29 +85,17 @@ struct State {
     credits: usize,
     /// Receives that were posted again, and not told.
     untold: usize,
-    /// Slots that are used where they arrived.
-    lent: usize,
+    /// Messages that are used where they arrived. Each is back when no other reference to it is left, on any thread.
+    lent: [Arc<Lent>; MAX_LENT],
 }
 
-/// Slots that were lent and came back, from whichever thread.
-type Returned = Arc<Mutex<Vec<Slot>>>;
-
-/// A message that is used where it arrived.
-struct Lent {
-    slot: Option<Slot>,
-    len: usize,
-    returned: Returned,
-}
+/// A slot and the length of its message, unless the place is free.
+#[derive(Default)]
+struct Lent(Option<(Slot, usize)>);
 
 impl AsRef<[u8]> for Lent {
     fn as_ref(&self) -> &[u8] {
-        self.slot.as_ref().map_or(&[], |slot| &slot[..self.len])
-    }
-}
-
-impl Drop for Lent {
-    fn drop(&mut self) {
-        self.returned.lock().unwrap_or_else(PoisonError::into_inner).extend(self.slot.take());
+        self.0.as_ref().map_or(&[], |(slot, len)| &slot[..*len])
     }
 }
 
@@ -139,13 +126,12 @@ impl Stream {
 
     fn new(pair: Pair, free: Vec<Slot>, theirs: Setup) -> Stream {
         let credits = usize::from(theirs.slots);
-        let state = State { free, arrived: VecDeque::new(), read: 0, credits, untold: 0, lent: 0 };
+        let state = State { free, arrived: VecDeque::new(), read: 0, credits, untold: 0, lent: Default::default() };
         let peer = pair.id.peer();
         let shared = Rc::new(Shared {
             pair,
             theirs,
             state: RefCell::new(state),
-            returned: Returned::default(),
             writable: Signal::default(),
             needs_sent: Cell::new(false),
             ended: Signal::default(),
@@ -337,20 +323,21 @@ impl Shared {
 
     fn lend(&self) -> Option<Bytes> {
         let state = &mut *self.state.borrow_mut();
-        if state.read > 0 || state.lent >= MAX_LENT || state.arrived.front()?.1 < LENT_FROM {
+        if state.read > 0 || state.arrived.front()?.1 < LENT_FROM {
             return None;
         }
-        let (slot, len) = state.arrived.pop_front()?;
-        state.lent += 1;
-        Some(Bytes::from_owner(Lent { slot: Some(slot), len, returned: self.returned.clone() }))
+        let place = state.lent.iter_mut().find(|place| place.0.is_none())?;
+        Arc::get_mut(place)?.0 = state.arrived.pop_front();
+        Some(Bytes::lent(place.clone()))
     }
 
     /// Posts slots again that were lent.
     fn take_back(&self) -> io::Result<()> {
         let state = &mut *self.state.borrow_mut();
-        if state.lent > 0 {
-            for slot in self.returned.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
-                state.lent -= 1;
+        for place in 0..MAX_LENT {
+            if state.lent[place].0.is_some()
+                && let Some((slot, _)) = Arc::get_mut(&mut state.lent[place]).and_then(|lent| lent.0.take())
+            {
                 self.receive_again(state, slot)?;
             }
         }

@@ -64,15 +64,25 @@ impl Guest {
     }
 
     fn begin_write_of(&mut self, offset: u64, data: &[u8]) {
-        let begun = Instant::now();
-        let tag = loop {
-            match self.front.free_slot(0) {
-                Some(tag) => break tag,
-                None => self.wait(begun),
-            }
-        };
+        let tag = self.until_free_slot();
         self.front.put_data(tag, 0, data);
         self.submit(tag, Operation::Write { offset, len: data.len() });
+    }
+
+    /// Begins a request whose data does not matter.
+    pub fn begin(&mut self, operation: Operation, shape: Shape) {
+        let tag = self.until_free_slot();
+        self.submit_shaped(tag, operation, shape);
+    }
+
+    fn until_free_slot(&mut self) -> Tag {
+        let begun = Instant::now();
+        loop {
+            match self.front.free_slot(0) {
+                Some(tag) => return tag,
+                None => self.wait(begun),
+            }
+        }
     }
 
     /// Tries for some time to have one block written, by a disk that may not be there; whether it was.
@@ -143,7 +153,11 @@ impl Guest {
     }
 
     fn submit(&mut self, tag: Tag, operation: Operation) {
-        self.front.submit(tag, operation, Shape::default());
+        self.submit_shaped(tag, operation, Shape::default());
+    }
+
+    fn submit_shaped(&mut self, tag: Tag, operation: Operation, shape: Shape) {
+        self.front.submit(tag, operation, shape);
         self.front.kick();
         self.in_flight.insert(tag.slot);
     }

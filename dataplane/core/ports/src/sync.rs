@@ -3,6 +3,8 @@
 //! Single-threaded (`Rc`), without a runtime, and deterministic: waiters wake in the order they came.
 
 use crate::{Runtime, Spares};
+use bumpalo::Bump;
+use levee_buffer::spare;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -10,6 +12,9 @@ use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+
+/// Memory for the futures of one [`collect_all`] that is still kept for the next, bytes.
+const LARGEST_KEPT: usize = 64 << 10;
 
 struct Slot<T> {
     value: Option<T>,
@@ -167,25 +172,30 @@ pub async fn timeout<R: Runtime, T>(rt: &R, limit: Duration, future: impl Future
 
 /// Runs all futures at once and returns their outputs in order. Each is polled once, in order,
 /// before any is waited for.
-pub async fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let mut running: Vec<_> = futures.into_iter().map(|f| (Some(Box::pin(f)), None)).collect();
-    std::future::poll_fn(move |cx| {
-        let mut pending = false;
-        for (future, output) in &mut running {
-            if let Some(f) = future {
-                match f.as_mut().poll(cx) {
-                    Poll::Ready(v) => {
-                        *output = Some(v);
-                        *future = None;
-                    }
-                    Poll::Pending => pending = true,
+pub fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> impl Future<Output = Vec<F::Output>> {
+    collect_all(futures)
+}
+
+/// Like [`join_all`], into any collection. The futures live in memory that earlier calls had.
+pub async fn collect_all<C: FromIterator<F::Output>, F: Future>(futures: impl IntoIterator<Item = F>) -> C {
+    let mut memory: Bump = spare::take().unwrap_or_default();
+    let outputs = {
+        let running = futures.into_iter().map(|f| (Some(bumpalo::boxed::Box::pin_in(f, &memory)), None));
+        let mut running = bumpalo::collections::Vec::from_iter_in(running, &memory);
+        std::future::poll_fn(|cx| {
+            for (future, output) in &mut running {
+                if let Some(Poll::Ready(ready)) = future.as_mut().map(|f| f.as_mut().poll(cx)) {
+                    (*future, *output) = (None, Some(ready));
                 }
             }
-        }
-        if pending {
-            return Poll::Pending;
-        }
-        Poll::Ready(running.drain(..).filter_map(|(_, v)| v).collect())
-    })
-    .await
+            if running.iter().all(|(future, _)| future.is_none()) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        running.iter_mut().filter_map(|(_, output)| output.take()).collect()
+    };
+    memory.reset();
+    if memory.allocated_bytes() <= LARGEST_KEPT {
+        spare::keep(memory);
+    }
+    outputs
 }

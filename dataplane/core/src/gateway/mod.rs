@@ -41,7 +41,7 @@ use crate::ports::Runtime;
 use crate::sync::timeout;
 use clones::Ancestors;
 use io::{Reader, Writer};
-use levee_buffer::Bytes;
+use levee_buffer::{Bytes, List};
 use levee_proto::api::{
     ChunkLoad, DataMap, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
 };
@@ -49,7 +49,6 @@ use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
 use peers::{PeerEvent, Peers};
-use smallvec::SmallVec;
 use snapshots::Snapshots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -190,11 +189,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// # Panics
     /// If the range reaches beyond the volume.
     pub async fn read(&self, offset: u64, len: usize) -> Result<Vec<Bytes>, Failure> {
-        self.read_traced(offset, len, &Trace::default()).await.map(SmallVec::into_vec)
+        self.read_traced(offset, len, &Trace::default()).await.map(Vec::from_iter)
     }
 
     /// As [`Gateway::read`], with notes of how it went on.
-    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<SmallVec<[Bytes; 1]>, Failure> {
+    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<List<Bytes>, Failure> {
         self.0.reader.read(offset, len, trace).await
     }
 

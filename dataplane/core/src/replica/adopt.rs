@@ -4,7 +4,7 @@ use super::admit::not_served;
 use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{CommitPoint, Shard};
-use crate::sync::join_all;
+use crate::sync::collect_all;
 use levee_buffer::Bytes;
 use levee_proto::wire::{Reply, Status};
 use levee_proto::{ChunkId, DiskId, Epoch, ReplicaId, Seq, VolumeId};
@@ -29,7 +29,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             durable.extend(damaged.map(|c| shard.clear_damaged(*c)).collect::<Vec<_>>());
             durable.push(shard.set_adopted(epoch, chunks));
         }
-        self.answer_when_done(async move { join_all(durable).await.into_iter().collect() }, reply);
+        self.answer_when_done(collect_all(durable), reply);
     }
 
     /// Admitted like an adoption. Answered when the points are durable: that bounds how many wait.
@@ -52,7 +52,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         let set =
             by_shard.into_values().map(|(s, points)| s.set_commit(epoch, points.into_iter().map(point).collect()));
         let durable: Vec<_> = set.collect();
-        self.answer_when_done(async move { join_all(durable).await.into_iter().collect() }, reply);
+        self.answer_when_done(collect_all(durable), reply);
     }
 
     /// Admits a list all of whose items are about replicas that exist here: all of it, or none.

@@ -9,7 +9,7 @@ use super::adopt::Named;
 use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Seal, Shard};
-use crate::sync::join_all;
+use crate::sync::collect_all;
 use levee_buffer::Bytes;
 use levee_proto::view::Keep;
 use levee_proto::wire::{Reply, Status};
@@ -98,7 +98,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         let sealed =
             by_shard.into_values().map(|(s, named)| s.seal(epoch, &named.into_iter().map(seal).collect::<Vec<_>>()));
         let durable: Vec<_> = sealed.collect();
-        self.answer_when_done(async move { join_all(durable).await.into_iter().collect() }, reply);
+        self.answer_when_done(collect_all(durable), reply);
     }
 
     pub(super) fn read_shared(

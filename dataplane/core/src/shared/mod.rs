@@ -29,6 +29,7 @@ use crate::bitmap::BlockSet;
 pub(crate) use flight::Wait;
 use flight::{Flight, Flights};
 use kept::Kept;
+use levee_buffer::List;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind, MAX_BLOCKS};
 use levee_proto::{BLOCKS_PER_CHUNK, Version, VolumeId};
@@ -118,9 +119,9 @@ struct Shelf {
 /// What became of a look-up: each block that was asked for is in one of these.
 #[derive(Default)]
 pub(crate) struct LookUp {
-    pub known: Vec<(u32, Content)>,
+    pub known: List<(u32, Content)>,
     /// To be read by who asked. May cover blocks that are known.
-    pub claims: Vec<Claim>,
+    pub claims: List<Claim>,
     /// Being read by others. To be waited for once the claims are done with: else two could wait for each other.
     pub waits: Vec<Wait>,
 }
@@ -140,7 +141,7 @@ impl SharedBlocks {
     pub(crate) fn look_up(&self, source: Source, runs: &[Range<u32>]) -> LookUp {
         let mut found = LookUp::default();
         let Some(first) = runs.first() else { return found };
-        let mut claimed = vec![];
+        let mut claimed = List::new();
         let mut shelf = self.shelf(source, first.start);
         for run in runs {
             shelf.look_up(source, run, &mut found, &mut claimed);
@@ -197,10 +198,10 @@ impl SharedBlocks {
 }
 
 impl Shelf {
-    fn look_up(&mut self, source: Source, run: &Range<u32>, found: &mut LookUp, claimed: &mut Vec<Arc<Flight>>) {
+    fn look_up(&mut self, source: Source, run: &Range<u32>, found: &mut LookUp, claimed: &mut List<Arc<Flight>>) {
         debug_assert!(run.is_empty() || run.start / GROUP == (run.end - 1) / GROUP, "blocks of one shelf");
         let others = self.flights.overlapping(source, run);
-        let mut unknown: Vec<Range<u32>> = vec![];
+        let mut unknown: List<Range<u32>> = List::new();
         let mut waits: Vec<Wait> = vec![];
         for block in run.clone() {
             if let Some(content) = self.kept.get(&Key { source, block }) {

@@ -18,6 +18,7 @@ use super::tickets::Ticket;
 use super::walk::{FoundBatch, Window};
 use crate::ports::{Disk, Runtime};
 use crate::sync::timeout;
+use levee_buffer::List;
 use levee_proto::wire::BlockKind;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version};
 use std::time::Duration;
@@ -130,7 +131,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         (blocks, r.chains.images().filter(|(_, image)| self.is_here(image.at)).map(|(first, _)| first).collect())
     }
 
-    async fn bring_back(&self, missing: impl Fn(&Index) -> Vec<StoredPage>) -> Result<(), Interrupted> {
+    async fn bring_back(&self, missing: impl Fn(&Index) -> List<StoredPage>) -> Result<(), Interrupted> {
         self.inner.bring_back(missing).await.map_err(|_| Interrupted)
     }
 
@@ -259,8 +260,8 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
 }
 
 /// Pages with entries of blocks whose data a batch brought, as far as these are in the log alone.
-fn stored_pages(index: &Index, batch: &FoundBatch) -> Vec<StoredPage> {
-    let mut pages: Vec<StoredPage> = Vec::new();
+fn stored_pages(index: &Index, batch: &FoundBatch) -> List<StoredPage> {
+    let mut pages: List<StoredPage> = List::new();
     for r in &batch.records {
         each_block(r, |chunk, block, _| {
             let is_known = pages.last().is_some_and(|p| p.chunk == chunk && (p.first..p.end()).contains(&block));

@@ -2,6 +2,7 @@
 
 use super::limits::{BLOCK, PAGE_SLOTS};
 use super::slot::{Ledger, Place, Slot, is_data};
+use levee_buffer::List;
 use levee_proto::wire::Digest;
 use levee_proto::{ChunkId, Seq, Version};
 
@@ -35,8 +36,8 @@ impl StoredPage {
     }
 
     /// The same pages, none of them twice.
-    pub fn each_once(pages: impl IntoIterator<Item = StoredPage>) -> Vec<StoredPage> {
-        let mut pages: Vec<_> = pages.into_iter().collect();
+    pub fn each_once(pages: impl IntoIterator<Item = StoredPage>) -> List<StoredPage> {
+        let mut pages: List<_> = pages.into_iter().collect();
         pages.sort_unstable_by_key(|page| (page.chunk, page.first));
         pages.dedup();
         pages

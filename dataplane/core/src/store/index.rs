@@ -17,6 +17,7 @@ use super::page::span;
 use super::record::{NewReplica, Record, Seal};
 use super::replica::*;
 use super::slot::{Ledger, Place};
+use levee_buffer::List;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Fence, Version, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
@@ -44,8 +45,8 @@ struct Memory {
     stuck_at: u64,
     /// The replica that was looked at last.
     last: ChunkId,
-    /// The same for what is to be written to the log.
-    last_stored: ChunkId,
+    /// The search for pages to be written to the log goes on here.
+    next_to_store: ChunkId,
     /// Chunks whose pages somebody is about to look at; as often as there are such.
     in_use: Vec<ChunkId>,
     /// All pages of replicas before this one are counted.
@@ -55,7 +56,7 @@ struct Memory {
 impl Default for Memory {
     fn default() -> Memory {
         let none = ChunkId(0);
-        Memory { limit: u64::MAX, stuck_at: 0, last: none, last_stored: none, in_use: Vec::new(), counted_to: none }
+        Memory { limit: u64::MAX, stuck_at: 0, last: none, next_to_store: none, in_use: Vec::new(), counted_to: none }
     }
 }
 
@@ -135,7 +136,8 @@ impl Index {
         let same = self.replicas.get(&part.chunk).is_some_and(|r| (r.replica, r.birth) == (part.replica, part.birth));
         if same {
             self.with(part.chunk, u64::MAX, |r| {
-                for listed in part.chains.list(0, Version::MAX) {
+                // The oldest first: then each entry goes to the head of its chain.
+                for listed in Vec::from_iter(part.chains.list(0, Version::MAX)).into_iter().rev() {
                     match listed {
                         // Whoever made this up is not to end the process.
                         Listed::Entry(block, _) if r.chains.are_stored(block..block + 1) => {}
@@ -250,16 +252,16 @@ impl Index {
     }
 
     /// Pages of a chunk whose entries are in the log alone.
-    pub fn stored(&self, chunk: ChunkId, blocks: Range<u32>) -> Vec<StoredPage> {
+    pub fn stored(&self, chunk: ChunkId, blocks: Range<u32>) -> List<StoredPage> {
         if self.counts.stored_pages == 0 {
-            return Vec::new();
+            return List::new();
         }
         let pages = self.replicas.get(&chunk).into_iter().flat_map(|r| r.chains.stored(blocks.clone()));
         pages.map(|(first, image)| StoredPage { chunk, first, image: *image }).collect()
     }
 
     /// Those whose entries a record changes, or looks at to see whether it does.
-    pub fn stored_for(&self, record: &Record) -> Vec<StoredPage> {
+    pub fn stored_for(&self, record: &Record) -> List<StoredPage> {
         match record {
             Record::Write { chunk, block, count, .. } => self.stored(*chunk, *block..*block + *count),
             Record::Repair { chunk, entries, .. } | Record::Gone { chunk, entries, .. } => {
@@ -272,14 +274,14 @@ impl Index {
             // What they refer to is not live any more.
             Record::Delete { chunk, .. } => self.stored(*chunk, 0..BLOCKS_PER_CHUNK),
             Record::Create { new, .. } => self.stored(new.chunk, 0..BLOCKS_PER_CHUNK),
-            _ => Vec::new(),
+            _ => List::new(),
         }
     }
 
     /// The same of several records, each page once.
-    pub fn stored_for_all<'a>(&self, records: impl Iterator<Item = &'a Record>) -> Vec<StoredPage> {
+    pub fn stored_for_all<'a>(&self, records: impl Iterator<Item = &'a Record>) -> List<StoredPage> {
         if self.counts.stored_pages == 0 {
-            return Vec::new();
+            return List::new();
         }
         StoredPage::each_once(records.flat_map(|record| self.stored_for(record)))
     }
@@ -384,18 +386,22 @@ impl Index {
     /// Pages that the log does not have, of some replicas in turn: their chunks and first blocks. Whether the last
     /// replica is among these: the next call starts over then.
     pub fn next_unstored(&mut self) -> (Vec<(ChunkId, u32)>, bool) {
+        let (found, behind) = self.unstored_from(self.memory.next_to_store);
+        self.memory.next_to_store = behind.unwrap_or_default();
+        (found, behind.is_none())
+    }
+
+    /// Such pages of some replicas from a chunk on, and the chunk of the replica that follows these, if one does.
+    pub fn unstored_from(&self, from: ChunkId) -> (Vec<(ChunkId, u32)>, Option<ChunkId>) {
         let mut found = Vec::new();
         let enough = if self.is_too_large() { PAGES_WHEN_TOO_LARGE } else { PAGES_AT_ONCE };
-        let behind = self.replicas.range((Bound::Excluded(self.memory.last_stored), Bound::Unbounded));
-        for (looks, (chunk, r)) in behind.enumerate() {
+        for (looks, r) in self.replicas_from(from).enumerate() {
             if found.len() >= enough || looks == EVICT_AT_ONCE {
-                return (found, false);
+                return (found, Some(r.chunk));
             }
-            found.extend(r.chains.unstored().map(|(first, _)| (*chunk, first)));
-            self.memory.last_stored = *chunk;
+            found.extend(r.chains.unstored().map(|(first, _)| (r.chunk, first)));
         }
-        self.memory.last_stored = ChunkId(0);
-        (found, true)
+        (found, None)
     }
 
     /// Pages whose entries are in the log alone.
@@ -419,11 +425,11 @@ impl Index {
     }
 
     /// Some pages with such entries.
-    pub fn next_uncounted(&mut self, max: usize) -> Vec<StoredPage> {
+    pub fn next_uncounted(&mut self, max: usize) -> List<StoredPage> {
         while let Some((chunk, r)) = self.replicas.range(self.memory.counted_to..).next() {
             self.memory.counted_to = *chunk;
             let stored = r.chains.stored(0..BLOCKS_PER_CHUNK).filter(|(_, image)| !image.counted).take(max);
-            let pages: Vec<_> =
+            let pages: List<_> =
                 stored.map(|(first, image)| StoredPage { chunk: *chunk, first, image: *image }).collect();
             match chunk.0.checked_add(1) {
                 _ if !pages.is_empty() => return pages,
@@ -432,7 +438,7 @@ impl Index {
             }
         }
         self.memory.counted_to = ChunkId(0);
-        Vec::new()
+        List::new()
     }
 
     /// Ids of replicas only grow: an older one never replaces a newer one.

@@ -293,7 +293,7 @@ fn only_what_is_committed_is_pruned() {
     assert_eq!(drops(3, std::slice::from_ref(&head)), [(0, 1), (0, 2)]);
     assert_eq!(drops(12, &[head.clone(), View::of(Version(1))]), [(0, 2)]);
     // Version 2 is rolled back, and hides nothing from this view; what does is not committed.
-    let back = View { version: Version(3), hidden: vec![(Version(2), Version(2))] };
+    let back = View { version: Version(3), hidden: vec![(Version(2), Version(2))].into() };
     assert_eq!(drops(12, std::slice::from_ref(&back)), [(0, 1), (0, 2), (1, 2)]);
     // Views from before the head moved on say nothing of what was written since.
     assert_eq!(drops(13, std::slice::from_ref(&early)), [(0, 1), (1, 1)]);
@@ -324,7 +324,7 @@ fn steps_of_pruning_look_only_at_blocks_with_more_than_one_entry() {
     let (rest, end) = prunable(r, &keep, next.unwrap());
     assert_eq!((rest.len(), rest[49].block, end), (50, again.end - 1, None));
     // Where the head hides something, all blocks are looked at.
-    let back = Keep::new(&[View { version: Version(3), hidden: vec![(Version(2), Version(2))] }]);
+    let back = Keep::new(&[View { version: Version(3), hidden: vec![(Version(2), Version(2))].into() }]);
     let (drops, next) = prunable(r, &back, 0);
     assert_eq!((drops.len(), next), ((PRUNE_BLOCKS - 100) as usize, Some(PRUNE_BLOCKS)));
 }

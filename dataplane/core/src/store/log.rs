@@ -14,7 +14,7 @@ use super::limits::*;
 use super::queue::Batch;
 use super::state::{OpenSegment, State};
 use crate::ports::{Disk, Runtime, is_no_space};
-use levee_buffer::Bytes;
+use levee_buffer::{Bytes, List};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -78,7 +78,7 @@ async fn bring_back<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch) -> 
     inner.bring_back(|index| stored_for(index, batch)).await.map_err(|e| io::Error::other(e.to_string()))
 }
 
-fn stored_for(index: &Index, batch: &Batch) -> Vec<StoredPage> {
+fn stored_for(index: &Index, batch: &Batch) -> List<StoredPage> {
     index.stored_for_all(batch.items.iter().map(|item| &item.record))
 }
 
@@ -110,11 +110,12 @@ fn next_step(s: &mut State, batch: &mut Batch) -> Step {
 }
 
 /// Foreground requests first; compaction gets what is left, and the reserve for itself. But requests that change pages
-/// of the index faster than those are written have to make way, or its memory would have no bound.
+/// of the index faster than those are written have to make way, or its memory would have no bound. Nor do pages wait
+/// for room in a batch: a checkpoint waits for them, and no log is reused meanwhile.
 fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch) {
     let room = open.room(&s.geometry);
     let makes_way = s.index.is_far_too_large() && s.may_store();
-    if makes_way {
+    if makes_way || s.moves.has_page_next() {
         batch.moves_done = batch.fill(&mut s.moves, room, usize::MAX);
     }
     if !open.reserved || s.foreground_may_open() {

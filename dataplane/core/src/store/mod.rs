@@ -35,6 +35,7 @@ mod layout;
 pub mod limits;
 mod load;
 mod log;
+mod open_page;
 mod packed;
 mod page;
 mod pages;

@@ -15,19 +15,22 @@
 
 use super::limits::{EDITS_WHILE_PACKED, PAGE_SLOTS};
 use super::slot::{Place, Slot};
+use levee_buffer::{List, spare};
 use levee_proto::wire::BlockKind;
 use levee_proto::{Seq, Version};
-use smallvec::SmallVec;
 use std::cell::Cell;
 use std::cmp::Reverse;
 use std::ops::Range;
+
+/// Memory of a page that is still kept for another one, bytes.
+const LARGEST_KEPT: usize = 16 << 10;
 
 const SKIPS: u64 = 1;
 const OTHER_VERSION: u64 = 2;
 
 /// Entries of the blocks of a page, counted from its start.
 pub struct Packed {
-    bytes: Box<[u8]>,
+    bytes: Vec<u8>,
     /// How often [`Packed::put`] may still be used.
     edits_left: Cell<u8>,
 }
@@ -56,18 +59,44 @@ impl Last {
     const NONE: Last = Last { version: u32::MAX, seq: 0, end: 0 };
 }
 
+/// The memory of a page that was opened or evicted. Its size is one of the allocator's.
+struct Room(Vec<u8>);
+
+/// Where runs are encoded before their length is known.
+#[derive(Default)]
+struct Draft(Vec<u8>);
+
+impl Drop for Packed {
+    fn drop(&mut self) {
+        if self.bytes.capacity() <= LARGEST_KEPT {
+            spare::keep(Room(std::mem::take(&mut self.bytes)));
+        }
+    }
+}
+
 impl Packed {
     /// Packs entries that are sorted by version, the newest first, then by block.
     pub fn new(entries: &[(u32, Slot)]) -> Packed {
-        let mut bytes = Vec::with_capacity(entries.len() * 16);
-        encode_all(entries, Last::NONE, &mut bytes);
-        // A copy, because an allocation that is shrunk may keep up to twice its new size.
-        Packed::from_bytes(&bytes)
+        encoded(entries, Last::NONE, Packed::from_bytes)
     }
 
     /// Entries that were packed before: what [`Packed::bytes`] gave.
     pub fn from_bytes(bytes: &[u8]) -> Packed {
-        Packed { bytes: bytes.into(), edits_left: Cell::new(EDITS_WHILE_PACKED) }
+        Packed::from_parts(&[bytes], EDITS_WHILE_PACKED)
+    }
+
+    fn from_parts(parts: &[&[u8]], edits_left: u8) -> Packed {
+        let size = allocated(parts.iter().map(|part| part.len()).sum());
+        let room = spare::take_if(|room: &Room| room.0.capacity() == size);
+        let mut bytes = room.map_or_else(|| Vec::with_capacity(size), |room| room.0);
+        bytes.clear();
+        parts.iter().for_each(|part| bytes.extend_from_slice(part));
+        Packed { bytes, edits_left: Cell::new(edits_left) }
+    }
+
+    /// Bytes that it takes in memory.
+    pub fn memory(&self) -> usize {
+        self.bytes.capacity()
     }
 
     pub fn bytes(&self) -> &[u8] {
@@ -96,7 +125,7 @@ impl Packed {
         let key = order(block, version);
         let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
         let (mut head, mut last_of_head, mut tail) = (0, last, &[][..]);
-        let mut near = SmallVec::<[_; 4]>::new();
+        let mut near = List::<_, 4>::new();
         while let Some(run) = decode(&mut rest, &mut last) {
             if run.end() < key {
                 (head, last_of_head) = (self.bytes.len() - rest.len(), last);
@@ -114,12 +143,11 @@ impl Packed {
             Err(at) => (at, Slot::ABSENT),
         };
         if new.place != Place::ABSENT {
-            near.insert(at, (block, new));
+            near.push((block, new));
+            near[at..].rotate_right(1);
         }
-        let mut middle = Vec::with_capacity(near.len() * 16);
-        encode_all(&near, last_of_head, &mut middle);
-        self.bytes = [&self.bytes[..head], &middle, tail].concat().into();
-        self.edits_left.set(self.edits_left.get() - 1);
+        let (head, edits_left) = (&self.bytes[..head], self.edits_left.get() - 1);
+        *self = encoded(&near, last_of_head, |middle| Packed::from_parts(&[head, middle, tail], edits_left));
         old
     }
 
@@ -162,10 +190,21 @@ fn order(block: u32, version: Version) -> (Reverse<Version>, u32) {
     (Reverse(version), block)
 }
 
-fn encode_all(entries: &[(u32, Slot)], mut last: Last, out: &mut Vec<u8>) {
+/// Bytes that the allocator takes for `len`: like most, mimalloc has four sizes between two powers of two.
+fn allocated(len: usize) -> usize {
+    len.next_multiple_of((len.next_power_of_two() / 8).max(8))
+}
+
+/// Encodes the entries that follow `last`, and has `pack` make a page with these bytes.
+fn encoded(entries: &[(u32, Slot)], mut last: Last, pack: impl FnOnce(&[u8]) -> Packed) -> Packed {
+    let Draft(mut bytes) = spare::take().unwrap_or_default();
+    bytes.clear();
     for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
-        last = encode(run, last, out);
+        last = encode(run, last, &mut bytes);
     }
+    let packed = pack(&bytes);
+    spare::keep(Draft(bytes));
+    packed
 }
 
 fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
@@ -191,6 +230,7 @@ fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
 }
 
 /// The next run, if there is one and it is whole.
+#[inline]
 fn decode<'a>(rest: &mut &'a [u8], last: &mut Last) -> Option<Run<'a>> {
     let tag = varint(rest)?;
     let count = u32::try_from(tag >> 2).ok()?.checked_add(1)?;
@@ -218,6 +258,7 @@ fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
+#[inline]
 fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (mut n, mut shift) = (0, 0);
     loop {
@@ -302,6 +343,12 @@ mod tests {
             packed.runs().for_each(drop);
             packed.put(100, Version::MAX, Slot::new(Version::MAX, Seq(1), 0, Place::ZERO));
         }
+    }
+
+    #[test]
+    fn memory_is_counted_in_the_allocators_sizes() {
+        let memory = |len| Packed::from_bytes(&vec![0; len]).memory();
+        assert_eq!([3073, 3072, 1025, 1024, 1, 0].map(memory), [3584, 3072, 1280, 1024, 8, 0]);
     }
 
     /// The sizes that the module promises, for a page written at random and for one written at once.

@@ -3,12 +3,11 @@
 
 use super::image::Image;
 use super::limits::{MAX_IMAGE, PAGE_SLOTS};
+use super::open_page::OpenPage;
 use super::packed::Packed;
 use super::slot::{Ledger, Place, Slot};
+use levee_buffer::List;
 use levee_proto::{Seq, Version, View};
-use smallvec::SmallVec;
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Blocks are counted from the start of the page.
@@ -16,21 +15,11 @@ use std::ops::Range;
 pub enum Page {
     #[default]
     Empty,
-    Open(OpenPage),
+    Open(Box<OpenPage>),
     /// The log may have the same entries.
     Packed(Packed, Option<Box<Image>>),
     /// Only the log has the entries.
     Stored(Box<Image>),
-}
-
-/// Every entry can be found and changed at once.
-pub struct OpenPage {
-    /// The newest entry of each block.
-    heads: Box<[Slot; PAGE_SLOTS]>,
-    /// What is not the newest of its block. A volume without snapshots has none of these, and pays nothing for them.
-    older: BTreeMap<(u32, Reverse<Version>), Slot>,
-    /// Written since packing last came by.
-    used: bool,
 }
 
 impl Page {
@@ -52,7 +41,7 @@ impl Page {
             Page::Empty => blocks.for_each(|block| each(block, Slot::ABSENT)),
             Page::Open(page) => blocks.for_each(|block| each(block, page.visible(block, view))),
             Page::Packed(page, _) => {
-                let mut found = SmallVec::<[_; 32]>::from_elem(Slot::ABSENT, blocks.len());
+                let mut found: List<_> = blocks.clone().map(|_| Slot::ABSENT).collect();
                 for run in page.runs().filter(|run| view.sees(run.version())) {
                     for (block, slot) in run.entries(&blocks) {
                         match &mut found[(block - blocks.start) as usize] {
@@ -69,25 +58,25 @@ impl Page {
 
     /// All entries, by block, of each the newest first.
     pub fn entries(&self) -> Vec<(u32, Slot)> {
+        let mut entries = Vec::with_capacity(if matches!(self, Page::Empty) { 0 } else { PAGE_SLOTS });
         match self {
-            Page::Empty => Vec::new(),
-            Page::Open(page) => page.entries(),
+            Page::Empty => {}
+            Page::Open(page) => page.entries().for_each(|entry| entries.push(entry)),
             Page::Packed(page, _) => {
-                let mut entries = Vec::with_capacity(PAGE_SLOTS);
                 page.entries().for_each(|entry| entries.push(entry));
                 // Stable: the newest stay first.
                 entries.sort_by_key(|(block, _)| *block);
-                entries
             }
             Page::Stored(_) => not_read(),
         }
+        entries
     }
 
     /// Whether a block may have more than one entry.
     pub fn has_older(&self) -> bool {
         match self {
             Page::Empty => false,
-            Page::Open(page) => !page.older.is_empty(),
+            Page::Open(page) => page.has_older(),
             Page::Packed(page, _) => {
                 let mut versions = page.runs().map(|run| run.version());
                 let first = versions.next();
@@ -101,7 +90,7 @@ impl Page {
     pub fn newest_version(&self) -> Option<Version> {
         match self {
             Page::Empty => None,
-            Page::Open(page) => page.heads.iter().filter(|s| s.place != Place::ABSENT).map(|s| s.version).max(),
+            Page::Open(page) => page.newest_version(),
             Page::Packed(page, _) => page.runs().next().map(|run| run.version()),
             Page::Stored(image) => Some(image.summary.newest_version),
         }
@@ -120,7 +109,7 @@ impl Page {
         match self {
             Page::Empty | Page::Stored(_) => 0,
             Page::Open(page) => page.memory(),
-            Page::Packed(page, _) => allocated(page.bytes().len()),
+            Page::Packed(page, _) => page.memory(),
         }
     }
 
@@ -169,40 +158,37 @@ impl Page {
         if let Some(image) = self.image() {
             image.retire(ledger);
         }
-        let mut open = match std::mem::take(self) {
-            Page::Empty => OpenPage::of(std::iter::empty()),
-            Page::Open(page) => page,
-            Page::Packed(mut page, _) if page.is_editable() => {
+        match self {
+            Page::Open(page) => return page.put(block, version, new),
+            Page::Packed(page, image) if page.is_editable() => {
+                *image = None;
                 let old = page.put(block, version, new);
-                if !page.bytes().is_empty() {
-                    *self = Page::Packed(page, None);
+                if page.bytes().is_empty() {
+                    *self = Page::Empty;
                 }
                 return old;
             }
-            Page::Packed(page, _) => OpenPage::of(page.entries()),
+            Page::Packed(page, _) => *self = Page::Open(OpenPage::of(page.entries())),
+            Page::Empty => *self = Page::Open(OpenPage::of(std::iter::empty())),
             Page::Stored(_) => not_read(),
-        };
-        let old = open.put(block, version, new);
-        *self = Page::Open(open);
-        old
+        }
+        self.put(block, version, new, ledger)
     }
 
     /// Packs it, unless it was written since this was last tried.
     pub fn settle(&mut self) {
         if let Page::Open(page) = self
-            && !std::mem::take(&mut page.used)
+            && !page.was_used()
         {
             self.pack();
         }
     }
 
     pub fn pack(&mut self) {
-        if !self.is_open() {
-            return;
-        }
-        let mut entries = self.entries();
-        entries.sort_by_key(|(_, slot)| Reverse(slot.version));
-        *self = if entries.is_empty() { Page::Empty } else { Page::Packed(Packed::new(&entries), None) };
+        *self = match std::mem::take(self) {
+            Page::Open(page) => page.pack().map_or(Page::Empty, |entries| Page::Packed(entries, None)),
+            other => other,
+        };
     }
 
     /// Leaves its entries to the log, if that has them.
@@ -216,9 +202,10 @@ impl Page {
 
     /// Its entries were read from the log.
     pub fn bring_back(&mut self, entries: Packed) {
-        if let Page::Stored(image) = self {
-            *self = Page::Packed(entries, Some(image.clone()));
-        }
+        *self = match std::mem::take(self) {
+            Page::Stored(image) => Page::Packed(entries, Some(image)),
+            other => other,
+        };
     }
 }
 
@@ -231,119 +218,4 @@ pub fn span(blocks: impl Iterator<Item = u32>) -> Range<u32> {
 #[cold]
 fn not_read() -> ! {
     unreachable!("entries that are in the log alone are looked at before they were read")
-}
-
-impl OpenPage {
-    /// Of entries in which the newest of each block comes before its others.
-    fn of(entries: impl Iterator<Item = (u32, Slot)>) -> OpenPage {
-        let mut page = OpenPage { heads: Box::new([Slot::ABSENT; PAGE_SLOTS]), older: BTreeMap::new(), used: false };
-        // `for_each` is much faster than a loop over the nested iterators of a packed page.
-        entries.for_each(|(block, slot)| match &mut page.heads[block as usize] {
-            head if head.place == Place::ABSENT => *head = slot,
-            _ => _ = page.older.insert((block, Reverse(slot.version)), slot),
-        });
-        page
-    }
-
-    /// Bytes that its entries take. The nodes of a tree that is filled in order are about half full.
-    #[inline]
-    pub fn memory(&self) -> usize {
-        size_of::<[Slot; PAGE_SLOTS]>() + self.older.len() * 2 * size_of::<(u32, Version, Slot)>()
-    }
-
-    #[inline]
-    fn get(&self, block: u32, version: Version) -> Slot {
-        let head = self.heads[block as usize];
-        if head.version == version { head } else { self.older_at(block, version) }
-    }
-
-    #[cold]
-    fn older_at(&self, block: u32, version: Version) -> Slot {
-        self.older.get(&(block, Reverse(version))).copied().unwrap_or(Slot::ABSENT)
-    }
-
-    #[inline]
-    fn visible(&self, block: u32, view: &View) -> Slot {
-        let head = self.heads[block as usize];
-        if view.sees(head.version) { head } else { self.visible_below(block, head, view) }
-    }
-
-    /// Goes down the chain; over a range that the view hides in one step.
-    #[cold]
-    fn visible_below(&self, block: u32, head: Slot, view: &View) -> Slot {
-        let mut from = view.newest_from(head.version);
-        while let Some(version) = from {
-            match self.older_of(block, version).next() {
-                Some(slot) if view.sees(slot.version) => return slot,
-                Some(slot) => from = view.newest_from(slot.version),
-                None => break,
-            }
-        }
-        Slot::ABSENT
-    }
-
-    fn older_of(&self, block: u32, from: Version) -> impl Iterator<Item = Slot> + '_ {
-        self.older.range((block, Reverse(from))..=(block, Reverse(Version(0)))).map(|(_, slot)| *slot)
-    }
-
-    fn entries(&self) -> Vec<(u32, Slot)> {
-        let mut entries = Vec::with_capacity(PAGE_SLOTS + self.older.len());
-        let heads = (0..).zip(self.heads.iter()).filter(|(_, head)| head.place != Place::ABSENT);
-        let mut older = self.older.iter().map(|((block, _), slot)| (*block, *slot)).peekable();
-        for (block, head) in heads {
-            entries.push((block, *head));
-            while let Some(entry) = older.next_if(|(of, _)| *of == block) {
-                entries.push(entry);
-            }
-        }
-        entries
-    }
-
-    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent.
-    #[inline]
-    pub fn put(&mut self, block: u32, version: Version, new: Slot) -> Slot {
-        self.used = true;
-        let head = self.heads[block as usize];
-        if head.place != Place::ABSENT && head.version != version {
-            return self.put_beside(block, head, version, new);
-        }
-        let next = if new.place == Place::ABSENT { self.take_newest_older(block) } else { new };
-        std::mem::replace(&mut self.heads[block as usize], next)
-    }
-
-    #[cold]
-    fn take_newest_older(&mut self, block: u32) -> Slot {
-        let newest = self.older_of(block, Version::MAX).next();
-        newest.and_then(|slot| self.older.remove(&(block, Reverse(slot.version)))).unwrap_or(Slot::ABSENT)
-    }
-
-    /// Changes an entry of another version than the head's.
-    #[cold]
-    fn put_beside(&mut self, block: u32, head: Slot, version: Version, new: Slot) -> Slot {
-        let old = if new.place == Place::ABSENT {
-            self.older.remove(&(block, Reverse(version)))
-        } else if version > head.version {
-            self.older.insert((block, Reverse(head.version)), head);
-            self.heads[block as usize] = new;
-            None
-        } else {
-            self.older.insert((block, Reverse(version)), new)
-        };
-        old.unwrap_or(Slot::ABSENT)
-    }
-}
-
-/// Bytes that the allocator takes for `len`: like most, mimalloc has four sizes between two powers of two.
-fn allocated(len: usize) -> usize {
-    len.next_multiple_of((len.next_power_of_two() / 8).max(8))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn memory_is_counted_in_the_allocators_sizes() {
-        assert_eq!([0, 1, 1024, 1025, 3072, 3073].map(allocated), [0, 8, 1024, 1280, 3072, 3584]);
-    }
 }

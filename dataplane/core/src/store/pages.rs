@@ -17,8 +17,8 @@ use super::queue::Item;
 use super::record::Record;
 use super::segments::Pin;
 use crate::ports::{Disk, Runtime};
-use crate::sync::{join_all, timeout};
-use levee_buffer::Buffer;
+use crate::sync::{collect_all, timeout};
+use levee_buffer::{Buffer, List};
 use levee_proto::ChunkId;
 use levee_proto::wire::Crcs;
 use std::time::Duration;
@@ -38,7 +38,7 @@ pub async fn read<D: Disk>(disk: &D, g: &ShardGeometry, image: &Image) -> Option
 /// Keeps the pages of chunks in memory.
 struct InUse<'a, D: Disk, R: Runtime> {
     inner: &'a Inner<D, R>,
-    chunks: Vec<ChunkId>,
+    chunks: List<ChunkId>,
 }
 
 impl<D: Disk, R: Runtime> Drop for InUse<'_, D, R> {
@@ -52,8 +52,8 @@ impl<D: Disk, R: Runtime> Drop for InUse<'_, D, R> {
 
 impl<D: Disk, R: Runtime> Inner<D, R> {
     /// Reads pages until none is missing: then all are in memory, until the caller waits for something.
-    pub async fn bring_back(&self, missing: impl Fn(&Index) -> Vec<StoredPage>) -> Result<(), StoreError> {
-        let mut in_use = InUse { inner: self, chunks: Vec::new() };
+    pub async fn bring_back(&self, missing: impl Fn(&Index) -> List<StoredPage>) -> Result<(), StoreError> {
+        let mut in_use = InUse { inner: self, chunks: List::new() };
         loop {
             let wanted = {
                 let s = &mut *self.state.borrow_mut();
@@ -79,11 +79,11 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
 
     /// Reads pages, each once. What they are lost by is made durable.
     pub async fn read_pages(&self, pages: &[StoredPage]) -> Result<(), StoreError> {
-        let pins: Vec<Pin> = {
+        let pins: List<Pin> = {
             let s = self.state.borrow();
             pages.iter().map(|page| s.segments.pin(s.geometry.segment_of(page.image.at))).collect()
         };
-        let read = join_all(pages.iter().map(|page| read(&self.disk, &self.geometry, &page.image))).await;
+        let read: List<_> = collect_all(pages.iter().map(|page| read(&self.disk, &self.geometry, &page.image))).await;
         drop(pins);
         if self.disk.has_failed() {
             return Err(StoreError::Io("the disk has failed".into()));
@@ -141,24 +141,27 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
     /// Writes the entries of all quiet pages to the log that are not there, as long as there is plenty of space: the
     /// checkpoint that follows then names them, as all later ones do.
     pub async fn store_pages(&self) {
-        loop {
-            let (unstored, is_last) = {
-                let s = &mut *self.state.borrow_mut();
-                if s.failed.is_some() || s.is_low() || !s.may_store() {
-                    return;
-                }
-                s.index.evict_some();
-                s.index.next_unstored()
-            };
-            let has_waited = self.store(&unstored).await;
-            if is_last {
-                return;
-            }
-            // Others have their turn. On a busy core that takes milliseconds, in which the index would go on growing.
-            if !(has_waited && self.state.borrow().index.is_too_large()) {
-                self.rt.sleep(Duration::from_micros(1)).await;
-            }
+        let mut next = Some(ChunkId(0));
+        while let Some(from) = next {
+            next = self.store_pages_from(from).await;
         }
+    }
+
+    /// One step of that, for some replicas from a chunk on. Returns the chunk to go on with, if there is more to do.
+    pub async fn store_pages_from(&self, from: ChunkId) -> Option<ChunkId> {
+        let (unstored, next) = {
+            let s = &mut *self.state.borrow_mut();
+            if s.failed.is_some() || s.is_low() || !s.may_store() {
+                return None;
+            }
+            s.index.evict_some();
+            s.index.unstored_from(from)
+        };
+        // Others have their turn, as they do while pages are written.
+        if !self.store(&unstored).await && next.is_some() {
+            self.rt.sleep(Duration::from_micros(1)).await;
+        }
+        next
     }
 
     /// Writes the entries of pages to the log, unless they were changed since. Waits for that only as long as the log

@@ -51,6 +51,11 @@ impl Queue {
         self.items.is_empty()
     }
 
+    /// Whether a page of the index is next.
+    pub fn has_page_next(&self) -> bool {
+        self.items.front().is_some_and(|item| matches!(item.record, Record::Page { .. }))
+    }
+
     /// Whether at least a part of what is next can be written where there is so much room. Nothing always can.
     pub fn next_fits(&self, room: usize) -> bool {
         let next = self.items.front().map(|item| Batch::default().fit(&item.record, room));

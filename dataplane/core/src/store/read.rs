@@ -9,15 +9,11 @@ use super::segments::Pin;
 use super::shard::Shard;
 use super::slot::{Place, Slot};
 use crate::ports::{Disk, Runtime};
-use crate::sync::join_all;
-use levee_buffer::{Buffer, Bytes};
+use crate::sync::collect_all;
+use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::wire::{BlockEntry, BlockKind, ReadEntries};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version, View};
-use smallvec::{SmallVec, smallvec};
 use std::ops::Deref;
-
-/// A list that mostly has one item, and then needs no allocation.
-type Few<T> = SmallVec<[T; 1]>;
 
 /// Blocks that lie one after the other on the disk.
 struct Run {
@@ -30,7 +26,7 @@ struct Run {
 /// What a read found in the index.
 struct Plan {
     entries: ReadEntries,
-    runs: Few<Run>,
+    runs: List<Run>,
     /// Which entries' data is known to be gone, or not to be readable now.
     lost: Vec<usize>,
 }
@@ -57,7 +53,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             return Err(StoreError::Invalid("block range of a read"));
         }
         self.load(chunk, block..block + count).await?;
-        let plan = self.plan(chunk, count as usize, |r, each| r.chains.visible(block..block + count, view, each))?;
+        let plan = self.plan(chunk, |r, each| r.chains.visible(block..block + count, view, each))?;
         self.fetch(chunk, plan).await
     }
 
@@ -72,7 +68,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         }
         let blocks = span(wanted.iter().map(|(block, _)| *block));
         self.load(chunk, blocks).await?;
-        let plan = self.plan(chunk, wanted.len(), |r, each| {
+        let plan = self.plan(chunk, |r, each| {
             let found = wanted.iter().map(|(block, version)| (*block, r.chains.get(*block, *version)));
             found.filter(|(_, slot)| slot.place != Place::ABSENT).for_each(|(block, slot)| each(block, slot));
         })?;
@@ -85,9 +81,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             [] => {}
             [one] => self.read_run(one).await?.into_iter().for_each(|piece| check.take(piece)),
             many => {
-                for pieces in join_all(many.iter().map(|run| self.read_run(run))).await {
-                    pieces?.into_iter().for_each(|piece| check.take(piece));
-                }
+                let all: Result<List<_>, _> = collect_all(many.iter().map(|run| self.read_run(run))).await;
+                all?.into_iter().flatten().for_each(|piece| check.take(piece));
             }
         }
         let Check { stored, mut bad, unreadable, .. } = check;
@@ -107,15 +102,15 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 
     /// Reads a run in one piece, or, if that fails, block by block: a bad sector costs its block, and a cable that
     /// shook nothing.
-    async fn read_run(&self, run: &Run) -> Result<Few<Piece<D>>, StoreError> {
+    async fn read_run(&self, run: &Run) -> Result<List<Piece<D>>, StoreError> {
         let inner = self.inner();
         let read =
             |location: u32, count: u32| inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK);
         match read(run.location, run.count).await {
-            Ok(buf) => return Ok(smallvec![Piece::Stored(buf)]),
+            Ok(buf) => return Ok([Piece::Stored(buf)].into()),
             Err(e) => self.check_disk(&e)?,
         }
-        let mut pieces = Few::with_capacity(run.count as usize);
+        let mut pieces = List::new();
         for location in run.location..run.location + run.count {
             pieces.push(match read(location, 1).await {
                 Ok(buf) => Piece::Stored(buf),
@@ -134,20 +129,14 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         if is_whole { Err(StoreError::Io(e.to_string().into())) } else { Ok(()) }
     }
 
-    /// `find` tells the entries, of which there are at most `max`.
-    fn plan(
-        &self,
-        chunk: ChunkId,
-        max: usize,
-        find: impl FnOnce(&Replica, &mut dyn FnMut(u32, Slot)),
-    ) -> Result<Plan, StoreError> {
+    /// `find` tells the entries.
+    fn plan(&self, chunk: ChunkId, find: impl FnOnce(&Replica, &mut dyn FnMut(u32, Slot))) -> Result<Plan, StoreError> {
         let s = self.inner().state.borrow();
         if let Some(e) = &s.failed {
             return Err(e.clone());
         }
         let r = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?;
-        let mut plan = Plan { entries: ReadEntries::default(), runs: Few::new(), lost: Vec::new() };
-        plan.entries.reserve(max);
+        let mut plan = Plan { entries: ReadEntries::default(), runs: List::new(), lost: Vec::new() };
         let now = self.inner().rt.recently();
         find(r, &mut |block, slot| {
             if slot.place == Place::LOST || s.unreadable.knows(&slot, now) {
@@ -179,11 +168,11 @@ impl Plan {
 }
 
 /// What was read, in one piece: as it came if it was one.
-fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: Few<B>) -> Bytes {
+fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: List<B>) -> Bytes {
     if stored.len() <= 1 {
         return stored.pop().map(Into::into).unwrap_or_default();
     }
-    Buffer::concat(&stored).into()
+    Buffer::concat(&stored[..]).into()
 }
 
 /// Verifies and collects data as it comes, in the order of the entries.
@@ -191,7 +180,7 @@ struct Check<'a, D: Disk> {
     plan: &'a Plan,
     /// The next entry.
     at: usize,
-    stored: Few<D::ReadBuf>,
+    stored: List<D::ReadBuf>,
     bad: Vec<u32>,
     /// Where, and whose data it was.
     unreadable: Vec<(u32, Seq)>,
@@ -199,7 +188,7 @@ struct Check<'a, D: Disk> {
 
 impl<'a, D: Disk> Check<'a, D> {
     fn new(plan: &'a Plan) -> Check<'a, D> {
-        Check { plan, at: 0, stored: Few::with_capacity(plan.runs.len()), bad: Vec::new(), unreadable: Vec::new() }
+        Check { plan, at: 0, stored: List::new(), bad: Vec::new(), unreadable: Vec::new() }
     }
 
     fn take(&mut self, piece: Piece<D>) {

@@ -31,15 +31,18 @@ pub struct Digest(pub u128);
 
 impl Digest {
     /// Counts `e` in. Absent entries count nothing.
+    #[inline]
     pub fn add(&mut self, e: &BlockEntry) {
         self.0 = self.0.wrapping_add(Self::hash(e));
     }
 
     /// Takes `e`, which was counted in, out again.
+    #[inline]
     pub fn remove(&mut self, e: &BlockEntry) {
         self.0 = self.0.wrapping_sub(Self::hash(e));
     }
 
+    #[inline]
     pub(super) fn hash(e: &BlockEntry) -> u128 {
         if e.kind == BlockKind::Absent {
             return 0;
@@ -52,6 +55,7 @@ impl Digest {
 }
 
 /// Finaliser of SplitMix64 (Steele, Lea, Flood 2014): every input bit moves every output bit.
+#[inline]
 pub fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -5,13 +5,15 @@ use super::codec::{In, Out};
 use super::codes::{BlockKind, Status};
 use super::frame::{Decoded, Malformed, REPLY_BIT};
 use super::limits::*;
-use super::read_entries::ReadEntries;
 use super::request::kind;
 use super::spent::Spent;
 use crate::callers::Ticket;
 use crate::ids::*;
 use crate::units::BLOCK_SIZE;
 use levee_buffer::Bytes;
+
+/// The entries that answer a read.
+pub type ReadEntries = levee_buffer::List<BlockEntry>;
 
 /// What a replica says of itself when it is fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

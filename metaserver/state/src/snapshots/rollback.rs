@@ -51,7 +51,7 @@ impl Change for Rollback {
         state.index.provisioned -= volume.promised();
         (volume.version, volume.size) = (view.version, size);
         state.index.provisioned += volume.promised();
-        volume.history_mut().hidden = view.hidden;
+        volume.history_mut().hidden = view.hidden.to_vec();
         let beyond = volume.chunks.split_off(&count);
         state.release(beyond.values());
         state.prune_due(id);

@@ -149,7 +149,7 @@ impl State {
             volume.version = view.version;
         }
         let history = volume.history_mut();
-        history.hidden = view.map_or_else(|| history.hidden.clone(), |view| view.hidden);
+        history.hidden = view.map_or_else(|| history.hidden.clone(), |view| view.hidden.to_vec());
         (history.deleted, history.flatten) = (true, false);
         self.index.volume_by_name.remove(&name);
         self.index.volume_by_name.insert(hidden, id);

@@ -12,6 +12,7 @@
 //! overwrites the block, or tries to read it, passes. Once that has overwritten it the merge is done without having
 //! been begun, as it came before.
 
+use levee_buffer::{List, spare};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -90,8 +91,8 @@ impl Claims {
 
     /// Of each claim, whether it waits, in the end, for nothing but who stands aside. A write of whole blocks passes
     /// those itself.
-    fn passable(&self) -> Vec<bool> {
-        let mut passable = vec![];
+    fn passable(&self) -> List<bool> {
+        let mut passable = List::new();
         for claim in &self.0 {
             passable.push(self.is_passable(claim, &passable));
         }
@@ -119,8 +120,8 @@ impl Claims {
     }
 
     /// Grants what can be granted; who is to be told.
-    fn grant(&mut self) -> Vec<Waker> {
-        let (mut wake, mut passable) = (vec![], vec![]);
+    fn grant(&mut self) -> List<Waker> {
+        let (mut wake, mut passable) = (List::new(), List::<_>::new());
         for at in 0..self.0.len() {
             if self.0[at].stage == Stage::Waiting && self.can_be_granted(at, &passable) {
                 self.0[at].stage = Stage::Granted;
@@ -132,9 +133,9 @@ impl Claims {
     }
 
     /// Merges that this one has passed are done.
-    fn overwrite(&mut self, at: usize) -> Vec<Waker> {
+    fn overwrite(&mut self, at: usize) -> List<Waker> {
         if crate::mutant!("who stood aside writes over what has passed") {
-            return vec![];
+            return List::new();
         }
         let (earlier, rest) = self.0.split_at_mut(at);
         let passed = earlier.iter_mut().filter(|claim| claim.is_overwritten_by(&rest[0]));
@@ -181,7 +182,7 @@ impl RangeLocks {
         let at = claims.place_of(id);
         let (earlier, rest) = claims.0.split_at_mut(at);
         let holders = earlier.iter_mut().filter(|c| c.stage == Stage::Granted && c.conflicts(&rest[0]));
-        let wake: Vec<Waker> = holders
+        let wake: List<Waker> = holders
             .filter_map(|c| {
                 c.pressed = true;
                 c.waker.take()
@@ -209,7 +210,7 @@ impl RangeLocks {
     fn release(&self, id: u64, wrote: bool) {
         let mut claims = self.claims.borrow_mut();
         let at = claims.place_of(id);
-        let mut wake = vec![];
+        let mut wake = List::new();
         if self.has_waiting.get() && wrote {
             wake = claims.overwrite(at);
         }
@@ -231,14 +232,15 @@ pub struct Orders(RefCell<BTreeMap<u32, Rc<RangeLocks>>>);
 impl Orders {
     /// The order at a position; a chunk that comes to be there takes it over.
     pub fn at(&self, index: u32) -> Rc<RangeLocks> {
-        self.0.borrow_mut().entry(index).or_default().clone()
+        self.0.borrow_mut().entry(index).or_insert_with(|| spare::take().unwrap_or_default()).clone()
     }
 
     /// Forgets the order at a position if nobody has a place in it, and no chunk has it.
     pub fn tidy(&self, index: u32) {
         let mut all = self.0.borrow_mut();
         if all.get(&index).is_some_and(|order| Rc::strong_count(order) == 1) {
-            all.remove(&index);
+            // Reads of a clone come here each time, as long as it has not written to the chunk.
+            all.remove(&index).map(spare::keep);
         }
     }
 }

@@ -11,8 +11,8 @@ use super::layers::{Kind, Layer, SharedChunk, SharedReplica};
 use crate::gateway::cluster::{Answer, Cluster, LinkDown};
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
-use crate::sync::{Receiver, oneshot, timeout};
-use levee_buffer::Bytes;
+use crate::sync::{Receiver, timeout};
+use levee_buffer::{Bytes, List};
 use levee_proto::wire::{Reply, Request};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -90,7 +90,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         index: u32,
         question: &Q,
     ) -> Result<Asked<Q::Answer>, Stopped> {
-        let (mut open, mut has_warned) = (vec![], false);
+        let (mut open, mut has_warned) = (List::new(), false);
         while !self.is_empty() {
             let Some(chunk) = self.shared_chunk(layer, index) else { break };
             let mut replicas = chunk.in_order(self.volume.node);
@@ -117,8 +117,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         self: &Rc<Self>,
         question: &Q,
         chunk: &SharedChunk,
-        mut replicas: Vec<Rc<SharedReplica>>,
-        open: &mut Vec<Open>,
+        mut replicas: List<Rc<SharedReplica>>,
+        open: &mut List<Open>,
     ) -> Result<Round<Q::Answer>, Stopped> {
         let now = self.volume.rt.now();
         open.retain(|o| replicas.contains(&o.replica) && o.since + LOST > now);
@@ -165,8 +165,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     }
 
     fn put<Q: Question>(&self, question: &Q, replica: Rc<SharedReplica>) -> Open {
-        let (answer, answered) = oneshot();
-        let (request, done) = (question.request(&replica), Box::new(move |a| answer.send(a)));
+        let (answer, answered) = self.answers.make();
+        let (request, done) = (question.request(&replica), move |a| answer.send(a));
         match replica.kind {
             Kind::Gateway => self.peers.ask_gateway(replica.place.node, replica.volume, request, done),
             Kind::Own | Kind::Mirror => self.peers.ask_anybody(replica.place, replica.chunk, request, done),
@@ -176,7 +176,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
 
     /// Whichever answer comes first, and whose it is; it is taken out. `None`: none came in time, or the gateway
     /// stopped.
-    async fn first_answer(&self, open: &mut Vec<Open>, patience: Duration) -> Option<(Rc<SharedReplica>, Answer)> {
+    async fn first_answer(&self, open: &mut List<Open>, patience: Duration) -> Option<(Rc<SharedReplica>, Answer)> {
         let mut ended = pin!(self.volume.ended());
         let first = std::future::poll_fn(|cx| {
             for i in 0..open.len() {

@@ -3,8 +3,7 @@
 use crate::bitmap::BlockSet;
 use crate::gateway::volume::ChunkCipher;
 use crate::shared::Content;
-use levee_buffer::{Buffer, Bytes};
-use levee_proto::BLOCKS_PER_CHUNK;
+use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
 use std::ops::Range;
@@ -75,10 +74,8 @@ impl Found {
     }
 
     /// Runs of blocks that are missing, within a part of the range.
-    pub fn runs(&self, part: &Range<u32>) -> Vec<Range<u32>> {
-        let all = self.missing.runs(BLOCKS_PER_CHUNK, usize::MAX).into_iter();
-        let cut = |r: Range<u32>| r.start.max(part.start)..r.end.min(part.end);
-        all.map(cut).filter(|r| !r.is_empty()).collect()
+    pub fn runs(&self, part: &Range<u32>) -> List<Range<u32>> {
+        self.missing.runs_in(part.clone()).collect()
     }
 
     /// The blocks; what no layer has reads as zeros.

@@ -3,6 +3,7 @@
 use crate::bitmap::BlockSet;
 use crate::gateway::volume::Invalid;
 use crate::shared::Source;
+use levee_buffer::List;
 use levee_proto::api::{ChunkInfo, OpenedVolume, ParentInfo, ReplicaPlace};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::{ChunkId, DiskId, NodeId, ReplicaId, Version, View, VolumeId};
@@ -160,8 +161,8 @@ impl Layer {
 
 impl SharedChunk {
     /// Its replicas, in the order in which they are to be asked: one on the reader's node is near.
-    pub fn in_order(&self, node: NodeId) -> Vec<Rc<SharedReplica>> {
-        let mut all = self.replicas.clone();
+    pub fn in_order(&self, node: NodeId) -> List<Rc<SharedReplica>> {
+        let mut all: List<_> = self.replicas.iter().cloned().collect();
         let first = self.first.get() % all.len().max(1);
         all.rotate_left(first);
         all.sort_by_key(|r| r.place.node != node);

@@ -7,8 +7,8 @@ use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
-use crate::sync::join_all;
-use levee_buffer::Bytes;
+use crate::sync::collect_all;
+use levee_buffer::{Bytes, List};
 use levee_proto::api::ByteRange;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::{BLOCKS_PER_CHUNK, Geometry};
@@ -74,12 +74,13 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let mut runs = found.runs(part);
         if !is_last {
             let presence = self.presence(layer, index).await?;
-            runs = runs.into_iter().flat_map(|run| present_runs(&presence, run)).collect();
+            runs = runs.into_iter().flat_map(|run| presence.runs_in(run)).collect();
         }
         if let Some(shared) = self.peers.cluster.shared() {
             return self.read_remembered(shared, layer, index, runs, found).await;
         }
-        for read in join_all(runs.iter().map(|run| self.read_blocks(layer, index, run))).await {
+        let reads: List<_> = collect_all(runs.iter().map(|run| self.read_blocks(layer, index, run))).await;
+        for read in reads {
             if let Some((entries, data)) = read? {
                 found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
             }
@@ -123,12 +124,6 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         }
         Ok(found)
     }
-}
-
-fn present_runs(presence: &BlockSet, run: Range<u32>) -> Vec<Range<u32>> {
-    let mut wanted = BlockSet::default();
-    run.filter(|b| presence.contains(*b)).for_each(|b| wanted.insert(b));
-    wanted.runs(BLOCKS_PER_CHUNK, usize::MAX)
 }
 
 /// The blocks of a chunk that lie beyond a size.

@@ -13,7 +13,8 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
 use crate::shared::{Claim, Content, LookUp, SharedBlocks, Source, Wait};
-use crate::sync::{join_all, timeout};
+use crate::sync::{collect_all, timeout};
+use levee_buffer::List;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         shared: &SharedBlocks,
         layer: &Layer,
         index: u32,
-        mut runs: Vec<Range<u32>>,
+        mut runs: List<Range<u32>>,
         found: &mut Found,
     ) -> Result<(), Unread> {
         let source = layer.source(index);
@@ -53,7 +54,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
                 match self.wait_for(shared, source, wait).await? {
                     Waited::Found(all) => blocks.zip(&all).for_each(|(b, one)| found.take_content(b, one, cipher)),
                     Waited::GaveUp => runs.push(blocks),
-                    Waited::TooLong(claim) => self.read_claimed(layer, index, vec![claim], found).await?,
+                    Waited::TooLong(claim) => self.read_claimed(layer, index, [claim].into(), found).await?,
                 }
             }
         }
@@ -65,7 +66,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         self: &Rc<Self>,
         layer: &Layer,
         index: u32,
-        claims: Vec<Claim>,
+        claims: List<Claim>,
         found: &mut Found,
     ) -> Result<(), Unread> {
         let read = async |claim: Claim| {
@@ -75,7 +76,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             }
             Ok::<_, Unread>(read)
         };
-        for read in join_all(claims.into_iter().map(read)).await {
+        let reads: List<_> = collect_all(claims.into_iter().map(read)).await;
+        for read in reads {
             if let Some((entries, data)) = read? {
                 found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
             }

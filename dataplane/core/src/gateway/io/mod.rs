@@ -84,15 +84,12 @@ fn is_aligned(e: &Extent) -> bool {
 }
 
 /// What an extent has of its first block, if that is not all; its whole blocks; and what it has of its last one.
-fn parts_of(e: &Extent) -> Vec<Extent> {
+fn parts_of(e: Extent) -> impl Iterator<Item = Extent> {
     let end = e.offset + e.len;
-    let whole = e.offset.div_ceil(BLOCK) * BLOCK..end / BLOCK * BLOCK;
-    if whole.start > whole.end {
-        return vec![*e];
-    }
-    let parts = [e.offset..whole.start, whole.clone(), whole.end..end];
-    let parts = parts.into_iter().filter(|part| !part.is_empty());
-    parts.map(|part| Extent { offset: part.start, len: part.end - part.start, ..*e }).collect()
+    let first_whole = e.offset.next_multiple_of(BLOCK).min(end);
+    let whole = first_whole..(end / BLOCK * BLOCK).max(first_whole);
+    let parts = [e.offset..whole.start, whole.clone(), whole.end..end].into_iter().filter(|part| !part.is_empty());
+    parts.map(move |part| Extent { offset: part.start, len: part.end - part.start, ..e })
 }
 
 /// The blocks that an extent touches.

@@ -5,29 +5,27 @@ use crate::gateway::chunk::{Chunk, Mode};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace, Unread};
 use crate::ports::Runtime;
-use crate::sync::join_all;
-use levee_buffer::{Buffer, Bytes};
+use crate::sync::collect_all;
+use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::units::Extent;
-use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
 use std::pin::pin;
 use std::rc::Rc;
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// See [`crate::gateway::Gateway::read`].
-    pub async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<SmallVec<[Bytes; 1]>, Failure> {
+    pub async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<List<Bytes>, Failure> {
         self.volume.check_keys()?;
         if len == 0 {
             self.volume.check_stopped()?;
-            return Ok(smallvec![]);
+            return Ok(List::new());
         }
         self.volume.pace.guest();
         let first = self.volume.opened.geometry.locate(offset, len as u64);
         if first.len as usize == len && offset + len as u64 <= self.volume.size() {
-            return Ok(smallvec![self.read_extent(first, trace).await?]);
+            return Ok([self.read_extent(first, trace).await?].into());
         }
-        let reads: Vec<_> = self.volume.extents(offset, len as u64).map(|e| self.read_extent(e, trace)).collect();
-        join_all(reads).await.into_iter().collect()
+        collect_all(self.volume.extents(offset, len as u64).map(|e| self.read_extent(e, trace))).await
     }
 
     async fn read_extent(&self, e: Extent, trace: &Trace) -> Result<Bytes, Failure> {

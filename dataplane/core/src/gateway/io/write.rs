@@ -5,7 +5,7 @@ use crate::gateway::chunk::{Mode, Payload};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace};
 use crate::ports::Runtime;
-use crate::sync::join_all;
+use crate::sync::collect_all;
 use levee_buffer::Bytes;
 use levee_proto::units::Extent;
 use levee_proto::wire::Crcs;
@@ -31,16 +31,12 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             return self.write_extent(first, data, crcs, trace).await;
         }
         let mut at = 0;
-        let writes: Vec<_> = self
-            .volume
-            .extents(offset, len)
-            .map(|e| {
-                let piece = data.slice(at..at + e.len as usize);
-                at += e.len as usize;
-                self.write_extent(e, piece, None, trace)
-            })
-            .collect();
-        join_all(writes).await.into_iter().collect()
+        let writes = self.volume.extents(offset, len).map(|e| {
+            let piece = data.slice(at..at + e.len as usize);
+            at += e.len as usize;
+            self.write_extent(e, piece, None, trace)
+        });
+        collect_all(writes).await
     }
 
     /// All parts take their places at once.
@@ -56,13 +52,13 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         }
         let piece =
             |part: &Extent| data.slice((part.offset - e.offset) as usize..(part.offset + part.len - e.offset) as usize);
-        let writes = parts_of(&e).into_iter().map(|part| async move {
+        let writes = parts_of(e).map(|part| async move {
             match is_aligned(&part) {
                 true => self.write_whole(part, piece(&part), None, trace).await,
                 false => self.write_part(part, &piece(&part)).await,
             }
         });
-        join_all(writes).await.into_iter().collect()
+        collect_all(writes).await
     }
 
     async fn write_whole(

@@ -5,9 +5,11 @@ use crate::gateway::chunk::{Chunk, Mode, Payload};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Failure;
 use crate::ports::Runtime;
-use crate::sync::join_all;
-use levee_proto::units::Extent;
+use crate::sync::collect_all;
+use levee_proto::units::{BLOCK_SIZE, Extent};
 use std::rc::Rc;
+
+static ZEROS: [u8; BLOCK_SIZE] = [0; BLOCK_SIZE];
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     /// Zeroes a range. `is_promised`: all of it reads as zeros afterwards. Else only whole blocks are zeroed, and
@@ -15,15 +17,13 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     pub async fn zero(self: &Rc<Self>, offset: u64, len: u64, is_promised: bool) -> Result<(), Failure> {
         self.volume.check_writable()?;
         self.volume.pace.guest();
-        let zeroes: Vec<_> = self.volume.extents(offset, len).map(|e| self.zero_extent(e, is_promised)).collect();
-        join_all(zeroes).await.into_iter().collect()
+        collect_all(self.volume.extents(offset, len).map(|e| self.zero_extent(e, is_promised))).await
     }
 
     /// All parts take their places at once.
     async fn zero_extent(self: &Rc<Self>, e: Extent, is_promised: bool) -> Result<(), Failure> {
-        let parts = parts_of(&e).into_iter().filter(|part| is_promised || is_aligned(part));
-        let zeroes = parts.map(|part| self.zero_part(part, is_promised));
-        join_all(zeroes).await.into_iter().collect()
+        let parts = parts_of(e).filter(|part| is_promised || is_aligned(part));
+        collect_all(parts.map(|part| self.zero_part(part, is_promised))).await
     }
 
     /// Zeroes whole blocks, or a part of one.
@@ -39,7 +39,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             return Ok(done?);
         }
         if mode == Mode::Merge {
-            return self.merge(e, &vec![0; e.len as usize], chunk, held).await;
+            return self.merge(e, &ZEROS[..e.len as usize], chunk, held).await;
         }
         let chunk = match chunk {
             Some(chunk) => chunk,

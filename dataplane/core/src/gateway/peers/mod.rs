@@ -18,7 +18,7 @@ pub use members::{Blocks, Scanned, Tally, is_answer, waits_for};
 pub use session::{SentWrite, Session, Waits, WriteAnswers};
 
 use super::chunk::{Chunk, Slot};
-use super::cluster::{Answer, Cluster, Done, LinkDown};
+use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::Volume;
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, Oneshots};
@@ -212,13 +212,19 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     }
 
     /// Asks a daemon outside of any session: for what needs no fence.
-    pub fn ask_anybody(&self, place: ReplicaPlace, chunk: ChunkId, request: Request, done: Done) {
+    pub fn ask_anybody(
+        &self,
+        place: ReplicaPlace,
+        chunk: ChunkId,
+        request: Request,
+        done: impl FnOnce(Answer) + 'static,
+    ) {
         let core = self.cluster.core_of(place.node, place.disk, chunk);
         self.cluster.call(place.node, core, request, Bytes::new(), done);
     }
 
     /// Asks the gateway of another volume.
-    pub fn ask_gateway(&self, node: NodeId, volume: VolumeId, request: Request, done: Done) {
+    pub fn ask_gateway(&self, node: NodeId, volume: VolumeId, request: Request, done: impl FnOnce(Answer) + 'static) {
         let core = volume.core(self.cluster.cores(node));
         self.cluster.call(node, core, request, Bytes::new(), done);
     }

@@ -6,7 +6,7 @@ use crate::gateway::clones::{Backup, FOR_GUESTS, IN_BACKGROUND, PIECE, Priority}
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Failure;
 use crate::ports::Runtime;
-use crate::sync::join_all;
+use crate::sync::collect_all;
 use levee_proto::units::BLOCK_SIZE;
 use std::iter::repeat_n;
 
@@ -15,7 +15,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
     pub(super) async fn restore(&self, backup: &Backup) -> Result<(), Failure> {
         let copiers = repeat_n(Priority::Guest, FOR_GUESTS).chain(repeat_n(Priority::Background, IN_BACKGROUND));
         let copy = |priority| async move { self.copy_pieces(backup, priority).await.inspect_err(|_| backup.abandon()) };
-        let copied: Result<(), Failure> = join_all(copiers.map(copy)).await.into_iter().collect();
+        let copied: Result<(), Failure> = collect_all(copiers.map(copy)).await;
         copied.inspect_err(|_| backup.start_over())
     }
 

@@ -96,7 +96,7 @@ pub struct Parent {
 
 impl Snapshot {
     pub fn view(&self, version: Version) -> View {
-        View { version, hidden: self.hidden.clone() }
+        View { version, hidden: self.hidden.clone().into() }
     }
 }
 

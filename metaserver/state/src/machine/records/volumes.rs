@@ -155,7 +155,7 @@ impl Volume {
 
     /// What the head sees.
     pub fn view(&self) -> View {
-        View { version: self.version, hidden: self.history().hidden.clone() }
+        View { version: self.version, hidden: self.history().hidden.clone().into() }
     }
 
     /// How many chunks a volume of this size has.
