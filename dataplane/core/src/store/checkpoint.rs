@@ -92,7 +92,7 @@ async fn write_pieces<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &mut Writer) 
     w.first_entries = w.pieces;
     let mut next = Cursor::default();
     loop {
-        let (payload, after) = entries_piece(&inner.state.borrow().index, next);
+        let (payload, after) = entries_piece(inner, next).await;
         if w.piece(inner, ENTRIES, &payload).await? == Outcome::NoRoom {
             return Ok(Outcome::NoRoom);
         }
@@ -124,24 +124,30 @@ struct Cursor {
     after: Option<(ReplicaId, u32, Version)>,
 }
 
-/// Replicas from a position on, and the position to go on with.
-fn entries_piece(index: &Index, from: Cursor) -> (Vec<u8>, Option<Cursor>) {
-    let mut payload = Vec::new();
-    let mut next = from;
-    while let Some(r) = index.first_from(next.chunk) {
-        if payload.len() >= PIECE_TARGET {
-            return (payload, Some(Cursor { chunk: r.chunk, ..next }));
-        }
-        let after = next.after.filter(|(replica, ..)| (r.chunk, r.replica) == (next.chunk, *replica));
-        match encode_part(r, after.map(|(_, block, version)| (block, version)), &mut payload) {
-            Some((block, version)) => next = Cursor { chunk: r.chunk, after: Some((r.replica, block, version)) },
-            None => match r.chunk.0.checked_add(1) {
-                Some(n) => next = Cursor { chunk: ChunkId(n), after: None },
-                None => break,
-            },
-        }
+/// Replicas from a position on, and the position to go on with. Their pages go to the log just before they are listed.
+/// Otherwise, writes all over a disk would have changed most of them since, and a start would have to load them all.
+async fn entries_piece<D: Disk, R: Runtime>(inner: &Inner<D, R>, from: Cursor) -> (Vec<u8>, Option<Cursor>) {
+    let (mut payload, mut next) = (Vec::new(), Some(from));
+    while let Some(from) = next.filter(|_| payload.len() < PIECE_TARGET) {
+        let until = inner.store_pages_from(from.chunk).await;
+        next = list(&inner.state.borrow().index, from, until, &mut payload);
     }
-    (payload, None)
+    (payload, next)
+}
+
+/// Adds replicas of chunks below `until`, as long as the piece is not full. Returns the position to go on with.
+fn list(index: &Index, mut next: Cursor, until: Option<ChunkId>, payload: &mut Vec<u8>) -> Option<Cursor> {
+    loop {
+        let r = index.first_from(next.chunk)?;
+        let after = next.after.filter(|(replica, ..)| (r.chunk, r.replica) == (next.chunk, *replica));
+        if payload.len() >= PIECE_TARGET || until.is_some_and(|until| r.chunk >= until) {
+            return Some(Cursor { chunk: r.chunk, after });
+        }
+        next = match encode_part(r, after.map(|(_, block, version)| (block, version)), payload) {
+            Some((block, version)) => Cursor { chunk: r.chunk, after: Some((r.replica, block, version)) },
+            None => Cursor { chunk: ChunkId(r.chunk.0.checked_add(1)?), after: None },
+        };
+    }
 }
 
 impl Writer {

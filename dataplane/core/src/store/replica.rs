@@ -86,7 +86,8 @@ impl Replica {
 
     fn write(&mut self, block: u32, new: Slot, ledger: &mut impl Ledger) {
         let old = self.chains.get(block, new.version);
-        if new.seq() > old.seq() || same_data(&old, &new) {
+        // A replay meets writes that the checkpoint has already, and their pages can stay as the log has them.
+        if new.seq() > old.seq() || (same_data(&old, &new) && new != old) {
             self.chains.put(block, new.version, new, ledger);
         }
     }

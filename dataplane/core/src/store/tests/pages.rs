@@ -2,9 +2,12 @@
 
 use super::world::*;
 use crate::ports::Runtime;
+use crate::store::segments::SegmentTable;
+use crate::store::{load, root};
 use crate::sync::join_all;
 use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, ChunkId};
 use levee_testing::{CrashStyle, TestRng};
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 /// Blocks of a page of the index.
@@ -60,6 +63,40 @@ fn memory_stays_bounded_under_a_flood_of_scattered_writes() {
     let most = w.rt.block_on(join_all(writes.iter().map(sample))).into_iter().max();
     // All pages together take 200 KiB.
     assert!(most < Some(80 << 10), "{most:?}");
+}
+
+/// Otherwise a start would have to load their entries.
+#[test]
+fn a_checkpoint_amid_scattered_writes_leaves_most_pages_to_the_log() {
+    const CHUNKS: u64 = 16;
+    const PAGES: u64 = CHUNKS * (BLOCKS_PER_CHUNK / PAGE) as u64;
+    let w = World::sized(2, (128 << 20) / SEGMENT);
+    w.disk.become_device();
+    let (shard, model, counter) = (w.open(), RefCell::new(Model::default()), Cell::new(0));
+    let run = async |op: Op| {
+        model.borrow_mut().apply(&op);
+        op.issue(&shard).await.expect("there is room");
+    };
+    let write_until = async |is_done: &dyn Fn() -> bool| {
+        while !is_done() {
+            let n = counter.replace(counter.get() + 1) + 1;
+            let (chunk, page) = (ChunkId(1 + n % CHUNKS), (n * 37 % PAGES / CHUNKS) as u32);
+            run(Op::Write { chunk, version: 1, seq: seq(1, n), block: page * PAGE, count: 1, n }).await;
+        }
+    };
+    let writers = async |is_done: &dyn Fn() -> bool| join_all((0..48).map(|_| write_until(is_done))).await;
+    w.rt.block_on(join_all((1..=CHUNKS).map(|chunk| run(Op::Create(ChunkId(chunk), chunk)))));
+    w.rt.block_on(writers(&|| counter.get() >= PAGES));
+    let other = shard.clone();
+    w.rt.spawn(async move { other.checkpoint().await.expect("works") });
+    w.rt.block_on(writers(&|| shard.inner().state.borrow().checkpoint.served > 0));
+    w.crash(CrashStyle::LoseAll);
+    let g = &shard.inner().geometry;
+    let root = w.rt.block_on(root::read_all(&w.disk, g)).remove(0);
+    let loaded = w.rt.block_on(load::load(&w.disk, g, &root, &mut SegmentTable::new(g.segments, g.segment_blocks())));
+    let stored = loaded.expect("it is whole").index.stored_pages();
+    assert!(stored > PAGES * 3 / 4, "{stored} of {PAGES}");
+    w.assert_state(&w.open(), &model.borrow());
 }
 
 #[test]
