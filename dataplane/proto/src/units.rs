@@ -12,6 +12,8 @@ pub const CHUNK_SIZE: u64 = 64 << 20;
 pub const BLOCKS_PER_CHUNK: u32 = (CHUNK_SIZE / BLOCK_SIZE as u64) as u32;
 /// The largest volume, bytes: 1,048,576 chunks. Its gateway remembers 1.7 KiB of each that was written to.
 pub const MAX_VOLUME_SIZE: u64 = 64 << 40;
+/// The largest volume that may exist, bytes: Levee 0.1.0 had this limit.
+pub const MAX_EXISTING_VOLUME_SIZE: u64 = 1 << 50;
 
 /// How a volume's addresses are spread over its chunks. Recorded when the volume is created.
 ///

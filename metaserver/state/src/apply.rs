@@ -6,7 +6,7 @@ use levee_proto::api::Problem;
 impl State {
     /// Applies one command. A refusal leaves the state as it was.
     pub fn apply<C: Change>(&mut self, command: &C) -> Result<C::Answer, Problem> {
-        command.validate()?;
+        command.validate_at(self.level())?;
         command.check_level(self.level())?;
         let outcome = command.apply(self);
         if outcome.is_ok() {

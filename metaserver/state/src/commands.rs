@@ -184,6 +184,10 @@ impl Change for Command {
         each!(self, command => command.validate())
     }
 
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
+        each!(self, command => command.validate_at(level))
+    }
+
     fn weight(&self) -> usize {
         BASE_WEIGHT + each!(self, command => command.weight())
     }

@@ -25,6 +25,10 @@ impl<C: Change<Answer = Answer>> Change for Keyed<C> {
     const TAKES_KEY: bool = false;
 
     fn validate(&self) -> Result<(), Problem> {
+        self.validate_at(crate::LEVEL)
+    }
+
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
         let Keyed { key, command } = self;
         if !is_valid_key(&key.key) {
             return Err(invalid(format!("an idempotency key must be 1 to {MAX_KEY} printable ASCII characters")));
@@ -32,7 +36,7 @@ impl<C: Change<Answer = Answer>> Change for Keyed<C> {
         if key.fingerprint.len() > MAX_KEY || command.key().is_some() {
             return Err(invalid("a key is for one command"));
         }
-        command.validate()
+        command.validate_at(level)
     }
 
     fn weight(&self) -> usize {

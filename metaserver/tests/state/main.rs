@@ -24,6 +24,7 @@ mod random;
 mod readers;
 mod rebalance;
 mod recovery;
+mod released_log;
 mod repair;
 mod restores;
 mod rules;

@@ -3,7 +3,7 @@
 use crate::cases::{assert_heals, get, put, scenario};
 use crate::world::VOLUME_SIZE;
 use levee_proto::BLOCK_SIZE;
-use levee_proto::units::MAX_VOLUME_SIZE;
+use levee_proto::units::MAX_EXISTING_VOLUME_SIZE;
 
 /// Blocks of the volume before it grows.
 const BLOCKS: u64 = VOLUME_SIZE / BLOCK_SIZE as u64;
@@ -34,7 +34,7 @@ fn sizes_that_are_older_or_impossible_change_nothing() {
         let (gateway, _) = world.attach();
         assert_eq!(gateway.grow(VOLUME_SIZE), Ok(false));
         assert_eq!(gateway.grow(BLOCK_SIZE as u64), Ok(false));
-        for size in [0, VOLUME_SIZE + 512, MAX_VOLUME_SIZE + BLOCK_SIZE as u64] {
+        for size in [0, VOLUME_SIZE + 512, MAX_EXISTING_VOLUME_SIZE + BLOCK_SIZE as u64] {
             assert!(gateway.grow(size).is_err(), "{size}");
         }
         assert_eq!(gateway.size(), VOLUME_SIZE);

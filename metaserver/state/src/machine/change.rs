@@ -30,6 +30,12 @@ pub trait Change {
         Ok(())
     }
 
+    /// [`validate`](Change::validate) by the rules of a level. A log must replay as it was applied, so a rule that has
+    /// become stricter does not hold at earlier levels.
+    fn validate_at(&self, _level: u32) -> Result<(), Problem> {
+        self.validate()
+    }
+
     /// About how many bytes the command takes in the log beyond those that every command takes.
     fn weight(&self) -> usize {
         0

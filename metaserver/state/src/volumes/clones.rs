@@ -29,6 +29,10 @@ impl Change for CreateClones {
     }
 
     fn validate(&self) -> Result<(), Problem> {
+        self.validate_at(crate::LEVEL)
+    }
+
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
         let name = &self.names.name;
         validate_family(&self.names)?;
         validate_labels(&self.options.labels)?;
@@ -36,7 +40,7 @@ impl Change for CreateClones {
         // The number must not be part of the project's name.
         validate_same_project(name, &self.names.name_at(0))?;
         self.restore.as_ref().map_or(Ok(()), validate_source)?;
-        self.size.map_or(Ok(()), |size| validate_size(name, size))?;
+        self.size.map_or(Ok(()), |size| validate_size(name, size, level))?;
         validate_copies(name, self.copies.unwrap_or(MAX_COPIES), self.min_copies.unwrap_or(1))
     }
 

@@ -6,7 +6,7 @@ use crate::machine::{
     promised, validate_failover, validate_full_name, validate_labels,
 };
 use levee_proto::api::*;
-use levee_proto::units::{MAX_VOLUME_SIZE, show_size};
+use levee_proto::units::{MAX_EXISTING_VOLUME_SIZE, MAX_VOLUME_SIZE, show_size};
 use levee_proto::{BLOCK_SIZE, DiskId};
 use std::collections::BTreeSet;
 
@@ -15,10 +15,14 @@ impl Change for CreateVolume {
     const LEVEL: u32 = 1;
 
     fn validate(&self) -> Result<(), Problem> {
+        self.validate_at(crate::LEVEL)
+    }
+
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
         validate_full_name("volume", &self.name)?;
         validate_labels(&self.options.labels)?;
         validate_failover(self.options.failover.as_deref())?;
-        validate_size(&self.name, self.size)?;
+        validate_size(&self.name, self.size, level)?;
         validate_copies(&self.name, self.copies, self.min_copies)
     }
 
@@ -74,7 +78,7 @@ impl Change for CreateVolumes {
             state.check_all(&self.volumes)?;
         }
         let created = self.volumes.iter().map(|volume| {
-            let created = volume.validate().and_then(|()| state.add_volume(volume));
+            let created = volume.validate_at(state.level()).and_then(|()| state.add_volume(volume));
             let (id, problem) = match created {
                 Ok(info) => (Some(info.id), None),
                 Err(problem) => (None, Some(problem)),
@@ -108,7 +112,7 @@ impl State {
         let mut promise = 0_u128;
         let mut growth = Growth::new();
         for (i, volume) in volumes.iter().enumerate() {
-            let checked = volume.validate().and_then(|()| {
+            let checked = volume.validate_at(self.level()).and_then(|()| {
                 promise = promise.saturating_add(promised(volume.size, volume.copies));
                 if !names.insert(&volume.name) {
                     return Err(exists(format!("volume '{}' is named twice", volume.name)));
@@ -187,15 +191,17 @@ impl State {
     }
 }
 
-pub(crate) fn validate_size(name: &str, size: u64) -> Result<(), Problem> {
+pub(crate) fn validate_size(name: &str, size: u64, level: u32) -> Result<(), Problem> {
+    // Logs of Levee 0.1.0 may create larger volumes. Refusing one would shift the ids of all later volumes.
+    let most = if level < crate::machine::CALLERS { MAX_EXISTING_VOLUME_SIZE } else { MAX_VOLUME_SIZE };
     let block = BLOCK_SIZE as u64;
-    if size >= block && size.is_multiple_of(block) && size <= MAX_VOLUME_SIZE {
+    if size >= block && size.is_multiple_of(block) && size <= most {
         return Ok(());
     }
     Err(invalid(format!(
         "volume '{name}' cannot have {size} bytes: the size must be a multiple of {block}, at least {block} and at \
          most {}",
-        show_size(MAX_VOLUME_SIZE)
+        show_size(most)
     )))
 }
 

@@ -12,7 +12,11 @@ impl Change for OnVolume<ResizeVolume> {
     const LEVEL: u32 = 1;
 
     fn validate(&self) -> Result<(), Problem> {
-        validate_size(&self.name, self.request.size)
+        self.validate_at(crate::LEVEL)
+    }
+
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
+        validate_size(&self.name, self.request.size, level)
     }
 
     fn volume(&self) -> Option<&str> {

@@ -19,7 +19,7 @@ const MIN_COPIES: u8 = 2;
 
 pub(crate) fn validate_source(source: &RestoreSource) -> Result<(), Problem> {
     let RestoreSource { repository, content, size, .. } = source;
-    validate_size("of a backup", *size)?;
+    validate_size("of a backup", *size, crate::LEVEL)?;
     if repository.is_empty() || repository.len() > MAX_ADDRESS || repository.chars().any(char::is_control) {
         return Err(invalid(format!("a repository is named in 1 to {MAX_ADDRESS} bytes of plain text")));
     }

@@ -1,7 +1,7 @@
 //! Whether what the meta server says of a volume makes sense.
 
 use levee_proto::api::{ChunkInfo, OpenedVolume};
-use levee_proto::units::MAX_VOLUME_SIZE;
+use levee_proto::units::MAX_EXISTING_VOLUME_SIZE;
 use levee_proto::{BLOCK_SIZE, DiskId, ReplicaId};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,7 +27,7 @@ impl Invalid {
 
 /// Whether a volume can have that many bytes.
 pub fn check_size(size: u64) -> Result<(), Invalid> {
-    let is_valid = (1..=MAX_VOLUME_SIZE).contains(&size) && size.is_multiple_of(BLOCK_SIZE as u64);
+    let is_valid = (1..=MAX_EXISTING_VOLUME_SIZE).contains(&size) && size.is_multiple_of(BLOCK_SIZE as u64);
     if is_valid { Ok(()) } else { Err(Invalid(format!("a size of {size} bytes is unusable"))) }
 }
 

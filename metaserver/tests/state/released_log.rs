@@ -1,0 +1,65 @@
+//! A meta server replays its log at each start, so the log of a release must lead to the state that it led to there.
+//!
+//! `released/VERSION.log.zst` has one batch a line: random requests, as the released `levee-metad` logged them.
+//! `released/VERSION.state.zst` is the snapshot that it made of them. The files are never regenerated.
+
+use levee_meta_state::{Command, State};
+use serde::Deserialize;
+use serde_json::Value;
+
+#[derive(Deserialize)]
+struct Batch {
+    level: u32,
+    at_ms: u64,
+    commands: Vec<Command>,
+}
+
+fn fixture(name: &str) -> String {
+    let path = format!("{}/tests/state/released/{name}.zst", env!("CARGO_MANIFEST_DIR"));
+    let bytes = zstd::decode_all(std::fs::File::open(path).expect("a fixture")).expect("zstd");
+    String::from_utf8(bytes).expect("text")
+}
+
+/// The saved lines, without what may change between releases: messages, and the content of remembered responses.
+fn records(state: &State) -> Vec<Value> {
+    let mut saved = Vec::new();
+    state.freeze().save(&mut saved).expect("memory takes it");
+    let lines = serde_json::Deserializer::from_slice(&saved).into_iter();
+    let mut lines: Vec<Value> = lines.map(|line| line.expect("JSON")).collect();
+    let tables = &mut lines[0]["head"]["tables"];
+    for event in tables["events"]["kept"].as_array_mut().expect("events") {
+        event["text"].take();
+    }
+    for remembered in tables["keys"]["by_age"].as_object_mut().expect("keys").values_mut() {
+        remembered["outcome"] = remembered["outcome"].get("Ok").is_some().into();
+    }
+    tables.pointer_mut("/rebalance/last_skip").map(Value::take);
+    lines
+}
+
+fn replays_to_its_snapshot(release: &str) {
+    let mut state = State::before_the_log();
+    for line in fixture(&format!("{release}.log")).lines() {
+        let batch: Batch = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
+        state.raise_level(batch.level);
+        state.set_clock(batch.at_ms);
+        // Some were refused in the release too.
+        batch.commands.iter().for_each(|command| drop(state.apply(command)));
+    }
+    let snapshot = State::load(fixture(&format!("{release}.state")).as_bytes()).expect("a readable snapshot");
+    snapshot.check().expect("a consistent snapshot");
+    let (replayed, stored) = (records(&state), records(&snapshot));
+    // The first line is the largest, and so shows a difference least clearly.
+    replayed.iter().zip(&stored).skip(1).for_each(|(replayed, stored)| assert_eq!(replayed, stored));
+    assert_eq!(replayed, stored);
+}
+
+#[test]
+fn the_log_of_0_1_0_replays_to_its_snapshot() {
+    replays_to_its_snapshot("0.1.0");
+}
+
+#[test]
+fn the_log_of_0_2_0_replays_to_its_snapshot() {
+    replays_to_its_snapshot("0.2.0");
+}
