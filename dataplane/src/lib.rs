@@ -51,6 +51,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     // Held to the end: whoever takes it next knows that this process is dead.
     let dir = disks::lock_dir(&args.dir)?;
     control::check(&args)?;
+    control::check_members_file(&args.dir)?;
     let keyring = Keyring::open(&args.dir)?;
     let (disks, known) = disks::open_all(&args.disk, &args.dir)?;
     let shared = SharedBlocks::new(args.shared_cache);

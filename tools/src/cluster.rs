@@ -81,7 +81,11 @@ impl Target {
         if let Some(urls) = named {
             let is_meant =
                 |file: &ClusterFile| global.dir.is_some() && file.secured || share_a_server(&file.meta_urls(), &urls);
-            let embedded = ClusterFile::load(&layout).ok().flatten().filter(is_meant).map(|file| (layout, file));
+            let file = match ClusterFile::load(&layout) {
+                Err(error) if global.dir.is_some() && levee_format::may_be_newer(error.as_ref()) => return Err(error),
+                loaded => loaded.ok().flatten(),
+            };
+            let embedded = file.filter(is_meant).map(|file| (layout, file));
             return Ok(Target { urls, hint: HINT.into(), embedded });
         }
         if let Some(file) = ClusterFile::load(&layout)? {

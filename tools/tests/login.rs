@@ -94,9 +94,21 @@ fn a_login_is_used_for_its_own_cluster_only() {
     assert!(levee("whoami").expect(1).stderr.contains("https://127.0.0.1:1: "));
     levee(&format!("whoami --cluster {}", other.url)).expect(0);
 
-    write_login(dir.path(), &json!({"urls": token()}).to_string());
+    write_login(
+        dir.path(),
+        &json!({"format": 2, "urls": [other.url], "token": token(), "authorities": []}).to_string(),
+    );
+    // The second command shows that the file is still there.
+    for command in ["logout", "whoami"] {
+        let line = levee(command).expect(1).stderr;
+        assert!(line.contains("login.json was written by a newer Levee (it has format version 2"), "{line}");
+    }
+    write_login(dir.path(), &format!(r#"{{"token": "{}"#, token()));
     let line = levee("whoami").expect(1).stderr;
     assert!(line.contains("login.json is damaged") && !line.contains("bbbb"), "{line}");
+    write_login(dir.path(), &json!({"urls": token()}).to_string());
+    let line = levee("whoami").expect(1).stderr;
+    assert!(line.contains("login.json was written by a newer Levee, or edited") && !line.contains("bbbb"), "{line}");
     assert_eq!(levee("logout --json").expect(0).json()["logged_out"], true);
     assert_eq!(levee("logout --json").expect(0).json()["logged_out"], false);
 }

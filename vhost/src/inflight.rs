@@ -68,11 +68,12 @@ pub(crate) enum InflightError {
     /// The system refused to make one.
     System(std::io::Error),
     Map(MapError),
-    /// It holds a layout that is not known, or one for another size of queue.
+    /// It holds a layout for another size of queue.
     Layout {
-        version: u16,
         desc_num: u16,
     },
+    /// It has a later version.
+    Newer(levee_format::Error),
     /// It was made for another disk, or another content of it.
     OtherContent,
     /// The mapping is shorter than it was.
@@ -86,9 +87,8 @@ impl fmt::Display for InflightError {
             InflightError::NotSealed => f.write_str("the in-flight region is not sealed against shrinking"),
             InflightError::System(e) => write!(f, "the in-flight region cannot be made: {e}"),
             InflightError::Map(e) => write!(f, "the in-flight region is refused: {e}"),
-            InflightError::Layout { version, desc_num } => {
-                write!(f, "the in-flight region has unknown version {version} or a wrong queue size {desc_num}")
-            }
+            InflightError::Layout { desc_num } => write!(f, "the in-flight region has a wrong queue size {desc_num}"),
+            InflightError::Newer(e) => e.fmt(f),
             InflightError::OtherContent => f.write_str(
                 "the volume has changed since the guest last used it (it was rolled back, given to another user, \
                  or deleted and created again): reset or restart the guest to use it",
@@ -230,16 +230,20 @@ impl InflightQueue {
     /// if the region was never used.
     pub fn resume(&self, ring_size: u16, ring_used_idx: u16) -> Result<Option<Vec<u16>>, InflightError> {
         if ring_size > self.queue_size {
-            return Err(InflightError::Layout { version: VERSION, desc_num: self.queue_size });
+            return Err(InflightError::Layout { desc_num: self.queue_size });
         }
         let version = self.load::<u16>(VERSION_AT, Acquire)?;
         let desc_num = self.load::<u16>(DESC_NUM_AT, Acquire)?;
+        if version != 0 {
+            levee_format::check_version("the in-flight region", version.into(), VERSION.into())
+                .map_err(InflightError::Newer)?;
+        }
         if version == 0 || desc_num == 0 {
             self.initialize(ring_used_idx, &[])?;
             return Ok(None);
         }
-        if version != VERSION || desc_num != self.queue_size {
-            return Err(InflightError::Layout { version, desc_num });
+        if desc_num != self.queue_size {
+            return Err(InflightError::Layout { desc_num });
         }
         self.finish_last_batch(ring_used_idx)?;
         self.in_flight(ring_size).map(Some)

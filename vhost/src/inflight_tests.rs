@@ -116,7 +116,10 @@ fn an_unknown_layout_is_refused() {
     queue.resume(SIZE, 0).unwrap();
     assert!(queue.resume(MAX_QUEUE_SIZE * 2, 0).is_err());
     queue.store(VERSION_AT, 2u16, Relaxed).unwrap();
-    assert!(queue.resume(SIZE, 0).is_err());
+    for desc_num in [MAX_QUEUE_SIZE, 0] {
+        queue.store(DESC_NUM_AT, desc_num, Relaxed).unwrap();
+        assert!(queue.resume(SIZE, 0).unwrap_err().to_string().contains("written by a newer Levee"));
+    }
     assert!(queue.submitted(MAX_QUEUE_SIZE).is_err());
     assert!(kept.queue().entry(u16::MAX).is_err());
 }

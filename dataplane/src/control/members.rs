@@ -15,6 +15,8 @@ use tracing::{debug, info, warn};
 use uuid::Uuid;
 
 const NAME: &str = "meta.json";
+/// Version 1 has no field `format`, because 0.2.0 rejects unknown fields.
+const FORMAT: u32 = 1;
 /// Longest file that is read, bytes.
 const MAX_LEN: u64 = 64 << 10;
 /// Most members that are believed.
@@ -133,6 +135,14 @@ impl Members {
     }
 }
 
+/// Refuses a file of a newer release, which [`Members`] would overwrite.
+pub fn check_version(dir: &Path) -> Result<()> {
+    match read(&dir.join(NAME)) {
+        Err(error) if levee_format::may_be_newer(error.as_ref()) => Err(error),
+        _ => Ok(()),
+    }
+}
+
 fn is_plausible(url: &str) -> bool {
     (url.starts_with("http://") || url.starts_with("https://"))
         && url.len() <= MAX_URL
@@ -147,11 +157,10 @@ fn read(file: &Path) -> Result<Remembered> {
     let mut text = vec![];
     open.take(MAX_LEN + 1).read_to_end(&mut text).with_context(|| format!("cannot read {}", file.display()))?;
     ensure!(text.len() as u64 <= MAX_LEN, "{} is too long", file.display());
-    let read: Remembered =
-        serde_json::from_slice(&text).with_context(|| format!("{} is damaged: delete it", file.display()))?;
+    let read: Remembered = levee_format::from_json(file.display(), &text, FORMAT)?;
     ensure!(
         read.urls.len() <= MAX_MEMBERS && read.urls.iter().all(|u| is_plausible(u)),
-        "{} is damaged",
+        "{} has invalid URLs",
         file.display()
     );
     Ok(read)
@@ -207,6 +216,21 @@ mod tests {
     fn a_damaged_memory_is_left_aside() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(NAME), b"{").unwrap();
+        check_version(dir.path()).unwrap();
         assert_eq!(Members::load(&["http://a:1".into()], dir.path()).in_order(), ["http://a:1"]);
+    }
+
+    #[test]
+    fn the_released_form_is_read_and_a_newer_one_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let released = r#"{"cluster": "00000000-0000-0000-0000-000000000007", "urls": ["http://b:1"]}"#;
+        std::fs::write(dir.path().join(NAME), released).unwrap();
+        check_version(dir.path()).unwrap();
+        assert_eq!(Members::load(&[], dir.path()).in_order(), ["http://b:1"]);
+        for field in [r#"{"format": 2, "#, r#"{"zones": [], "#] {
+            std::fs::write(dir.path().join(NAME), released.replace('{', field)).unwrap();
+            let message = check_version(dir.path()).unwrap_err().to_string();
+            assert!(message.contains("meta.json was written by a newer Levee"), "{message}");
+        }
     }
 }

@@ -24,6 +24,7 @@ mod sockets;
 mod systemd;
 
 pub use cores::{Cores, QUEUE};
+pub use members::check_version as check_members_file;
 pub use registration::Disks;
 
 use crate::args::RunArgs;

@@ -1,6 +1,8 @@
 //! The disks that this daemon has served before, remembered in its directory.
 //!
 //! A disk that cannot be read does not say who it is. What is remembered of it tells the cluster which one is gone.
+//!
+//! Version 1 of the file is a bare array. A later version is an object with the field `format`.
 
 use anyhow::{Context, Result, ensure};
 use levee_proto::DiskId;
@@ -12,6 +14,7 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 const NAME: &str = "disks.json";
+const FORMAT: u32 = 1;
 /// Longest file that is read, bytes.
 const MAX_LEN: u64 = 1 << 20;
 
@@ -49,7 +52,7 @@ impl KnownDisks {
     pub fn load(dir: &Path) -> Result<KnownDisks> {
         let file = dir.join(NAME);
         let disks = match File::open(&file) {
-            Ok(open) => read(open).with_context(|| format!("{} is damaged: delete it", file.display()))?,
+            Ok(open) => read(open, &file)?,
             Err(e) if e.kind() == io::ErrorKind::NotFound => vec![],
             Err(e) => return Err(e).with_context(|| format!("cannot read {}", file.display())),
         };
@@ -107,11 +110,11 @@ impl KnownDisks {
     }
 }
 
-fn read(file: File) -> Result<Vec<KnownDisk>> {
-    let mut text = vec![];
-    file.take(MAX_LEN + 1).read_to_end(&mut text)?;
-    ensure!(text.len() as u64 <= MAX_LEN, "it is too long");
-    Ok(serde_json::from_slice(&text)?)
+fn read(file: File, path: &Path) -> Result<Vec<KnownDisk>> {
+    let (mut text, name) = (vec![], path.display());
+    file.take(MAX_LEN + 1).read_to_end(&mut text).with_context(|| format!("cannot read {name}"))?;
+    ensure!(text.len() as u64 <= MAX_LEN, levee_format::Error::unexpected(name, "it is too long"));
+    Ok(levee_format::from_json(name, &text, FORMAT).map_err(|error| error.if_damaged("delete it"))?)
 }
 
 #[cfg(test)]
@@ -151,8 +154,41 @@ mod tests {
     #[test]
     fn a_damaged_memory_is_named() {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(NAME), b"[{\"path\":1}]").unwrap();
+        std::fs::write(dir.path().join(NAME), b"[{\"path\":").unwrap();
         let said = format!("{:#}", KnownDisks::load(dir.path()).unwrap_err());
-        assert!(said.contains("disks.json is damaged: delete it"), "{said}");
+        assert!(said.contains("disks.json is damaged") && said.ends_with("delete it"), "{said}");
+    }
+
+    /// As 0.1.0 and 0.2.0 write it. Both reject any other field.
+    const RELEASED: &str = r#"[
+  {
+    "path": "/a",
+    "cluster": "00000000-0000-0000-0000-000000000001",
+    "uuid": "00000000-0000-0000-0000-000000000007",
+    "disk": 3,
+    "capacity": 1073741824,
+    "shards": 2,
+    "added": false,
+    "class": "ssd"
+  }
+]"#;
+
+    #[test]
+    fn the_released_form_is_read_and_written() {
+        let dir = tempfile::tempdir().unwrap();
+        KnownDisks::load(dir.path()).unwrap().replace(vec![disk("/a", 7)]).unwrap();
+        assert_eq!(std::fs::read_to_string(dir.path().join(NAME)).unwrap(), RELEASED);
+        assert_eq!(KnownDisks::load(dir.path()).unwrap().disks, [disk("/a", 7)]);
+    }
+
+    #[test]
+    fn a_file_of_a_newer_release_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let versioned = format!(r#"{{"format": 2, "disks": {RELEASED}}}"#);
+        for text in [versioned, RELEASED.replace("added", "zoned"), RELEASED.replace("ssd", "tape")] {
+            std::fs::write(dir.path().join(NAME), text).unwrap();
+            let said = format!("{:#}", KnownDisks::load(dir.path()).unwrap_err());
+            assert!(said.contains("disks.json was written by a newer Levee") && !said.contains("delete"), "{said}");
+        }
     }
 }

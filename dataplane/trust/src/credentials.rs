@@ -15,6 +15,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 const FILE: &str = "credentials.json";
+const FORMAT: u32 = 1;
 
 /// Everything with which a daemon proves who it is, and checks who others are.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,8 +66,8 @@ impl Credentials {
     /// Those in a daemon's directory; none if it has never had any.
     pub fn load(dir: &Path) -> Result<Option<Credentials>, Error> {
         let path = dir.join(FILE);
-        let damaged = |_| Error::file(&path, "the file is damaged; remove it, and join again with a token");
-        read(&path)?.map(|text| serde_json::from_str(&text).map_err(damaged)).transpose()
+        let loaded = read(&path)?.map(|text| levee_format::from_json(path.display(), text.as_bytes(), FORMAT));
+        Ok(loaded.transpose().map_err(|error| error.if_damaged("remove it, and join again with a token"))?)
     }
 
     pub(crate) fn store(&self, dir: &Path) -> Result<(), Error> {
@@ -75,7 +76,8 @@ impl Credentials {
 
     /// The content of a file with them.
     pub fn text(&self) -> Secret {
-        Secret(serde_json::to_string_pretty(self).expect("all keys of its maps are strings") + "\n")
+        let versioned = levee_format::versioned(self, FORMAT);
+        Secret(serde_json::to_string_pretty(&versioned).expect("all keys of its maps are strings") + "\n")
     }
 }
 
@@ -89,9 +91,16 @@ impl Seed {
     /// The seed and its SHA-256; none if the file does not exist.
     pub fn load(path: &Path) -> Result<Option<(Seed, String)>, Error> {
         let Some(text) = read(path)? else { return Ok(None) };
-        let seed = Token::parse(&text).map(Seed::Join).or_else(|| serde_json::from_str(&text).ok().map(Seed::Issued));
-        let seed =
-            seed.ok_or_else(|| Error::file(path, "expected a join token, or credentials made by `levee init`"))?;
+        Token::check_version(path.display(), &text)?;
+        let seed = match Token::parse(&text) {
+            Some(token) => Seed::Join(token),
+            None => match levee_format::from_json(path.display(), text.as_bytes(), FORMAT) {
+                Err(error) if error.is_damage() => {
+                    return Err(Error::file(path, "expected a join token, or credentials made by `levee init`"));
+                }
+                parsed => Seed::Issued(parsed?),
+            },
+        };
         Ok(Some((seed, sha256(text.trim().as_bytes()))))
     }
 }

@@ -9,6 +9,8 @@ pub enum Error {
     Invalid(String),
     #[error("{}: {cause}", path.display())]
     File { path: PathBuf, cause: String },
+    #[error(transparent)]
+    Format(#[from] levee_format::Error),
     #[error("a key or certificate cannot be made: {0}")]
     Signing(#[from] rcgen::Error),
     #[error(transparent)]

@@ -102,3 +102,26 @@ fn credentials_are_kept_private_and_never_go_back() {
     assert_eq!(dir.path().join("credentials.json").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(Token::parse(&founder.admin.text().0), Some(founder.admin));
 }
+
+#[test]
+fn credentials_and_tokens_of_a_newer_release_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("credentials.json");
+    let text = Founder::new().unwrap().credentials(Principal::Meta(1), &[]).unwrap().text().0;
+    let refused = |error: Error| {
+        let message = error.to_string();
+        assert!(message.contains("credentials.json was written by a newer Levee"), "{message}");
+        assert!(!message.contains("remove"), "{message}");
+    };
+    for newer in [text.replace("\"format\": 1", "\"format\": 2"), text.replace("enforced", "strict")] {
+        std::fs::write(&path, newer).unwrap();
+        refused(Credentials::load(dir.path()).unwrap_err());
+        refused(Seed::load(&path).err().unwrap());
+    }
+    std::fs::write(&path, "levee2_abc").unwrap();
+    refused(Seed::load(&path).err().unwrap());
+
+    // 0.2.0 wrote no version.
+    std::fs::write(&path, text.replace("\"format\": 1,", "")).unwrap();
+    assert_eq!(Credentials::load(dir.path()).unwrap().unwrap().text().0, text);
+}

@@ -2,12 +2,15 @@
 //!
 //! A token names the authority that signed when it was made, so that its holder can verify a meta server before
 //! sending the secret. The secret has 256 random bits, which makes a plain SHA-256 enough for storing it.
+//!
+//! A later format has its version in the prefix: `levee2_`.
 
 use levee_proto::api::Secret;
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
 const PREFIX: &str = "levee_";
+const FORMAT: u32 = 1;
 
 /// A token of an operator, a program or a joining daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,12 @@ impl Token {
         let is_hex = |part: &str, len| part.len() == len && part.bytes().all(|b| b.is_ascii_hexdigit());
         (is_hex(authority, 32) && is_hex(secret, 64))
             .then(|| Token { authority: authority.into(), secret: Secret(secret.into()) })
+    }
+
+    /// Refuses a token of a later format. Accepts any other text.
+    pub fn check_version(source: impl std::fmt::Display, text: &str) -> Result<(), levee_format::Error> {
+        let version = text.trim().strip_prefix("levee").and_then(|rest| rest.split_once('_')?.0.parse().ok());
+        version.map_or(Ok(()), |found| levee_format::check_version(source, found, FORMAT))
     }
 
     pub fn text(&self) -> Secret {

@@ -12,6 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
+/// Version 1 of a master key file is 64 hexadecimal digits. A later version is a JSON object with the field `format`.
+const KEY_FILE_FORMAT: u32 = 1;
+
 #[derive(Clone, Debug, clap::Args)]
 pub struct ProviderArgs {
     /// What protects the keys of encrypted volumes: NAME=file:PATH, NAME=vault:URL or NAME=command:PATH
@@ -109,6 +112,7 @@ impl ProviderArgs {
 async fn with_file(path: &Path, operation: Operation, project: &str, input: &str) -> Result<String> {
     let name = path.display();
     let text = tokio::fs::read_to_string(path).await.with_context(|| format!("cannot read {name}"))?;
+    levee_format::check_json(&name, text.as_bytes(), KEY_FILE_FORMAT)?;
     let master = WrappingKey::parse(&text).with_context(|| format!("{name} does not hold 64 hexadecimal digits"))?;
     match operation {
         Operation::Wrap => Ok(master.wrap_for(project, input.as_bytes())),

@@ -8,10 +8,12 @@
 //! After a write that could not be made durable nothing more is written, and the member ends: what the system
 //! still has in its memory of that write may never get to the medium, though it can be read, also by the next
 //! process. So a start trusts nothing that it has not written itself: it copies the file, makes the copy durable,
-//! and puts it in the file's place, before it reads a vote or an entry.
+//! and puts it in the file's place, before it acts on a vote or an entry. The versions are checked in the copy, so a
+//! directory of a newer release is left as it was.
 
 use super::batch::Batch;
 use super::positions::Positions;
+use super::snapshot_file;
 use super::validate::MAX_TERM;
 use super::{Entry, LogId, Meta};
 use crate::limits::{DATABASE_CACHE, MAX_WRITES};
@@ -45,6 +47,7 @@ const FOLDER: &str = "folder";
 
 /// The file's name in the member's directory.
 const NAME: &str = "meta.redb";
+const COPY: &str = "meta.redb.new";
 
 /// Version of what is in the file.
 const FORMAT_NOW: u32 = 1;
@@ -67,8 +70,21 @@ impl Database {
     pub fn open(dir: &Path, member: u64, level: u32) -> anyhow::Result<Database> {
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
         let lock = lock(dir)?;
-        write_anew(dir).with_context(|| format!("cannot rewrite the database in {}", dir.display()))?;
-        let file = Arc::new(open_file(dir)?);
+        let cannot_rewrite = || format!("cannot rewrite the database in {}", dir.display());
+        if !copy_file(dir).with_context(cannot_rewrite)? {
+            return Database::open_checked(dir, NAME, lock, member, level);
+        }
+        let database = Database::open_checked(dir, COPY, lock, member, level).inspect_err(|_| {
+            // The next start overwrites it otherwise.
+            let _ = std::fs::remove_file(dir.join(COPY));
+        })?;
+        let replaced = std::fs::rename(dir.join(COPY), dir.join(NAME)).and_then(|()| File::open(dir)?.sync_all());
+        replaced.with_context(cannot_rewrite)?;
+        Ok(database)
+    }
+
+    fn open_checked(dir: &Path, name: &str, lock: File, member: u64, level: u32) -> anyhow::Result<Database> {
+        let file = Arc::new(open_file(dir, name)?);
         let (jobs, queue) = sync_channel(MAX_WRITES);
         let writer = file.clone();
         std::thread::Builder::new()
@@ -78,9 +94,12 @@ impl Database {
         let mut database =
             Database { file, jobs, folder: Uuid::nil(), positions: Arc::default(), _lock: Arc::new(lock) };
         database.claim(dir, member)?;
-        database.folder = database.number_folder().map_err(|error| damaged(dir, &error))?;
-        let (newest, positions) = database.check().map_err(|error| damaged(dir, &error))?;
-        ensure!(newest <= level, super::too_old(newest, level));
+        database.folder = database.number_folder().map_err(|error| unreadable(dir, &error))?;
+        let (newest, positions) = database.check().map_err(|error| unreadable(dir, &error))?;
+        ensure!(newest <= level, "{}: {}", dir.join(NAME).display(), super::too_old(newest, level));
+        if let Some(meta) = database.get(SNAPSHOT_META)? {
+            snapshot_file::refuse_newer(dir, &meta, level)?;
+        }
         database.positions = Arc::new(positions);
         Ok(database)
     }
@@ -118,7 +137,7 @@ impl Database {
 
     /// Records whose file it is, or refuses another's.
     fn claim(&self, dir: &Path, member: u64) -> anyhow::Result<()> {
-        let format: Option<u32> = self.get(FORMAT).map_err(|e| damaged(dir, &e))?;
+        let format: Option<u64> = self.get(FORMAT).map_err(|e| unreadable(dir, &e))?;
         let Some(format) = format else {
             return self.blocking_write(move |tx| {
                 put(tx, FORMAT, &FORMAT_NOW)?;
@@ -127,18 +146,13 @@ impl Database {
                 Ok(())
             });
         };
-        if format != FORMAT_NOW {
-            bail!(
-                "{} has format {format}, this levee-metad reads {FORMAT_NOW}: use the matching version",
-                dir.display()
-            );
-        }
-        match self.get::<u64>(MEMBER).map_err(|e| damaged(dir, &e))? {
+        levee_format::check_version(dir.join(NAME).display(), format, FORMAT_NOW)?;
+        match self.get::<u64>(MEMBER).map_err(|e| unreadable(dir, &e))? {
             Some(owner) if owner == member => Ok(()),
             Some(owner) => {
                 bail!("{} belongs to member {owner}, not {member}: use --id {owner}, or another --dir", dir.display())
             }
-            None => Err(damaged(dir, &anyhow::anyhow!("it does not say whose it is"))),
+            None => Err(unreadable(dir, &anyhow::anyhow!("it does not say whose it is"))),
         }
     }
 
@@ -152,7 +166,7 @@ impl Database {
         for (expected, row) in (first..).zip(self.file.begin_read()?.open_table(LOG)?.iter()?) {
             let (index, bytes) = row?;
             ensure!(index.value() == expected, "entry {expected} of the log is missing");
-            let entry: Entry = serde_json::from_slice(bytes.value())?;
+            let entry: Entry = levee_format::parse(format_args!("entry {expected} of the log"), bytes.value())?;
             ensure!(entry.log_id.index == expected, "entry {expected} of the log holds another");
             level = level.max(super::entry_level(&entry));
             positions.push(entry.log_id);
@@ -162,7 +176,10 @@ impl Database {
 
     /// The value under `name`, if there is one.
     pub fn get<T: DeserializeOwned>(&self, name: &str) -> anyhow::Result<Option<T>> {
-        self.get_bytes(name)?.map(|bytes| serde_json::from_slice(&bytes).map_err(Into::into)).transpose()
+        Ok(self
+            .get_bytes(name)?
+            .map(|bytes| levee_format::parse(format_args!("the record '{name}'"), &bytes))
+            .transpose()?)
     }
 
     pub fn get_bytes(&self, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
@@ -283,23 +300,21 @@ fn lock(dir: &Path) -> anyhow::Result<File> {
     }
 }
 
-/// Has what can be read of the file on the medium: see above.
-fn write_anew(dir: &Path) -> std::io::Result<()> {
-    let (path, copy) = (dir.join(NAME), dir.join("meta.redb.new"));
-    let mut from = match File::open(&path) {
+/// Makes a durable copy of the file: see above. Returns false if there is no file.
+fn copy_file(dir: &Path) -> std::io::Result<bool> {
+    let mut from = match File::open(dir.join(NAME)) {
         Ok(file) => file,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         Err(error) => return Err(error),
     };
-    let mut to = File::create(&copy)?;
+    let mut to = File::create(dir.join(COPY))?;
     std::io::copy(&mut from, &mut to)?;
     to.sync_all()?;
-    std::fs::rename(&copy, &path)?;
-    File::open(dir)?.sync_all()
+    Ok(true)
 }
 
-fn open_file(dir: &Path) -> anyhow::Result<redb::Database> {
-    let path = dir.join(NAME);
+fn open_file(dir: &Path, name: &str) -> anyhow::Result<redb::Database> {
+    let path = dir.join(name);
     // A header that lies may also trip an assertion inside redb.
     let opened =
         catch_unwind(AssertUnwindSafe(|| redb::Database::builder().set_cache_size(DATABASE_CACHE).create(&path)));
@@ -310,12 +325,22 @@ fn open_file(dir: &Path) -> anyhow::Result<redb::Database> {
         {
             Err(error).with_context(|| format!("cannot open {}", path.display()))
         }
-        Ok(Err(error)) => Err(damaged(dir, &error.into())),
-        Err(_) => Err(damaged(dir, &anyhow::anyhow!("its structure is inconsistent"))),
+        // redb reports a later version of its own file format as corruption.
+        Ok(Err(redb::DatabaseError::Storage(redb::StorageError::Corrupted(detail))))
+            if detail.contains("file format version") =>
+        {
+            Err(levee_format::Error::unexpected(dir.join(NAME).display(), detail).into())
+        }
+        Ok(Err(error)) => Err(unreadable(dir, &error.into())),
+        Err(_) => Err(unreadable(dir, &anyhow::anyhow!("its structure is inconsistent"))),
     }
 }
 
-fn damaged(dir: &Path, error: &anyhow::Error) -> anyhow::Error {
+/// Advises replacing the member only if no newer release can have written the file.
+fn unreadable(dir: &Path, error: &anyhow::Error) -> anyhow::Error {
+    if levee_format::may_be_newer(error.as_ref()) {
+        return anyhow::anyhow!("{}: {error:#}", dir.join(NAME).display());
+    }
     anyhow::anyhow!(
         "the database in {} is damaged ({error:#}): restore a copy of the directory, or empty it and \
          re-add this member with `levee meta replace`",

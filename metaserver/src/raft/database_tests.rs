@@ -61,7 +61,7 @@ fn save_vote(file: &redb::Database, term: u64) -> Result<(), redb::Error> {
 fn vote_in(content: &[u8]) -> Option<Vote<u64>> {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join(NAME), content).unwrap();
-    let file = open_file(dir.path()).unwrap();
+    let file = open_file(dir.path(), NAME).unwrap();
     let table = file.begin_read().unwrap().open_table(META).unwrap();
     table.get(VOTE).unwrap().map(|bytes| serde_json::from_slice(bytes.value()).unwrap())
 }
@@ -117,4 +117,61 @@ fn a_term_without_room_is_told_at_the_start_and_one_that_goes_on_alone_has_room(
     database.begin_alone(1, "http://127.0.0.1:1", batch).expect("alone");
     database.check_term().expect("there is room");
     assert_eq!(database.last_entry().unwrap().expect("the batch").log_id.leader_id.term, 5);
+}
+
+/// The content of every file in a member's directory.
+fn files(dir: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
+    let entries = [dir.into(), dir.join(snapshot_file::DIRECTORY)].into_iter().flat_map(std::fs::read_dir).flatten();
+    let paths = entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
+}
+
+#[track_caller]
+fn assert_refused_as_newer(dir: &Path, level: u32, file: &str) {
+    let before = files(dir);
+    let message = format!("{:#}", Database::open(dir, 1, level).err().expect("a refusal"));
+    assert!(message.contains("written by a newer Levee") && message.contains(file), "{message}");
+    assert!(!message.contains("damaged") && !message.contains("empty it"), "{message}");
+    assert!(files(dir) == before, "the directory has changed");
+}
+
+/// A member's directory after one transaction. The writer thread closes the file late, so this is a copy of it.
+fn directory_after(work: impl FnOnce(&WriteTransaction) -> Result<(), redb::Error>) -> tempfile::TempDir {
+    let (first, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let database = Database::open(first.path(), 1, LEVEL).expect("new");
+    commit(&database.file, work).unwrap();
+    for name in [NAME, "LOCK"] {
+        std::fs::copy(first.path().join(name), copy.path().join(name)).unwrap();
+    }
+    copy
+}
+
+#[test]
+fn a_database_of_a_newer_release_is_refused_unchanged() {
+    assert_refused_as_newer(directory_after(|tx| put(tx, FORMAT, &2)).path(), LEVEL, NAME);
+    for level in [LEVEL + 1, LEVEL] {
+        let batch = serde_json::json!({ "level": level, "at_ms": 0, "commands": [{ "unknown-command": {} }] });
+        let id = LogId::new(CommittedLeaderId::new(1, 1), 0);
+        let entry = serde_json::json!({ "log_id": id, "payload": { "Normal": batch } }).to_string();
+        let dir = directory_after(|tx| Ok(tx.open_table(LOG)?.insert(0, entry.as_bytes()).map(drop)?));
+        assert_refused_as_newer(dir.path(), LEVEL, NAME);
+    }
+
+    // Each of redb's two commit slots begins with the version of its file format.
+    let dir = directory_after(|_| Ok(()));
+    let mut bytes = std::fs::read(dir.path().join(NAME)).unwrap();
+    (bytes[64], bytes[192]) = (bytes[64] + 1, bytes[192] + 1);
+    std::fs::write(dir.path().join(NAME), bytes).unwrap();
+    assert_refused_as_newer(dir.path(), LEVEL, NAME);
+}
+
+#[test]
+fn a_snapshot_of_a_newer_release_is_refused_unchanged() {
+    let meta = Meta { last_log_id: None, last_membership: Default::default(), snapshot_id: "1-1-5".into() };
+    let dir = directory_after(|tx| put(tx, SNAPSHOT_META, &meta));
+    let path = crate::raft::Snapshots::open(dir.path()).unwrap().path("1-1-5");
+    snapshot_file::write_file(&path, &meta, &levee_meta_state::State::default().freeze()).unwrap();
+    assert_refused_as_newer(dir.path(), LEVEL - 1, "1-1-5.snapshot");
+    std::fs::write(&path, b"LVMETA2\nand a layout that is not known").unwrap();
+    assert_refused_as_newer(dir.path(), LEVEL, "1-1-5.snapshot");
 }

@@ -200,8 +200,10 @@ impl Machine {
         if let Some(meta) = &newest {
             let state = match database.get_bytes(database::SNAPSHOT)? {
                 // Earlier versions kept it in the database.
-                Some(bytes) => serde_json::from_slice(&bytes).context("the snapshot cannot be read")?,
-                None => snapshots.read(meta).context(DAMAGED)?,
+                Some(bytes) => levee_format::parse("the snapshot in meta.redb", &bytes)?,
+                None => snapshots.read(meta).map_err(|error| {
+                    if levee_format::may_be_newer(error.as_ref()) { error } else { error.context(DAMAGED) }
+                })?,
             };
             inner = Inner::at(meta, state);
             check_level(inner.state.level(), level)?;

@@ -45,6 +45,7 @@ pub use types::{LogId, Membership, Meta, NodeError};
 
 use crate::error::Error;
 use crate::limits::*;
+use levee_format::NEWER;
 use levee_meta_state::Outcome;
 use levee_proto::api::ProblemKind;
 use openraft::{Config, EntryPayload, SnapshotPolicy};
@@ -78,8 +79,8 @@ pub fn entry_level(entry: &Entry) -> u32 {
 /// Why a member cannot go on with what later ones have written.
 pub fn too_old(needed: u32, known: u32) -> String {
     format!(
-        "the group is at level {needed}, this levee-metad knows {known}: it is older than the others, install their \
-         version"
+        "the group's log was {NEWER}: it is at level {needed}, this levee-metad knows {known}; install the version of \
+         the other members"
     )
 }
 

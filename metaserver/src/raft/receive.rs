@@ -71,13 +71,16 @@ impl Receiver {
     async fn whole(&self, mut arriving: Arriving) -> Result<SnapshotFile, Refusal> {
         arriving.file.flush().await.map_err(unable)?;
         let Arriving { meta, mut file, .. } = arriving;
-        let checked = tokio::task::spawn_blocking(move || file.check(&meta).map(|()| file)).await;
-        let file =
-            checked.map_err(unable)?.map_err(|e| Refusal::Senseless(format!("the snapshot is damaged: {e:#}")))?;
-        match file.level() {
-            Some(level) if level > self.level => Err(Refusal::Level(level)),
-            _ => Ok(file),
-        }
+        let known = self.level;
+        let unreadable = |error: anyhow::Error| match levee_format::may_be_newer(error.as_ref()) {
+            true => Refusal::Senseless(format!("the snapshot cannot be read: {error:#}")),
+            false => Refusal::Senseless(format!("the snapshot is damaged: {error:#}")),
+        };
+        let check = move || match file.level(&meta).map_err(unreadable)? {
+            level if level > known => Err(Refusal::Level(level)),
+            _ => file.check(&meta).map(|()| file).map_err(unreadable),
+        };
+        tokio::task::spawn_blocking(check).await.map_err(unable)?
     }
 }
 

@@ -8,13 +8,17 @@ use super::types::Meta;
 use anyhow::{Context, bail, ensure};
 use levee_meta_state::{Frozen, State};
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context as Waker, Poll};
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite, ReadBuf};
 
+/// Where a member keeps its snapshots.
+pub const DIRECTORY: &str = "snapshots";
+/// The digit is the version.
 const MAGIC: &[u8; 8] = b"LVMETA1\n";
+const FORMAT: u32 = 1;
 const TRAILER: u64 = 4 + MAGIC.len() as u64;
 /// Bytes of the meta data: a membership of a few members.
 const MAX_META: u32 = 1 << 20;
@@ -52,9 +56,9 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// The level of what was checked.
-    pub fn level(&self) -> Option<u32> {
-        self.state.as_ref().map(State::level)
+    /// The level of what was received.
+    pub fn level(&self, meta: &Meta) -> anyhow::Result<u32> {
+        read_level(&self.path, meta)
     }
 
     /// What was checked, and where it is; nobody removes that any more.
@@ -62,6 +66,21 @@ impl SnapshotFile {
         let state = self.state.take()?;
         self.partial = false;
         Some((state, self.path.clone()))
+    }
+}
+
+/// The file of the snapshot `id` in a directory of snapshots.
+pub fn path_in(dir: &Path, id: &str) -> PathBuf {
+    dir.join(format!("{id}.snapshot"))
+}
+
+/// Refuses a member's snapshot if a newer release wrote it. Damage is reported when it is loaded.
+pub fn refuse_newer(member: &Path, meta: &Meta, level: u32) -> anyhow::Result<()> {
+    let path = path_in(&member.join(DIRECTORY), &meta.snapshot_id);
+    match read_level(&path, meta) {
+        Ok(found) => Ok(levee_format::check_level(path.display(), found, level)?),
+        Err(error) if levee_format::may_be_newer(error.as_ref()) => Err(error.context(path.display().to_string())),
+        Err(_) => Ok(()),
     }
 }
 
@@ -85,6 +104,19 @@ pub fn write_file(path: &Path, meta: &Meta, state: &Frozen) -> anyhow::Result<()
 
 /// Reads a file that should be the snapshot of `meta`, and checks all of it.
 pub fn read_file(path: &Path, meta: &Meta) -> anyhow::Result<State> {
+    read_with(path, meta, |lines| State::load(lines))
+}
+
+/// Checks the file's versions and checksum, and returns the level of its state without parsing the records.
+pub fn read_level(path: &Path, meta: &Meta) -> anyhow::Result<u32> {
+    read_with(path, meta, |lines| State::saved_level(lines))
+}
+
+fn read_with<T>(
+    path: &Path,
+    meta: &Meta,
+    parse: impl FnOnce(&mut dyn BufRead) -> Result<T, levee_meta_state::Error>,
+) -> anyhow::Result<T> {
     let mut file = File::open(path)?;
     let length = file.metadata()?.len();
     ensure!(length > TRAILER + 12, "it has {length} bytes only");
@@ -92,13 +124,21 @@ pub fn read_file(path: &Path, meta: &Meta) -> anyhow::Result<State> {
     file.seek(io::SeekFrom::End(-(TRAILER as i64)))?;
     file.read_exact(&mut trailer)?;
     let (sum, magic) = trailer.split_at(4);
-    ensure!(magic == MAGIC, "it ends early");
     file.rewind()?;
+    // A later version does not end with this magic. If the file does, another digit in its head is damage.
+    if magic != MAGIC {
+        let mut first = [0; MAGIC.len()];
+        file.read_exact(&mut first)?;
+        if let [b'L', b'V', b'M', b'E', b'T', b'A', digit @ b'1'..=b'9', _] = first {
+            levee_format::check_version("the file", (digit - b'0').into(), FORMAT)?;
+        }
+        bail!("it ends early");
+    }
     let mut summed = Summed { inner: BufReader::with_capacity(BUFFER, file.take(length - TRAILER)), sum: 0 };
     check_head(&mut summed, meta)?;
     let state = {
         let decoder = zstd::stream::read::Decoder::new(&mut summed)?;
-        State::load(BufReader::with_capacity(BUFFER, decoder)).map_err(Into::into)
+        parse(&mut BufReader::with_capacity(BUFFER, decoder)).map_err(Into::into)
     };
     // A wrong sum tells more than what the wrong bytes led to.
     io::copy(&mut summed, &mut io::sink())?;

@@ -8,7 +8,7 @@
 //! the named file has its turn ([`Snapshots::turn`]), and the newest one stays named whoever comes last.
 
 use super::database::{self, Database};
-use super::snapshot_file::{SnapshotFile, read_file, write_file};
+use super::snapshot_file::{self, DIRECTORY, SnapshotFile, read_file, write_file};
 use super::types::Meta;
 use super::validate::is_snapshot_name;
 use anyhow::{Context, ensure};
@@ -29,13 +29,13 @@ pub struct Snapshots {
 
 impl Snapshots {
     pub fn open(member: &Path) -> anyhow::Result<Snapshots> {
-        let dir = member.join("snapshots");
+        let dir = member.join(DIRECTORY);
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot create the directory {}", dir.display()))?;
         Ok(Snapshots { dir: Arc::new(dir), next: Arc::default(), turn: Arc::default() })
     }
 
     pub fn path(&self, id: &str) -> PathBuf {
-        self.dir.join(format!("{id}.snapshot"))
+        snapshot_file::path_in(&self.dir, id)
     }
 
     /// Writes the state as the snapshot of `meta`; durable when this returns, but without its name.

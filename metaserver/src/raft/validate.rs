@@ -45,7 +45,11 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Refusal::Senseless(why) => write!(f, "it makes no sense: {why}"),
-            Refusal::Level(level) => write!(f, "it is of level {level}, which this levee-metad does not know"),
+            Refusal::Level(level) => write!(
+                f,
+                "it was {}: it is of level {level}, which this levee-metad does not know",
+                levee_format::NEWER
+            ),
             Refusal::Unable(why) => f.write_str(why),
         }
     }

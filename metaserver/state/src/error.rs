@@ -47,6 +47,12 @@ impl std::error::Error for Error {
     }
 }
 
+impl From<levee_format::Error> for Error {
+    fn from(error: levee_format::Error) -> Error {
+        Error { source: Some(Box::new(error)), ..ErrorKind::Unreadable.because("parsing failed") }
+    }
+}
+
 impl From<Error> for Problem {
     fn from(error: Error) -> Problem {
         let kind = match error.kind {

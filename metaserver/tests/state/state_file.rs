@@ -43,6 +43,7 @@ fn what_was_cut_short_or_spoiled_is_refused() {
         assert!(State::load(without(word).as_bytes()).is_err(), "{word} is missing");
     }
     let later = text.replace("\"format\":1", "\"format\":7");
-    assert!(State::load(later.as_bytes()).expect_err("unknown").to_string().contains("format 7"));
+    let cause = State::load(later.as_bytes()).expect_err("unknown").source.expect("a cause").to_string();
+    assert!(cause.contains("written by a newer Levee (it has format version 7"), "{cause}");
     assert!(State::load(format!("{text}{text}").replacen("{\"end\"", "{\"x\"", 1).as_bytes()).is_err());
 }

@@ -16,8 +16,10 @@ use std::path::Path;
 
 /// What encryption adds to a file, bytes.
 pub const OVERHEAD: usize = NONCE_LEN + 16;
-/// Of the file that holds a key, in hexadecimal digits.
-const KEY_FILE_LEN: u64 = 65;
+/// Version 1 of a key file is 64 hexadecimal digits. A later version is a JSON object with the field `format`.
+const FORMAT: u32 = 1;
+/// Bytes that are read of a key file.
+const MAX_KEY_FILE: u64 = 64 << 10;
 
 pub struct Key {
     cipher: LessSafeKey,
@@ -43,7 +45,8 @@ impl Key {
         let name = path.display();
         let file = OpenOptions::new().read(true).open(path).with_context(|| format!("cannot read the key {name}"))?;
         let mut text = String::new();
-        file.take(KEY_FILE_LEN + 1).read_to_string(&mut text).with_context(|| format!("cannot read the key {name}"))?;
+        file.take(MAX_KEY_FILE).read_to_string(&mut text).with_context(|| format!("cannot read the key {name}"))?;
+        levee_format::check_json(&name, text.as_bytes(), FORMAT)?;
         match Hash::try_from(text.trim_end().to_string()) {
             Ok(master) => Key::new(master),
             Err(_) => bail!("{name} is not a key: a key has 64 hexadecimal digits"),
@@ -112,5 +115,7 @@ mod tests {
         }
         std::fs::write(&path, "short").unwrap();
         assert!(Key::read(&path).is_err());
+        std::fs::write(&path, r#"{"format": 2}"#).unwrap();
+        assert!(Key::read(&path).err().unwrap().to_string().contains("key was written by a newer Levee"));
     }
 }

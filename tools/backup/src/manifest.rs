@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+/// Version of a manifest, and of the maps and data objects that it refers to.
+pub(crate) const FORMAT: u32 = 1;
+
 /// The disk of a backup: a snapshot of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
@@ -39,6 +42,10 @@ pub struct Backup {
 }
 
 impl Backup {
+    pub(crate) fn encode(&self) -> Result<Vec<u8>> {
+        Ok(serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)
+    }
+
     /// Names what it holds, in hexadecimal digits: backups with the same name of it hold the same.
     pub fn content(&self) -> Result<String> {
         Ok(Hash::of(&serde_json::to_vec(&(self.disk.size, &self.maps))?).to_string())

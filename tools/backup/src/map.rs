@@ -2,7 +2,7 @@
 
 use crate::hash::Hash;
 use crate::limits::{MAP_REGIONS, MAX_OBJECTS, REGION_BLOCKS};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -42,7 +42,7 @@ pub struct Map(BTreeMap<u16, Vec<Run>>);
 
 impl Map {
     pub fn decode(bytes: &[u8]) -> Result<Map> {
-        let map: Map = serde_json::from_slice(bytes).context("a map cannot be read")?;
+        let map: Map = levee_format::parse("a map", bytes)?;
         for (region, runs) in &map.0 {
             ensure!(u64::from(*region) < MAP_REGIONS, "a map has a region {region}");
             let mut end = 0;

@@ -5,7 +5,7 @@ use crate::hash::Hash;
 use crate::key::{Key, OVERHEAD};
 use crate::limits::{BLOCK, DOWNLOADS, MAP_REGIONS, MAX_DATA, MAX_MANIFEST, MAX_MAP, REGION};
 use crate::location::{Location, UNNAMED};
-use crate::manifest::Backup;
+use crate::manifest::{self, Backup};
 use crate::map::Map;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures_lite::StreamExt;
@@ -121,10 +121,8 @@ impl Repository {
     pub(crate) async fn check(&self) -> Result<()> {
         let location = &self.location;
         let bytes = self.read(DESCRIPTION, MAX_MANIFEST).await?.with_context(|| missing(location))?;
-        let found: Description =
-            serde_json::from_slice(&bytes).with_context(|| format!("{location}: {DESCRIPTION}"))?;
+        let found: Description = levee_format::from_json(format!("{location}: {DESCRIPTION}"), &bytes, FORMAT)?;
         ensure!(found.kind == KIND, "{location} holds something else: '{}'", found.kind);
-        ensure!(found.format == FORMAT, "{location} has format {}, this program knows {FORMAT}", found.format);
         match (&found.key_check, self.key_check()) {
             (Some(_), None) => bail!("{location} is encrypted: name its key with --key-file"),
             (None, Some(_)) => bail!("{location} is not encrypted: omit --key-file"),
@@ -244,7 +242,8 @@ impl Repository {
     }
 
     pub(crate) async fn map(&self, hash: Hash) -> Result<Map> {
-        Map::decode(&self.get(Kind::Map, hash).await?)
+        let bytes = self.get(Kind::Map, hash).await?;
+        Map::decode(&bytes).with_context(|| format!("{}: {}", self.location, object_path(Kind::Map, &hash)))
     }
 
     /// Bytes of a backup that are not zero.
@@ -263,40 +262,75 @@ impl Repository {
         Ok(found.iter().filter_map(|entry| name(entry.path())).collect())
     }
 
-    /// All backups, the oldest snapshot first.
+    /// All backups, the oldest snapshot first. Fails if any manifest is unreadable.
     pub async fn backups(&self) -> Result<Vec<Backup>> {
-        let (mut crew, mut backups) = (Crew::new(DOWNLOADS), vec![]);
+        let (backups, unreadable) = self.readable_backups().await?;
+        unreadable.into_iter().next().map_or(Ok(backups), |error| Err(error.into()))
+    }
+
+    /// The backups, the oldest snapshot first, and an error for each manifest that is damaged or of a newer release.
+    pub async fn readable_backups(&self) -> Result<(Vec<Backup>, Vec<levee_format::Error>)> {
+        let (mut crew, mut outcomes) = (Crew::new(DOWNLOADS), vec![]);
         for name in self.names().await? {
             let repository = self.clone();
-            backups.extend(crew.start(async move { repository.backup(&name).await }).await?);
+            let read = async move {
+                match repository.backup(&name).await {
+                    Ok(backup) => Ok(Ok(backup)),
+                    Err(error) => error.downcast::<levee_format::Error>().map(Err),
+                }
+            };
+            outcomes.extend(crew.start(read).await?);
         }
-        while let Some(backup) = crew.next().await? {
-            backups.push(backup);
+        while let Some(outcome) = crew.next().await? {
+            outcomes.push(outcome);
         }
-        backups.sort_by_key(|backup: &Backup| backup.disk.created_ms);
-        Ok(backups)
+        let (mut backups, mut unreadable) = (vec![], vec![]);
+        for outcome in outcomes {
+            match outcome {
+                Ok(backup) => backups.push(backup),
+                Err(error) => unreadable.push(error),
+            }
+        }
+        backups.sort_by_key(|backup| backup.disk.created_ms);
+        unreadable.sort_by_cached_key(ToString::to_string);
+        Ok((backups, unreadable))
     }
 
     pub async fn backup(&self, name: &str) -> Result<Backup> {
         let found = self.described(&path_of(name)).await?;
         let backup = found.with_context(|| format!("there is no backup {name} in {}", self.location))?;
-        ensure!(backup.name == name, "{}: the manifest of {name} names another backup", self.location);
+        let file = self.shown(&path_of(name));
+        ensure!(backup.name == name, levee_format::Error::damaged(file, "it names another backup"));
         Ok(backup)
     }
 
     /// The backup that a file describes; none: there is no such file.
     pub(crate) async fn described(&self, path: &str) -> Result<Option<Backup>> {
         let Some(bytes) = self.read(path, MAX_MANIFEST).await? else { return Ok(None) };
-        let backup: Option<Backup> = self.unseal(path, bytes).and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let backup = backup.with_context(|| format!("{}: {path} is damaged", self.location))?;
+        let damaged = |detail| levee_format::Error::damaged(self.shown(path), detail);
+        let bytes = self.unseal(path, bytes).ok_or_else(|| damaged("it cannot be decrypted"))?;
+        let backup: Backup = levee_format::from_json(self.shown(path), &bytes, manifest::FORMAT)?;
         let is_whole = backup.maps.keys().all(|number| *number < backup.disk.size.div_ceil(MAP_REGIONS * REGION));
-        ensure!(is_whole, "{}: {path} contradicts itself", self.location);
+        ensure!(is_whole, damaged("it contradicts itself"));
         Ok(Some(backup))
+    }
+
+    /// Call before deleting a manifest: refuses one of a newer release, and accepts a damaged one.
+    pub(crate) async fn check_deletable(&self, path: &str) -> Result<()> {
+        match self.described(path).await {
+            Err(error) if levee_format::Error::find(error.as_ref()).is_none_or(|e| !e.is_damage()) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// A file's name in messages.
+    pub(crate) fn shown(&self, path: &str) -> String {
+        format!("{}: {path}", self.location)
     }
 
     /// Describes a backup in a file, whatever was there.
     pub(crate) async fn describe(&self, path: &str, backup: &Backup) -> Result<()> {
-        let bytes = self.seal(path, serde_json::to_vec(backup)?)?;
+        let bytes = self.seal(path, backup.encode()?)?;
         self.save(path, bytes).await?;
         self.settle().await
     }
@@ -318,7 +352,7 @@ impl Repository {
     pub(crate) async fn publish(&self, backup: &Backup) -> Result<()> {
         self.settle().await?;
         let path = path_of(&backup.name);
-        let is_new = self.save_new(&path, self.seal(&path, serde_json::to_vec(backup)?)?).await?;
+        let is_new = self.save_new(&path, self.seal(&path, backup.encode()?)?).await?;
         ensure!(is_new, "{} has another backup {}", self.location, backup.name);
         self.settle().await
     }
@@ -326,6 +360,7 @@ impl Repository {
     /// What it consists of stays until the next [clean-up](Self::clean).
     pub async fn delete(&self, name: &str) -> Result<()> {
         ensure!(self.has(name).await?, "there is no backup {name} in {}", self.location);
+        self.check_deletable(&path_of(name)).await?;
         self.operator.delete(&path_of(name)).await.map_err(|e| self.failed(&e))
     }
 

@@ -84,16 +84,18 @@ impl Repository {
 
     /// The backups that volumes are being restored from.
     pub(crate) async fn restores(&self, now: SystemTime) -> Result<Vec<Backup>> {
-        let mut needed = vec![];
+        let (mut needed, mut stale) = (vec![], vec![]);
         for entry in self.operator.list(RESTORES).await.map_err(|e| self.failed(&e))? {
             let path = entry.path();
             let Some(at) = self.marked_at(path).await?.filter(|_| !path.ends_with('/')) else { continue };
             if now.duration_since(at).is_ok_and(|age| age > RESTORE_STALE) {
-                self.operator.delete(path).await.map_err(|e| self.failed(&e))?;
+                self.check_deletable(path).await?;
+                stale.push(path.to_string());
             } else {
                 needed.extend(self.described(path).await?);
             }
         }
+        self.operator.delete_iter(stale).await.map_err(|e| self.failed(&e))?;
         Ok(needed)
     }
 }

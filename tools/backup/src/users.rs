@@ -18,6 +18,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 const MARKS: &str = "users/";
+const FORMAT: u32 = 1;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Mark {
@@ -51,7 +52,8 @@ impl Repository {
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let mark =
             Mark { by: format!("process {} on {}", std::process::id(), host.trim()), alone, process: Process::own() };
-        let (path, bytes) = (format!("{MARKS}{}", Uuid::new_v4()), serde_json::to_vec(&mark)?);
+        let path = format!("{MARKS}{}", Uuid::new_v4());
+        let bytes = serde_json::to_vec(&levee_format::versioned(&mark, FORMAT))?;
         let renewed = Arc::new(AtomicU64::new(now()));
         self.save(&path, bytes.clone()).await?;
         let renewal = tokio::spawn(renew(self.clone(), path.clone(), bytes, renewed.clone()));
@@ -108,13 +110,17 @@ impl User {
             }
             let Some(at) = repository.marked_at(path).await? else { continue };
             let Some(bytes) = repository.read(path, MAX_MARK).await? else { continue };
-            let mark: Result<Mark, _> = serde_json::from_slice(&bytes);
+            let mark = match levee_format::from_json::<Mark>(repository.shown(path), &bytes, FORMAT) {
+                // A newer release may have other rules for expiry.
+                Err(error) if !error.is_damage() => return Err(error.into()),
+                mark => mark,
+            };
             let process = mark.as_ref().ok().and_then(|mark| mark.process.as_ref());
             if now.duration_since(at).is_ok_and(|age| age > STALE) || process.is_some_and(Process::has_ended) {
                 repository.operator.delete(path).await.map_err(|e| repository.failed(&e))?;
                 continue;
             }
-            let mark = mark.with_context(|| format!("the lock {path} of the repository is damaged"))?;
+            let mark = mark.context("a lock of the repository cannot be read")?;
             ensure!(!mark.alone, "the repository is being cleaned up (by {}): try again later", mark.by);
             ensure!(!alone, "the repository is in use (by {}): try again later", mark.by);
         }

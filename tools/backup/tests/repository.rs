@@ -332,3 +332,49 @@ async fn a_password_in_an_address_is_refused_and_not_repeated() {
         assert!(refused.contains("credentials") && !refused.contains("hunter2"), "{refused}");
     }
 }
+
+fn assert_newer(error: impl std::fmt::Display, file: &str) {
+    let message = format!("{error:#}");
+    assert!(message.contains(&format!("{file} was written by a newer Levee")), "{message}");
+}
+
+#[tokio::test]
+async fn files_of_a_newer_release_are_refused_and_nothing_is_deleted() {
+    let Place { dir, repository } = &place().await;
+    let root = dir.path().join("backups");
+    let mut backups = vec![];
+    for (version, name) in [(1, "a@1"), (2, "a@2"), (3, "a@3")] {
+        let all = changes(&[(5, version as u8)].into(), Some(0..REGION));
+        backups.push(write(repository, name, disk(version, SIZE), None, all).await.commit().await.unwrap());
+    }
+    // This leaves objects for a clean-up to delete.
+    repository.delete("a@3").await.unwrap();
+    let text = |path| std::fs::read_to_string(root.join(path)).unwrap();
+    let (manifest, newer) = (text("backups/a@2.json"), r#"{"format":2}"#);
+    let objects = || (files(&root.join("maps")).len(), files(&root.join("data")).len());
+
+    std::fs::create_dir_all(root.join("restores")).unwrap();
+    for path in ["restores/x", "users/x", "backups/a@2.json"] {
+        std::fs::write(root.join(path), newer).unwrap();
+        std::fs::File::open(root.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        assert_newer(repository.clean().await.unwrap_err(), path);
+        assert_eq!((text(path).as_str(), objects()), (newer, (3, 3)));
+        std::fs::remove_file(root.join(path)).unwrap();
+    }
+
+    std::fs::write(root.join("backups/a@2.json"), newer).unwrap();
+    assert_newer(repository.delete("a@2").await.unwrap_err(), "a@2.json");
+    let (readable, unreadable) = repository.readable_backups().await.unwrap();
+    assert_eq!((&readable[..], unreadable.len()), (&backups[..1], 1));
+    assert_newer(&unreadable[0], "a@2.json");
+
+    // A damaged manifest can be deleted, and 0.2.0 wrote no version.
+    std::fs::write(root.join("backups/a@2.json"), &manifest[..20]).unwrap();
+    repository.delete("a@2").await.unwrap();
+    let unversioned = manifest.strip_prefix(r#"{"format":1,"#).unwrap();
+    std::fs::write(root.join("backups/a@2.json"), format!("{{{unversioned}")).unwrap();
+    assert_eq!(repository.backups().await.unwrap(), backups[..2]);
+
+    std::fs::write(root.join("levee.json"), newer).unwrap();
+    assert_newer(Repository::open(&root.to_string_lossy(), None).await.err().unwrap(), "levee.json");
+}

@@ -14,6 +14,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const RECORDS: &str = "/run/levee-csi";
+const FORMAT: u32 = 1;
 
 /// An attachment to this host.
 #[derive(Serialize, Deserialize)]
@@ -54,15 +55,15 @@ impl Record {
     }
 
     fn read(path: &Path) -> Result<Option<Record>> {
-        let parsed = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        if_exists(parsed).with_context(|| format!("cannot read {}", path.display()))
+        let bytes = if_exists(fs::read(path)).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(bytes.map(|bytes| levee_format::from_json(path.display(), &bytes, FORMAT)).transpose()?)
     }
 
     pub fn save(&self) -> Result<()> {
         let volume = &self.volume;
         let write = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(RECORDS)?;
-            fs::write(file(volume, "new"), serde_json::to_vec(self)?)?;
+            fs::write(file(volume, "new"), serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)?;
             fs::rename(file(volume, "new"), file(volume, "json"))
         };
         write().with_context(|| format!("cannot write to {RECORDS}"))
@@ -81,5 +82,23 @@ pub(crate) fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         outcome => outcome.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_of_0_2_0_is_read_and_one_of_a_newer_release_is_refused() {
+        let released = r#"{"volume":"a","driver":"/csi.sock","kind":"Block","staging":"/staging",
+            "attached":{"tenure":5,"socket":"/run/levee/a.sock"},"targets":{"/target":true}}"#;
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a.json");
+        fs::write(&path, released).unwrap();
+        assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure, 5);
+        fs::write(&path, released.replacen('{', r#"{"format":2,"#, 1)).unwrap();
+        let message = Record::read(&path).err().unwrap().to_string();
+        assert!(message.contains("a.json was written by a newer Levee"), "{message}");
     }
 }

@@ -145,7 +145,8 @@ async fn base(
     disk: &Disk,
 ) -> anyhow::Result<Option<(Backup, SnapshotInfo)>> {
     let snapshots = meta.snapshots(Some(&volume.name)).await?;
-    let mut backups = repository.backups().await?;
+    // Any readable backup is a valid base.
+    let (mut backups, _) = repository.readable_backups().await?;
     backups.retain(|b| (b.disk.cluster, b.disk.volume) == (disk.cluster, disk.volume) && b.disk.version < disk.version);
     Ok(backups.into_iter().rev().find_map(|backup| {
         let is_its = |snapshot: &&SnapshotInfo| u64::from(snapshot.version.0) == backup.disk.version;
@@ -228,28 +229,40 @@ async fn list(repository: &Repository, scope: Scope<'_>, how: &cli::Listing, out
             local(backup.disk.created_ms),
         ]
     };
-    let mut backups = repository.backups().await?;
+    let (mut backups, unreadable) = repository.readable_backups().await?;
     backups.retain(|backup| scope.covers(&backup.name));
-    out.list(how, &backups.iter().map(Shown::of).collect::<Vec<_>>(), &columns, row, none)
+    out.list(how, &backups.iter().map(Shown::of).collect::<Vec<_>>(), &columns, row, none)?;
+    report_unreadable(&unreadable)
+}
+
+/// Fails after the readable backups have been shown.
+fn report_unreadable(errors: &[levee_format::Error]) -> anyhow::Result<()> {
+    if errors.is_empty() {
+        return Ok(());
+    }
+    let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    Err(Found::after_document(anyhow::anyhow!(errors.join("; "))))
 }
 
 async fn verify(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
-    let mut backups = vec![];
+    let (mut backups, mut unreadable) = (vec![], vec![]);
     for name in names {
         backups.push(repository.backup(&name.to_string()).await?);
     }
     if names.is_empty() {
-        backups = repository.backups().await?;
+        (backups, unreadable) = repository.readable_backups().await?;
     }
     let bar = out.spinner(format!("reading {} backups", backups.len()));
     let wrong = repository.verify(&backups).await;
     bar.finish_and_clear();
-    let wrong = wrong?;
+    let mut wrong = wrong?;
+    wrong.extend(unreadable.iter().map(ToString::to_string));
     let checked: Vec<&str> = backups.iter().map(|backup| backup.name.as_str()).collect();
     out.result(&json!({ "backups": checked, "wrong": wrong }), || match wrong.as_slice() {
         [] => format!("No data is missing or damaged; backups checked: {}.", backups.len()),
         wrong => wrong.join("\n"),
     })?;
+    report_unreadable(&unreadable)?;
     let found = || anyhow::anyhow!("{} objects are missing or damaged", wrong.len());
     if wrong.is_empty() { Ok(()) } else { Err(Found::after_document(found())) }
 }

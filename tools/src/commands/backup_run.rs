@@ -162,7 +162,8 @@ async fn prune_backups(
 ) -> anyhow::Result<()> {
     let volume = newest.name.split('@').next().unwrap_or_default();
     let is_of_run = |name: &str| SnapshotName::parse(name).is_some_and(|s| is_stamped(&s.snapshot, prefix));
-    let mut backups = repository.backups().await?;
+    // Unreadable backups are neither deleted nor counted as kept.
+    let (mut backups, _) = repository.readable_backups().await?;
     backups.retain(|b| b.disk.cluster == newest.disk.cluster && is_of_run(&b.name));
     let is_own = |backup: &Backup| backup.disk.volume == newest.disk.volume;
     backups.retain(|b| is_own(b) || SnapshotName::parse(&b.name).is_some_and(|name| name.volume == volume));

@@ -12,6 +12,7 @@ use crate::cluster;
 use crate::limits::DETACH_PATIENCE;
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
+use levee_format::NEWER;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_oci::{CONFIG, MAX_DOCUMENT, MOUNT_POINTS, ROOTFS};
 use levee_proto::api::{ProblemKind, Scope, VolumeInfo, project_of};
@@ -49,7 +50,8 @@ pub async fn mount(meta: &MetaClient, args: &ImageMount, global: &Global, out: &
     let flags = vec!["nodev".into(), "nosuid".into()];
     let options = Options { file_system: Some(FileSystem::Ext4), read_only: true, flags };
     let mounted = volume.mount(&base, &options).and_then(|_| {
-        let config = inspect(&base).with_context(|| format!("image '{name}' is damaged: import it again"))?;
+        let config = inspect(&base)
+            .with_context(|| format!("image '{name}' was {NEWER}, or is not an intact container image"))?;
         overlay(&clone, &args.directory, args.layer.as_deref(), out).map(|()| config)
     });
     if mounted.is_err() {

@@ -33,6 +33,7 @@ pub async fn login(global: &Global, out: &Output) -> anyhow::Result<()> {
 
 pub fn logout(out: &Output) -> anyhow::Result<()> {
     let path = Profile::path()?;
+    Profile::check_version(&path)?;
     let (removed, text) = match std::fs::remove_file(&path) {
         Ok(()) => (true, "Logged out. The token stays valid until it expires or is revoked."),
         Err(e) if e.kind() == ErrorKind::NotFound => (false, "You were not logged in."),

@@ -28,23 +28,37 @@ struct Mapping {
     name: String,
     path: String,
     device: String,
-    backend: Backend,
+    /// Absent if the record is unreadable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backend: Option<Backend>,
     read_only: bool,
     /// Absent if the process has died.
     pid: Option<i32>,
+    /// Why the record is unreadable.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 impl Mapping {
     fn new(name: &str, Record { device, read_only, .. }: &Record, pid: Option<i32>) -> Mapping {
-        let (path, backend) = (records::link(name), device.backend);
-        Mapping { name: name.into(), path, device: device.path(), backend, read_only: *read_only, pid }
+        let (path, backend) = (records::link(name), Some(device.backend));
+        Mapping { name: name.into(), path, device: device.path(), backend, read_only: *read_only, pid, error: None }
     }
 
-    fn find(name: &str) -> Option<Mapping> {
-        let record = records::read(name)?;
+    /// What the link and the kernel show. The volume must stay listed, or integrations would detach it while in use.
+    fn unreadable(name: &str, error: &anyhow::Error) -> Mapping {
+        let path = records::link(name);
+        let device = fs::read_link(&path).unwrap_or_default().display().to_string();
+        let flag = fs::read_to_string(device.replace("/dev/", "/sys/block/") + "/ro");
+        let (read_only, pid) = (flag.is_ok_and(|flag| flag.trim() == "1"), records::process(name));
+        Mapping { name: name.into(), path, device, backend: None, read_only, pid, error: Some(format!("{error:#}")) }
+    }
+
+    fn find(name: &str) -> Result<Option<Mapping>> {
+        let Some(record) = records::read(name)? else { return Ok(None) };
         // The successor of a dead process holds the lock before it has replaced the record.
         let pid = records::process(name).filter(|pid| *pid == 0 || pid.cast_unsigned() == record.device.owner);
-        Some(Mapping::new(name, &record, pid))
+        Ok(Some(Mapping::new(name, &record, pid)))
     }
 
     fn announce(&self, out: &Output) -> Result<()> {
@@ -59,9 +73,9 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
     if args.foreground {
         return serve(name, args, global, out).await;
     }
-    if let Some(mapping) = Mapping::find(name).filter(|mapping| args.reuse && mapping.pid.is_some()) {
+    if let Some(mapping) = Mapping::find(name)?.filter(|mapping| args.reuse && mapping.pid.is_some()) {
         let urls = Target::find(global)?.urls;
-        let is_same = records::read(name).is_some_and(|record| share_a_server(&record.cluster, &urls));
+        let is_same = records::read(name)?.is_some_and(|record| share_a_server(&record.cluster, &urls));
         ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
         let read_only = args.read_only || SnapshotName::parse(name).is_some();
         ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
@@ -76,7 +90,7 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
         if let Some(status) = child.try_wait()? {
             bail!(take_complaint(name, 0).unwrap_or_else(|| format!("the process for '{name}' ended with {status}")));
         }
-        Ok(Mapping::find(name).filter(|mapping| mapping.pid == Some(child.id().cast_signed())))
+        Ok(Mapping::find(name)?.filter(|mapping| mapping.pid == Some(child.id().cast_signed())))
     });
     mapping.await?.with_context(|| format!("'{name}' is not mapped yet: `levee unmap {name}` cancels"))?.announce(out)
 }
@@ -165,7 +179,7 @@ async fn flush(device: &str) -> Result<()> {
 pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     records::prepare()?;
     let name = &Scope(global.project.as_deref()).full_name(&args.volume);
-    match records::read(name) {
+    match records::read(name)? {
         Some(record) if !args.force => wait_unused(name, &record.device).await?,
         None if records::process(name).is_none() => bail!("'{name}' is not mapped on this host: see `levee mapped`"),
         _ => {}
@@ -222,11 +236,17 @@ fn is_used(device: &Path) -> bool {
 
 pub fn mapped(out: &Output) -> Result<()> {
     records::prepare()?;
-    let mappings: Vec<_> = records::names()?.iter().filter_map(|name| Mapping::find(name)).collect();
+    let find = |name: &String| Mapping::find(name).unwrap_or_else(|error| Some(Mapping::unreadable(name, &error)));
+    let mappings: Vec<_> = records::names()?.iter().filter_map(find).collect();
+    // Only a warning: integrations run this command for every volume, and stop if it fails.
+    for error in mappings.iter().filter_map(|mapping| mapping.error.as_ref()) {
+        out.note(&format!("warning: {error}"));
+    }
     let row = |mapping: &Mapping| {
         let access = if mapping.read_only { "read-only" } else { "read-write" };
         let process = mapping.pid.map_or("dead".into(), |pid| pid.to_string());
-        vec![mapping.name.clone(), mapping.device.clone(), word(&mapping.backend), access.into(), process]
+        let backend = mapping.backend.as_ref().map_or("unknown".into(), word);
+        vec![mapping.name.clone(), mapping.device.clone(), backend, access.into(), process]
     };
     out.result(&mappings, || out.table(&["NAME", "DEVICE", "BACKEND", "ACCESS", "PROCESS"], mappings.iter().map(row)))
 }

@@ -8,13 +8,14 @@ use levee_export::device::Device;
 use nix::fcntl::{FcntlArg, fcntl};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
-use std::io::{BufReader, ErrorKind};
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Not below `/run/levee`, which the storage daemon can write to.
 const RECORDS: &str = "/run/levee-map";
 const LINKS: &str = "/dev/levee";
+const FORMAT: u32 = 1;
 const WHOLE_FILE: libc::flock = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
 
 #[derive(Serialize, Deserialize)]
@@ -51,8 +52,20 @@ pub fn names() -> Result<Vec<String>> {
 }
 
 /// `None` until the device exists.
-pub fn read(name: &str) -> Option<Record> {
-    serde_json::from_slice(&fs::read(file(name, "json")).ok()?).ok()
+pub fn read(name: &str) -> Result<Option<Record>> {
+    let path = file(name, "json");
+    match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        bytes => decode(&path, &bytes.with_context(|| format!("cannot read {}", path.display()))?),
+    }
+}
+
+/// The file is written in place, so it is empty or incomplete until its device is published.
+fn decode(path: &Path, bytes: &[u8]) -> Result<Option<Record>> {
+    match levee_format::from_json(path.display(), bytes, FORMAT) {
+        Err(error) if error.is_damage() => Ok(None),
+        record => Ok(Some(record?)),
+    }
 }
 
 /// The process that has claimed the name. Its id is 0 if it is in another namespace.
@@ -76,7 +89,9 @@ impl<'a> Claim<'a> {
         let file = file.with_context(|| format!("cannot write {}", path.display()))?;
         let is_ours = fcntl(&file, FcntlArg::F_SETLK(&WHOLE_FILE)).is_ok() && file.metadata()?.nlink() > 0;
         ensure!(is_ours, "'{name}' is mapped by another process: see `levee mapped`");
-        Ok(Claim { name, record: serde_json::from_reader(BufReader::new(&file)).ok(), file })
+        let mut bytes = vec![];
+        (&file).read_to_end(&mut bytes).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(Claim { name, record: decode(&path, &bytes)?, file })
     }
 
     /// The link comes first, so that whoever finds the record can use it.
@@ -84,7 +99,8 @@ impl<'a> Claim<'a> {
         let (record, link) = (self.record.insert(record), link(self.name));
         std::os::unix::fs::symlink(record.device.path(), &link).with_context(|| format!("cannot create {link}"))?;
         record.device.announce();
-        self.file.write_all_at(&serde_json::to_vec(record)?, 0).with_context(|| format!("cannot write to {RECORDS}"))
+        let bytes = serde_json::to_vec(&levee_format::versioned(record, FORMAT))?;
+        self.file.write_all_at(&bytes, 0).with_context(|| format!("cannot write to {RECORDS}"))
     }
 
     /// Removes the link, and then the device, whose number may be reused at once. Returns what was recorded.
@@ -106,6 +122,24 @@ impl Drop for Claim<'_> {
     fn drop(&mut self) {
         if self.record.is_none() {
             let _ = fs::remove_file(file(self.name, "json"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_of_0_2_0_is_read_and_one_of_a_newer_release_is_refused() {
+        let released = r#"{"device":{"backend":"nbd","number":3,"owner":77,"file":"/run/levee-map/a.disk"},
+            "read_only":false,"attachment":5,"cluster":["https://127.0.0.1:7400"]}"#;
+        let read = |text: &str| decode(Path::new("a.json"), text.as_bytes());
+        assert_eq!(read(released).unwrap().unwrap().device.path(), "/dev/nbd3");
+        assert!(read("").unwrap().is_none());
+        for newer in [released.replacen('{', r#"{"format":2,"#, 1), released.replace("nbd", "vduse")] {
+            let message = read(&newer).err().unwrap().to_string();
+            assert!(message.starts_with("a.json was written by a newer Levee"), "{message}");
         }
     }
 }

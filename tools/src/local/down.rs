@@ -99,6 +99,10 @@ pub async fn stop(
     let wanted = |name: &&str| names.is_empty() || names.iter().any(|n| n == name);
     let nodes: Vec<_> = file.nodes.iter().map(|node| node.name.as_str()).filter(wanted).collect();
     let metas: Vec<_> = file.metas.iter().map(|meta| meta.name.as_str()).filter(wanted).collect();
+    // Refuse an unreadable pid file before any daemon is stopped.
+    for name in &metas {
+        PidFile::of(layout, name).running()?;
+    }
     // A node that stops tells the meta servers: those go last.
     let mut stopped = stop_group(layout, &nodes, timeout).await?;
     stopped.extend(stop_group(layout, &metas, timeout).await?);

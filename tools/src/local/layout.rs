@@ -220,8 +220,7 @@ impl ClusterFile {
             Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(e) => return Err(e).with_context(|| format!("cannot read {}", path.display())),
         };
-        let file: ClusterFile = serde_json::from_slice(&text)
-            .with_context(|| format!("{} does not describe a Levee cluster", path.display()))?;
+        let file: ClusterFile = levee_format::from_json(path.display(), &text, FORMAT)?;
         file.check().with_context(|| format!("{} does not describe a Levee cluster", path.display()))?;
         Ok(Some(file))
     }
@@ -230,9 +229,6 @@ impl ClusterFile {
     fn check(&self) -> anyhow::Result<()> {
         if self.kind != KIND {
             bail!("its kind is '{}'", self.kind);
-        }
-        if self.format != FORMAT {
-            bail!("its format is {}, this program knows format {FORMAT}", self.format);
         }
         if self.metas.is_empty() {
             bail!("it has no meta server");
@@ -357,5 +353,22 @@ mod tests {
         bad.kind = "other".into();
         bad.store(&layout).unwrap();
         assert!(ClusterFile::load(&layout).is_err());
+    }
+
+    #[test]
+    fn the_file_of_0_1_0_is_read_and_one_of_a_newer_release_is_refused() {
+        let released = r#"{"kind": "levee-cluster", "format": 1, "base_port": 7400, "cores": 1, "disks_per_node": 1,
+            "disk_size": 1073741824, "metas": [{"id": 1, "name": "meta-1", "port": 7400}],
+            "nodes": [{"name": "node-1", "admin_port": 7500, "data_ports": [7501], "disks": ["node-1/disk-1.img"]}],
+            "binaries": null}"#;
+        let dir = tempfile::tempdir().unwrap();
+        let layout = Layout::at(dir.path()).unwrap();
+        std::fs::write(layout.cluster_file(), released).unwrap();
+        let small = Shape { metas: 1, nodes: 1, cores: 1, disk_size: 1 << 30, ..shape() };
+        assert_eq!(ClusterFile::load(&layout).unwrap(), Some(ClusterFile::new(small, None).unwrap()));
+
+        std::fs::write(layout.cluster_file(), r#"{"kind": "levee-cluster", "format": 2}"#).unwrap();
+        let message = ClusterFile::load(&layout).unwrap_err().to_string();
+        assert!(message.contains("cluster.json was written by a newer Levee (it has format version 2"), "{message}");
     }
 }

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+/// Version of a pid file.
+const FORMAT: u32 = 1;
 /// Fields `num_threads` and `starttime` of `/proc/PID/stat`, counted from the one after the command's name.
 const THREADS_FIELD: usize = 17;
 const START_TIME_FIELD: usize = 19;
@@ -153,7 +155,7 @@ impl PidFile {
     }
 
     pub fn store(&self, identity: &Identity) -> anyhow::Result<()> {
-        write_atomically(&self.path, &serde_json::to_vec(identity)?)
+        write_atomically(&self.path, &serde_json::to_vec(&levee_format::versioned(identity, FORMAT))?)
             .with_context(|| format!("cannot write {}", show(&self.path)))
     }
 
@@ -164,9 +166,8 @@ impl PidFile {
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(e).with_context(|| format!("cannot read {}", show(&self.path))),
         };
-        let identity: Identity = serde_json::from_slice(&text).with_context(|| {
-            format!("{} is damaged: make sure that the daemon does not run, then delete it", show(&self.path))
-        })?;
+        let identity: Identity = levee_format::from_json(show(&self.path), &text, FORMAT)
+            .map_err(|error| error.if_damaged("make sure that the daemon does not run, then delete it"))?;
         Ok(identity.is_running()?.then_some(identity))
     }
 
@@ -262,5 +263,16 @@ mod tests {
         file.remove().unwrap();
         file.remove().unwrap();
         assert!(!file.exists());
+    }
+
+    #[test]
+    fn a_pid_file_without_a_version_is_read_and_one_of_a_newer_release_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = PidFile { path: dir.path().join("node-1.json") };
+        std::fs::write(&file.path, r#"{"pid":1,"start":7,"boot":"b","exe":"/usr/bin/levee-stored"}"#).unwrap();
+        assert_eq!(file.running().unwrap(), None);
+        std::fs::write(&file.path, r#"{"format":2}"#).unwrap();
+        let message = file.running().unwrap_err().to_string();
+        assert!(message.contains("node-1.json was written by a newer Levee"), "{message}");
     }
 }

@@ -24,6 +24,7 @@ pub fn read(path: &Path) -> anyhow::Result<String> {
 /// Accepts Levee's tokens and JSON web tokens only, so that a wrong file is not sent anywhere.
 pub fn token_in(text: &str, source: &str) -> anyhow::Result<Secret> {
     let text = text.trim();
+    Token::check_version(source, text)?;
     let is_jwt = text.split('.').count() == 3 && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
     ensure!(is_jwt || Token::parse(text).is_some(), "{source} does not hold a token: `levee token create` makes one");
     Ok(Secret(text.into()))

@@ -3,11 +3,13 @@
 use super::files::{read, token_in};
 use crate::client::Access;
 use crate::values;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use levee_client::with_tls;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+
+const FORMAT: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
 pub struct Profile {
@@ -33,9 +35,15 @@ impl Profile {
         if !path.exists() {
             return Ok(None);
         }
-        // The parser's message is dropped, since it could quote the token.
-        let profile = serde_json::from_str(&read(path)?).ok().filter(Profile::is_valid);
-        profile.map(Some).with_context(|| format!("{} is damaged: delete it, and log in again", path.display()))
+        let profile: Profile = levee_format::from_json(path.display(), read(path)?.as_bytes(), FORMAT)
+            .map_err(|error| error.if_damaged("delete it, and log in again"))?;
+        ensure!(profile.is_valid(), levee_format::Error::unexpected(path.display(), "a URL or the token is invalid"));
+        Ok(Some(profile))
+    }
+
+    /// Call before replacing or deleting a login: refuses one that states a newer version.
+    pub fn check_version(path: &Path) -> Result<(), levee_format::Error> {
+        read(path).map_or(Ok(()), |text| levee_format::check_json(path.display(), text.as_bytes(), FORMAT))
     }
 
     fn is_valid(&self) -> bool {
@@ -44,11 +52,13 @@ impl Profile {
     }
 
     pub fn store(&self, path: &Path) -> anyhow::Result<()> {
+        Profile::check_version(path)?;
         if let Some(dir) = path.parent() {
             let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
             created.with_context(|| format!("cannot create {}", dir.display()))?;
         }
-        levee_trust::write_private(path, &(serde_json::to_string_pretty(self)? + "\n")).context("cannot save the login")
+        let text = serde_json::to_string_pretty(&levee_format::versioned(self, FORMAT))? + "\n";
+        levee_trust::write_private(path, &text).context("cannot save the login")
     }
 
     pub fn is_for(&self, urls: &[String]) -> bool {

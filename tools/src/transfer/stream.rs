@@ -15,7 +15,9 @@ use std::io::{Read, Write};
 use std::path::Path;
 use tokio::sync::mpsc::Receiver;
 
+/// The last two digits are the version.
 const MAGIC: &[u8; 8] = b"LVDIFF01";
+const FORMAT: u32 = 1;
 /// Bytes of the header's JSON; it has three names.
 const MAX_HEADER: u32 = 4096;
 /// Kind, then three numbers: of a range its offset and length, and up to where everything was sent.
@@ -110,13 +112,15 @@ pub fn read_header(from: &mut impl Read) -> Result<Header> {
     let what = "this is not a stream of `levee snapshot export-diff`";
     let mut magic = [0; MAGIC.len()];
     from.read_exact(&mut magic).context(what)?;
+    let version = magic.strip_prefix(&MAGIC[..6]).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+    levee_format::check_version("the stream", version.context(what)?, FORMAT)?;
     ensure!(magic == *MAGIC, what);
     let len = number(from)?;
     ensure!(len <= MAX_HEADER, "the stream is damaged");
     let mut text = vec![0; len as usize];
     from.read_exact(&mut text).context("the stream ends early")?;
     ensure!(number(from)? == crc32c::crc32c(&text), "the stream is damaged");
-    serde_json::from_slice(&text).context("the stream is of another version")
+    Ok(levee_format::parse("the stream", &text)?)
 }
 
 fn number(from: &mut impl Read) -> Result<u32> {
@@ -227,5 +231,11 @@ mod tests {
             bad[at] ^= 0x10;
             assert!(read(&bad).is_err(), "changed at {at}");
         }
+    }
+
+    #[test]
+    fn a_stream_of_a_newer_release_is_refused() {
+        let message = read_header(&mut &b"LVDIFF02"[..]).unwrap_err().to_string();
+        assert!(message.starts_with("the stream was written by a newer Levee (it has format version 2"), "{message}");
     }
 }

@@ -19,16 +19,17 @@ use std::path::{Path, PathBuf};
 /// Which workspace crates each crate may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
+    ("levee-format", &[]),
     ("levee-proto", &["levee-buffer"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
     ("levee-core", &["levee-buffer", "levee-ports", "levee-proto"]),
     ("levee-testing", &["levee-ports", "levee-proto"]),
-    ("levee-trust", &["levee-proto"]),
+    ("levee-trust", &["levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
-    ("levee-meta-state", &["levee-proto"]),
+    ("levee-meta-state", &["levee-format", "levee-proto"]),
     ("levee-reactor", &["levee-buffer"]),
-    ("levee-vhost", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor"]),
+    ("levee-vhost", &["levee-buffer", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
@@ -37,6 +38,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-buffer",
             "levee-client",
             "levee-core",
+            "levee-format",
             "levee-vhost",
             "levee-rdma",
             "levee-reactor",
@@ -48,7 +50,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "levee-metaserver",
-        &["levee-client", "levee-listener", "levee-meta-state", "levee-options", "levee-proto", "levee-trust"],
+        &[
+            "levee-client",
+            "levee-format",
+            "levee-listener",
+            "levee-meta-state",
+            "levee-options",
+            "levee-proto",
+            "levee-trust",
+        ],
     ),
     (
         "levee-tools",
@@ -57,6 +67,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-client",
             "levee-csi",
             "levee-export",
+            "levee-format",
             "levee-frontend",
             "levee-image",
             "levee-mount",
@@ -68,8 +79,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("levee-options", &[]),
     ("levee-image", &[]),
-    ("levee-backup", &[]),
-    ("levee-csi", &["levee-mount", "levee-proto"]),
+    ("levee-backup", &["levee-format"]),
+    ("levee-csi", &["levee-format", "levee-mount", "levee-proto"]),
     ("levee-export", &["levee-frontend"]),
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
@@ -92,7 +103,8 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
 
 /// Crates whose every decision must be repeatable: the simulator and every replica of the meta
 /// server's state run them.
-const PURE: &[&str] = &["levee-proto", "levee-ports", "levee-core", "levee-testing", "levee-meta-state"];
+const PURE: &[&str] =
+    &["levee-format", "levee-proto", "levee-ports", "levee-core", "levee-testing", "levee-meta-state"];
 
 /// What a pure crate must not depend on.
 const IMPURE_CRATES: &[&str] = &[

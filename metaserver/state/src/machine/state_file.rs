@@ -7,18 +7,22 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Unreadable;
 use crate::machine::index::Index;
+use crate::machine::level::Level;
 use crate::machine::ordered_table::Table;
 use crate::machine::records::nodes::Disk;
 use crate::machine::records::tables::Tables;
 use crate::machine::records::volumes::Volume;
 use crate::machine::state::State;
 use levee_proto::{DiskId, VolumeId};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use std::io::{self, BufRead, Write};
 
 /// Of the lines. Records gain fields with defaults; only what earlier readers would get wrong makes a new number.
 const FORMAT: u32 = 1;
+/// What errors call the stream.
+const NAME: &str = "the state";
 /// Bytes of the longest line: a volume of the largest size with all its chunks fits.
 const MAX_LINE: u64 = 4 << 30;
 
@@ -37,7 +41,31 @@ enum Line<T, D, V> {
 type Written<'a> = Line<&'a Tables, &'a Disk, &'a Volume>;
 type Read = Line<Box<Tables>, Disk, Volume>;
 
+/// The part of the first line that every format keeps.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Versions {
+    Head {
+        format: u64,
+        #[serde(default)]
+        tables: TablesLevel,
+    },
+}
+
+#[derive(Default, Deserialize)]
+struct TablesLevel {
+    level: Option<Level>,
+}
+
 impl State {
+    /// Checks the format of a saved state and returns its level, without parsing any record.
+    pub fn saved_level(mut lines: impl BufRead) -> Result<u32, Error> {
+        let mut line = Vec::new();
+        let Versions::Head { format, tables } = next(&mut lines, &mut line)?;
+        levee_format::check_version(NAME, format, FORMAT)?;
+        Ok(tables.level.unwrap_or_else(Level::first).0)
+    }
+
     pub fn freeze(&self) -> Frozen {
         Frozen(self.tables.clone())
     }
@@ -46,15 +74,14 @@ impl State {
     /// records agree with each other is not looked at: whoever stores the bytes keeps a checksum.
     pub fn load(mut lines: impl BufRead) -> Result<State, Error> {
         let mut line = Vec::new();
-        let Line::Head { format, tables } = next(&mut lines, &mut line)? else {
+        read_line(&mut lines, &mut line)?;
+        State::saved_level(&line[..])?;
+        let Line::Head { tables, .. } = levee_format::parse::<Read>(NAME, &line)? else {
             return Err(Unreadable.because("it does not begin with the tables"));
         };
-        if format != FORMAT {
-            return Err(Unreadable.because(format!("it has format {format}, this version reads {FORMAT}")));
-        }
         let mut tables = *tables;
         loop {
-            match next(&mut lines, &mut line)? {
+            match next::<Read>(&mut lines, &mut line)? {
                 Line::Disk(id, disk) => tables.disks.insert(id, disk),
                 Line::Volume(id, volume) => tables.volumes.insert(id, volume),
                 Line::End { disks, volumes } if (disks, volumes) == (tables.disks.len(), tables.volumes.len()) => break,
@@ -101,12 +128,17 @@ fn put(to: &mut impl Write, line: &Written<'_>) -> io::Result<()> {
     to.write_all(b"\n")
 }
 
-fn next(lines: &mut impl BufRead, line: &mut Vec<u8>) -> Result<Read, Error> {
+fn next<T: DeserializeOwned>(lines: &mut impl BufRead, line: &mut Vec<u8>) -> Result<T, Error> {
+    read_line(lines, line)?;
+    Ok(levee_format::parse(NAME, line)?)
+}
+
+fn read_line(lines: &mut impl BufRead, line: &mut Vec<u8>) -> Result<(), Error> {
     line.clear();
     let read = io::Read::take(&mut *lines, MAX_LINE).read_until(b'\n', line);
     let read = read.map_err(|e| Unreadable.because(e.to_string()))?;
     if read == 0 || line.last() != Some(&b'\n') {
         return Err(Unreadable.because("it ends early"));
     }
-    serde_json::from_slice(line).map_err(|e| Unreadable.because(format!("a record cannot be read: {e}")))
+    Ok(())
 }
