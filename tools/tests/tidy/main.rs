@@ -5,6 +5,7 @@
 //! A rule is broken only by an entry in the lists below, with the reason beside it.
 
 mod circles;
+mod formats;
 mod imports;
 mod links;
 mod manifest;

@@ -98,7 +98,7 @@ impl Source {
     }
 }
 
-fn is_word(c: char) -> bool {
+pub fn is_word(c: char) -> bool {
     c.is_alphanumeric() || c == '_'
 }
 
@@ -138,17 +138,7 @@ fn blank(text: &str) -> String {
     let mut code = String::with_capacity(text.len());
     let mut at = 0;
     while at < chars.len() {
-        let end = match chars[at..] {
-            ['/', '/', ..] => line_end(&chars, at),
-            ['/', '*', ..] => comment_end(&chars, at),
-            ['"', ..] => string_end(&chars, at),
-            ['r', '"' | '#', ..] if at == 0 || !is_word(chars[at - 1]) || byte_prefix(&chars, at) => {
-                raw_end(&chars, at)
-            }
-            ['\'', '\\', ..] => 2 + at + chars[at + 2..].iter().skip(1).position(|c| *c == '\'').map_or(0, |n| n + 2),
-            ['\'', _, '\'', ..] => at + 3,
-            _ => at,
-        };
+        let end = comment_or_literal_end(&chars, at);
         if end == at {
             code.push(chars[at]);
             at += 1;
@@ -159,6 +149,19 @@ fn blank(text: &str) -> String {
         }
     }
     code
+}
+
+/// The end of the comment or literal that begins at `at`, or `at` if none does.
+pub fn comment_or_literal_end(chars: &[char], at: usize) -> usize {
+    match chars[at..] {
+        ['/', '/', ..] => line_end(chars, at),
+        ['/', '*', ..] => comment_end(chars, at),
+        ['"', ..] => string_end(chars, at),
+        ['r', '"' | '#', ..] if at == 0 || !is_word(chars[at - 1]) || byte_prefix(chars, at) => raw_end(chars, at),
+        ['\'', '\\', ..] => 2 + at + chars[at + 2..].iter().skip(1).position(|c| *c == '\'').map_or(0, |n| n + 2),
+        ['\'', _, '\'', ..] => at + 3,
+        _ => at,
+    }
 }
 
 /// `br"…"`: the `b` before is no part of a longer word.
