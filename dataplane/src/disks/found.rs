@@ -63,7 +63,7 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
         }
         let found = match OwnedDisk::open(&arg.path, LOCK_PATIENCE) {
             Ok(owned) => Ok(owned),
-            Err(Unusable { in_use: true, why }) => bail!(why),
+            Err(Unusable { is_intact: true, why }) => bail!(why),
             Err(unusable) => Err(unusable.why),
         };
         looks.push(Look { arg, named, found });

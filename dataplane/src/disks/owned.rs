@@ -3,7 +3,7 @@
 use super::lock::{self, DiskLock};
 use anyhow::{Context, Result, ensure};
 use levee_core::ports::Disk;
-use levee_core::store::{self, Superblock};
+use levee_core::store::{self, FormatError, Superblock};
 use levee_proto::units::show_size;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Seek, SeekFrom};
@@ -23,14 +23,15 @@ pub struct OwnedDisk {
 
 /// Why a disk cannot be used.
 pub struct Unusable {
-    /// Nothing is wrong with the disk: another daemon has it.
-    pub in_use: bool,
+    /// Nothing is wrong with the disk: another daemon has it, or a newer Levee wrote it. It must not be reported as
+    /// failed, so the daemon does not start.
+    pub is_intact: bool,
     pub why: anyhow::Error,
 }
 
 impl From<anyhow::Error> for Unusable {
     fn from(why: anyhow::Error) -> Self {
-        Unusable { in_use: false, why }
+        Unusable { is_intact: why.downcast_ref().is_some_and(FormatError::is_newer), why }
     }
 }
 
@@ -48,7 +49,7 @@ impl OwnedDisk {
             }
             _ => anyhow::anyhow!("cannot open disk {show}: {e}"),
         })?;
-        let lock = lock::take_disk(file, path, patience).map_err(|why| Unusable { in_use: true, why })?;
+        let lock = lock::take_disk(file, path, patience).map_err(|why| Unusable { is_intact: true, why })?;
         Ok(Self::read(lock, path)?)
     }
 

@@ -260,3 +260,26 @@ fn whatever_is_on_a_disk_the_others_are_served() {
         daemon.stop();
     }
 }
+
+#[test]
+fn a_disk_of_a_newer_levee_stops_the_start_and_stays_unchanged() {
+    let (node, meta) = (Node::new(2), FakeMeta::start());
+    let daemon = node.start(&meta.url);
+    until("both disks work", || (meta.failures()? == [None, None]).then_some(()));
+    daemon.stop();
+    let file = File::options().read(true).write(true).open(&node.disks[1]).unwrap();
+    [8, 4096 + 8].into_iter().for_each(|version| file.write_all_at(&99u32.to_le_bytes(), version).unwrap());
+    let stored = || {
+        let mut head = vec![0; 2 * MIB as usize];
+        file.read_exact_at(&mut head, 0).unwrap();
+        (head, std::fs::metadata(&node.disks[1]).unwrap().modified().unwrap())
+    };
+    let before = stored();
+    meta.forget();
+    let refused = node.refused(&meta.url);
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(1) && said.contains("disk-2"), "{said}");
+    assert!(said.contains("written by a newer Levee"), "{said}");
+    assert!(meta.told(|t| t.registered.is_none()), "the cluster must not hear of a failed disk");
+    assert!(stored() == before);
+}

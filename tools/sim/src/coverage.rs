@@ -49,6 +49,7 @@ pub const PLACES: &[&str] = &[
     "request before its fence",
     "request below the fence",
     "request waited for a chunk that was freed",
+    "root converted",
     "segment compacted",
     "shard failed",
     "slow disk waited for",

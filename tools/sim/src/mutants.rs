@@ -22,6 +22,7 @@ pub const MUTANTS: &[&str] = &[
     "a newcomer counts as filled",
     "a removed copy is still read",
     "a replay forgets its lost pages",
+    "a root is converted without a backup",
     "a snapshot is written to",
     "a torn tail is taken for whole",
     "acknowledged by one copy too few",
@@ -99,6 +100,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "a replay forgets its lost pages",
         "store::tests::pages::a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows",
+    ),
+    (
+        "a root is converted without a backup",
+        "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",
     ),
     ("a snapshot is written to", "readers::a_snapshot_is_read_while_its_volume_is_written"),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),

@@ -125,6 +125,12 @@ impl World {
             if setup.nearly_full {
                 self.fill(&disk, &superblock).await;
             }
+            // Every other node begins with disks of release 0.1.0.
+            for shard in (0..setup.shards).filter_map(|n| superblock.shard(n)).filter(|_| id.0.is_multiple_of(2)) {
+                for slot in 0..2 {
+                    disk.edit(shard.root_pos(slot), store::limits::BLOCK, |block| store::to_old_layout(&shard, block));
+                }
+            }
             disk.set_pace(&self.0.rt, setup.disk_delay.0, setup.disk_delay.1);
             let (id, tainted) = (Cell::new(DiskId(0)), Cell::new(false));
             disks.push(Rc::new(SimDisk { uuid, disk, layout: superblock, id, tainted }));

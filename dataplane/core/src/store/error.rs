@@ -30,7 +30,7 @@ pub enum StoreError {
     #[error("the shard is closed")]
     Closed,
     /// Neither root leads to a usable checkpoint.
-    #[error("the shard cannot be recovered ({0}): remove the disk and add it again as an empty one")]
+    #[error("the shard cannot be recovered ({0}): keep the disk unchanged until no volume is degraded")]
     Unrecoverable(String),
     #[error("shard {0} does not exist on this disk")]
     NoSuchShard(u16),
@@ -41,12 +41,16 @@ pub enum StoreError {
 /// Why a disk was not accepted, or not formatted.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum FormatError {
-    #[error("not a Levee disk: add it with `levee disk add` to format it")]
+    #[error("not a Levee disk: check the path; a new disk has to be formatted first")]
     NotLevee,
     #[error("the superblock is damaged in both copies: the disk cannot be identified; replace it")]
     Damaged,
-    #[error("the disk has format version {found}, this build reads up to {supported}: use a newer build")]
+    #[error(
+        "it was written by a newer Levee (format version {found}; this one reads up to {supported}): upgrade Levee"
+    )]
     NewerVersion { found: u32, supported: u32 },
+    #[error("it was written by a newer Levee (unknown flags {0:#x} in the superblock): upgrade Levee")]
+    NewerFlags(u16),
     #[error("the disk has {size} bytes, at least {min} are needed: use a larger disk or file")]
     TooSmall { size: u64, min: u64 },
     #[error("the disk is too large for {shards} shards: use at least {needed}")]
@@ -59,4 +63,11 @@ pub enum FormatError {
     OtherCluster,
     #[error("{0}")]
     Io(String),
+}
+
+impl FormatError {
+    /// Whether a newer Levee wrote the disk. It is intact, and must be left alone.
+    pub fn is_newer(&self) -> bool {
+        matches!(self, FormatError::NewerVersion { .. } | FormatError::NewerFlags(_))
+    }
 }

@@ -9,7 +9,7 @@
 //!   only by applying durable records, at run time and in replay alike. `page`, `packed`: how they are kept in memory;
 //!   `pages`, `image`: or in the log, when that is short.
 //! - `segments`: which piece of the disk is what, and when it may be reused.
-//! - `checkpoint`, `root`: the index on disk, so that replay is bounded.
+//! - `checkpoint`, `root`: the index on disk, so that replay is bounded. `convert`: roots of an earlier release.
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
@@ -24,6 +24,7 @@ mod background;
 mod chains;
 mod checkpoint;
 mod compact;
+mod convert;
 mod counts;
 mod error;
 mod gather;
@@ -60,6 +61,7 @@ mod tickets;
 mod unreadable;
 mod walk;
 
+pub use convert::to_old_layout;
 pub use error::{FormatError, StoreError};
 pub use holding::LargestIds;
 pub use page::span;

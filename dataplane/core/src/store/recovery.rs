@@ -52,6 +52,8 @@ pub struct RecoveryReport {
     pub damaged: Vec<ChunkId>,
     /// Replicas may have been forgotten, now or earlier: records that made them may have been lost.
     pub log_gap: bool,
+    /// Roots that had the layout of release 0.1.0.
+    pub converted_roots: u32,
 }
 
 impl RecoveryReport {
@@ -90,6 +92,9 @@ impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (batches, records) =
             (counted(self.batches, "batch", "batches"), counted(self.records, "record", "records"));
+        if self.converted_roots > 0 {
+            write!(f, "converted {} of Levee 0.1.0; ", counted(self.converted_roots.into(), "root", "roots"))?;
+        }
         write!(f, "replayed {batches}, {records}")?;
         if self.tail_cut {
             f.write_str("; cut a torn tail")?;
@@ -150,10 +155,8 @@ pub struct Recovered {
 
 /// Recovers the state of a shard, whose entries may take `index_memory` bytes. Changes nothing on the disk.
 pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) -> Result<Recovered, StoreError> {
-    let roots = root::read_all(disk, g).await;
-    let Some(newest) = roots.first() else {
-        return Err(StoreError::Unrecoverable("both roots are damaged".into()));
-    };
+    let roots = root::read_all(disk, g).await.map_err(StoreError::Unrecoverable)?;
+    let newest = &roots[0];
     let needed_from = roots.iter().map(|r| r.replay.generation).min().unwrap_or(0);
     let found = scan::scan(disk, g, needed_from).await;
     let mut best: Option<Attempt> = None;

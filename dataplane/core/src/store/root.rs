@@ -169,15 +169,19 @@ async fn clear<D: Disk>(disk: &D, pos: u64) -> io::Result<()> {
     if is_clear { Ok(()) } else { disk.write_zeros(pos, 2 * BLOCK).await }
 }
 
-/// The valid roots, newest first.
-pub async fn read_all<D: Disk>(disk: &D, g: &ShardGeometry) -> Vec<Root> {
+/// The valid roots, newest first, or the reason why there is none.
+pub async fn read_all<D: Disk>(disk: &D, g: &ShardGeometry) -> Result<Vec<Root>, String> {
     let mut roots = Vec::new();
+    let mut reason = "both roots are damaged".to_string();
     for slot in 0..2 {
         match disk.read(g.root_pos(slot), BLOCK).await {
             Ok(block) => roots.extend(Root::decode(g, &block)),
-            Err(e) => tracing::warn!(shard = g.shard, slot, "reading a root failed: {e}"),
+            Err(e) => {
+                tracing::warn!(shard = g.shard, slot, "reading a root failed: {e}");
+                reason = format!("a root cannot be read: {e}");
+            }
         }
     }
     roots.sort_by_key(|r| std::cmp::Reverse(r.sequence));
-    roots
+    if roots.is_empty() { Err(reason) } else { Ok(roots) }
 }

@@ -1,6 +1,7 @@
 //! The shard: what callers see of the store.
 
 use super::background;
+use super::convert;
 use super::error::StoreError;
 use super::image::StoredPage;
 use super::index::Index;
@@ -77,9 +78,10 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         index_memory: u64,
     ) -> Result<(Shard<D, R>, RecoveryReport), StoreError> {
         let geometry = superblock.shard(shard_no).ok_or(StoreError::NoSuchShard(shard_no))?;
+        let converted_roots = convert::convert_roots(&disk, &geometry).await?;
         let recovered = recovery::recover(&disk, &geometry, index_memory).await?;
         rewrite::make_durable(&disk, &geometry, &recovered).await?;
-        let (mut state, report) = (recovered.state, recovered.report);
+        let (mut state, report) = (recovered.state, RecoveryReport { converted_roots, ..recovered.report });
         state.thin = disk.is_thin();
         if !disk.needs_allocation() {
             state.segments.use_as_they_are();

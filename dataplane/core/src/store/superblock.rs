@@ -159,6 +159,10 @@ impl Superblock {
         if !sealed {
             return Err(damaged);
         }
+        let unknown_flags = raw.flags.get() & !POWER_SAFE_CACHE;
+        if unknown_flags != 0 {
+            return Err(Flaw { error: FormatError::NewerFlags(unknown_flags), sealed });
+        }
         let sb = Superblock {
             disk_uuid: raw.disk_uuid,
             cluster_uuid: raw.cluster_uuid,
@@ -236,7 +240,7 @@ struct Flaw {
 
 impl Flaw {
     fn is_newer(&self) -> bool {
-        matches!(self.error, FormatError::NewerVersion { .. })
+        self.error.is_newer()
     }
 }
 
@@ -260,6 +264,8 @@ fn choose(copies: &Copies) -> Result<Superblock, FormatError> {
         [Ok(_), Err(newer)] | [Err(newer), Ok(_)] if newer.is_newer() && newer.sealed => Err(newer.error.clone()),
         [Ok(sb), Err(_)] | [Err(_), Ok(sb)] => Ok(sb.clone()),
         [Err(newer), _] | [_, Err(newer)] if newer.is_newer() => Err(newer.error.clone()),
+        // A copy that cannot be read may be intact.
+        [_, Err(Flaw { error: error @ FormatError::Io(_), .. })] => Err(error.clone()),
         [Err(Flaw { error: FormatError::NotLevee, .. }), Err(flaw)] | [Err(flaw), Err(_)] => Err(flaw.error.clone()),
     }
 }

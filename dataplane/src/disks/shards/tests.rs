@@ -120,7 +120,7 @@ fn a_disk_is_in_use_as_long_as_one_open_file_can_still_be_written_through() {
         let second = DirectDisk::open(&path).await.unwrap();
         drop(owned);
         for open in [first, second] {
-            assert!(take().is_err_and(|unusable| unusable.in_use));
+            assert!(take().is_err_and(|unusable| unusable.is_intact));
             drop(open);
         }
         while take().is_err() {

@@ -47,7 +47,7 @@ pub fn look(path: &Path, cores: usize) -> Finding {
         Ok(Content::Levee(shares)) if usize::from(shares) != cores => Finding::missing(
             what,
             format!("was formatted for {shares} core(s), and `data` has {cores} address(es)"),
-            "give `data` as many addresses, or wipe the disk and format it again",
+            "give `data` as many addresses",
         ),
         Ok(Content::Levee(shares)) if !may_use(&metadata) => Finding::missing(
             what,
@@ -75,7 +75,7 @@ fn unusable(what: String, error: &io::Error) -> Finding {
             ("cannot be read without the page cache".into(), "use a block device, or a file on ext4 or XFS")
         }
         Some(libc::EACCES | libc::EPERM) => ("may not be read".into(), "run this as root"),
-        _ => (error.to_string(), "replace it"),
+        _ => (error.to_string(), "check the device and the kernel's log"),
     };
     Finding::missing(what, detail, to_do)
 }

@@ -287,7 +287,7 @@ fn a_disk_with_a_past_is_opened_with_few_reads() {
 fn a_lost_segment_is_noticed() {
     let (w, _, _) = used(3);
     let g = w.sb.shard(0).expect("exists");
-    let root = w.rt.block_on(root::read_all(&w.disk, &g)).remove(0);
+    let root = w.rt.block_on(root::read_all(&w.disk, &g)).expect("a root").remove(0);
     let in_use = |p: &u64| w.disk.peek(*p + 42, 2) == [1, 0] && *p != g.segment_pos(root.replay.segment);
     let generation = |p: &u64| u64::from_le_bytes(*w.disk.peek(*p + 24, 8).first_chunk().expect("eight bytes"));
     let mut segments: Vec<u64> = find(&w, b"LEVEESEG").into_iter().filter(in_use).collect();

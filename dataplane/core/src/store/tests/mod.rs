@@ -2,6 +2,7 @@
 
 mod basic;
 mod campaign;
+mod convert;
 mod crash;
 mod damage;
 mod full;

@@ -92,7 +92,7 @@ fn a_checkpoint_amid_scattered_writes_leaves_most_pages_to_the_log() {
     w.rt.block_on(writers(&|| shard.inner().state.borrow().checkpoint.served > 0));
     w.crash(CrashStyle::LoseAll);
     let g = &shard.inner().geometry;
-    let root = w.rt.block_on(root::read_all(&w.disk, g)).remove(0);
+    let root = w.rt.block_on(root::read_all(&w.disk, g)).expect("a root").remove(0);
     let loaded = w.rt.block_on(load::load(&w.disk, g, &root, &mut SegmentTable::new(g.segments, g.segment_blocks())));
     let stored = loaded.expect("it is whole").index.stored_pages();
     assert!(stored > PAGES * 3 / 4, "{stored} of {PAGES}");

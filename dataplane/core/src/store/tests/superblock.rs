@@ -94,6 +94,31 @@ fn a_newer_copy_is_believed_only_if_it_is_whole() {
 }
 
 #[test]
+fn unknown_flags_mean_a_newer_version() {
+    let (rt, disk) = (TestRuntime::new(1), MemDisk::new(1 << 30, 1));
+    rt.block_on(format(&disk, disk.size(), 1, [5; 16])).expect("formats");
+    disk.edit(0, 84, |b| {
+        b[78] |= 4;
+        let crc = crc32c::crc32c(&b[..80]);
+        b[80..].copy_from_slice(&crc.to_le_bytes());
+    });
+    let writes = disk.writes();
+    assert_eq!(rt.block_on(mend_superblock(&disk)), Err(FormatError::NewerFlags(4)));
+    assert_eq!(disk.writes(), writes);
+}
+
+#[test]
+fn a_superblock_with_an_unreadable_copy_is_not_called_damaged() {
+    for (damaged, unreadable) in [(0, 4096), (4096, 0)] {
+        let (rt, disk) = (TestRuntime::new(1), MemDisk::new(1 << 30, 1));
+        rt.block_on(format(&disk, disk.size(), 1, [5; 16])).expect("formats");
+        disk.flip_bit(damaged + 30, 1);
+        disk.make_unreadable(unreadable);
+        assert!(matches!(rt.block_on(read_superblock(&disk)), Err(FormatError::Io(_))));
+    }
+}
+
+#[test]
 fn sizes_are_checked_and_fit() {
     let too_small = Superblock::plan(MIN_DISK_SIZE - 4096, 1, [0; 16]).expect_err("too small");
     assert!(matches!(too_small, FormatError::TooSmall { .. }));
