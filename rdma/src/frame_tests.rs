@@ -59,3 +59,24 @@ fn what_is_too_large_leaves_the_batch_as_it_was() {
     batch.clear();
     assert!(batch.is_empty() && batch.is_sent());
 }
+
+/// What release 0.2.0 sends for the second frame of a secured link.
+#[test]
+fn sealed_frames_keep_their_bytes() {
+    let expected = [
+        (true, "f06239624a4bba869477e1eaaae9b81042224003aa6a6a09"),
+        (false, "6d6574610c70852a6cdbe02e9407864279c86293cc93c0f8e1845cea755129f7e162cf9264617461"),
+    ];
+    for (encrypts, expected) in expected {
+        let (mut seal, mut batch) = (Seal::new(&[7; 32], encrypts), Batch::default());
+        let mut push = |batch: &mut Batch| {
+            batch
+                .push(Some(&mut seal), label(1), |out| out.extend(b"meta"), Bytes::from(b"data".to_vec()))
+                .expect("fits")
+        };
+        push(&mut Batch::default());
+        push(&mut batch);
+        let hex: String = drain(&mut batch, usize::MAX)[HEADER_LEN..].iter().map(|b| format!("{b:02x}")).collect();
+        assert_eq!(hex, expected);
+    }
+}

@@ -24,7 +24,7 @@ use futures_lite::future;
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
 use levee_proto::callers::Ticket;
-use levee_proto::wire::{GRANT, Hello, REPLY_BIT, Reply, Request, Status};
+use levee_proto::wire::{GRANT, Hello, REPLY_BIT, Reply, Request, Status, Versions};
 use levee_reactor::sleep;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -453,7 +453,7 @@ async fn within<T>(allowed: Duration, step: impl Future<Output = Result<T, Reaso
 
 async fn greet(peer: &Peer, stream: Stream) -> Result<Connected, Reason> {
     let ClientConfig { cluster, caller, to, core, .. } = peer.config;
-    let hello = Request::Hello(Hello { cluster, caller, to, core });
+    let hello = Request::Hello(Hello { cluster, caller, to, core, versions: Versions::SUPPORTED });
     let label = Label::request(hello.kind(), HELLO_ID);
     let (link, mut buf) = (Rc::new(Link::new(stream)), RecvBuffer::new(MAX_HELLO_FRAME));
     if let Some(secured) = peer.config.security.call(link.stream(), cluster, to).await? {
@@ -472,7 +472,8 @@ fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticke
         return Err("malformed frame: not an answer to the hello".into());
     }
     match Reply::decode(frame.header.kind.get(), frame.header.status.get(), frame.meta, frame.data.len()) {
-        Ok(Reply::Hello { max_requests, max_bytes, ticket }) if max_requests > 0 => {
+        Ok(Reply::Hello { max_requests, max_bytes, ticket, version }) if max_requests > 0 => {
+            Versions::SUPPORTED.agree(Versions::only(version)).map_err(|e| Reason::from(e.to_string()))?;
             Ok((Credits::new(max_requests.min(peer.config.limits.max_in_flight.max(1)), max_bytes), ticket))
         }
         Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),

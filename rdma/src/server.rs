@@ -22,7 +22,7 @@ use glommio::Task;
 use glommio::task::JoinHandle;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
-use levee_proto::wire::{GRANT, HELLO, Hello, PROTO_VERSION, Reply, Request, Status};
+use levee_proto::wire::{GRANT, HELLO, Hello, PROTO_VERSION, Reply, Request, Status, Versions};
 use levee_reactor::sleep;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -299,12 +299,16 @@ async fn open(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<(), 
 /// Hears the hello and answers it.
 async fn greet(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Hello, Reason> {
     let stream = conn.link.stream();
-    let verdict = receive_one(stream, buf).await.and_then(|frame| shared.check(conn, frame));
+    let negotiate = |hello: Hello| match Versions::SUPPORTED.agree(hello.versions) {
+        Ok(version) => Ok((hello, version)),
+        Err(mismatch) => Err(Reason::from(mismatch.to_string())),
+    };
+    let verdict = receive_one(stream, buf).await.and_then(|frame| shared.check(conn, frame)).and_then(negotiate);
     let (reply, result) = match verdict {
-        Ok(hello) => {
+        Ok((hello, version)) => {
             let ServerLimits { max_requests, max_bytes, .. } = shared.limits;
             let seat = conn.seat.get_or_init(|| shared.callers.offer(hello.caller, hello.core));
-            (Reply::Hello { max_requests: max_requests.max(1), max_bytes, ticket: seat.ticket }, Ok(hello))
+            (Reply::Hello { max_requests: max_requests.max(1), max_bytes, ticket: seat.ticket, version }, Ok(hello))
         }
         Err(reason) => (Reply::error(Status::Invalid, &*reason), Err(reason)),
     };
@@ -338,7 +342,7 @@ impl Identity {
         let Request::Hello(hello) = request else {
             return Err("the first message on a link must be a hello".into());
         };
-        let Hello { cluster, caller, to, core } = hello;
+        let Hello { cluster, caller, to, core, .. } = hello;
         if cluster != self.cluster {
             return Err("this daemon belongs to another cluster: check which meta servers both sides use".into());
         }

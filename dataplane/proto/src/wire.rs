@@ -9,7 +9,7 @@
 //! [`EXTENSION_OPTIONAL`].
 //!
 //! Versions of the protocol: 1, the first. 2: a hello names the caller's process and core, and is followed by the
-//! ticket that it is answered with; fences have an era.
+//! ticket that it is answered with; fences have an era. The two ends agree on a version: see [`Versions`].
 
 mod block;
 mod codec;
@@ -20,6 +20,7 @@ mod needs;
 mod reply;
 mod request;
 mod spent;
+mod versions;
 
 pub use block::{BlockEntry, Crcs, Digest, mix};
 pub use codes::{BlockKind, Status};
@@ -29,6 +30,7 @@ pub use needs::Need;
 pub use reply::{ReadEntries, ReplicaSummary, Reply};
 pub use request::{GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;
+pub use versions::{VersionMismatch, Versions};
 
 #[cfg(test)]
 #[path = "wire_tests.rs"]

@@ -7,6 +7,9 @@ use crate::view::View;
 use levee_buffer::Bytes;
 use zerocopy::IntoBytes;
 
+#[path = "wire_release_tests.rs"]
+mod releases;
+
 fn target() -> Target {
     Target {
         volume: VolumeId(1),
@@ -26,9 +29,11 @@ fn view() -> View {
     View { version: Version(9), hidden: vec![(Version(2), Version(3)), (Version(5), Version(5))].into() }
 }
 
+const BARE_HELLO_LEN: usize = 44;
+
 fn hello() -> Hello {
     let caller = Caller { node: NodeId(1), core: 4, incarnation: [3; 16] };
-    Hello { cluster: [9; 16], caller, to: NodeId(2), core: 3 }
+    Hello { cluster: [9; 16], caller, to: NodeId(2), core: 3, versions: Versions::IMPLIED }
 }
 
 fn requests() -> Vec<(Request, usize)> {
@@ -131,7 +136,7 @@ fn replies() -> Vec<(u16, Reply, usize)> {
         sealed: Version(4),
     };
     vec![
-        (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3) }, 0),
+        (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3), version: 2 }, 0),
         (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)] }, 0),
         (kind::REPLICAS, Reply::Replicas { replicas: vec![summary; 3], more: true }, 0),
         (kind::WRITE, Reply::Written { spent: Spent::default() }, 0),
@@ -154,7 +159,8 @@ fn messages_survive_a_round_trip_and_no_prefix_decodes() {
         let mut meta = vec![];
         request.encode(&mut meta);
         assert_eq!(Request::decode(request.kind(), meta.clone().into(), data_len), Ok(request.clone()));
-        for cut in 0..meta.len() {
+        // A hello without its extension is that of release 0.2.0.
+        for cut in (0..meta.len()).filter(|cut| (request.kind(), *cut) != (HELLO, BARE_HELLO_LEN)) {
             let short = Bytes::copy_from_slice(&meta[..cut]);
             assert!(Request::decode(request.kind(), short, data_len).is_err(), "{request:?} cut at {cut}");
         }
@@ -296,6 +302,7 @@ fn extensions_of_a_hello_are_passed_over_if_they_may_be() {
     let with = |extensions: &[(u16, u16, &[u8])]| {
         let mut meta = vec![];
         Request::Hello(hello()).encode(&mut meta);
+        meta.truncate(BARE_HELLO_LEN);
         for (kind, len, value) in extensions {
             meta.extend(kind.to_le_bytes().iter().chain(&len.to_le_bytes()).chain(*value));
         }
@@ -304,6 +311,10 @@ fn extensions_of_a_hello_are_passed_over_if_they_may_be() {
     let known = Ok(Request::Hello(hello()));
     assert_eq!(with(&[]), known);
     assert_eq!(with(&[(EXTENSION_OPTIONAL | 1, 3, b"abc"), (EXTENSION_OPTIONAL | 2, 0, b"")]), known);
+    let offer = Hello { versions: Versions { oldest: 2, newest: 7 }, ..hello() };
+    assert_eq!(with(&[(EXTENSION_VERSIONS, 6, &[2, 0, 7, 0, 9, 9])]), Ok(Request::Hello(offer)));
+    assert_eq!(with(&[(EXTENSION_VERSIONS, 4, &[7, 0, 2, 0])]), Err(Malformed("range of versions")));
+    assert_eq!(with(&[(EXTENSION_VERSIONS, 2, &[2, 0])]), Err(Malformed("short message")));
     assert_eq!(with(&[(1, 3, b"abc")]), Err(Malformed("extension that this daemon does not know")));
     assert_eq!(with(&[(EXTENSION_OPTIONAL, 4, b"abc")]), Err(Malformed("short extension")));
     assert_eq!(

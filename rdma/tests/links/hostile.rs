@@ -3,7 +3,7 @@
 use crate::common::*;
 use levee_buffer::Bytes;
 use levee_proto::callers::Ticket;
-use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Hello, MAX_DATA, REPLY_BIT, Reply, Request, Status};
+use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Hello, MAX_DATA, REPLY_BIT, Reply, Request, Status, Versions};
 use levee_proto::{Caller, NodeId};
 use levee_rdma::{Client, Responder, ServerLimits, Service};
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use zerocopy::IntoBytes;
 
 /// Bytes of the answer to a hello.
-const WELCOME: usize = HEADER_LEN + 16;
+const WELCOME: usize = HEADER_LEN + 24;
 
 /// Answers every second request and keeps the others.
 #[derive(Default)]
@@ -193,7 +193,13 @@ fn every_breach_of_the_protocol_closes_the_link_and_only_that() {
 #[test]
 fn a_refused_hello_is_answered_before_the_link_closes() {
     let victim = Victim::start(ServerLimits::default());
-    let other = Request::Hello(Hello { cluster: [1; 16], caller: caller(), to: SERVER, core: 3 });
+    let other = Request::Hello(Hello {
+        cluster: [1; 16],
+        caller: caller(),
+        to: SERVER,
+        core: 3,
+        versions: Versions::SUPPORTED,
+    });
     let answer = victim.attack(&request(0, &other));
     let header = FrameHeader::parse(&answer).expect("an answer");
     let reply = Reply::decode(header.kind.get(), header.status.get(), Bytes::copy_from_slice(&answer[HEADER_LEN..]), 0);

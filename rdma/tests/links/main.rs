@@ -7,3 +7,4 @@ mod hostile;
 mod loopback;
 mod secured;
 mod superseded;
+mod versions;

@@ -3,8 +3,9 @@
 use super::block::BlockEntry;
 use super::codes::BlockKind;
 use super::frame::{Decoded, Malformed};
-use super::limits::{EXTENSION_OPTIONAL, MAX_BLOCKS, MAX_EXTENSIONS};
+use super::limits::{EXTENSION_OPTIONAL, EXTENSION_VERSIONS, MAX_BLOCKS, MAX_EXTENSIONS};
 use super::request::{Hello, Scope, Target};
+use super::versions::Versions;
 use crate::callers::Caller;
 use crate::ids::*;
 use crate::units::BLOCKS_PER_CHUNK;
@@ -34,7 +35,10 @@ impl Out<'_> {
     pub fn hello(&mut self, h: &Hello) {
         self.0.extend_from_slice(&h.cluster);
         self.0.extend_from_slice(&h.caller.incarnation);
-        self.u32(h.caller.node.0).u16(h.caller.core).u32(h.to.0).u16(h.core);
+        self.u32(h.caller.node.0).u16(h.caller.core).u32(h.to.0).u16(h.core).versions(h.versions);
+    }
+    pub fn versions(&mut self, v: Versions) {
+        self.u16(EXTENSION_VERSIONS).u16(4).u16(v.oldest).u16(v.newest);
     }
     pub fn target(&mut self, t: &Target) -> &mut Self {
         self.u64(t.volume.0).u64(t.chunk.0).u64(t.replica.0).u32(t.disk.0).u32(t.epoch.0).u32(t.config.0)
@@ -110,15 +114,14 @@ impl In {
     pub fn hello(&mut self) -> Decoded<Hello> {
         let (cluster, incarnation) = (self.take()?, self.take()?);
         let caller = Caller { node: NodeId(self.u32()?), core: self.u16()?, incarnation };
-        let hello = Hello { cluster, caller, to: NodeId(self.u32()?), core: self.u16()? };
-        self.extensions()?;
-        Ok(hello)
+        Ok(Hello { cluster, caller, to: NodeId(self.u32()?), core: self.u16()?, versions: self.extensions()? })
     }
-    /// Passes over what may be passed over: none is known yet.
-    pub fn extensions(&mut self) -> Decoded<()> {
+    /// Reads the extensions of a hello or of its response, and skips optional ones that are unknown.
+    pub fn extensions(&mut self) -> Decoded<Versions> {
+        let mut versions = Versions::IMPLIED;
         for _ in 0..MAX_EXTENSIONS {
             if self.0.is_empty() {
-                return Ok(());
+                break;
             }
             let (kind, len) = (self.u16()?, usize::from(self.u16()?));
             if kind & EXTENSION_OPTIONAL == 0 {
@@ -127,9 +130,15 @@ impl In {
             if len > self.0.len() {
                 return Err(Malformed("short extension"));
             }
-            self.0.advance(len);
+            let mut value = In(self.0.split_to(len));
+            if kind == EXTENSION_VERSIONS {
+                versions = Versions { oldest: value.u16()?, newest: value.u16()? };
+            }
         }
-        if self.0.is_empty() { Ok(()) } else { Err(Malformed("too many extensions")) }
+        if versions.oldest > versions.newest {
+            return Err(Malformed("range of versions"));
+        }
+        if self.0.is_empty() { Ok(versions) } else { Err(Malformed("too many extensions")) }
     }
     /// An epoch that somebody can have.
     pub fn real_epoch(&mut self) -> Decoded<Epoch> {

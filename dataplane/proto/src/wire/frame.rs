@@ -1,8 +1,9 @@
 //! The header of a frame.
 
 use super::codes::Status;
-use super::limits::{MAGIC, MAX_DATA, MAX_META, PROTO_VERSION};
+use super::limits::{MAGIC, MAX_DATA, MAX_META};
 use super::spent::Spent;
+use super::versions::Versions;
 use thiserror::Error;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -30,6 +31,8 @@ pub struct FrameHeader {
 }
 const _: () = assert!(size_of::<FrameHeader>() == HEADER_LEN);
 
+/// The version in the frames that this build sends. A link may use a later one only after both ends agreed on it.
+const FRAME_VERSION: u16 = 2;
 /// Bytes of a [`FrameHeader`].
 pub const HEADER_LEN: usize = 40;
 /// Set in `kind` of every reply.
@@ -37,8 +40,17 @@ pub const REPLY_BIT: u16 = 0x8000;
 
 /// Why bytes from a peer were refused.
 #[derive(Debug, Error, PartialEq, Eq)]
-#[error("malformed frame: {0}")]
+#[error("{}: {}", if self.is_version_mismatch() { "version mismatch" } else { "malformed frame" }, self.0)]
 pub struct Malformed(pub &'static str);
+
+impl Malformed {
+    const OLDER: Malformed = Malformed("the peer runs Levee 0.1.0: upgrade it");
+    const NEWER: Malformed = Malformed("the frame was written by a newer Levee: upgrade this daemon");
+
+    fn is_version_mismatch(&self) -> bool {
+        [Self::OLDER, Self::NEWER].contains(self)
+    }
+}
 
 pub(super) type Decoded<T> = Result<T, Malformed>;
 
@@ -62,7 +74,7 @@ impl FrameHeader {
         assert!(meta_len <= MAX_META && data_len <= MAX_DATA, "frame too large");
         FrameHeader {
             magic: MAGIC.into(),
-            version: PROTO_VERSION.into(),
+            version: FRAME_VERSION.into(),
             kind: kind.into(),
             id: id.into(),
             meta_len: (meta_len as u32).into(),
@@ -89,8 +101,11 @@ impl FrameHeader {
         if h.header_crc.get() != crc32c::crc32c(&bytes[..HEADER_LEN - 4]) {
             return Err(Malformed("header checksum"));
         }
-        if h.version.get() != PROTO_VERSION {
-            return Err(Malformed("protocol version"));
+        if h.version.get() < Versions::SUPPORTED.oldest {
+            return Err(Malformed::OLDER);
+        }
+        if h.version.get() > Versions::SUPPORTED.newest {
+            return Err(Malformed::NEWER);
         }
         if h.meta_len.get() as usize > MAX_META || h.data_len.get() as usize > MAX_DATA {
             return Err(Malformed("frame too large"));

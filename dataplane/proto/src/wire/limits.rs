@@ -5,11 +5,13 @@ use crate::view::MAX_HIDDEN;
 
 /// First bytes of every frame.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"LEVE");
-/// Version of the protocol that this build speaks.
+/// The newest version of the protocol that this build speaks.
 pub const PROTO_VERSION: u16 = 2;
 /// Set in the kind of an extension that may be passed over by who does not know it. Whoever does not know another
 /// refuses the hello: what it asks for would not be done.
 pub const EXTENSION_OPTIONAL: u16 = 0x8000;
+/// Kind of the extension with the [`Versions`](super::Versions) of the protocol: oldest and newest, 2 bytes each.
+pub const EXTENSION_VERSIONS: u16 = EXTENSION_OPTIONAL | 0x100;
 /// Most extensions of a hello, or of the answer to one.
 pub const MAX_EXTENSIONS: usize = 16;
 /// Most bytes of message in a frame. Bounds what a peer can make us allocate.

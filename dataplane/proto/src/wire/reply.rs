@@ -7,6 +7,7 @@ use super::frame::{Decoded, Malformed, REPLY_BIT};
 use super::limits::*;
 use super::request::kind;
 use super::spent::Spent;
+use super::versions::Versions;
 use crate::callers::Ticket;
 use crate::ids::*;
 use crate::units::BLOCK_SIZE;
@@ -43,7 +44,8 @@ pub enum Reply {
     /// Done; for requests with nothing to say.
     Done,
     /// The link is accepted, with this many requests and bytes in flight at most, once it has named its ticket.
-    Hello { max_requests: u32, max_bytes: u32, ticket: Ticket },
+    /// `version` is the protocol version that the server has chosen.
+    Hello { max_requests: u32, max_bytes: u32, ticket: Ticket, version: u16 },
     /// The fence is durable on this core's shards of `disks`. Nothing is known of what is on other disks that were
     /// asked for, which this core does not have or which failed.
     ///
@@ -113,8 +115,8 @@ impl Reply {
         let mut o = Out(out);
         match self {
             Reply::Done | Reply::Written { .. } => {}
-            Reply::Hello { max_requests, max_bytes, ticket } => {
-                o.u32(*max_requests).u32(*max_bytes).u64(ticket.0);
+            Reply::Hello { max_requests, max_bytes, ticket, version } => {
+                o.u32(*max_requests).u32(*max_bytes).u64(ticket.0).versions(Versions::only(*version));
             }
             Reply::Fenced { disks, gaps } => {
                 for list in [disks, gaps] {
@@ -169,8 +171,7 @@ impl Reply {
         let reply = match kind & !REPLY_BIT {
             kind::HELLO => {
                 let (max_requests, max_bytes, ticket) = (i.u32()?, i.u32()?, Ticket(i.u64()?));
-                i.extensions()?;
-                Reply::Hello { max_requests, max_bytes, ticket }
+                Reply::Hello { max_requests, max_bytes, ticket, version: i.extensions()?.newest }
             }
             kind::FENCE => Reply::Fenced {
                 disks: i.list(4, MAX_FENCED_DISKS, |i| Ok(DiskId(i.u32()?)))?,

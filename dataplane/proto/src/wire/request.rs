@@ -5,6 +5,7 @@ use super::codec::{In, Out};
 use super::codes::BlockKind;
 use super::frame::{Decoded, Malformed};
 use super::limits::*;
+use super::versions::Versions;
 use crate::callers::{Caller, Ticket};
 use crate::ids::*;
 use crate::units::{BLOCK_SIZE, BLOCKS_PER_CHUNK};
@@ -40,6 +41,8 @@ pub struct Hello {
     pub caller: Caller,
     pub to: NodeId,
     pub core: u16,
+    /// The protocol versions that the caller speaks.
+    pub versions: Versions,
 }
 
 /// What one daemon asks of another. Block data travels beside it.

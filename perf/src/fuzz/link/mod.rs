@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use levee_buffer::Bytes;
-use levee_proto::wire::{Hello, REPLY_BIT, Reply, Request};
+use levee_proto::wire::{Hello, REPLY_BIT, Reply, Request, Versions};
 use levee_proto::{Caller, DiskId, Epoch, Era, NodeId, VolumeId};
 
 use super::bytes::{mutate, odd_number};
@@ -80,7 +80,7 @@ impl LinkPort {
     fn hello(&self, at: usize) -> Hello {
         let Core { node, core, .. } = &self.cores[at];
         let caller = Caller { node: NodeId(ATTACKER), core: 0, incarnation: [9; 16] };
-        Hello { cluster: self.cluster, caller, to: *node, core: *core }
+        Hello { cluster: self.cluster, caller, to: *node, core: *core, versions: Versions::SUPPORTED }
     }
 
     /// Learns which copies of the victim there are, by fencing it.

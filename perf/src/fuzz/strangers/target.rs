@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use levee_proto::api::{INTERNAL_PORT_OFFSET, NodeInfo, Principal, SecurityInfo};
-use levee_proto::wire::Hello;
+use levee_proto::wire::{Hello, Versions};
 use levee_proto::{Caller, NodeId};
 use levee_trust::{Founder, Keys, tls};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
@@ -131,5 +131,11 @@ impl std::fmt::Display for Target {
 }
 
 fn hello(cluster: [u8; 16], from: NodeId, to: NodeId, core: u16) -> Hello {
-    Hello { cluster, caller: Caller { node: from, core: 0, incarnation: [9; 16] }, to, core }
+    Hello {
+        cluster,
+        caller: Caller { node: from, core: 0, incarnation: [9; 16] },
+        to,
+        core,
+        versions: Versions::SUPPORTED,
+    }
 }

@@ -3,7 +3,7 @@
 
 use glommio::timer::sleep;
 use levee_buffer::Bytes;
-use levee_proto::wire::{BlockEntry, Hello, Reply, Request, Target};
+use levee_proto::wire::{BlockEntry, Hello, Reply, Request, Target, Versions};
 use levee_proto::{Caller, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use levee_rdma::{Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service};
 pub use levee_reactor::run;
@@ -43,7 +43,7 @@ pub fn caller() -> Caller {
 }
 
 pub fn hello(caller: Caller) -> Request {
-    Request::Hello(Hello { cluster: cluster(), caller, to: SERVER, core: 3 })
+    Request::Hello(Hello { cluster: cluster(), caller, to: SERVER, core: 3, versions: Versions::SUPPORTED })
 }
 
 pub fn config(address: impl ToString) -> ClientConfig {
