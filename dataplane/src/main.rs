@@ -12,6 +12,7 @@ const NOT_THE_NODE: u8 = 3;
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
+    levee_proto::api::Software::set_commit(levee_commit::commit!());
     let cli: Cli = levee_options::parse();
     let done: Result<()> = match cli.command {
         Command::Format(args) => levee_dataplane::format(&args),

@@ -9,6 +9,7 @@ use tracing_subscriber::EnvFilter;
 const DEFAULT_LOG: &str = "info,openraft=off";
 
 fn main() -> ExitCode {
+    levee_proto::api::Software::set_commit(levee_commit::commit!());
     let words = || std::env::args_os().enumerate().filter(|(i, _)| *i != 1).map(|(_, word)| word);
     match std::env::args_os().nth(1).unwrap_or_default().to_str() {
         Some("recover") => return end(recover::run(&recover::Args::parse_from(words()))),

@@ -192,6 +192,7 @@ mod tests {
             applied,
             leaderless_ms: None,
             version: None,
+            commit: None,
         }
     }
 

@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::limits::{LEADER_RETRY, LEADER_WAIT};
 use crate::members;
 use axum::extract::State;
-use levee_proto::api::{ClusterInfo, MemberInfo, ProblemKind};
+use levee_proto::api::{ClusterInfo, MemberInfo, ProblemKind, Software};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -33,6 +33,7 @@ pub async fn cluster(State(app): State<Arc<App>>) -> Result<Answer<ClusterInfo>,
         let heard = app.directory().seen(*id).map(|seen| millis(seen.at.elapsed()));
         MemberInfo { id: *id, url, silent_ms: heard.filter(|_| *id != app.id) }
     });
+    let Software { version, commit, .. } = Software::current();
     Ok(Answer(ClusterInfo {
         cluster,
         member: app.id,
@@ -40,7 +41,8 @@ pub async fn cluster(State(app): State<Arc<App>>) -> Result<Answer<ClusterInfo>,
         members: members.collect(),
         applied: metrics.last_applied.map_or(0, |id| id.index),
         leaderless_ms: leaderless.map(millis),
-        version: Some(env!("CARGO_PKG_VERSION").into()),
+        version: Some(version),
+        commit,
     }))
 }
 

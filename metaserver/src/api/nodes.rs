@@ -9,7 +9,7 @@ use crate::health;
 use crate::observed::reports::Observed;
 use crate::observed::successor;
 use levee_meta_state::limits::MAX_DELETES;
-use levee_meta_state::{ConfirmDeleted, Note, validate_locks};
+use levee_meta_state::{ConfirmDeleted, NODE_FEATURES, Note, validate_locks, validate_software};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId};
 use serde::Deserialize;
@@ -27,6 +27,10 @@ pub async fn register(call: Call, Body(mut request): Body<RegisterNode>) -> Resu
     parse_url(&request.admin_url).map_err(|why| Error::new(ProblemKind::Invalid, format!("admin_url: {why}")))?;
     validate_locks(&request.locks)?;
     refuse_stranger(&call, &request).await?;
+    let software = Software::from_report(request.software.take(), &request.locks);
+    validate_software(&software)?;
+    request.software = call.replicated.read(|state| state.level() >= NODE_FEATURES).then(|| software.clone());
+    check_features(&call, &request, &software)?;
     recovery::heed(&call, &mut request).await?;
     // What the process has at hand is the leader's to know, not the log's.
     let proposal = RegisterNode { locks: Vec::new(), missing: Vec::new(), ..request.clone() };
@@ -40,8 +44,21 @@ pub async fn register(call: Call, Body(mut request): Body<RegisterNode>) -> Resu
     let registered = call.propose(proposal).await?;
     let (node, locks) = (registered.node, std::mem::take(&mut request.locks));
     let holds = call.replicated.read(|state| successor::brought(state, node, &request));
-    call.observed(|observed, now| observed.registered(node, locks, holds, now));
+    call.observed(|observed, now| {
+        observed.software.insert(node, (request.incarnation, software));
+        observed.registered(node, locks, holds, now)
+    });
     Ok(Answer(registered))
+}
+
+/// Refuses a daemon that is too old. Its version is remembered, so that the cluster's health shows why it is down.
+fn check_features(call: &Call, request: &RegisterNode, software: &Software) -> Result<(), Error> {
+    let (verdict, node) =
+        call.replicated.read(|state| (state.check_features(request), state.node_named(&request.name)));
+    if let (Err(_), Some(node)) = (&verdict, node) {
+        call.observed(|observed, _| observed.software.insert(node, (request.incarnation, software.clone())));
+    }
+    Ok(verdict?)
 }
 
 /// Two daemons with one name would take the node from each other: the second one is refused, and it is told.
@@ -130,6 +147,12 @@ pub async fn heartbeat(
     }
     validate_locks(&beat.locks)?;
     check_incarnation(&call, node, beat.incarnation).await?;
+    // The last heartbeat of a daemon is empty, and would look like one of release 0.1.0.
+    if !beat.stopping {
+        let software = Software::from_report(beat.software.take(), &beat.locks);
+        validate_software(&software)?;
+        call.observed(|observed, _| observed.software.insert(node, (beat.incarnation, software)));
+    }
     let reported = beat.volumes.len();
     if call.origin.actor.node().is_some() {
         // Reports accumulate, so invented ones would fill the leader's memory.

@@ -15,6 +15,7 @@ mod operations;
 mod tell;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod view;
 mod volumes;
 pub mod words;
@@ -38,6 +39,7 @@ pub fn health(view: &View<'_>, members: &Members) -> Health {
 pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     let mut all = Vec::new();
     members::derive(members, &mut all);
+    versions::derive(view, members, &mut all);
     nodes::derive(view, &mut all);
     links::derive(view, &mut all);
     nodes::derive_disks(view, &mut all);

@@ -143,6 +143,8 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Node, Flapping) => "is stable again",
         (EventKind::Link, Cut) => "the two reach each other again",
         (EventKind::Disk, Failed) => "works again, or was declared dead",
+        (EventKind::Cluster, Running) => "all daemons run the same version",
+        (EventKind::Cluster, Unfit) => "the daemons' versions work together again",
         (EventKind::Cluster, Failed) => "can be unwrapped again",
         (_, Full) => "has room again",
         (EventKind::Capacity, Filling) => "is below the warning level again",

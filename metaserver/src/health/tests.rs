@@ -55,6 +55,7 @@ fn register(state: &mut State, node: u32, incarnation: u128) {
         locks: vec![],
         missing: vec![],
         seen: Default::default(),
+        software: None,
     };
     apply(state, Command::RegisterNode(request));
 }
@@ -91,7 +92,8 @@ impl Scene {
         );
         let now = Instant::now();
         let members = (1..=3).map(|id| member(id, true)).collect();
-        let members = Members { leader: 1, level: 4, last: 10_000, changing: false, members };
+        let members =
+            Members { leader: 1, level: 4, features: BTreeSet::new(), last: 10_000, changing: false, members };
         let beats = (1..=3).map(|node| (node, beat(node))).collect();
         let (told, teller) = (vec![], Teller::default());
         let observed = Observed::new(1, now, DOWN);
@@ -273,6 +275,7 @@ const STATES: &[(EventKind, W, Severity, bool, Step)] = {
                 locks: vec![],
                 missing: vec![],
                 seen: Default::default(),
+                software: None,
             });
             s.observed.refused(NodeId(2), &request.expect("just made"), now);
         }),

@@ -69,6 +69,11 @@ impl<'a> View<'a> {
         self.state.node(node).map_or_else(|| node.to_string(), |n| n.name.clone())
     }
 
+    /// What the node's daemon runs: as last reported to this leader, else as recorded.
+    pub fn software(&self, node: NodeId) -> Option<&'a Software> {
+        self.observed.software_of(node).or_else(|| self.state.node(node)?.software.as_ref())
+    }
+
     pub fn is_up(&self, node: NodeId) -> bool {
         self.observed.node_state(node, self.now) == NodeState::Up
     }

@@ -111,6 +111,7 @@ impl View<'_> {
     pub fn fill_node(&self, info: &mut NodeInfo) {
         self.observed.fill_node(info, self.now);
         info.status = node(self, info.id);
+        info.software = self.software(info.id).cloned();
     }
 
     pub fn fill_disk(&self, info: &mut DiskInfo) {

@@ -39,6 +39,7 @@ pub fn status(app: &App) -> Members {
     Members {
         leader: app.id,
         level: app.replicated.read(|state| state.level()),
+        features: app.replicated.read(|state| state.features().clone()),
         last: metrics.last_log_index.unwrap_or(0),
         changing,
         members,

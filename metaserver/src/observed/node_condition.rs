@@ -136,6 +136,7 @@ mod tests {
             links,
             locks,
             stopping: false,
+            software: None,
         }
     }
 

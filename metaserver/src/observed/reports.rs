@@ -11,6 +11,7 @@ use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
+use uuid::Uuid;
 
 /// The observations of one term.
 pub struct Observed {
@@ -32,6 +33,8 @@ pub struct Observed {
     /// Nodes in bad condition, as of the last look: nothing new is put there if it can be helped.
     pub(super) troubled: BTreeSet<NodeId>,
     pub io_shares: IoShares,
+    /// What each node runs, and the process that reported it.
+    pub(crate) software: BTreeMap<NodeId, (Uuid, Software)>,
     /// When volumes were last refused places for copies.
     pub(crate) unmet: BTreeMap<(VolumeId, Demand), Instant>,
 }
@@ -80,6 +83,7 @@ impl Observed {
             cuts: BTreeMap::new(),
             troubled: BTreeSet::new(),
             io_shares: IoShares::new(now),
+            software: BTreeMap::new(),
             unmet: BTreeMap::new(),
         }
     }
@@ -177,9 +181,16 @@ impl Observed {
         self.cuts.retain(|(from, to), _| *from != node && *to != node);
     }
 
-    /// Whether one node has not reached the other one for so long that it is worth a word.
+    /// Whether one node has not reached the other one for so long that it is worth a word. A version mismatch is
+    /// not the network's fault, and has its own condition.
     pub fn is_cut(&self, from: NodeId, to: NodeId, now: Instant) -> bool {
-        self.cuts.get(&(from, to)).is_some_and(|since| now.saturating_duration_since(*since) >= LINK_PATIENCE)
+        let can_link = || self.software_of(from).zip(self.software_of(to)).is_none_or(|(a, b)| a.can_link(b));
+        let is_long = |since: &Instant| now.saturating_duration_since(*since) >= LINK_PATIENCE;
+        self.cuts.get(&(from, to)).is_some_and(is_long) && can_link()
+    }
+
+    pub fn software_of(&self, node: NodeId) -> Option<&Software> {
+        self.software.get(&node).map(|(_, software)| software)
     }
 
     pub fn down_after(&self) -> Duration {

@@ -3,12 +3,13 @@
 //! Once a second it looks at what daemons report and proposes what follows from it: disks that are treated as lost
 //! ([`lost_disks`]), volumes that nobody uses and that are opened to repair them ([`unused_volumes`]), and what
 //! background copying may take ([`background_rate`]). It has snapshots taken when it is time ([`schedules`]). It cleans
-//! up behind commands that died ([`abandoned_jobs`]), and tells what has begun and ended ([`health`]). Gateways do the
-//! work. Each part decides by a function of the state and the observations; nothing here is remembered beyond a term,
-//! so a new leader starts its waits again.
+//! up behind commands that died ([`abandoned_jobs`]), and tells what has begun and ended ([`health`]). It enables
+//! [`features`]. Gateways do the work. Each part decides by a function of the state and the observations; nothing here
+//! is remembered beyond a term, so a new leader starts its waits again.
 
 mod abandoned_jobs;
 mod background_rate;
+mod features;
 mod lost_disks;
 pub mod planning;
 mod schedules;
@@ -24,7 +25,7 @@ use crate::limits::{DEMAND_LIFE, MAX_BATCH, REPAIR_TICK};
 use crate::members;
 use crate::observed::fullness;
 use crate::origin::Origin;
-use levee_meta_state::{AttachRepair, Command, DetachRepair, SetBackgroundRate, SetDisk};
+use levee_meta_state::{AttachRepair, Command, DetachRepair, EnableFeature, SetBackgroundRate, SetDisk};
 use levee_proto::api::CapacityLevel;
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -84,6 +85,7 @@ fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
             memory.moves.watch(&view, &mut commands);
             memory.jobs.tend(&view, &mut commands);
             memory.schedules.run(&view, &mut commands);
+            features::tend(&view, &mut commands);
             held
         })
     });
@@ -132,6 +134,9 @@ fn tell(app: &App, command: &Command) {
         }
         Command::DetachRepair(DetachRepair { volume, .. }) => {
             tracing::info!("the repair of volume '{}' ends", name(*volume))
+        }
+        Command::EnableFeature(EnableFeature { feature }) => {
+            tracing::info!("all nodes have the feature {feature}: it is enabled from now on")
         }
         Command::SetBackgroundRate(SetBackgroundRate { rate }) => {
             tracing::debug!("background rate of each node: {rate:?}")

@@ -233,6 +233,7 @@ mod tests {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: Default::default(),
+            software: None,
         };
         apply(&mut state, Command::RegisterNode(node));
         let alive = BTreeSet::from([NodeId(1)]);

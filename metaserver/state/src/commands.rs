@@ -1,6 +1,7 @@
 //! The list of all commands.
 
 use crate::cluster::conditions::ConditionChange;
+use crate::cluster::features::{EnableFeature, SetNodeSoftware};
 use crate::cluster::founding::{Found, SetLevel};
 use crate::cluster::generations::Recover;
 use crate::cluster::intents::SetBackgroundRate;
@@ -172,6 +173,8 @@ commands! {
     BeginMigration(BeginMigration),
     EndMigration(OnVolume<EndMigration>),
     Claim(OnVolume<ClaimVolume>),
+    SetNodeSoftware(SetNodeSoftware),
+    EnableFeature(EnableFeature),
     ;
     CancelRebalance,
 }

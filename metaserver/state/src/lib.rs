@@ -24,6 +24,7 @@
 //! - an idempotency key is remembered once for each part of its request;
 //! - a volume belongs to a project that exists, and so does its parent, to the same one;
 //! - nothing that is protected is deleted; a volume in the trash has no user, and only deleted snapshots;
+//! - every node has every enabled feature;
 //! - a command works on volumes that exist;
 //! - a snapshot that is attached for reading has one reader: a volume without chunks that is named as the snapshot,
 //!   exists while it is attached, and keeps the snapshot from being deleted.
@@ -44,6 +45,7 @@ mod snapshots;
 mod volumes;
 
 pub use cluster::conditions::ConditionChange;
+pub use cluster::features::{EnableFeature, SetNodeSoftware, validate_software};
 pub use cluster::founding::{Found, SetLevel};
 pub use cluster::generations::Recover;
 pub use cluster::intents::SetBackgroundRate;
@@ -56,9 +58,9 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, Frozen, Group, History, IoPools,
-    Key, LEVEL, MOBILITY, Member, Node, Note, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool,
-    PoolLimits, ProjectKey, ProviderKey, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment,
-    VolumeKey,
+    Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent,
+    Placing, Pool, PoolLimits, ProjectKey, ProviderKey, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume,
+    VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;

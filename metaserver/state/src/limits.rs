@@ -143,3 +143,7 @@ pub const MAX_FAILOVER_POLICY: usize = 255;
 
 /// Bytes of the path of a socket that a node reports.
 pub const MAX_SOCKET_PATH: usize = 107;
+/// Most features that a daemon reports.
+pub const MAX_FEATURES: usize = 64;
+/// Longest version, commit or name of a feature, bytes.
+pub const MAX_SOFTWARE_WORD: usize = 64;

@@ -6,6 +6,7 @@ mod capacity;
 mod common;
 mod conventions;
 mod detach;
+mod features;
 mod group;
 mod hostile;
 mod keys;

@@ -6,6 +6,7 @@ mod clones;
 mod common;
 mod encryption;
 mod failover;
+mod features;
 mod golden;
 mod groups;
 mod hostile;

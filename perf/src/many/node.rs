@@ -107,6 +107,7 @@ impl Node {
         let node = json!({
             "name": name(number), "incarnation": incarnation, "disks": (0..disks).map(disk).collect::<Vec<_>>(),
             "admin_url": format!("http://10.0.{}.{}:7780", number / 250, number % 250), "cores": cores,
+            "software": Software::current(),
         });
         let answer = Connection::open(leader)?.post("/v1/nodes", &node, 200)?;
         let Registered { node, disks, .. } = serde_json::from_value(answer)?;
@@ -192,6 +193,7 @@ impl Node {
             volumes,
             only_news,
             gone,
+            software: Some(Software::current()),
             links: watched(self.id, &lock(&self.peers).1).iter().map(link).collect(),
             ..Heartbeat::default()
         }

@@ -91,6 +91,7 @@ fn cluster() -> (State, BTreeSet<NodeId>) {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: Default::default(),
+            software: None,
         };
         state.apply(&node).expect("registered");
     }

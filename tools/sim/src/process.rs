@@ -208,6 +208,7 @@ impl Process {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: self.seen(opened),
+            software: None,
         };
         loop {
             match world.meta().ask(self, request.clone()).await {

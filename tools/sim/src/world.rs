@@ -148,6 +148,7 @@ impl World {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: Default::default(),
+            software: None,
         };
         match self.0.meta.apply(&register) {
             Ok(r) => {

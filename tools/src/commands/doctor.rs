@@ -1,7 +1,7 @@
 //! `levee doctor`: what is wrong, and what is being done about it.
 
-use super::group;
 use super::security::OPEN;
+use super::{group, version};
 use crate::client::MetaClient;
 use crate::errors::Found;
 use crate::output::Output;
@@ -23,7 +23,11 @@ struct Diagnosis<'h> {
 pub async fn doctor(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let survey = meta.survey().await;
     let (health, secured) = match survey.leader() {
-        Some(_) => (group::told(meta).await?, Some(meta.is_secured().await?)),
+        Some(_) => {
+            let mut health = group::told(meta).await?;
+            version::add_condition(meta, &survey, &mut health).await;
+            (health, Some(meta.is_secured().await?))
+        }
         None => (group::without_leader(meta, &survey)?, None),
     };
     let (notes, problems): (Vec<_>, Vec<_>) = health.conditions.iter().partition(|c| c.severity == Severity::Info);

@@ -8,7 +8,8 @@ use levee_proto::units::show_time;
 pub async fn told(meta: &MetaClient) -> crate::client::Result<Health> {
     match meta.health().await {
         Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
-            let what = "the meta servers are of an earlier version, which cannot report the cluster's health";
+            let what =
+                "version mismatch: the meta leader runs an earlier version, which cannot report the cluster's health";
             let mut older = condition("cluster".into(), ConditionWord::Unfit, what.into());
             older.doing = vec!["upgrade them first".into()];
             Ok(Health { healthy: false, summary: "the health is unknown".into(), conditions: vec![older] })

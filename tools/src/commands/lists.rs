@@ -1,5 +1,6 @@
 //! `levee node list` and `levee disk list`, and what all lists have in common.
 
+use super::version;
 use crate::cli::Listing;
 use crate::client::MetaClient;
 use crate::output::Output;
@@ -24,19 +25,26 @@ pub async fn shown(how: &Listing, mut show: impl AsyncFnMut() -> anyhow::Result<
     }
 }
 
-const NODES: Columns<'_> =
-    Columns { always: &["NODE", "STATE", "ZONE", "RACK", "CORES", "DISKS"], wide: &["ID", "ADMIN"] };
+const NODES: Columns<'_> = Columns {
+    always: &["NODE", "STATE", "ZONE", "RACK", "CORES", "DISKS", "VERSION", "COMMIT"],
+    wide: &["ID", "ADMIN"],
+};
 
 pub async fn nodes(meta: &MetaClient, how: &Listing, out: &Output) -> anyhow::Result<()> {
-    out.list(how, &meta.nodes().await?, &NODES, node_row, "No node has registered.")
+    let mut nodes = meta.nodes().await?;
+    version::fill_in(meta, &mut nodes).await;
+    out.list(how, &nodes, &NODES, node_row, "No node has registered.")
 }
 
+/// The list without versions.
 pub fn node_table(nodes: &[NodeInfo], out: &Output) -> String {
-    let short = |node| node_row(node).into_iter().take(NODES.always.len()).collect();
-    out.table(NODES.always, nodes.iter().map(short))
+    let columns = &NODES.always[..NODES.always.len() - 2];
+    let short = |node| node_row(node).into_iter().take(columns.len()).collect();
+    out.table(columns, nodes.iter().map(short))
 }
 
 fn node_row(node: &NodeInfo) -> Vec<String> {
+    let [version, commit] = version::columns(node);
     vec![
         node.name.clone(),
         node.status.clone(),
@@ -44,6 +52,8 @@ fn node_row(node: &NodeInfo) -> Vec<String> {
         place(&node.rack),
         node.cores.len().to_string(),
         node.disks.len().to_string(),
+        version,
+        commit,
         node.id.to_string(),
         node.admin_url.clone(),
     ]

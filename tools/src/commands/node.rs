@@ -1,6 +1,6 @@
 //! `levee node show`, `drain`, `undrain` and `remove`.
 
-use super::{forecast, lists, loss};
+use super::{forecast, lists, loss, version};
 use crate::cli;
 use crate::client::{MetaClient, wait_for};
 use crate::output::{Output, measure};
@@ -70,6 +70,12 @@ fn describe(shown: &Shown<'_>, out: &Output) -> String {
         node.rdma_links,
         node.tcp_links,
     );
+    if let Some(software) = &node.software {
+        let [version, commit] = version::columns(node);
+        let features: Vec<&str> = software.features.iter().map(String::as_str).collect();
+        let features = if features.is_empty() { "none".into() } else { features.join(", ") };
+        text.push_str(&format!("Version       {version} ({commit}), features: {features}\n"));
+    }
     if let Some(detail) = &node.detail {
         text.push_str(&format!("Detail        {detail}\n"));
     }

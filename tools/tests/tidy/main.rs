@@ -38,6 +38,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-backup",
             "levee-buffer",
             "levee-client",
+            "levee-commit",
             "levee-core",
             "levee-format",
             "levee-vhost",
@@ -53,6 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "levee-metaserver",
         &[
             "levee-client",
+            "levee-commit",
             "levee-format",
             "levee-listener",
             "levee-meta-state",
@@ -66,6 +68,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "levee-backup",
             "levee-client",
+            "levee-commit",
             "levee-csi",
             "levee-export",
             "levee-format",
@@ -79,6 +82,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("levee-options", &[]),
+    ("levee-commit", &[]),
     ("levee-image", &[]),
     ("levee-backup", &["levee-format"]),
     ("levee-csi", &["levee-format", "levee-mount", "levee-proto"]),

@@ -26,7 +26,8 @@ pub struct Health {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Condition {
     pub kind: EventKind,
-    /// The name of the volume or node, the number of the disk or meta server, `NODE-NODE` for a link, or `cluster`.
+    /// The name of the volume or node, the number of the disk or meta server, `NODE-NODE` for a link, `versions`, or
+    /// `cluster`.
     pub subject: String,
     pub word: ConditionWord,
     /// `info` marks work in progress and notes, which are not problems.
@@ -130,13 +131,13 @@ words! {
     Silent,
     /// Member: it lacks much of the log.
     Behind,
-    /// Member: it has lost its data directory, or is too old.
+    /// Member: it has lost its data directory, or is too old. Cluster: its daemons' versions cannot work together.
     Unfit,
     /// Member: it is a learner that is catching up.
     Learning,
     /// Maintenance: a window is open.
     Open,
-    /// Rebalance: it is under way.
+    /// Rebalance: it is under way. Cluster: an upgrade is under way.
     Running,
 }
 

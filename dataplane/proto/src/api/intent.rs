@@ -42,6 +42,9 @@ pub struct Intent {
     /// instead: see [`Seen`]. Once in each generation it reports an [`Inventory`].
     #[serde(default)]
     pub state: StateMark,
+    /// The enabled features. A node must not use a feature on disks or links before it is listed here.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
 }
 
 /// How often a volume was given new epochs: fences of a later era stand above all of earlier ones.

@@ -9,6 +9,7 @@
 //! | `POST /v1/members/{id}/lead` | | [`Members`] |
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -18,6 +19,9 @@ pub struct Members {
     pub leader: u64,
     /// The feature level in use, which all members support.
     pub level: u32,
+    /// The features of storage daemons that are enabled.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
     /// Raft log index of the newest entry.
     pub last: u64,
     /// A membership change is in progress.
@@ -107,6 +111,9 @@ pub struct ClusterInfo {
     /// Version of the responding meta server.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The git commit that it was built from, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
 }
 
 /// One meta server.

@@ -2,6 +2,7 @@
 
 use super::load::DiskLoad;
 use super::placement::FULL_WEIGHT;
+use super::software::Software;
 use super::topology::DiskClass;
 use crate::ids::{DiskId, NodeId};
 use serde::{Deserialize, Serialize};
@@ -55,6 +56,9 @@ pub struct NodeInfo {
     /// Other nodes whose links to it use TCP.
     #[serde(default, skip_serializing_if = "is_none")]
     pub tcp_links: u32,
+    /// The version, commit and features of its daemon; absent until they are known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub software: Option<Software>,
 }
 
 /// What the replicated state keeps of answers has no counts: its form stays.

@@ -1,6 +1,6 @@
 //! How a storage daemon joins the cluster, with its disks.
 
-use super::{DiskClass, Seen};
+use super::{DiskClass, Seen, Software};
 use crate::ids::*;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -39,6 +39,9 @@ pub struct RegisterNode {
     /// What shows whether the meta servers know all that was given out.
     #[serde(default, skip_serializing_if = "Seen::is_nothing")]
     pub seen: Seen,
+    /// Its version and features; absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub software: Option<Software>,
 }
 
 /// A disk that a daemon brings along.

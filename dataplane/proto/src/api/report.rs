@@ -2,6 +2,7 @@
 
 use super::load::{DiskLoad, LinkReport, VolumeLoad};
 use super::qos::{IoDemand, IoShare};
+use super::software::Software;
 use super::versions::ByteRange;
 use crate::ids::{ChunkId, DiskId, Epoch, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -37,6 +38,9 @@ pub struct Heartbeat {
     /// One for each served volume that has I/O limits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub demands: Vec<IoDemand>,
+    /// Its version and features; absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub software: Option<Software>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -216,6 +220,9 @@ pub struct DaemonStatus {
     /// That of the program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The git commit that it was built from, if known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// Milliseconds since the process started.
     pub uptime_ms: u64,
     pub volumes: Vec<VolumeReport>,

@@ -14,11 +14,12 @@ use levee_core::control::{Action, Outcome, fulfil};
 use levee_proto::VolumeId;
 use levee_proto::api::{AttachIntent, AttachmentId, Principal};
 use levee_vhost::Access;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tracing::warn;
+use tracing::{info, warn};
 
 #[cfg(doc)]
 use levee_core::control::Controller;
@@ -50,6 +51,7 @@ impl Follower {
     pub async fn follow(&self) -> NotTheNode {
         let mut complaint = Complaint::default();
         let mut pause = RETRY;
+        let mut features = BTreeSet::new();
         let Node { controller, meta, incarnation, .. } = &*self.node;
         loop {
             let (revision, peers) = (controller.borrow().revision(), controller.borrow().peers_mark());
@@ -60,6 +62,10 @@ impl Follower {
             };
             match asked {
                 Ok(intent) => {
+                    for feature in intent.features.difference(&features) {
+                        info!("the feature {feature} is enabled");
+                    }
+                    features.clone_from(&intent.features);
                     controller.borrow_mut().follow(intent);
                     fulfil(controller, async |action| self.carry_out(action).await).await;
                     self.deletes.notify_one();

@@ -14,7 +14,7 @@ use crate::disks::Disk;
 use anyhow::{Context, Result, bail};
 use disks::Described;
 use levee_core::store::LargestIds;
-use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen};
+use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen, Software};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -102,6 +102,7 @@ impl Registration {
             locks: disks.locks(),
             missing: disks.missing(),
             seen,
+            software: Some(Software::current()),
         })
     }
 

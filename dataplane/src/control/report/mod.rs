@@ -13,7 +13,7 @@ use crate::error::NotTheNode;
 use crate::links::merge;
 use levee_client::heartbeats::{News, Told};
 use levee_proto::NodeId;
-use levee_proto::api::{DaemonStatus, Heartbeat, IoDemand, LinkReport, ReplicaRef, VolumeReport};
+use levee_proto::api::{DaemonStatus, Heartbeat, IoDemand, LinkReport, ReplicaRef, Software, VolumeReport};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -114,6 +114,7 @@ impl Reporter {
                 locks,
                 stopping: false,
                 demands: demands.to_vec(),
+                software: Some(Software::current()),
             };
             let mut answer = self.node.meta.heartbeat(self.node.id(), &beat).await?;
             if !answer.shares.is_empty() {

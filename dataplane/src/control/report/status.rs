@@ -21,12 +21,14 @@ impl Reporter {
         let disks = self.disk_usage(&cores);
         let mut volumes = self.volumes(cores);
         bound_chunks(&mut volumes, MAX_CHUNKS);
+        let Software { version, commit, .. } = Software::current();
         DaemonStatus {
             name: self.node.args.name.clone(),
             node: self.node.joined().map(|j| j.node),
             incarnation: self.node.incarnation,
             pid: std::process::id(),
-            version: Some(env!("CARGO_PKG_VERSION").into()),
+            version: Some(version),
+            commit,
             uptime_ms: self.started.elapsed().as_millis() as u64,
             disks,
             volumes,

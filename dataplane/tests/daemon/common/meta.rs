@@ -113,6 +113,7 @@ async fn cluster(State(told): State<Shared>) -> Json<ClusterInfo> {
         applied: 1,
         leaderless_ms: None,
         version: None,
+        commit: None,
     })
 }
 

@@ -49,6 +49,7 @@ impl State {
             standby: self.standby_intents(node),
             peers: (peers_mark != known_peers).then(|| self.peers()),
             peers_mark,
+            features: self.tables.features.clone(),
             deletes: self.deletes(node),
             evacuate: self
                 .index

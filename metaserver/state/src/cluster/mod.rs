@@ -1,6 +1,7 @@
 //! The cluster as a whole: who is in it, what it tells each node and its operators, and how it goes on after a loss.
 
 pub mod conditions;
+pub mod features;
 pub mod founding;
 pub mod generations;
 pub mod intents;

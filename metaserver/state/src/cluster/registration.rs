@@ -1,10 +1,11 @@
 //! Storage daemons join with their disks, and come back.
 
+use crate::cluster::features::{software_weight, validate_software};
 use crate::cluster::generations::validate_seen;
 use crate::limits::*;
 use crate::machine::{
-    Answer, CALLERS, Change, Disk, Node, State, Thing, conflict, fenced, invalid, no_space, one_changed, unavailable,
-    validate_address, validate_name,
+    Answer, CALLERS, Change, Disk, NODE_FEATURES, Node, State, Thing, conflict, fenced, invalid, no_space, one_changed,
+    unavailable, validate_address, validate_name,
 };
 use levee_proto::api::{DiskClass, EventKind, FULL_WEIGHT, Problem, RegisterDisk, RegisterNode, Registered, ThingKind};
 use levee_proto::{DiskId, NodeId};
@@ -40,6 +41,7 @@ impl Change for RegisterNode {
         self.zone.iter().try_for_each(|zone| validate_name("zone", zone))?;
         self.rack.iter().try_for_each(|rack| validate_name("rack", rack))?;
         validate_seen(&self.seen)?;
+        self.software.iter().try_for_each(validate_software)?;
         let uuids: BTreeSet<Uuid> = self.disks.iter().map(|d| d.uuid).collect();
         if uuids.len() < self.disks.len() {
             return Err(invalid(format!("node '{}' names the same disk uuid twice: was a disk copied?", self.name)));
@@ -49,12 +51,14 @@ impl Change for RegisterNode {
 
     fn weight(&self) -> usize {
         let disks: usize = self.disks.iter().map(|d| d.path.len() + 128).sum();
-        disks + self.seen.disks.len() * 64 + self.cores.iter().map(|c| c.len() + 4).sum::<usize>()
+        let software = self.software.as_ref().map_or(0, software_weight);
+        disks + software + self.seen.disks.len() * 64 + self.cores.iter().map(|c| c.len() + 4).sum::<usize>()
     }
 
     fn level(&self) -> u32 {
         let classed = self.disks.iter().any(|disk| disk.class != DiskClass::default());
         match () {
+            () if self.software.is_some() => NODE_FEATURES,
             () if !self.seen.is_nothing() => CALLERS,
             () if self.zone.is_some() || self.rack.is_some() || classed => 2,
             () => 1,
@@ -65,6 +69,7 @@ impl Change for RegisterNode {
         let cluster = state.check_cluster(self)?;
         let known = state.index.node_by_name.get(&self.name).copied();
         state.check_incarnation(known, self)?;
+        state.check_features(self)?;
         let (removed, present) = state.check_not_removed(known, self)?;
         for disk in &present {
             state.check_disk(known, disk)?;
@@ -206,6 +211,7 @@ impl State {
             group: None,
             drain: None,
             removed: false,
+            software: None,
         };
         self.tables.nodes.insert(id, node);
         self.join_group(id);
@@ -261,6 +267,7 @@ impl State {
         }
         node.admin_url.clone_from(&request.admin_url);
         let changed = node.cores != request.cores || node.disks != disks;
+        node.software.clone_from(&request.software);
         node.zone.clone_from(&request.zone);
         node.rack.clone_from(&request.rack);
         node.cores.clone_from(&request.cores);

@@ -160,6 +160,8 @@ impl State {
         for (id, node) in &self.tables.nodes {
             ensure!((1..=self.tables.last.node).contains(&id.0), "node {id} was never given out");
             ensure!(!node.retired.contains(&node.incarnation), "node {id} is served by a retired process");
+            let has = |feature| node.software.as_ref().is_some_and(|software| software.features.contains(feature));
+            ensure!(self.tables.features.iter().all(has), "node {id} lacks an enabled feature");
             for disk in &node.disks {
                 let owner = self.tables.disks.get(disk).map(|d| d.node);
                 ensure!(owner == Some(*id), "node {id} claims disk {disk} of {owner:?}");

@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The newest level that this program knows.
-pub const LEVEL: u32 = 12;
+pub const LEVEL: u32 = 13;
 
 /// From this one on gateways are known by what is never given again, and daemons tell what they have seen.
 pub const CALLERS: u32 = 3;
@@ -43,6 +43,9 @@ pub const TENANTS: u32 = 11;
 
 /// From this one on volumes fail over and migrate.
 pub const MOBILITY: u32 = 12;
+
+/// From this one on the versions and features of storage daemons are stored.
+pub const NODE_FEATURES: u32 = 13;
 
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;

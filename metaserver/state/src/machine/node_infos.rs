@@ -93,6 +93,7 @@ fn node_info(id: NodeId, node: &Node) -> NodeInfo {
         status: String::new(),
         rdma_links: 0,
         tcp_links: 0,
+        software: None,
     }
 }
 

@@ -340,6 +340,7 @@ pub fn node(i: u32, incarnation: u128) -> RegisterNode {
         locks: Vec::new(),
         missing: Vec::new(),
         seen: Default::default(),
+        software: Some(software()),
     }
 }
 
@@ -369,7 +370,12 @@ pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
 }
 
 pub fn heartbeat(incarnation: u128) -> Heartbeat {
-    Heartbeat { incarnation: Uuid::from_u128(incarnation), ..Heartbeat::default() }
+    Heartbeat { incarnation: Uuid::from_u128(incarnation), software: Some(software()), ..Heartbeat::default() }
+}
+
+/// Without features, so that the leader does not change the nodes' intents by enabling one.
+pub fn software() -> Software {
+    Software { features: Default::default(), ..Software::current() }
 }
 
 fn lost(error: reqwest::Error) -> Problem {

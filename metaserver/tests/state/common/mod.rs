@@ -37,6 +37,7 @@ pub fn node_named(name: &str, incarnation: u64, disks: &[(u64, u64)]) -> Registe
         locks: Vec::new(),
         missing: Vec::new(),
         seen: Default::default(),
+        software: None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Storage daemons and their disks.
 
-use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT, ReplicaRef};
+use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT, ReplicaRef, Software};
 use levee_proto::{CHUNK_SIZE, ChunkId, DiskId, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -34,6 +34,9 @@ pub struct Node {
     /// It leaves the cluster as soon as its disks are empty.
     #[serde(default)]
     pub removed: bool,
+    /// What `incarnation` runs. Unknown for a while if it registered below level 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub software: Option<Software>,
 }
 
 /// A disk that was registered once. It stays known when its node starts without it.

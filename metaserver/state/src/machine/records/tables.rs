@@ -18,7 +18,7 @@ use crate::machine::records::volumes::Volume;
 use levee_proto::api::{CapacityLimits, PlacementPolicy, VolumeJob};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use uuid::Uuid;
 
 /// Everything that is replicated. Ordered maps only, so that equal states have equal bytes.
@@ -84,6 +84,9 @@ pub(crate) struct Tables {
     pub trash_retention_s: Option<u64>,
     #[serde(default, skip_serializing_if = "QosTables::is_empty")]
     pub qos: QosTables,
+    /// The enabled features: see [`crate::cluster::features`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub features: BTreeSet<String>,
 }
 
 /// The largest id of each kind that was ever given out.
