@@ -271,9 +271,9 @@ impl FrontEnd {
         }
     }
 
-    /// A device may grow, and change in nothing else.
+    /// A device may grow, and an upgraded daemon may offer more queues. Nothing else may change.
     fn learn(&mut self, config: DeviceConfig) -> Result<()> {
-        let before = DeviceConfig { capacity: config.capacity, ..self.config };
+        let before = DeviceConfig { capacity: config.capacity, queues: config.queues, ..self.config };
         if config != before || config.capacity < self.config.capacity {
             bail!("the device has become another one: {config:?} instead of {:?}", self.config);
         }
