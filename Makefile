@@ -29,6 +29,10 @@ SWEEP ?=
 PEERS ?=
 # Parameter of `make bench` (3 if empty) and of `make bench-failover` (100): how often it is all done.
 ROUNDS ?=
+# Parameter of `make bench`: RELEASE=0.2.0 measures the programs of that release, and writes target/bench/0.2.0.json.
+RELEASE ?=
+# Parameter of `make upgrade-test`: the scenarios, separated by spaces; all of them if empty.
+SCENARIOS ?=
 # Parameters of `make bench-compare`: two results of `make bench`.
 OLD ?=
 NEW ?= $(TARGET)/bench/latest.json
@@ -72,7 +76,7 @@ format:
 	$(CARGO) fmt --all --check
 
 lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
-	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh tools/cinder/tests/host .ci/run
+	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh scripts/upgrade.d/*.sh tools/cinder/tests/host .ci/run
 	@scripts/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
@@ -211,6 +215,10 @@ demo: deps ## Kill daemons under a guest that writes; check every byte it was pr
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults
 
+.PHONY: upgrade-test
+upgrade-test: build deps ## Upgrade clusters of each release under verified load (builds the releases once); SCENARIOS chooses
+	scripts/upgrade-test $(SCENARIOS)
+
 kill: build ## The same, but daemons are only killed or halted
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill
 
@@ -228,9 +236,11 @@ mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the 
 	$(SIM) mutants $$(scripts/unit paths core $(MARKED_TESTS) | grep -E '/(levee_core|replication)-' | tac)
 
 bench: build deps ## Compare with the raw disk and qemu-storage-daemon: ROUNDS rounds, TIME seconds per run; makes a report
+	$(if $(RELEASE),LEVEE_PROGRAMS=$$(scripts/build-release $(RELEASE)) && export LEVEE_PROGRAMS \
+		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tools/tests/releases/$(RELEASE)/commit) &&) \
 	$(BIN)/levee-bench suite --time $(TIME) --rounds $(or $(ROUNDS),3) $(if $(SWEEP),--sweep) \
 		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)levee$(comma)$(PEERS)) \
-		--dir $(TARGET)/bench --out $(TARGET)/bench/latest.json
+		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json
 
 bench-guest: build deps ## Let a guest compare a volume with a plain virtio disk: ROUNDS rounds, TIME seconds per run
 	@scripts/bench-guest --time $(TIME) --rounds $(or $(ROUNDS),3)

@@ -109,12 +109,12 @@ impl Cluster {
     /// Starts a new cluster in `dir`. What an earlier run left there is deleted, if it was a cluster.
     pub fn create(dir: &Path, base_port: u16) -> Result<Cluster> {
         let shape = vec!["--base-port".into(), base_port.to_string()];
-        Cluster::create_with(beside_this_program("levee")?, dir, shape)
+        Cluster::create_with(program("levee")?, dir, shape)
     }
 
     /// The same for a cluster of a given shape.
     pub fn create_shaped(dir: &Path, shape: &Shape) -> Result<Cluster> {
-        Cluster::create_with(beside_this_program("levee")?, dir, shape.arguments())
+        Cluster::create_with(program("levee")?, dir, shape.arguments())
     }
 
     fn create_with(levee: PathBuf, dir: &Path, shape: Vec<String>) -> Result<Cluster> {
@@ -346,10 +346,12 @@ impl Drop for Cluster {
     }
 }
 
-/// A program in the directory of the running one.
-pub fn beside_this_program(name: &str) -> Result<PathBuf> {
-    let here = std::env::current_exe().context("cannot find out where this program is")?;
-    let path = here.with_file_name(name);
+/// A program in the directory that `LEVEE_PROGRAMS` names, such as that of a release; else beside the running one.
+pub fn program(name: &str) -> Result<PathBuf> {
+    let path = match std::env::var_os("LEVEE_PROGRAMS") {
+        Some(directory) => Path::new(&directory).join(name),
+        None => std::env::current_exe().context("cannot find out where this program is")?.with_file_name(name),
+    };
     ensure!(path.is_file(), "cannot find {}: run `make build` first", path.display());
     Ok(path)
 }

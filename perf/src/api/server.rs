@@ -35,7 +35,7 @@ impl Group {
     }
 
     fn spawn(&self, id: u16, members: u16) -> Result<Child> {
-        let program = std::env::current_exe()?.with_file_name("levee-metad");
+        let program = crate::cluster::program("levee-metad")?;
         let address = |id: u16| format!("127.0.0.1:{}", self.port + id - 1);
         let mut command = Command::new(&program);
         command

@@ -13,6 +13,7 @@ pub struct Origin {
     /// When the run began: `2026-11-22T05:10:22Z`.
     pub date: String,
     /// Of the checkout in which the suite was called, if in one; `-dirty` at the end tells of changes since.
+    /// With `LEVEE_PROGRAMS`, the checkout is not what is measured: then it is `LEVEE_PROGRAMS_COMMIT`.
     pub commit: Option<String>,
     pub machine: Machine,
 }
@@ -33,7 +34,10 @@ impl Origin {
     pub fn here(dir: &Path) -> Origin {
         Origin {
             date: answer("date", &["-u", "+%Y-%m-%dT%H:%M:%SZ"]).unwrap_or_else(|| UNKNOWN.into()),
-            commit: answer("git", &["describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"]),
+            commit: match std::env::var_os("LEVEE_PROGRAMS") {
+                Some(_) => std::env::var("LEVEE_PROGRAMS_COMMIT").ok(),
+                None => answer("git", &["describe", "--always", "--dirty", "--exclude=*", "--abbrev=12"]),
+            },
             machine: Machine::this(dir),
         }
     }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
 use super::{Done, GLANCE, Injector, last, node_name};
-use crate::cluster::beside_this_program;
+use crate::cluster::program;
 use crate::faults::health;
 use crate::faults::interrupt;
 use crate::faults::schedule::Who;
@@ -59,7 +59,7 @@ impl Injector<'_> {
 
     /// Starts a daemon with the node's name and certificate, and nothing else of it; what it said when it has ended.
     fn start_second(&self, name: &str, dir: &Path) -> Result<Output> {
-        let program = beside_this_program("levee-stored")?;
+        let program = program("levee-stored")?;
         let mut command = Command::new(&program);
         command.args(["run", "--name", name, "--admin", "127.0.0.1:0", "--data", "127.0.0.1:0"]);
         command.args(["--meta", &self.cluster.meta_urls()?.join(",")]);
