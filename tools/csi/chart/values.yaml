@@ -1,5 +1,5 @@
 # Built from tools/csi/Containerfile.
-image: levee-csi:0.1.0
+image: levee-csi:0.3.0
 imagePullSecrets: []
 # A secret in the release's namespace, with the keys LEVEE_CLUSTER and LEVEE_TOKEN.
 secret: levee-csi
