@@ -2,6 +2,7 @@
 
 use super::condition::{Doing, condition, copies_of};
 use super::view::View;
+use super::words::without_advice;
 use crate::observed::reports::is_full;
 use levee_meta_state::{Decider, Disk};
 use levee_proto::api::*;
@@ -106,16 +107,23 @@ pub fn derive_disks(view: &View<'_>, all: &mut Vec<Condition>) {
 fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
     let node = view.name(disk.node);
     let failure = view.observed.disk_failure(disk.node, id);
-    let why = disk.reason().or(failure).map(|why| format!(": {why}")).unwrap_or_default();
+    let why = disk.reason().or(failure).map(|why| format!(": {}", without_advice(why))).unwrap_or_default();
     let left = disk.live();
     let of = |word, severity, what: String| {
         condition(EventKind::Disk, id, word, severity, format!("disk {id} of {node} {what}{why}"))
     };
     let by_silence = disk.death.as_ref().is_some_and(|death| death.by == Decider::Silence);
+    let by_failure = disk.death.as_ref().is_some_and(|death| death.by == Decider::Failure);
+    let works_again = by_failure && view.is_up(disk.node) && view.observed.disk_works(disk.node, id);
     let of_its_own = disk.state() != DiskState::Dead && view.state.node(disk.node).is_some_and(|n| n.drain.is_none());
     match disk.state() {
         // It is told of the node.
         DiskState::Dead if by_silence && view.is_down(disk.node) => None,
+        DiskState::Dead if left > 0 && works_again => {
+            let doing = format!("its daemon can use it again: `levee disk undrain {id}` returns it to service");
+            let left = format!("{} left to re-replicate", copies_of(left));
+            Some(of(ConditionWord::Dead, Severity::Warning, "is dead".into()).doing(left).doing(doing))
+        }
         DiskState::Dead if left > 0 => {
             let doing = format!("{} left to re-replicate", copies_of(left));
             Some(of(ConditionWord::Dead, Severity::Warning, "is dead".into()).doing(doing))

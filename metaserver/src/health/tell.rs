@@ -10,7 +10,7 @@ use crate::observed::reports::one_line;
 use levee_meta_state::limits::{MAX_NOTES, MAX_TOLD};
 use levee_meta_state::{CONDITIONS, Command, ConditionChange, Note};
 use levee_proto::DiskId;
-use levee_proto::api::{Condition, ConditionKey, ConditionWord, EventKind, Members, Severity};
+use levee_proto::api::{Condition, ConditionKey, ConditionWord, EventKind, Members, Severity, VERSIONS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -112,7 +112,8 @@ fn began(condition: &Condition) -> Option<Note> {
     let rest =
         names.iter().find_map(|name| text.strip_prefix(name.as_str())).unwrap_or(text).trim_start_matches([' ', ':']);
     // What daemons say may be of several lines.
-    let text = one_line(&format!("{rest}{why}"));
+    let differ = if (*kind, subject.as_str()) == (EventKind::Cluster, VERSIONS) { "differ: " } else { "" };
+    let text = one_line(&format!("{differ}{rest}{why}"));
     Some(Note { kind: *kind, severity: *severity, subject: subject.clone(), text })
 }
 
@@ -143,8 +144,8 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Node, Flapping) => "is stable again",
         (EventKind::Link, Cut) => "the two reach each other again",
         (EventKind::Disk, Failed) => "works again, or was declared dead",
-        (EventKind::Cluster, Running) => "all daemons run the same version",
-        (EventKind::Cluster, Unfit) => "the daemons' versions work together again",
+        (EventKind::Cluster, Running) => "are equal again",
+        (EventKind::Cluster, Unfit) => "are compatible again",
         (EventKind::Cluster, Failed) => "can be unwrapped again",
         (_, Full) => "has room again",
         (EventKind::Capacity, Filling) => "is below the warning level again",

@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
+mod disks;
+
 const DOWN: Duration = Duration::from_secs(3);
 const CHUNKS: u64 = 10;
 

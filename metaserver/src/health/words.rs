@@ -54,6 +54,11 @@ pub fn disk(view: &View<'_>, id: DiskId, disk: &Disk) -> String {
     words.join(", ")
 }
 
+/// Release 0.2.0 advised wiping every disk that it could not open, also intact ones of 0.1.0. The state keeps its text.
+pub fn without_advice(reason: &str) -> &str {
+    reason.strip_suffix(": remove the disk and add it again as an empty one").unwrap_or(reason)
+}
+
 /// Whether its node runs without it.
 fn is_absent(view: &View<'_>, disk: DiskId, node: NodeId) -> bool {
     view.is_up(node) && view.state.node(node).is_some_and(|n| !n.disks.contains(&disk))
@@ -116,6 +121,7 @@ impl View<'_> {
 
     pub fn fill_disk(&self, info: &mut DiskInfo) {
         self.observed.fill_disk(info);
+        info.reason = info.reason.as_deref().map(|reason| without_advice(reason).into());
         info.status = self.state.disk(info.id).map(|known| disk(self, info.id, known)).unwrap_or_default();
     }
 

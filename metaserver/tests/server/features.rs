@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use levee_meta_state::LEVEL;
-use levee_proto::NodeId;
 use levee_proto::api::*;
+use levee_proto::{DiskId, NodeId};
 
 /// How a release registers and reports: only today's names its software, and 0.1.0 has no locks.
 #[derive(Clone, Copy, PartialEq)]
@@ -95,4 +95,20 @@ async fn daemons_without_a_common_protocol_are_a_mismatch_and_not_a_cut_network(
     assert_eq!(cuts, ["n2-n3"]);
     let mismatch = about_versions(&health).unwrap();
     assert!(mismatch.severity == Severity::Error && mismatch.text.starts_with("version mismatch: 0.1.0 on n1;"));
+}
+
+#[tokio::test]
+async fn a_disk_that_the_last_release_could_not_open_is_not_to_be_wiped() {
+    let group = Group::start(1, &[]).await;
+    let c = group.client(0);
+    let mut old = start(&c, 1, 11, Release::Second).await.unwrap();
+    let advice =
+        "the shard cannot be recovered (both roots are damaged): remove the disk and add it again as an empty one";
+    let usage = DiskUsage { disk: DiskId(1), used: 0, failed: Some(advice.into()), load: DiskLoad::default() };
+    old.beat.disks = vec![usage];
+    let dead = |health: Health| health.conditions.into_iter().find(|condition| condition.word == ConditionWord::Dead);
+    let condition = patiently("the disk's death", async || report(&c, &[&old]).await.and_then(dead)).await;
+    assert!(condition.text.ends_with("(both roots are damaged)"), "{condition:?}");
+    let disk = c.get::<DiskInfo>("/v1/disks/1").await.unwrap();
+    assert_eq!(disk.reason.as_deref(), Some("the shard cannot be recovered (both roots are damaged)"));
 }

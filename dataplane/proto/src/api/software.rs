@@ -14,6 +14,9 @@ pub const FEATURE_LINK_2: &str = "link-2";
 /// The features of this build.
 pub const FEATURES: &[&str] = &[FEATURE_LINK_2];
 
+/// The subject of the condition about mixed versions.
+pub const VERSIONS: &str = "versions";
+
 const RELEASE_0_1: &str = "0.1.0";
 const RELEASE_0_2: &str = "0.2.0";
 /// Daemons of one version that a condition names before it only counts the others.
@@ -108,7 +111,7 @@ pub fn version_condition(daemons: impl IntoIterator<Item = (String, String)>) ->
         ),
     };
     let text = format!("{state}: {}", groups.join("; "));
-    let (kind, subject) = (EventKind::Cluster, "versions".into());
+    let (kind, subject) = (EventKind::Cluster, VERSIONS.into());
     Some(Condition { kind, subject, word, severity, since_ms: None, text, doing: vec![advice.into()] })
 }
 
