@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod aliases;
 mod daemon_http;
 pub mod enrolment;
 pub mod heartbeats;

@@ -25,14 +25,15 @@ pub fn check_browser(request: &Request, is_own: impl Fn(&str) -> bool) -> Result
     }
 }
 
-/// Refuses changes whose body is not declared as JSON, which is a type that an HTML form cannot send.
+/// Refuses a browser's change whose body is not declared as JSON, a type that an HTML form cannot send. Browsers send
+/// `Origin` with every change; other clients, such as `curl -d`, may declare any type.
 pub fn check_json(request: &Request) -> Result<(), Problem> {
     let is_json = match request.headers().get(CONTENT_TYPE).map(|kind| kind.to_str().unwrap_or_default()) {
         Some(kind) => kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case("application/json"),
         None => request.body().is_end_stream(),
     };
-    match is_json || request.method().is_safe() {
+    match is_json || request.method().is_safe() || !request.headers().contains_key(ORIGIN) {
         true => Ok(()),
-        false => Err(invalid(415, "a change needs the header 'Content-Type: application/json'")),
+        false => Err(invalid(415, "a change with an Origin needs the header 'Content-Type: application/json'")),
     }
 }

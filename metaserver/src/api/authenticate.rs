@@ -78,10 +78,7 @@ pub async fn admit(
     request.extensions_mut().insert(need);
     request.extensions_mut().insert(rule);
     if need != Need::Member {
-        // Members of earlier versions forward without the content type.
-        if !request.headers().contains_key(FORWARDED) {
-            check_json(&request)?;
-        }
+        check_json(&request)?;
         let body = connection.read_body(std::mem::take(request.body_mut()), max_body).await?;
         *request.body_mut() = body.into();
     }

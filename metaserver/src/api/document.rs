@@ -115,7 +115,7 @@ fn complete_operation(method: &str, path: &str, operation: &mut Value) {
         answers.extend([
             ("409", "The resource is in the wrong state, or its name is taken"),
             ("413", "The body is too long"),
-            ("415", "The content type is not application/json"),
+            ("415", "The request has an Origin, and its content type is not application/json"),
             ("422", "The idempotency key was used for another request"),
             ("507", "Not enough nodes, disks or space"),
         ]);

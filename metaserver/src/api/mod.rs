@@ -10,6 +10,7 @@ mod certificates;
 mod claims;
 mod cluster;
 mod dashboard;
+mod deprecated;
 mod document;
 mod events;
 mod extract;
@@ -84,16 +85,20 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let (by_any, read) = read_routes().split_for_parts();
     document.merge(documented);
     document.merge(read);
-    let document = document::complete(&document);
+    let mut document = document::complete(&document);
+    let old_fields = Arc::new(deprecated::document(&mut document));
     let rules = Arc::new(strict::Rules::of(&document));
     let guard = Arc::new(authenticate::Guard { app: app.clone(), door, needs: access::Needs::of(&document) });
     let (for_users, for_daemons) = document::split(&document);
     let confine = from_fn_with_state(app.clone(), scope::confine);
-    let by_leader =
-        by_leader.route_layer(confine.clone()).route_layer(from_fn_with_state(app.clone(), forward::to_leader));
+    let by_leader = by_leader
+        .merge(deprecated::routes())
+        .route_layer(confine.clone())
+        .route_layer(from_fn_with_state(app.clone(), forward::to_leader));
     let routes = by_leader
         .merge(by_any.merge(local).route_layer(confine))
         .route_layer(from_fn_with_state(rules, strict::check))
+        .route_layer(from_fn_with_state(old_fields, deprecated::add_fields))
         .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
         .route("/v1/openapi-daemons.json", get(move || std::future::ready(Json(for_daemons.clone()))))
         .route(access::RELAY, get(relay::relay).post(relay::relay))

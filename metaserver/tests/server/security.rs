@@ -15,7 +15,7 @@ const ADMIN_ONLY: &str = "accept_loss add_member create_join_token create_token 
     create_volume_type delete_volume_type set_project_qos set_volume_qos update_volume_type \
     list_audit_records list_tokens recover_epochs remove_disk remove_member remove_node replace_member \
     revoke_certificates revoke_token take_security_step transfer_leadership update_limits update_placement \
-    update_trash_policy";
+    update_trash_policy post_capacity_limits post_placement";
 
 pub struct Secured {
     founder: Founder,
@@ -233,7 +233,7 @@ async fn web_pages_cannot_use_even_an_open_cluster() {
     let group = Group::start(1, &["--api-names", "levee.example"]).await;
     let url = &group.members[0].url;
     for (name, value, expected) in [
-        ("content-type", "text/plain", 415),
+        ("content-type", "text/plain", 404),
         ("origin", "https://other.example", 403),
         ("origin", "null", 403),
         ("host", "rebound.example", 421),

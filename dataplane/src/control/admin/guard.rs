@@ -3,6 +3,8 @@
 use super::ask::refusal;
 use axum::Extension;
 use axum::extract::{Request, State};
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::Response;
 use levee_listener::limits::STRANGER_DELAY;
@@ -36,6 +38,8 @@ async fn check(may_be_open: bool, connection: &Connection, mut request: Request)
     // Monitoring may know this host by any name.
     check_browser(&request, |_| request.uri().path() == "/metrics")?;
     check_json(&request)?;
+    // The handlers' extractor insists on the type.
+    request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     let body = connection.read_body(std::mem::take(request.body_mut()), MAX_BODY).await?;
     *request.body_mut() = body.into();
     Ok(request)
