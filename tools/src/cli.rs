@@ -116,8 +116,17 @@ pub struct Global {
     #[arg(long, short, global = true, conflicts_with_all = ["output", "json"])]
     quiet: bool,
     /// Do not ask before destructive actions; needed in scripts
-    #[arg(long, short, global = true)]
+    #[arg(long, short, global = true, env = "LEVEE_YES", hide_env_values = true, value_parser = switch)]
     pub yes: bool,
+}
+
+/// An unknown word is an error, so that a typo confirms nothing.
+fn switch(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "1" | "true" | "yes" => Ok(true),
+        "" | "0" | "false" | "no" => Ok(false),
+        _ => Err("set LEVEE_YES to 1 or 0".into()),
+    }
 }
 
 impl Global {

@@ -9,6 +9,9 @@ use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;
 
+/// A change to each document before it is printed.
+pub type Amendment = Box<dyn Fn(&mut Value) + Send + Sync>;
+
 /// Where results go. Standard output carries results only; hints and progress go to standard error.
 pub struct Output {
     format: Format,
@@ -17,6 +20,7 @@ pub struct Output {
     /// What is deleted was meant.
     yes: bool,
     coloured: bool,
+    amendment: Option<Amendment>,
 }
 
 impl Output {
@@ -28,12 +32,18 @@ impl Output {
             json: matches!(format, Format::Json | Format::Yaml),
             yes: global.yes,
             coloured: std::io::stdout().is_terminal() && !is_plain,
+            amendment: None,
         }
     }
 
     /// For a command line that could not be understood, but for that a program reads what comes.
     pub fn for_programs() -> Output {
-        Output { format: Format::Json, json: true, yes: false, coloured: false }
+        Output { format: Format::Json, json: true, yes: false, coloured: false, amendment: None }
+    }
+
+    /// The same output, but for what is done to its documents.
+    pub fn amended(&self, amendment: Option<Amendment>) -> Output {
+        Output { amendment, ..*self }
     }
 
     /// Prints the command's result: `document` for programs, or what `text` makes for people.
@@ -87,6 +97,13 @@ impl Output {
 
     /// Prints a document for a program.
     pub fn document<T: Serialize>(&self, document: &T) -> anyhow::Result<()> {
+        let Some(amend) = &self.amendment else { return self.print(document) };
+        let mut document = serde_json::to_value(document)?;
+        amend(&mut document);
+        self.print(&document)
+    }
+
+    fn print<T: Serialize>(&self, document: &T) -> anyhow::Result<()> {
         match self.format {
             Format::Yaml => write(&serde_yaml_ng::to_string(document)?),
             _ => write(&format!("{}\n", serde_json::to_string_pretty(document)?)),

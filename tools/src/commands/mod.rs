@@ -8,6 +8,7 @@ mod backup_run;
 mod capacity;
 mod clones;
 mod csi;
+mod deprecated;
 mod diff;
 mod diff_stream;
 mod disk;
@@ -76,6 +77,11 @@ use serde_json::json;
 
 pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
     cli.global.project = cluster::project(&cli)?;
+    let amendment = if out.json { deprecated::fields(&cli).await? } else { None };
+    dispatch(cli, &out.amended(amendment)).await
+}
+
+async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
     let global = &cli.global;
     match &cli.command {
         Command::Up(args) => local::up::up(args, &cluster::local_dir(global), out).await,

@@ -3,7 +3,7 @@
 use super::{loss, marks, usage};
 use crate::cli::{Listing, Marks};
 use crate::client::{MetaClient, wait_for};
-use crate::errors::Found;
+use crate::errors::{self, Found};
 use crate::limits::SNAPSHOT_WAIT;
 use crate::output::{Output, local};
 use crate::table::Columns;
@@ -172,6 +172,7 @@ fn state_word(state: SnapshotState) -> &'static str {
 pub async fn delete(meta: &MetaClient, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
     out.confirm(loss::snapshots(meta, names)).await?;
     let (mut deleted, mut kept, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    let mut first_error = None;
     for name in names {
         match meta.delete_snapshot(name).await {
             Ok(was) => {
@@ -179,10 +180,18 @@ pub async fn delete(meta: &MetaClient, names: &[SnapshotName], out: &Output) -> 
                 kept.extend(was.filter(|s| s.state == SnapshotState::Deleting));
             }
             Err(error) if names.len() == 1 => return Err(error.into()),
-            Err(error) => refused.push(format!("{name}: {error}")),
+            Err(error) => {
+                refused.push(format!("{name}: {error}"));
+                first_error.get_or_insert(anyhow::Error::from(error));
+            }
         }
     }
-    out.result(&json!({ "deleted": deleted.len(), "kept_for_clones": kept, "refused": refused }), || {
+    let mut document = json!({ "deleted": deleted.len(), "kept_for_clones": kept, "refused": refused });
+    if let Some(error) = first_error {
+        // Scripts for release 0.1.0 look for this.
+        document["error"] = json!({ "kind": errors::kind(&error), "detail": error.to_string() });
+    }
+    out.result(&document, || {
         let mut lines: Vec<String> = deleted.iter().map(|name| format!("Snapshot {name} is deleted.")).collect();
         lines.extend(kept.iter().map(|s| {
             format!(

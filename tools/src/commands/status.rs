@@ -33,8 +33,18 @@ struct Status<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<CapacityInfo>,
     health: Health,
+    /// Deprecated: `health` has these too.
+    waiting: Vec<Waiting>,
     maintenance: MaintenanceInfo,
     rebalance: RebalanceStatus,
+}
+
+/// What a served volume waits for.
+#[derive(Serialize)]
+struct Waiting {
+    volume: String,
+    node: String,
+    detail: String,
 }
 
 #[derive(Serialize)]
@@ -93,6 +103,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         repair: repair_totals(&disks, &volumes),
         capacity: capacity::look(meta).await?,
         health: group::told(meta).await?,
+        waiting: volumes.iter().filter_map(waiting).collect(),
         // Meta servers of an earlier version do not know.
         maintenance: meta.maintenance().await.unwrap_or_default(),
         rebalance: meta.rebalance_status().await.unwrap_or_default(),
@@ -104,8 +115,13 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
 pub fn leaderless(meta: &MetaClient, survey: &Survey, out: &Output) -> anyhow::Result<()> {
     let health = group::without_leader(meta, survey)?;
     let members: Vec<Member> = survey.members.iter().map(member).collect();
-    out.result(&json!({"leader": null, "members": members, "health": health}), || group::describe(&health))?;
-    Err(Found("the meta servers have no leader".into()).into())
+    let detail = "the meta servers have no leader";
+    // Scripts for release 0.1.0 look for `error`.
+    let error = json!({"kind": "unavailable", "detail": detail});
+    out.result(&json!({"leader": null, "members": members, "health": health, "error": error}), || {
+        group::describe(&health)
+    })?;
+    Err(Found(detail.into()).into())
 }
 
 /// The addresses that were given may be of servers that have left the group.
@@ -115,6 +131,12 @@ fn is_member(asked: &Surveyed, info: &ClusterInfo) -> bool {
 
 fn member(asked: &Surveyed) -> Member {
     Member { id: asked.id, url: asked.url.clone(), answers: asked.answer.is_ok() }
+}
+
+fn waiting(volume: &VolumeInfo) -> Option<Waiting> {
+    let attachment = volume.attachment.as_ref()?;
+    let detail = attachment.report.as_ref()?.detail.clone()?;
+    Some(Waiting { volume: volume.name.clone(), node: attachment.node_name.clone(), detail })
 }
 
 fn disk_totals(disks: &[DiskInfo]) -> DiskTotals {

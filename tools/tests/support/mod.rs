@@ -19,8 +19,15 @@ pub fn levee(program: &Path, folder: &Path) -> Command {
 /// The same, but nothing is deleted unless that is said.
 pub fn careful(program: &Path, folder: &Path) -> Command {
     let mut command = Command::new(program);
-    for variable in ["LEVEE_CLUSTER", "LEVEE_FAKE", "LEVEE_PROJECT", "LEVEE_TOKEN", "LEVEE_TOKEN_FILE", "LEVEE_CA_FILE"]
-    {
+    for variable in [
+        "LEVEE_YES",
+        "LEVEE_CLUSTER",
+        "LEVEE_FAKE",
+        "LEVEE_PROJECT",
+        "LEVEE_TOKEN",
+        "LEVEE_TOKEN_FILE",
+        "LEVEE_CA_FILE",
+    ] {
         command.env_remove(variable);
     }
     command.env("XDG_CONFIG_HOME", folder.join("config")).current_dir(folder);
