@@ -1,0 +1,137 @@
+//! The facts in OpenAPI documents.
+//!
+//! What a schema promises depends on its direction: a field of a response must not become optional, and one of a
+//! request must not become required. So a schema has facts for each direction in which it is used.
+
+use crate::compare::Facts;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// Below `/v1/`. Release 0.1.0 has everything in the first.
+pub const DOCUMENTS: [&str; 2] = ["openapi.json", "openapi-daemons.json"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Direction {
+    Request,
+    Response,
+}
+
+struct Reader<'a> {
+    document: &'a Value,
+    facts: &'a mut Facts,
+    visited: BTreeSet<(Direction, &'a str)>,
+}
+
+pub fn facts(documents: &[Value]) -> Facts {
+    let mut facts = Facts::new();
+    for document in documents {
+        let mut reader = Reader { document, facts: &mut facts, visited: BTreeSet::new() };
+        for (path, methods) in fields(&document["paths"]) {
+            for (method, operation) in fields(methods) {
+                reader.operation(&format!("{} {path}", method.to_uppercase()), operation);
+            }
+        }
+    }
+    facts
+}
+
+fn fields(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    value.as_object().into_iter().flatten()
+}
+
+/// The items of a list, or the value itself.
+fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(items) => items,
+        one => std::slice::from_ref(one),
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn is_nullable(schema: &Value) -> bool {
+    items(&schema["type"]).iter().any(|kind| kind == "null") || items(&schema["oneOf"]).iter().any(is_nullable)
+}
+
+impl<'a> Reader<'a> {
+    fn add(&mut self, subject: &str, property: &str) {
+        self.facts.insert(format!("{subject} | {property}"));
+    }
+
+    fn resolve(&self, value: &'a Value) -> &'a Value {
+        let Some(pointer) = value["$ref"].as_str().and_then(|path| path.strip_prefix('#')) else { return value };
+        self.document.pointer(pointer).unwrap_or_else(|| panic!("the document lacks {pointer}"))
+    }
+
+    fn operation(&mut self, subject: &str, operation: &'a Value) {
+        self.add(subject, "exists");
+        self.add(subject, &format!("id {}", text(&operation["operationId"])));
+        if let Some(role) = operation["x-role"].as_str() {
+            let allowed = ["viewer", "operator", "admin"].into_iter().skip_while(|lower| *lower != role);
+            allowed.for_each(|role| self.add(subject, &format!("is allowed to the role {role}")));
+        }
+        if operation["x-project"] == true {
+            self.add(subject, "is allowed to projects");
+        }
+        for parameter in items(&operation["parameters"]) {
+            let parameter = self.resolve(parameter);
+            let name = format!("{} {}", text(&parameter["in"]), text(&parameter["name"]));
+            if parameter["required"] == true {
+                self.add(subject, &format!("requires {name}"));
+            }
+            self.schema(&format!("{subject} {name}"), &parameter["schema"], Direction::Request);
+        }
+        for (kind, body) in fields(&operation["requestBody"]["content"]) {
+            self.add(subject, "takes a body");
+            self.schema(&format!("{subject} body {kind}"), &body["schema"], Direction::Request);
+        }
+        if operation["requestBody"]["required"] == true {
+            self.add(subject, "requires a body");
+        }
+        for (status, response) in fields(&operation["responses"]) {
+            self.add(subject, &format!("status {status}"));
+            for (name, _) in fields(&response["headers"]) {
+                self.add(subject, &format!("status {status} has the header {name}"));
+            }
+            for (kind, body) in fields(&response["content"]) {
+                self.schema(&format!("{subject} {status} {kind}"), &body["schema"], Direction::Response);
+            }
+        }
+    }
+
+    fn schema(&mut self, subject: &str, schema: &'a Value, direction: Direction) {
+        self.add(subject, "exists");
+        if let Some((_, name)) = text(&schema["$ref"]).rsplit_once('/') {
+            self.add(subject, &format!("is {name}"));
+            if self.visited.insert((direction, name)) {
+                let usage = if direction == Direction::Request { "request" } else { "response" };
+                self.schema(&format!("{usage} {name}"), self.resolve(schema), direction);
+            }
+        }
+        for kind in items(&schema["type"]).iter().filter(|kind| direction == Direction::Request || *kind != "null") {
+            self.add(subject, &format!("is {}", text(kind)));
+        }
+        items(&schema["enum"]).iter().for_each(|value| self.add(subject, &format!("may be {value}")));
+        for part in ["allOf", "oneOf", "anyOf"].iter().flat_map(|key| items(&schema[key])) {
+            self.schema(subject, part, direction);
+        }
+        for (key, suffix) in [("items", "[]"), ("prefixItems", "[]"), ("additionalProperties", "{}")] {
+            for item in items(&schema[key]).iter().filter(|item| item.is_object()) {
+                self.schema(&format!("{subject}{suffix}"), item, direction);
+            }
+        }
+        for (name, property) in fields(&schema["properties"]) {
+            self.schema(&format!("{subject}.{name}"), property, direction);
+        }
+        for name in items(&schema["required"]).iter().map(text) {
+            match direction {
+                Direction::Request => self.add(subject, &format!("requires {name}")),
+                Direction::Response if is_nullable(&schema["properties"][name]) => {}
+                Direction::Response => self.add(subject, &format!("always has {name}")),
+            }
+        }
+    }
+}
