@@ -29,6 +29,8 @@ pub async fn convert_roots<D: Disk>(disk: &D, g: &ShardGeometry) -> Result<u32, 
         return Err(StoreError::Unrecoverable(why.into()));
     }
     for found in &pending {
+        // Logged here too, because a daemon that is killed during the replay never reports its recovery.
+        tracing::info!(shard = g.shard, slot = found.slot, "converting a root of Levee 0.1.0");
         let failed = |e| StoreError::Failed(format!("converting a root of Levee 0.1.0: {e}").into());
         convert(disk, g, found).await.map_err(failed)?;
     }
