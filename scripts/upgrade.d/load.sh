@@ -39,10 +39,16 @@ abort_loads() { [ ${#LOADS[@]} = 0 ] || kill "${LOADS[@]}" 2>/dev/null; }
 
 # report NAME [RESTART_MS]: prints the figures of the loads that have just ended.
 report() {
-    local operations errors wrong pause restart=${2:--} beyond=-
+    local operations errors wrong pause
     read -r operations errors wrong pause < <(jq -rs '[
         (map(.ops.total + .ops.read_back) | add), (map(.io_errors) | add), (map(.lost + .wrong) | add * 4096),
         (map(.slowest_request_ms) | max | ceil)] | @tsv' "$FILES"/load-*.json)
+    print_step "$1" "$operations" "$errors" "$wrong" "$pause" "${2:--}"
+}
+
+# print_step NAME OPERATIONS ERRORS WRONG PAUSE_MS RESTART_MS: also remembers a step whose pause was too long.
+print_step() {
+    local operations=$2 errors=$3 wrong=$4 pause=$5 restart=$6 beyond=-
     if [ "$restart" = - ]; then
         pause=-
     else
