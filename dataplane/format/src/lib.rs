@@ -2,7 +2,8 @@
 //!
 //! A JSON document states its version in the top-level field `format`. Without that field it has version 1. Later
 //! versions remain JSON, so only a syntax error proves damage. Data that fails in any other way may be valid for a
-//! newer release, and must not be overwritten, deleted or treated as absent.
+//! newer release, and must not be overwritten or treated as absent. It may be deleted on request or when it expires,
+//! unless it states a newer version.
 #![forbid(unsafe_code)]
 
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -43,6 +44,11 @@ impl Error {
 
     pub fn is_damage(&self) -> bool {
         matches!(self.cause, Cause::Damaged { .. })
+    }
+
+    /// Whether the data states a later version or level.
+    pub fn is_newer(&self) -> bool {
+        matches!(self.cause, Cause::Newer { .. })
     }
 
     /// Adds advice that is safe only if the data is certainly damaged, such as to delete it.

@@ -315,10 +315,12 @@ impl Repository {
         Ok(Some(backup))
     }
 
-    /// Call before deleting a manifest: refuses one of a newer release, and accepts a damaged one.
+    /// Call before deleting a manifest: refuses one that states a newer version, and accepts other unreadable ones.
     pub(crate) async fn check_deletable(&self, path: &str) -> Result<()> {
         match self.described(path).await {
-            Err(error) if levee_format::Error::find(error.as_ref()).is_none_or(|e| !e.is_damage()) => Err(error),
+            Err(error) if levee_format::Error::find(error.as_ref()).is_none_or(levee_format::Error::is_newer) => {
+                Err(error)
+            }
             _ => Ok(()),
         }
     }

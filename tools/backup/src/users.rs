@@ -112,7 +112,7 @@ impl User {
             let Some(bytes) = repository.read(path, MAX_MARK).await? else { continue };
             let mark = match levee_format::from_json::<Mark>(repository.shown(path), &bytes, FORMAT) {
                 // A newer release may have other rules for expiry.
-                Err(error) if !error.is_damage() => return Err(error.into()),
+                Err(error) if error.is_newer() => return Err(error.into()),
                 mark => mark,
             };
             let process = mark.as_ref().ok().and_then(|mark| mark.process.as_ref());

@@ -378,3 +378,24 @@ async fn files_of_a_newer_release_are_refused_and_nothing_is_deleted() {
     std::fs::write(root.join("levee.json"), newer).unwrap();
     assert_newer(Repository::open(&root.to_string_lossy(), None).await.err().unwrap(), "levee.json");
 }
+
+#[tokio::test]
+async fn a_flipped_bit_in_a_key_does_not_block_the_repository() {
+    let Place { dir, repository } = &place().await;
+    let root = dir.path().join("backups");
+    let all = changes(&[(5, 1)].into(), Some(0..REGION));
+    write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
+    let manifest = std::fs::read_to_string(root.join("backups/a@1.json")).unwrap().replace("\"added\"", "\"addee\"");
+    std::fs::write(root.join("backups/a@1.json"), &manifest).unwrap();
+    assert!(repository.clean().await.is_err());
+    repository.delete("a@1").await.unwrap();
+
+    std::fs::create_dir_all(root.join("restores")).unwrap();
+    for (path, text) in [("restores/x", manifest.as_str()), ("users/x", r#"{"by":"a process","alond":false}"#)] {
+        std::fs::write(root.join(path), text).unwrap();
+        assert!(repository.clean().await.is_err(), "{path} may still be in use");
+        std::fs::File::open(root.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        repository.clean().await.unwrap();
+        assert!(!root.join(path).exists());
+    }
+}
