@@ -79,14 +79,15 @@ async fn note_folders(app: &App) {
 async fn raise_level(app: &App) {
     let own = app.directory().own;
     let membership = app.replicated.membership();
-    let known = membership
-        .membership()
-        .nodes()
-        .map(|(id, _)| if *id == own.id { own.level } else { app.directory().seen(*id).map_or(0, |seen| seen.level) });
-    let level = known.min().unwrap_or(0);
-    if level > app.replicated.read(|state| state.level())
-        && app.proposer.propose(&Origin::default(), SetLevel { level }).await.is_ok()
-    {
+    let others = membership.membership().nodes().filter(|(id, _)| **id != own.id);
+    let Some(others) = others.map(|(id, _)| app.directory().seen(*id)).collect::<Option<Vec<_>>>() else { return };
+    let level = others.iter().map(|seen| seen.level).fold(own.level, u32::min);
+    let current = app.replicated.read(|state| state.level());
+    // A member that stopped before the last one was upgraded may be returning to the earlier release. A new group has
+    // none to return to.
+    let last_upgrade = others.iter().map(|seen| seen.level_since).max();
+    let is_confirmed = current == FIRST_LEVEL || others.iter().all(|seen| Some(seen.at) >= last_upgrade);
+    if level > current && is_confirmed && app.proposer.propose(&Origin::default(), SetLevel { level }).await.is_ok() {
         tracing::info!("all meta servers know level {level}: it is in use from now on");
     }
 }

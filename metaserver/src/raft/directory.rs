@@ -25,6 +25,8 @@ pub struct Seen {
     pub folder: Uuid,
     pub level: u32,
     pub at: Instant,
+    /// When it first reported this level.
+    pub level_since: Instant,
 }
 
 /// Knows where the members are.
@@ -87,8 +89,10 @@ impl Directory {
         if !member && !self.peers.contains_key(&id) {
             return;
         }
-        let seen = Seen { folder, level, at: Instant::now() };
-        self.notes().entry(id).or_default().seen = Some(seen);
+        let (mut notes, at) = (self.notes(), Instant::now());
+        let seen = &mut notes.entry(id).or_default().seen;
+        let level_since = seen.as_ref().filter(|seen| seen.level == level).map_or(at, |seen| seen.level_since);
+        *seen = Some(Seen { folder, level, at, level_since });
     }
 
     pub fn seen(&self, id: u64) -> Option<Seen> {

@@ -70,3 +70,34 @@ async fn an_older_member_is_not_taken_in_and_one_that_is_empty_stops() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_member_that_was_stopped_before_the_last_upgrade_can_go_back() {
+    let mut group = Group::start(3, &["--level", "12"]).await;
+    let c = group.client(0);
+    level_becomes(&c, 12).await;
+    for member in 0..2 {
+        group.members[member].terminate();
+        group.members[member].change_args("--level", &[]);
+        group.members[member].start();
+        assert!(group.ready().await);
+    }
+    patiently("handing over", async || c.post::<Members>("/v1/members/1/lead", &()).await.ok()).await;
+    patiently("hearing the second member", async || {
+        (c.get::<Members>("/v1/members").await.ok()?.members[1].level == Some(LEVEL)).then_some(())
+    })
+    .await;
+    group.members[1].terminate();
+    group.members[2].terminate();
+    group.members[2].change_args("--level", &[]);
+    group.members[2].start();
+    assert!(group.ready().await);
+    // Several of the leader's ticks, at each of which it could raise the level.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    assert_eq!(level(&c).await, 12);
+
+    group.members[1].change_args("--none", &["--level", "12"]);
+    group.members[1].start();
+    assert!(group.ready().await);
+    assert_eq!(level(&group.client(1)).await, 12);
+}
