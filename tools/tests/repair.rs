@@ -259,3 +259,21 @@ fn disks_are_drained_taken_back_and_given_up() {
     let text = list.run(&["disk", "list"]).expect(0).stdout;
     assert!(text.contains("draining") && text.contains("SMART"), "{text}");
 }
+
+/// A follower of 0.1.0 does not know the route, and does not forward the request.
+#[test]
+fn the_health_comes_from_the_leader_if_a_follower_is_older() {
+    let cluster = |member: u64, members: Value| {
+        ok(json!({"cluster": UUID, "member": member, "leader": 1, "members": members, "applied": member}))
+    };
+    let health = json!({"healthy": true, "summary": "as the leader says", "conditions": []});
+    let leader = Server::start([("GET /v1/cluster", cluster(1, json!([]))), ("GET /v1/health", ok(health))]);
+    let unknown = || ("GET /v1/health", problem(404, "not-found", "there is nothing at /v1/health"));
+    let follower = Server::start([("GET /v1/cluster", cluster(2, json!([{"id": 1, "url": leader.url}]))), unknown()]);
+    let text = follower.run(&["doctor"]).stdout;
+    assert!(text.contains("as the leader says"), "{text}");
+
+    let old_leader = Server::start([("GET /v1/cluster", cluster(1, json!([]))), unknown()]);
+    let text = old_leader.run(&["doctor"]).expect(1).stdout;
+    assert!(text.contains("the meta leader runs an earlier version"), "{text}");
+}

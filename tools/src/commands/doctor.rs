@@ -24,7 +24,7 @@ pub async fn doctor(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let survey = meta.survey().await;
     let (health, secured) = match survey.leader() {
         Some(_) => {
-            let mut health = group::told(meta).await?;
+            let mut health = group::told(meta, &survey).await?;
             version::add_condition(meta, &survey, &mut health).await;
             (health, Some(meta.is_secured().await?))
         }

@@ -5,9 +5,15 @@ use levee_proto::api::{Condition, ConditionWord, EventKind, Health, ProblemKind,
 use levee_proto::units::show_time;
 
 /// What the leader says.
-pub async fn told(meta: &MetaClient) -> crate::client::Result<Health> {
-    match meta.health().await {
-        Err(ClientError::Problem(problem)) if problem.kind == ProblemKind::NotFound => {
+pub async fn told(meta: &MetaClient, survey: &Survey) -> crate::client::Result<Health> {
+    let is_unknown = |error: &ClientError| error.is(ProblemKind::NotFound);
+    let mut health = meta.health().await;
+    // A follower of 0.1.0 does not forward a route that it does not know.
+    if let Some(leader) = meta.leader_only(survey).filter(|_| health.as_ref().is_err_and(is_unknown)) {
+        health = leader.health().await;
+    }
+    match health {
+        Err(error) if is_unknown(&error) => {
             let what =
                 "version mismatch: the meta leader runs an earlier version, which cannot report the cluster's health";
             let mut older = condition("cluster".into(), ConditionWord::Unfit, what.into());

@@ -102,7 +102,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         volumes: volume_totals(&volumes),
         repair: repair_totals(&disks, &volumes),
         capacity: capacity::look(meta).await?,
-        health: group::told(meta).await?,
+        health: group::told(meta, &survey).await?,
         waiting: volumes.iter().filter_map(waiting).collect(),
         // Meta servers of an earlier version do not know.
         maintenance: meta.maintenance().await.unwrap_or_default(),
