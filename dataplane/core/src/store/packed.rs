@@ -345,6 +345,25 @@ mod tests {
         }
     }
 
+    /// Pages are stored in the log and in checkpoints. These are the bytes of release 0.2.0.
+    #[test]
+    fn the_encoding_does_not_change() {
+        let slot = |version, seq, crc, place| Slot::new(Version(version), Seq(seq), crc, place);
+        let entries = [
+            (0, slot(3, 5, 0x1122_3344, Place(7))),
+            (1, slot(3, 5, 0x5566_7788, Place(8))),
+            (4, slot(3, 300, 0, Place::ZERO)),
+            (255, slot(1, 2, 0, Place::LOST)),
+        ];
+        let runs: [&[u8]; 3] = [
+            b"\x06\xfc\xff\xff\xff\x0f\x07\0\0\0\x0a\x44\x33\x22\x11\x88\x77\x66\x55",
+            b"\x01\x02\xfe\xff\xff\xff\xce\x04",
+            b"\x03\x02\xff\xfd\xff\xff\xff\xd3\x04\0\0\0\0",
+        ];
+        assert_eq!(Packed::new(&entries).bytes(), runs.concat());
+        assert_eq!(Packed::from_bytes(&runs.concat()).entries().collect::<Vec<_>>(), entries);
+    }
+
     #[test]
     fn memory_is_counted_in_the_allocators_sizes() {
         let memory = |len| Packed::from_bytes(&vec![0; len]).memory();

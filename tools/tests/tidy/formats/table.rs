@@ -46,6 +46,8 @@ pub const FORMATS: &[Format] = &[
             Named("dataplane/core/src/store/pieces.rs", &["FENCES", "DIRECTORY", "ENTRIES", "SEALS", "SEGMENTS"]),
             Named("dataplane/core/src/store/pieces.rs", &["DAMAGED", "MORE_FOLLOWS", "CONTINUES"]),
             Named("dataplane/core/src/store/packed.rs", &["SKIPS", "OTHER_VERSION"]),
+            Named("dataplane/core/src/store/limits.rs", &["SHARDS_START", "ROOT_AREA", "SECOND_ROOT", "PAGE_SLOTS"]),
+            Named("dataplane/proto/src/units.rs", &["BLOCK_SIZE", "CHUNK_SIZE"]),
             Named("dataplane/proto/src/wire/codes.rs", &["BlockKind"]),
         ],
     },
