@@ -39,6 +39,27 @@ mismatch() {
     compare_data
 }
 
+all_disks_are_dead() { with 0.2.0 disk list --json | jq -e 'all(.state == "dead")' >/dev/null; }
+
+# 0.2.0 cannot read the disks of 0.1.0, declares them dead, and advises wiping them.
+rescue() {
+    local disk command
+    create_cluster 0.1.0
+    must 0.1.0 down
+    with 0.2.0 up --detach --timeout 5s >/dev/null 2>&1 || true
+    wait_for 120 '0.2.0 to declare the disks dead' all_disks_are_dead
+    must 0.2.0 down
+    start "$TODAY" "${METAS[@]}" "${NODES[@]}"
+    for command in doctor events 'disk list'; do
+        # shellcheck disable=SC2086 # A command may have two words.
+        with "$TODAY" $command >"$FILES/output" 2>&1 || [ "$command" = doctor ]
+        ! grep 'empty one' "$FILES/output" || die "levee $command advises wiping an intact disk"
+    done
+    for disk in 1 2 3; do must "$TODAY" disk undrain "$disk"; done
+    read_back 'after the disks are back'
+    compare_data
+}
+
 # Starts today's daemons with the arguments that those of 0.1.0 had, and kills them after so many milliseconds.
 start_and_kill() {
     local daemon arguments pids=() pid status
@@ -147,5 +168,10 @@ going_back() {
 
     restart_under_load "$TODAY" "${METAS[@]}" "${NODES[@]}"
     switch 0.2.0 node-2
+
+    # The level has risen, so 0.2.0 refuses a meta server's directory, and leaves it usable.
+    must "$TODAY" down meta-3
+    ! with 0.2.0 up --detach --timeout 10s meta-3 >"$FILES/output" 2>&1 || die '0.2.0 started at a later level'
+    start "$TODAY" meta-3
     compare_data
 }

@@ -3,6 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Query};
 use crate::error::Error;
+use crate::health::words::without_advice;
 use crate::limits::DEFAULT_PAGE;
 use levee_proto::api::*;
 use serde::Deserialize;
@@ -42,5 +43,7 @@ pub async fn events(call: Call, Query(query): Query<EventQuery>) -> Result<Answe
     let wait = Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS));
     let _ = timeout(wait, call.while_leading(happened)).await;
     call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.events_in(call.scope(), after, limit))))
+    let mut page = call.replicated.read(|state| state.events_in(call.scope(), after, limit));
+    page.events.iter_mut().for_each(|event| event.text = without_advice(&event.text));
+    Ok(Answer(page))
 }

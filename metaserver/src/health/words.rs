@@ -55,8 +55,8 @@ pub fn disk(view: &View<'_>, id: DiskId, disk: &Disk) -> String {
 }
 
 /// Release 0.2.0 advised wiping every disk that it could not open, also intact ones of 0.1.0. The state keeps its text.
-pub fn without_advice(reason: &str) -> &str {
-    reason.strip_suffix(": remove the disk and add it again as an empty one").unwrap_or(reason)
+pub fn without_advice(text: &str) -> String {
+    text.replace(": remove the disk and add it again as an empty one", "")
 }
 
 /// Whether its node runs without it.
@@ -121,7 +121,7 @@ impl View<'_> {
 
     pub fn fill_disk(&self, info: &mut DiskInfo) {
         self.observed.fill_disk(info);
-        info.reason = info.reason.as_deref().map(|reason| without_advice(reason).into());
+        info.reason = info.reason.as_deref().map(without_advice);
         info.status = self.state.disk(info.id).map(|known| disk(self, info.id, known)).unwrap_or_default();
     }
 
