@@ -176,7 +176,9 @@ fn a_port_in_use_is_named_and_nothing_is_left_running() {
 fn a_daemon_that_dies_at_its_start_takes_the_start_with_it() {
     let place = Place::new();
     let ran = Ran::of(place.up().env("LEVEE_FAKE", "die")).expect(1);
-    assert!(ran.stderr.contains("node-1 exited during startup"), "{}", ran.stderr);
+    // All nodes exit, in any order.
+    let names = |node| ran.stderr.contains(&format!("{node} exited during startup"));
+    assert!(["node-1", "node-2", "node-3"].into_iter().any(names), "{}", ran.stderr);
     assert!(ran.stderr.contains("the disk is broken"), "{}", ran.stderr);
     assert!(place.nothing_listens());
     // The fault is gone: the same command finishes what was begun.

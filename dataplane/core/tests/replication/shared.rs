@@ -111,6 +111,8 @@ fn which_blocks_an_ancestor_has_is_asked_once_per_host() {
         put(&world, &gateway, 5, 55).await;
         let view = snapshot_of(&world, child, &gateway).await;
         put(&world, &gateway, 0, 99).await;
+        // A snapshot is complete before its last replica has it. A request to that one would be repeated elsewhere.
+        pass(&world, 100).await;
         world.remember(ROOM);
         let asked = Asked::count(&world, |_, _| Fate::Deliver);
         let grandchildren = clones(&world, child, &view, CLONES);
