@@ -209,7 +209,8 @@ fn the_loss_of_most_meta_servers_is_told_by_those_that_are_left() {
         }
     }
     assert!(server.run(&["meta", "list"]).expect(1).stdout.contains("no leader"));
-    assert_eq!(server.run(&["status", "--json"]).expect(1).json()["leader"], Value::Null);
+    let status = server.run(&["status", "--json"]).expect(1).json();
+    assert_eq!((status.get("leader"), status.get("error")), (Some(&Value::Null), None));
     assert!(server.asked().iter().all(|line| line == "GET /v1/cluster"), "{:?}", server.asked());
 }
 

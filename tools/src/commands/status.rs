@@ -115,13 +115,8 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
 pub fn leaderless(meta: &MetaClient, survey: &Survey, out: &Output) -> anyhow::Result<()> {
     let health = group::without_leader(meta, survey)?;
     let members: Vec<Member> = survey.members.iter().map(member).collect();
-    let detail = "the meta servers have no leader";
-    // Scripts for release 0.1.0 look for `error`.
-    let error = json!({"kind": "unavailable", "detail": detail});
-    out.result(&json!({"leader": null, "members": members, "health": health, "error": error}), || {
-        group::describe(&health)
-    })?;
-    Err(Found(detail.into()).into())
+    out.result(&json!({"leader": null, "members": members, "health": health}), || group::describe(&health))?;
+    Err(Found("the meta servers have no leader".into()).into())
 }
 
 /// The addresses that were given may be of servers that have left the group.
