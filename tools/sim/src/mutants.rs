@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 /// Every deliberate bug, by name.
 pub const MUTANTS: &[&str] = &[
+    "a checkpoint releases another one's segment",
     "a chunk with data is freed",
     "a copy that is away counts as bad",
     "a damaged copy is a witness",
@@ -95,6 +96,10 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    (
+        "a checkpoint releases another one's segment",
+        "store::tests::full::a_checkpoint_keeps_a_segment_that_the_older_root_names",
+    ),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     (

@@ -16,6 +16,7 @@ use super::layout::{PIECE_HEADER_LEN, PieceHeader, SegmentHeader, SegmentUse, wr
 use super::limits::*;
 use super::pieces::*;
 use super::root::{LogPosition, MAX_CHECKPOINT_SEGMENTS, Root};
+use super::segments::State as Use;
 use crate::ports::{Disk, Runtime, is_no_space};
 use levee_proto::{ChunkId, ReplicaId, Version};
 use std::io;
@@ -58,7 +59,7 @@ pub async fn write<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> io::Result<Outco
         done => done?,
     };
     if outcome == Outcome::NoRoom {
-        inner.state.borrow_mut().segments.release_checkpoint(&w.segments);
+        inner.state.borrow_mut().segments.release_checkpoint(w.number, &w.segments);
         return Ok(outcome);
     }
     if !crate::mutant!("checkpoint published before it is durable") {
@@ -186,7 +187,7 @@ impl Writer {
                 s.segments.drop_retained();
             }
             let Some((segment, fresh)) = s.segments.take_free() else { return Ok(Outcome::NoRoom) };
-            s.segments.use_for_checkpoint(segment);
+            s.segments.set_state(segment, Use::Checkpoint(self.number));
             self.fresh.extend(fresh.then_some(segment));
             segment
         };
@@ -227,5 +228,5 @@ fn adopt<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: Writer, replay: LogPositio
     c.len = w.len;
     c.log_bytes -= log_bytes_before;
     let old = std::mem::replace(&mut c.segments, w.segments);
-    s.segments.set_replay_from(replay.generation, old);
+    s.segments.set_checkpoint(w.number, replay.generation, old);
 }

@@ -371,19 +371,19 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         segments.set_state(segment, usage(root, segment, *f, is_live, needed_from));
     }
     let (generation, checkpoint) = largest_numbers(roots, found);
-    if let Some(older) = roots.get(1).filter(|r| r.sequence < root.sequence) {
+    if let Some(older) = roots.get(1).filter(|r| r.sequence < root.sequence && r.checkpoint != root.checkpoint) {
         for s in older.segments.iter().filter(|s| found[**s as usize] == Found::Checkpoint(older.checkpoint)) {
             if segments.state(*s) == Use::Ready {
-                segments.set_state(*s, Use::Checkpoint);
+                segments.set_state(*s, Use::Checkpoint(older.checkpoint));
             }
         }
-        segments.retain(older.segments.clone(), older.replay.generation);
+        segments.retain(older.checkpoint, older.segments.clone(), older.replay.generation);
     }
     // A segment is never continued after a restart: what is behind its end is unknown.
     // What was lost may have had higher numbers than what was found: each start has numbers of its own.
     let first = u64::from(starts) << 32;
     let next_generation = first.max(generation + 1);
-    segments.collect_free(root.replay.generation, next_generation);
+    segments.collect_free(root.checkpoint, root.replay.generation, next_generation);
     let checkpoint = CheckpointState {
         number: first.max(checkpoint),
         root_sequence: roots.iter().map(|r| r.sequence).max().unwrap_or(0),
@@ -430,7 +430,7 @@ fn largest_numbers(roots: &[Root], found: &[Found]) -> (u64, u64) {
 /// `needed_from`: generations below are not needed for replay.
 fn usage(root: &Root, segment: u32, found: Found, is_live: bool, needed_from: u64) -> Use {
     if root.segments.contains(&segment) {
-        return Use::Checkpoint;
+        return Use::Checkpoint(root.checkpoint);
     }
     match found {
         // It was empty when the checkpoint began: that is known, whatever else is still to be counted.

@@ -20,7 +20,8 @@ pub enum State {
     Ready,
     /// Part of the log; generation.
     Log(u64),
-    Checkpoint,
+    /// Owned by the checkpoint of this number. Only that one can release it.
+    Checkpoint(u64),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,6 +65,8 @@ pub struct SegmentTable {
     uncounted: bool,
     /// Generations below are not needed for replay.
     replay_from: u64,
+    /// Number of the checkpoint that the newest root names.
+    checkpoint: u64,
     /// The checkpoint before, kept with the log since it while there is plenty of space.
     retained: Option<Retained>,
     open_generation: u64,
@@ -71,6 +74,8 @@ pub struct SegmentTable {
 
 /// What an older root needs.
 struct Retained {
+    checkpoint: u64,
+    /// Those that its root names. Some may have been reused before a crash.
     segments: Vec<u32>,
     replay_from: u64,
 }
@@ -126,6 +131,7 @@ impl SegmentTable {
             live: 0,
             uncounted: false,
             replay_from: 0,
+            checkpoint: 0,
             retained: None,
             open_generation: 0,
         }
@@ -194,7 +200,8 @@ impl SegmentTable {
     }
 
     /// Builds the free lists, after recovery set every state.
-    pub fn collect_free(&mut self, replay_from: u64, open_generation: u64) {
+    pub fn collect_free(&mut self, checkpoint: u64, replay_from: u64, open_generation: u64) {
+        self.checkpoint = checkpoint;
         self.replay_from = replay_from;
         self.open_generation = open_generation;
         for s in 0..self.count() {
@@ -278,14 +285,11 @@ impl SegmentTable {
         std::mem::take(&mut self.segments[segment as usize].fresh)
     }
 
-    pub fn use_for_checkpoint(&mut self, segment: u32) {
-        self.set_state(segment, State::Checkpoint);
-    }
-
-    /// Checkpoint segments are not needed any more.
-    pub fn release_checkpoint(&mut self, segments: &[u32]) {
+    /// Frees those of the segments that this checkpoint owns.
+    pub fn release_checkpoint(&mut self, checkpoint: u64, segments: &[u32]) {
+        let ignores_owner = crate::mutant!("a checkpoint releases another one's segment");
         for s in segments {
-            if self.state(*s) == State::Checkpoint {
+            if matches!(self.state(*s), State::Checkpoint(owner) if owner == checkpoint || ignores_owner) {
                 self.make_ready(*s);
             }
         }
@@ -293,24 +297,25 @@ impl SegmentTable {
 
     /// A checkpoint is durable from which replay starts at this generation. What its predecessor
     /// consisted of is kept in its place as the one to fall back to.
-    pub fn set_replay_from(&mut self, generation: u64, predecessor: Vec<u32>) {
+    pub fn set_checkpoint(&mut self, checkpoint: u64, generation: u64, predecessor: Vec<u32>) {
+        let checkpoint = std::mem::replace(&mut self.checkpoint, checkpoint);
         let replay_from = std::mem::replace(&mut self.replay_from, generation);
         self.segments.iter_mut().for_each(|s| s.held.by_last = false);
-        if let Some(older) = self.retained.replace(Retained { segments: predecessor, replay_from }) {
-            self.release_checkpoint(&older.segments);
+        if let Some(older) = self.retained.replace(Retained { checkpoint, segments: predecessor, replay_from }) {
+            self.release_checkpoint(older.checkpoint, &older.segments);
         }
         self.reclaim_all();
     }
 
-    /// Recovery found an older root whose checkpoint is still there.
-    pub fn retain(&mut self, segments: Vec<u32>, replay_from: u64) {
-        self.retained = Some(Retained { segments, replay_from });
+    /// Recovery found an older root.
+    pub fn retain(&mut self, checkpoint: u64, segments: Vec<u32>, replay_from: u64) {
+        self.retained = Some(Retained { checkpoint, segments, replay_from });
     }
 
     /// Space is short: gives up the older checkpoint. Whether there was one.
     pub fn drop_retained(&mut self) -> bool {
         let Some(older) = self.retained.take() else { return false };
-        self.release_checkpoint(&older.segments);
+        self.release_checkpoint(older.checkpoint, &older.segments);
         self.reclaim_all();
         true
     }
@@ -341,6 +346,7 @@ impl SegmentTable {
     }
 
     fn make_ready(&mut self, segment: u32) {
+        assert_ne!(self.state(segment), State::Checkpoint(self.checkpoint), "the newest root names segment {segment}");
         self.set_state(segment, State::Ready);
         self.ready.push_back(segment);
     }

@@ -9,6 +9,7 @@ use levee_proto::{ChunkId, Fence, ReplicaId};
 use levee_testing::CrashStyle;
 use proptest::prelude::*;
 use std::time::Duration;
+use zerocopy::IntoBytes;
 
 /// The shard holds about 2,300 blocks.
 const SMALL: u32 = 13;
@@ -159,4 +160,75 @@ fn an_emptied_shard_has_all_its_room() {
         w.assert_state(&shard, &model);
     }
     assert!(shard.replica(ChunkId(11)).is_some_and(|r| r.replica > ReplicaId(300)));
+}
+
+/// Overwrites `count` runs of blocks in the first chunk.
+fn overwrite(w: &World, shard: &TestShard, g: &mut Generator, model: &mut Model, count: u64) {
+    for _ in 0..count {
+        g.counter += 1;
+        let block = g.rng.below(BLOCKS - 200) as u32;
+        let op = Op::Write { chunk: CHUNK, version: 1, seq: seq(1, g.counter), block, count: 200, n: g.counter << 20 };
+        soon(w, shard, model, op);
+    }
+}
+
+fn roots(w: &World) -> Vec<root::Root> {
+    w.rt.block_on(root::read_all(&w.disk, &w.sb.shard(0).unwrap())).unwrap()
+}
+
+/// Opens the shard and writes a checkpoint, which must own the segments that its root names.
+fn open_and_checkpoint(w: &World) -> TestShard {
+    let shard = w.open();
+    w.rt.block_on(shard.checkpoint()).unwrap();
+    let newest = roots(w).remove(0);
+    for segment in newest.segments {
+        assert_eq!(
+            shard.inner().state.borrow().segments.state(segment),
+            segments::State::Checkpoint(newest.checkpoint)
+        );
+    }
+    shard
+}
+
+/// Short of space, a checkpoint takes a segment that the older root still names. After a crash in it, the next
+/// checkpoint may take that segment again, and must keep it when the older root is replaced.
+#[test]
+fn a_checkpoint_keeps_a_segment_that_the_older_root_names() {
+    let (w, mut g, mut model) = (World::new(2), Generator::new(2, BLOCKS), Model::default());
+    let geometry = w.sb.shard(0).unwrap();
+    let shard = w.open();
+    soon(&w, &shard, &mut model, Op::Create(CHUNK, 1));
+    (0..2).for_each(|_| w.rt.block_on(shard.checkpoint()).unwrap());
+    let mut taken_again = 0;
+    for _ in 0..6 {
+        w.crash(CrashStyle::Random);
+        let [newest, older] = &roots(&w)[..] else { panic!("a root is missing") };
+        let header = layout::SegmentHeader::new(&geometry, layout::SegmentUse::Checkpoint, newest.checkpoint + 1, 0);
+        w.disk.edit(geometry.segment_pos(older.segments[0]), size_of_val(&header), |b| {
+            b.copy_from_slice(header.as_bytes())
+        });
+        let shard = open_and_checkpoint(&w);
+        taken_again += u32::from(roots(&w)[0].segments == older.segments);
+        overwrite(&w, &shard, &mut g, &mut model, 1);
+    }
+    assert!(taken_again > 0);
+    w.crash(CrashStyle::Random);
+    w.assert_state(&w.open(), &model);
+}
+
+#[test]
+fn crashes_in_checkpoints_and_in_recoveries_lose_nothing() {
+    let (w, mut shard, mut g, mut model) = full(2);
+    for _ in 0..40 {
+        let count = g.rng.below(4);
+        overwrite(&w, &shard, &mut g, &mut model, count);
+        w.disk.power_off_after(1 + g.rng.below(6));
+        w.rt.run_until(shard.checkpoint(), || w.disk.is_off());
+        w.crash(CrashStyle::Random);
+        w.disk.power_off_after(g.rng.below(4));
+        w.rt.run_until(Shard::open(w.disk.clone(), w.rt.clone(), &w.sb, 0, w.index), || w.disk.is_off());
+        w.crash(CrashStyle::Random);
+        shard = open_and_checkpoint(&w);
+    }
+    w.assert_state(&shard, &model);
 }
