@@ -46,6 +46,7 @@ pub const PLACES: &[&str] = &[
     "recovery found damage",
     "repeated write joined the first",
     "replicas asked for before the fence",
+    "request after a lost page",
     "request before its fence",
     "request below the fence",
     "request waited for a chunk that was freed",

@@ -45,7 +45,11 @@ fn once(world: &World, disk: &Rc<SimDisk>, unreadable: bool) {
     // Each kind as often as any other, though most blocks are data.
     let kinds: Vec<Kind> = fair.iter().map(|p| p.kind).collect();
     let kind = kinds[world.below(kinds.len() as u64) as usize];
-    let often = if unreadable { Kind::BatchData } else { Kind::BatchHeader };
+    let often = match unreadable {
+        _ if world.setup().index_memory == 0 && world.one_in(2) => Kind::IndexPage,
+        true => Kind::BatchData,
+        false => Kind::BatchHeader,
+    };
     let kind = if world.one_in(2) { often } else { kind };
     let of_kind: Vec<&Part> = fair.iter().filter(|p| p.kind == kind).collect();
     if of_kind.is_empty() {
@@ -66,7 +70,7 @@ fn is_fair(part: &Part) -> bool {
         Kind::Root | Kind::Other => false,
         Kind::SegmentHeader => true,
         Kind::BatchHeader => !part.tail && !part.creates,
-        Kind::BatchData => !part.tail,
+        Kind::BatchData | Kind::IndexPage => !part.tail,
     }
 }
 

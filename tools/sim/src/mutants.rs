@@ -22,7 +22,8 @@ pub const MUTANTS: &[&str] = &[
     "a lost copy misses nothing",
     "a newcomer counts as filled",
     "a removed copy is still read",
-    "a replay forgets its lost pages",
+    "a repair clears later damage",
+    "a replica hides that it lost entries",
     "a root is converted without a backup",
     "a snapshot is written to",
     "a torn tail is taken for whole",
@@ -103,9 +104,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     (
-        "a replay forgets its lost pages",
+        "a repair clears later damage",
         "store::tests::pages::a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows",
     ),
+    ("a replica hides that it lost entries", "lost_pages::damage_that_only_a_write_finds_is_repaired"),
     (
         "a root is converted without a backup",
         "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",

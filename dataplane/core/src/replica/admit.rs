@@ -46,8 +46,19 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             Some(m) if m.replica == t.replica && m.volume == t.volume => m,
             _ => return Err(Reply::error(Status::UnknownReplica, format!("replica {} is not here", t.replica))),
         };
+        check_loss_is_reported(&meta)?;
         Ok((shard, meta))
     }
+}
+
+/// A page of the index can be lost at any time. Until the gateway has listed the replica again, it would take the
+/// missing entries for absent, and their repair for complete. The refusal makes it start a new session.
+pub(super) fn check_loss_is_reported(meta: &ReplicaMeta) -> Result<(), Reply> {
+    if meta.has_unreported_loss && !crate::mutant!("a replica hides that it lost entries") {
+        crate::reached!("request after a lost page");
+        return Err(Reply::error(Status::NotAdopted, "the replica has just been found to lack entries"));
+    }
+    Ok(())
 }
 
 pub(super) fn not_served(disk: levee_proto::DiskId) -> String {

@@ -1,6 +1,6 @@
 //! What is said of many replicas at once: adoption, the last durable step of a takeover, and commit points.
 
-use super::admit::not_served;
+use super::admit::{check_loss_is_reported, not_served};
 use super::{ReplicaService, Respond, refuse, store_refusal};
 use crate::ports::{Disk, Runtime};
 use crate::store::{CommitPoint, Shard};
@@ -80,9 +80,10 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             if disk.served_epoch(volume) != epoch {
                 return Err(Reply::error(Status::FenceFirst, format!("epoch {epoch} is not fenced here")));
             }
-            if shard.replica(chunk).is_none_or(|r| r.replica != replica || r.volume != volume) {
+            let Some(meta) = shard.replica(chunk).filter(|r| r.replica == replica && r.volume == volume) else {
                 return Err(Reply::error(Status::UnknownReplica, format!("replica {replica} is not here")));
-            }
+            };
+            check_loss_is_reported(&meta)?;
             by_shard.entry((id, number)).or_insert_with(|| (shard.clone(), vec![])).1.push(item);
         }
         Ok(by_shard)

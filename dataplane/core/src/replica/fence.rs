@@ -152,6 +152,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         found.sort_by_key(|r| r.chunk);
         let more = found.len() > max;
         found.truncate(max);
+        for damaged in found.iter().filter(|r| r.damaged) {
+            shards().for_each(|shard| shard.set_loss_reported(damaged.chunk));
+        }
         Reply::Replicas { replicas: found, more }
     }
 }

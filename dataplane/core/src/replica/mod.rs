@@ -183,7 +183,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         let (rt, arrived) = (self.0.rt.clone(), self.0.rt.recently());
         self.0.rt.spawn(async move {
             match shard.read(target.chunk, blocks.start, blocks.end - blocks.start, &view).await {
-                Ok(_) if has_lost_entries(&shard, target.chunk, false) => refuse_lost(reply),
+                Ok(_) if shard.replica(target.chunk).is_some_and(|r| r.damaged) => {
+                    refuse(reply, Status::NotAdopted, "the replica lost entries during the read");
+                }
                 Ok((entries, data)) => {
                     let spent = Spent::new(Duration::ZERO, rt.last_polled().saturating_sub(arrived));
                     reply(Reply::Read { entries, spent }, data);
@@ -194,16 +196,16 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     fn list(&self, target: Target, (block, version): (u32, Version), max: u32, above: Seq, reply: impl Respond) {
-        let (shard, meta) = match self.admit(&target) {
-            Ok(admitted) => admitted,
+        let shard = match self.admit(&target) {
+            Ok((shard, _)) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
         self.0.rt.spawn(async move {
             if let Err(e) = shard.load_newer(target.chunk, block, above).await {
                 return reply(store_refusal(&e), Bytes::new());
             }
-            if has_lost_entries(&shard, target.chunk, meta.damaged) {
-                return refuse_lost(reply);
+            if let Err(refusal) = check_after_load(&shard, target.chunk) {
+                return reply(refusal, Bytes::new());
             }
             let max = max.min(MAX_LIST as u32) as usize;
             let (entries, more) = shard.entries(target.chunk, block, version, max, above);
@@ -269,14 +271,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 }
 
-/// Whether it was found since a request was admitted that the replica has lost entries: what is not there any more must
-/// not look as if it had never been written. `before`: it was known then.
-fn has_lost_entries<D: Disk, R: Runtime>(shard: &Shard<D, R>, chunk: ChunkId, before: bool) -> bool {
-    !before && shard.replica(chunk).is_some_and(|r| r.damaged)
-}
-
-fn refuse_lost(reply: impl Respond) {
-    refuse(reply, Status::NotAdopted, "the replica has just been found to lack entries");
+/// Loading the pages that a request needs may have found one of them lost.
+fn check_after_load<D: Disk, R: Runtime>(shard: &Shard<D, R>, chunk: ChunkId) -> Result<(), Reply> {
+    shard.replica(chunk).map_or(Ok(()), |meta| admit::check_loss_is_reported(&meta))
 }
 
 /// Whether two entries are about the same block and version. They come in order, as a rule.

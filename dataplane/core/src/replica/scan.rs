@@ -3,7 +3,7 @@
 //! Scans of a disk take turns, slice by slice: however many there are, a guest's read waits for one slice at most (of
 //! each core that has a part of the disk).
 
-use super::{ReplicaService, Respond, has_lost_entries, refuse, refuse_lost};
+use super::{ReplicaService, Respond, check_after_load, refuse};
 use crate::ports::{Disk, Runtime};
 use crate::store::{Shard, StoreError};
 use crate::sync::Event;
@@ -51,16 +51,16 @@ impl Drop for Taken<'_> {
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     pub(super) fn scan(&self, target: Target, range: Range<u32>, reply: impl Respond) {
-        let (shard, meta) = match self.admit(&target) {
-            Ok(admitted) => admitted,
+        let shard = match self.admit(&target) {
+            Ok((shard, _)) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
         let Some(disk) = self.disk(target.disk) else { return refuse(reply, Status::Io, "the disk was taken out") };
         let rt = self.0.rt.clone();
         self.0.rt.spawn(async move {
             let scanned = scan(&shard, &disk.scans, &rt, target.chunk, range).await;
-            if has_lost_entries(&shard, target.chunk, meta.damaged) {
-                return refuse_lost(reply);
+            if let Err(refusal) = check_after_load(&shard, target.chunk) {
+                return reply(refusal, Bytes::new());
             }
             let answer = match scanned {
                 Ok(found) => found,

@@ -28,6 +28,8 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             shard.tally(target.chunk, target.replica, &mut tally).await.map_err(|e| super::store_refusal(&e))?;
             self.0.rt.sleep(PAUSE).await;
         }
+        // The last step may have found a page lost.
+        self.admit_read(target, false)?;
         let Tally { stored, alone, entries, data, .. } = tally;
         Ok(Reply::Tally { stored, alone, entries: entries.into(), data: data.into() })
     }

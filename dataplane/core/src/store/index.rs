@@ -196,7 +196,7 @@ impl Index {
             Record::Config { chunk, config } => {
                 self.with(*chunk, number, |r| r.config = r.config.max(*config));
             }
-            Record::ClearDamaged { chunk } => self.with(*chunk, number, |r| r.damaged = false),
+            Record::ClearDamaged { chunk } => self.with(*chunk, number, Replica::clear_damaged),
             Record::Commit { points } => {
                 for p in points {
                     self.with(p.chunk, number, |r| r_commit(r, p));
@@ -297,6 +297,7 @@ impl Index {
                 if is_lost && !crate::mutant!("lost entries are taken for absent") {
                     tracing::error!(chunk = %r.chunk, block = page.first, "entries of the index cannot be read");
                     r.set_damaged();
+                    r.has_unreported_loss.set(true);
                 }
             }
         });

@@ -27,7 +27,6 @@ use crate::ports::Disk;
 use crate::sync::join_all;
 use levee_proto::ChunkId;
 use levee_proto::units::counted;
-use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
@@ -132,8 +131,7 @@ struct Attempt<'a> {
     tail: Option<Tail>,
     /// Segments that had live blocks at the checkpoint.
     with_live_blocks: Vec<u32>,
-    /// Chunks of which a page of entries could not be read.
-    lost_pages: BTreeSet<ChunkId>,
+    has_lost_pages: bool,
 }
 
 /// Where the last whole batch of the log is: bytes into a segment.
@@ -177,7 +175,7 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) ->
     best.report.damaged = best.index.replicas().filter(|r| r.damaged).map(|r| r.chunk).collect();
     let starts = roots.iter().map(|r| r.starts).max().unwrap_or(0).saturating_add(1);
     let (tail, root) = (best.tail.take(), Root { starts, ..best.root.clone() });
-    let has_lost_pages = !best.lost_pages.is_empty();
+    let has_lost_pages = best.has_lost_pages;
     let (mut state, report) = finish(g, best, &roots, &found, starts);
     if has_lost_pages {
         state.recover_from_lost_page();
@@ -199,7 +197,7 @@ async fn attempt<'a, D: Disk>(
     index.limit_memory(index_memory);
     let report = RecoveryReport { bad_pieces, ..RecoveryReport::default() };
     let (next_batch, next_record) = (root.replay.next_batch, root.replay.next_record);
-    let (log_bytes, has_gap, tail, lost_pages) = (0, false, None, BTreeSet::new());
+    let (log_bytes, has_gap, tail, has_lost_pages) = (0, false, None, false);
     let mut a = Attempt {
         root,
         index,
@@ -211,7 +209,7 @@ async fn attempt<'a, D: Disk>(
         has_gap,
         tail,
         with_live_blocks,
-        lost_pages,
+        has_lost_pages,
     };
     a.replay(disk, g, found).await;
     if a.next_batch < at_least_to {
@@ -223,7 +221,6 @@ async fn attempt<'a, D: Disk>(
     // Only now: what the log says of a replica having been made whole was said before this damage was found.
     let is_suspect = a.has_gap && !crate::mutant!("lost batches go unnoticed");
     a.index.mark_damaged(|_| is_suspect);
-    a.index.mark_damaged(|r| a.lost_pages.contains(&r.chunk) && !crate::mutant!("a replay forgets its lost pages"));
     a.index.mark_damaged(|r| r.birth < root.replay.next_record && incomplete.contains(&r.chunk));
     Ok(a)
 }
@@ -346,9 +343,7 @@ impl Attempt<'_> {
     async fn bring_back<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, record: &Record) {
         for page in self.index.stored_for(record) {
             let read = pages::read(disk, g, &page.image).await;
-            if self.index.bring_back(&page, read, &mut self.segments) {
-                self.lost_pages.insert(page.chunk);
-            }
+            self.has_lost_pages |= self.index.bring_back(&page, read, &mut self.segments);
         }
     }
 

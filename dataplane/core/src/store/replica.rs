@@ -18,6 +18,8 @@ pub struct ReplicaMeta {
     pub adopted: Epoch,
     /// May have lost entries: says "unknown", never "absent".
     pub damaged: bool,
+    /// It has lost entries since a gateway last listed it, so no repair has covered them.
+    pub has_unreported_loss: bool,
     pub digest: Digest,
     /// Its entries, of all versions.
     pub entries: u32,
@@ -38,6 +40,8 @@ pub struct Replica {
     pub config: ConfigNo,
     pub adopted: Epoch,
     pub damaged: bool,
+    /// See [`ReplicaMeta::has_unreported_loss`]. It is not stored: after a restart, gateways list all replicas again.
+    pub has_unreported_loss: Cell<bool>,
     /// The commit point; 0 while `damaged`, as what it says of this replica need not be true then.
     pub commit: Seq,
     /// Everything that was ever written at versions up to this one is here; 0 while `damaged`.
@@ -59,6 +63,7 @@ impl Replica {
             config: n.config,
             adopted: n.adopted,
             damaged: false,
+            has_unreported_loss: Cell::new(false),
             commit: Seq::ZERO,
             sealed: Version(0),
             birth,
@@ -75,6 +80,7 @@ impl Replica {
             config: self.config,
             adopted: self.adopted,
             damaged: self.damaged,
+            has_unreported_loss: self.has_unreported_loss.get(),
             digest: self.chains.digest(),
             entries: self.chains.counts().entries as u32,
             data_entries: self.chains.counts().data_entries as u32,
@@ -105,6 +111,11 @@ impl Replica {
         self.damaged = true;
         self.commit = Seq::ZERO;
         self.sealed = Version(0);
+    }
+
+    /// A repair is complete. It has not covered what was lost after the listing that it began with.
+    pub fn clear_damaged(&mut self) {
+        self.damaged = self.has_unreported_loss.get() && !crate::mutant!("a repair clears later damage");
     }
 
     /// Whether it has the entries of its chunk that every member has.

@@ -137,6 +137,11 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.0.state.borrow().index.of_volume(volume, after).take(max).map(|r| r.meta()).collect()
     }
 
+    /// The volume's gateway is being told that the replica is damaged.
+    pub fn set_loss_reported(&self, chunk: ChunkId) {
+        self.0.state.borrow().index.get(chunk).inspect(|r| r.has_unreported_loss.set(false));
+    }
+
     /// All replicas, by chunk.
     pub fn all_replicas(&self) -> Vec<ReplicaMeta> {
         self.0.state.borrow().index.replicas().map(|r| r.meta()).collect()

@@ -16,6 +16,8 @@ pub enum Kind {
     /// Header and records of a batch.
     BatchHeader,
     BatchData,
+    /// The data of a record that stores a page of the index.
+    IndexPage,
     /// Nothing that can be told by its beginning: pieces of checkpoints, and what is void.
     Other,
 }
@@ -78,14 +80,14 @@ fn survey_shard(g: &ShardGeometry, used: &[u64], read: &impl Fn(u64, usize) -> V
     parts.into_values().map(|p| Part { tail: p.batch > 0 && p.batch + 1 >= last, ..p }).collect()
 }
 
-/// The two parts of a batch that begins here, if one does.
+/// The parts of a batch that begins here, if one does.
 fn batch(
     g: &ShardGeometry,
     pos: u64,
     block: &[u8],
     room: usize,
     read: &impl Fn(u64, usize) -> Vec<u8>,
-) -> Option<[Part; 2]> {
+) -> Option<Vec<Part>> {
     let header = BatchHeader::peek(g, block, room)?;
     let (len, data_len) = (header.header_len(), header.data_len.get() as usize);
     let bytes = read(pos, len);
@@ -93,6 +95,12 @@ fn batch(
     let records = Record::decode_all(records, header.record_count.get(), (data_len / BLOCK) as u32)?;
     let creates = records.iter().any(|r| matches!(r, Record::Create { .. }));
     let of = Part { batch: header.number.get(), creates, ..part(pos, Kind::BatchHeader) };
-    let data = Part { pos: pos + len as u64, len: data_len, kind: Kind::BatchData, ..of };
-    Some([Part { len, ..of }, data])
+    let is_page = |record: &Record| matches!(record, Record::Page { .. });
+    let (mut parts, mut pos) = (vec![Part { len, ..of }], pos + len as u64);
+    for run in records.chunk_by(|a, b| !is_page(a) && !is_page(b)) {
+        let len = run.iter().map(|record| record.data_blocks() as usize * BLOCK).sum();
+        parts.push(Part { pos, len, kind: if is_page(&run[0]) { Kind::IndexPage } else { Kind::BatchData }, ..of });
+        pos += len as u64;
+    }
+    Some(parts)
 }

@@ -12,6 +12,7 @@ mod frees;
 mod groups;
 mod grow;
 mod large;
+mod lost_pages;
 mod mirrors;
 mod moves;
 mod order;

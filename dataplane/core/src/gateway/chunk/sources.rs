@@ -41,6 +41,11 @@ impl Chunk {
         state.present().filter(fit).min_by_key(|(_, m)| order(m)).map(|(slot, _)| slot)
     }
 
+    /// All members, if guests may read these blocks from each of them.
+    pub fn all_readable(&self, blocks: &Range<u32>) -> Option<Vec<Slot>> {
+        self.state.borrow().present().map(|(slot, m)| m.is_readable(blocks).then_some(slot)).collect()
+    }
+
     /// Whether the member has adopted this epoch, as far as we know.
     pub fn has_adopted(&self, slot: Slot) -> bool {
         self.state.borrow()[slot].has_adopted()

@@ -61,7 +61,7 @@ pub enum PeerEvent {
 enum Harmless {
     None,
     Only(Status),
-    /// All, unless the daemon knows of no fence: it was started again.
+    /// All, unless the daemon was restarted or the replica has lost entries.
     All,
 }
 
@@ -70,7 +70,7 @@ impl Harmless {
         match self {
             Harmless::None => false,
             Harmless::Only(harmless) => status == harmless,
-            Harmless::All => status != Status::FenceFirst,
+            Harmless::All => !matches!(status, Status::FenceFirst | Status::NotAdopted),
         }
     }
 }

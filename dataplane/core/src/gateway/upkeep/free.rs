@@ -5,9 +5,8 @@
 //! Reads go on meanwhile: what they return is zeros either way, at every version. A chunk that was asked to be freed
 //! stays closed until the outcome is known.
 
-use crate::gateway::chunk::{Chunk, Held, Mode, Slots};
+use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;
-use crate::gateway::io::Reader;
 use crate::gateway::peers::{Peers, Waits};
 use crate::gateway::volume::{Invalid, Volume};
 use crate::ports::Runtime;
@@ -40,7 +39,6 @@ impl Drop for Closed {
 pub struct Freeing<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
-    pub reader: Rc<Reader<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> Freeing<R, C> {
@@ -83,16 +81,24 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
         self.volume.changed.notify();
     }
 
-    /// Whether a chunk holds no data, as a member says that holds everything. If none answers, it is looked at again.
+    /// Whether all members confirm that a chunk holds no data. If one cannot, it is looked at again.
     async fn is_empty(&self, chunk: &Rc<Chunk>) -> bool {
-        let readable = || self.reader.readable(chunk, &(0..BLOCKS_PER_CHUNK), Slots::NONE);
-        if let Some(slot) = chunk.is_served().then(readable).flatten()
-            && let Ok(scanned) = self.peers.scan(chunk, slot, 0..0, Waits::Guests).await
-        {
-            return scanned.data == 0;
+        let has_data = self.has_data(chunk).await;
+        if has_data.is_none() {
+            chunk.zeroed.set(true);
         }
-        chunk.zeroed.set(true);
-        false
+        has_data == Some(false)
+    }
+
+    /// Freeing deletes every copy, so a single member's answer is not enough: it may have lost entries.
+    async fn has_data(&self, chunk: &Rc<Chunk>) -> Option<bool> {
+        let members = chunk.all_readable(&(0..BLOCKS_PER_CHUNK)).filter(|all| chunk.is_served() && !all.is_empty())?;
+        for slot in members {
+            if self.peers.scan(chunk, slot, 0..0, Waits::Guests).await.ok()?.data > 0 {
+                return Some(true);
+            }
+        }
+        Some(false)
     }
 
     /// Keeps writes off a chunk, if it can be done now and the chunk is empty still.

@@ -77,7 +77,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             pruning: Rc::new(Pruning { volume: v(), peers: p(), snapshots: snapshots.clone(), commits: of_pruning }),
             replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w() }),
             flattening: Rc::new(Flattening { volume: v(), ancestors, snapshots, reader: r(), writer: w() }),
-            freeing: Rc::new(Freeing { volume: v(), peers: p(), reader: r() }),
+            freeing: Rc::new(Freeing { volume: v(), peers: p() }),
             scrub: Rc::new(Scrub { volume: v(), peers: p(), reader: r() }),
             verify: Verify { volume: v(), peers: p(), reader: r() },
         }

@@ -1,0 +1,38 @@
+//! The pages of a node's index that are stored in its log.
+
+use super::World;
+use levee_core::store;
+use levee_core::store::survey::{Kind, survey};
+use levee_proto::{BLOCKS_PER_CHUNK, NodeId};
+
+impl World {
+    /// Restarts a node after a checkpoint. If its index may take no memory, the entries are then only on its disk.
+    pub async fn store_index(&self, node: NodeId) {
+        let shards = self.0.nodes.borrow()[&node].shards.clone();
+        for shard in shards {
+            shard.checkpoint().await.unwrap();
+        }
+        self.kill(node);
+        self.start(node).await;
+    }
+
+    /// Flips a bit in each stored page.
+    pub async fn damage_index(&self, node: NodeId) {
+        let disk = self.disk(node);
+        let superblock = store::read_superblock(&disk).await.unwrap();
+        let mut parts = survey(&superblock, &disk.used_pages(), |pos, len| disk.peek(pos, len));
+        parts.retain(|part| part.kind == Kind::IndexPage);
+        assert!(!parts.is_empty());
+        parts.iter().for_each(|part| disk.flip_bit(part.pos, 0));
+    }
+
+    /// Reads all pages, as compaction would.
+    pub async fn load_index(&self, node: NodeId) {
+        let shards = self.0.nodes.borrow()[&node].shards.clone();
+        for shard in shards {
+            for replica in shard.all_replicas() {
+                shard.load(replica.chunk, 0..BLOCKS_PER_CHUNK).await.unwrap();
+            }
+        }
+    }
+}
