@@ -31,13 +31,13 @@ pub fn run(args: &[&str]) -> Output {
     metad(args).output().expect("levee-metad runs")
 }
 
-/// A free port that stays free while its member is down: below the range that the kernel takes the
-/// ports of outgoing connections from.
+/// A free port that stays free while its member is down: below 16,000, where the ports of scripts and of cluster tests
+/// begin, and thus below those of outgoing connections.
 fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let n = std::process::id().wrapping_mul(37).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        let port = 10_000 + u16::try_from(n % 20_000).expect("small");
+        let port = 10_000 + u16::try_from(n % 6_000).expect("small");
         // A secured member also takes a second port, which must not be given to another.
         let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
         if (port / INTERNAL_PORT_OFFSET).is_multiple_of(2) && is_free(port) && is_free(port + INTERNAL_PORT_OFFSET) {
