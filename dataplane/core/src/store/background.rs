@@ -31,13 +31,22 @@ enum Action {
     Stop,
 }
 
+impl Action {
+    /// Whether requests are paced meanwhile: compaction, and all that keeps it from running.
+    fn paces_requests(&self) -> bool {
+        !matches!(self, Action::WaitForSpace | Action::Idle | Action::Stop)
+    }
+}
+
 /// Runs until the shard stops or fails.
 pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
     loop {
         let changed = inner.background.listen();
         let (action, unblocked) = {
             let s = &mut *inner.state.borrow_mut();
-            (decide(s, inner.rt.now()), s.may_open())
+            let (action, was_blocking) = (decide(s, inner.rt.now()), s.pacer.is_blocking());
+            s.pacer.set_active(action.paces_requests() && !crate::mutant!("compaction is not paced"));
+            (action, s.may_open() || was_blocking != s.pacer.is_blocking())
         };
         if unblocked {
             // The log may be waiting for a segment that has just become free.
@@ -120,11 +129,11 @@ fn decide(s: &mut State, now: Duration) -> Action {
     if s.segments.drop_retained() { Action::FreeOld } else { make_space(s) }
 }
 
-/// Emptied segments become free with a checkpoint. One is worth its cost when it frees several, or
-/// when nothing else can be done.
+/// Emptied segments become free with a checkpoint. The fewer segments are spare, the fewer it has to free to be worth
+/// its cost, but no fewer than it writes, unless nothing else can be done.
 fn make_space(s: &State) -> Action {
     let dead = s.segments.dead();
-    let enough = if s.is_stalled() { s.checkpoint_need() } else { 2 * s.checkpoint_need() + s.segments.move_reserve() };
+    let enough = s.spare().max(s.checkpoint_need() - 1).max(1);
     if dead >= enough {
         return Action::Checkpoint;
     }
@@ -152,6 +161,9 @@ async fn run_checkpoint<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> std::io::Re
         s.checkpoint.served = asked;
         s.checkpoint.no_room = outcome == Outcome::NoRoom;
         s.checkpoint.yields_until = inner.rt.now() * 2 - begun;
+        if s.is_low() {
+            s.segments.drop_retained();
+        }
     }
     inner.work.notify();
     inner.checkpoints.notify();

@@ -59,7 +59,9 @@ pub async fn write<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> io::Result<Outco
         done => done?,
     };
     if outcome == Outcome::NoRoom {
-        inner.state.borrow_mut().segments.release_checkpoint(w.number, &w.segments);
+        let s = &mut *inner.state.borrow_mut();
+        s.checkpoint.taken = 0;
+        s.segments.release_checkpoint(w.number, &w.segments);
         return Ok(outcome);
     }
     if !crate::mutant!("checkpoint published before it is durable") {
@@ -173,6 +175,7 @@ impl Writer {
         self.offset += len as u32;
         self.pieces += 1;
         self.len += len as u64;
+        inner.report_progress(len / BLOCK);
         Ok(Outcome::Done)
     }
 
@@ -188,6 +191,7 @@ impl Writer {
             }
             let Some((segment, fresh)) = s.segments.take_free() else { return Ok(Outcome::NoRoom) };
             s.segments.set_state(segment, Use::Checkpoint(self.number));
+            s.checkpoint.taken += 1;
             self.fresh.extend(fresh.then_some(segment));
             segment
         };
@@ -226,6 +230,7 @@ fn adopt<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: Writer, replay: LogPositio
     c.number = w.number;
     c.root_sequence += 1;
     c.len = w.len;
+    c.taken = 0;
     c.log_bytes -= log_bytes_before;
     let old = std::mem::replace(&mut c.segments, w.segments);
     s.segments.set_checkpoint(w.number, replay.generation, old);

@@ -21,6 +21,7 @@ use crate::sync::timeout;
 use levee_buffer::List;
 use levee_proto::wire::BlockKind;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// What becomes of blocks that cannot be read.
@@ -38,8 +39,8 @@ struct Mover<'a, D, R> {
     moved: Vec<Moved>,
     data: Vec<u8>,
     lost: Vec<Moved>,
-    /// The record before, on its way.
-    sent: Option<Ticket>,
+    /// Records that are not durable yet, the oldest first.
+    sent: VecDeque<Ticket>,
 }
 
 /// The shard stops, fails, or needs a checkpoint first.
@@ -50,7 +51,7 @@ pub async fn empty<D: Disk, R: Runtime>(inner: &Inner<D, R>, segment: u32, bad_b
     crate::reached!("segment compacted");
     let _pin = inner.state.borrow().segments.pin(segment);
     let (moved, data, lost) = (Vec::new(), Vec::new(), Vec::new());
-    let mut mover = Mover { inner, segment, bad_blocks, moved, data, lost, sent: None };
+    let mut mover = Mover { inner, segment, bad_blocks, moved, data, lost, sent: VecDeque::new() };
     if mover.run().await.is_ok() && inner.state.borrow().segments.live(segment) > 0 {
         tracing::warn!(shard = inner.geometry.shard, segment, "blocks cannot be read: the segment is left as it is");
         inner.state.borrow_mut().segments.set_unmovable(segment);
@@ -78,6 +79,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         while self.inner.state.borrow().segments.live(self.segment) > 0
             && let Some((batch, _)) = window.find(offset, |g, _| g == generation).await
         {
+            self.inner.report_progress((batch.end() - offset) as usize / BLOCK);
             offset = batch.end();
             self.bring_back(|index| stored_pages(index, &batch)).await?;
             for (chunk, block, version) in self.live_blocks(&batch) {
@@ -88,7 +90,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             }
         }
         self.send().await?;
-        self.wait().await
+        self.wait(0).await
     }
 
     async fn by_index(&mut self, window: &mut Window<'_, D>) -> Result<(), Interrupted> {
@@ -103,6 +105,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             blocks.sort_unstable();
             for (_, block, version) in blocks {
                 self.block(window, chunk, block, version).await?;
+                self.inner.report_progress(1);
             }
             self.pause().await;
             match chunk.0.checked_add(1) {
@@ -111,7 +114,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             }
         }
         self.send().await?;
-        self.wait().await
+        self.wait(0).await
     }
 
     fn holds(&self, slot: &Slot) -> bool {
@@ -214,9 +217,10 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         }
     }
 
-    /// Hands over what was gathered, once the record before is durable.
+    /// Queues what was gathered: one record at a time, or enough to fill the batches while requests wait for them.
     async fn send(&mut self) -> Result<(), Interrupted> {
-        self.wait().await?;
+        let is_urgent = self.inner.state.borrow().is_urgent();
+        self.wait(if is_urgent { MOVES_WHEN_URGENT - 1 } else { 0 }).await?;
         let mut items = Vec::new();
         if !self.moved.is_empty() {
             let record = Record::Move { blocks: std::mem::take(&mut self.moved) };
@@ -226,20 +230,23 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             items.push(Item::of(Record::Lost { blocks: std::mem::take(&mut self.lost) }));
         }
         if !items.is_empty() {
-            self.sent = Some(self.inner.state.borrow_mut().moves.push(items));
+            self.sent.push_back(self.inner.state.borrow_mut().moves.push(items));
             self.inner.work.notify();
         }
         Ok(())
     }
 
-    async fn wait(&mut self) -> Result<(), Interrupted> {
-        while let Some(mut ticket) = self.sent.take() {
+    /// Waits until at most `pending` records are not durable.
+    async fn wait(&mut self, pending: usize) -> Result<(), Interrupted> {
+        while self.sent.len() > pending
+            && let Some(mut ticket) = self.sent.pop_front()
+        {
             let pause = Duration::from_millis(SHORT_OF_SPACE_POLL_MS);
             match timeout(&self.inner.rt, pause, &mut ticket).await {
                 Some(Ok(())) => {}
                 Some(Err(_)) => return Err(Interrupted),
                 None if self.must_stop() => return Err(Interrupted),
-                None => self.sent = Some(ticket),
+                None => self.sent.push_front(ticket),
             }
         }
         if self.must_stop() { Err(Interrupted) } else { Ok(()) }
@@ -253,7 +260,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
 
     /// Lets foreground I/O through, unless it waits for space itself.
     async fn pause(&self) {
-        if !self.inner.state.borrow().is_stalled() {
+        if !self.inner.state.borrow().is_urgent() {
             self.inner.rt.sleep(Duration::from_micros(COMPACT_PAUSE_US)).await;
         }
     }

@@ -42,6 +42,16 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         });
     }
 
+    /// The background task has processed so many blocks: requests that waited for that may go on.
+    pub fn report_progress(&self, blocks: usize) {
+        let pacer = &mut self.state.borrow_mut().pacer;
+        let was_blocking = pacer.is_blocking();
+        pacer.repay(blocks as u64, self.rt.now());
+        if was_blocking && !pacer.is_blocking() {
+            self.work.notify();
+        }
+    }
+
     /// Allocates a segment's space. If there is none below the disk, the shard goes on with what it has.
     pub async fn allocate(&self, segment: u32) -> io::Result<()> {
         let (start, size) = (self.geometry.segment_pos(segment), self.geometry.segment_size as usize);

@@ -102,6 +102,16 @@ pub const FILL_DENOMINATOR: u64 = 10;
 pub const LOW_FREE_SEGMENTS: u32 = 3;
 /// See [`LOW_FREE_SEGMENTS`].
 pub const LOW_FREE_FRACTION: u32 = 64;
+/// Blocks of background work that are due for each block of requests when half of that margin is used up.
+pub const PACING_HALFWAY_PRICE: u64 = 6;
+/// The most that are ever due. It is enough for segments of which compaction frees only 3 %.
+pub const PACING_MAX_PRICE: u64 = 48;
+/// Blocks of background work that may be due before requests wait: what compaction reads at a time.
+pub const PACING_DEBT_BLOCKS: u64 = (RECOVERY_WINDOW / BLOCK) as u64;
+/// Requests wait no longer for background work that makes no progress.
+pub const PACING_TIMEOUT_MS: u64 = 100;
+/// Move records that may be queued while requests wait for compaction: one batch in flight, and the next.
+pub const MOVES_WHEN_URGENT: usize = 2 * (MAX_BATCH_DATA / BLOCK / MAX_MOVE_BLOCKS);
 /// Allocated segments kept ready.
 pub const READY_SEGMENTS: u32 = 2;
 /// Between two attempts to write where nothing was written before, while there is no room for that below the disk.

@@ -14,6 +14,7 @@ use super::limits::*;
 use super::queue::Batch;
 use super::state::{OpenSegment, State};
 use crate::ports::{Disk, Runtime, is_no_space};
+use crate::sync::timeout;
 use levee_buffer::{Bytes, List};
 use std::io;
 use std::rc::Rc;
@@ -23,7 +24,8 @@ use zerocopy::IntoBytes;
 enum Step {
     Write(OpenSegment, BatchId),
     Allocate(u32),
-    Wait,
+    /// Until there is work, or at most until this time.
+    Wait(Option<Duration>),
     Stop,
 }
 
@@ -33,7 +35,7 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
     loop {
         batch.clear();
         let work = inner.work.listen();
-        let step = next_step(&mut inner.state.borrow_mut(), &mut batch);
+        let step = next_step(&mut inner.state.borrow_mut(), &mut batch, inner.rt.now());
         let result = match step {
             Step::Write(open, id) => {
                 read_ahead(&inner, &batch);
@@ -46,9 +48,12 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
                 }
             }
             Step::Allocate(segment) => inner.allocate(segment).await,
-            Step::Wait => {
+            Step::Wait(until) => {
                 inner.background.notify();
-                work.await;
+                match until {
+                    Some(until) => _ = timeout(&inner.rt, until.saturating_sub(inner.rt.now()), work).await,
+                    None => work.await,
+                }
                 Ok(())
             }
             Step::Stop => return,
@@ -82,16 +87,17 @@ fn stored_for(index: &Index, batch: &Batch) -> List<StoredPage> {
     index.stored_for_all(batch.items.iter().map(|item| &item.record))
 }
 
-fn next_step(s: &mut State, batch: &mut Batch) -> Step {
+fn next_step(s: &mut State, batch: &mut Batch, now: Duration) -> Step {
+    s.pacer.expire(now);
     loop {
         if s.failed.is_some() || s.stopping {
             return Step::Stop;
         }
         if s.foreground.is_empty() && s.moves.is_empty() {
-            return Step::Wait;
+            return Step::Wait(s.pacer.blocks_until());
         }
         if let Some(open) = s.open {
-            fill(s, open, batch);
+            fill(s, open, batch, now);
             if !batch.is_empty() {
                 let id = BatchId { generation: open.generation, number: s.next_batch, first_record: s.next_record };
                 return Step::Write(open, id);
@@ -99,20 +105,21 @@ fn next_step(s: &mut State, batch: &mut Batch) -> Step {
         }
         s.segments.reclaim_released();
         if !s.may_open() {
-            return Step::Wait;
+            return Step::Wait(s.pacer.blocks_until());
         }
         match s.segments.take_free() {
             Some((segment, true)) => return Step::Allocate(segment),
             Some((segment, false)) => open_segment(s, segment),
-            None => return Step::Wait,
+            None => return Step::Wait(s.pacer.blocks_until()),
         }
     }
 }
 
-/// Foreground requests first; compaction gets what is left, and the reserve for itself. But requests that change pages
-/// of the index faster than those are written have to make way, or its memory would have no bound. Nor do pages wait
-/// for room in a batch: a checkpoint waits for them, and no log is reused meanwhile.
-fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch) {
+/// Foreground requests first, as far as pacing allows; compaction gets what is left, and the reserve for itself.
+///
+/// Requests that change pages of the index faster than those are written have to make way, or its memory would have no
+/// bound. Nor do pages wait for room in a batch: a checkpoint waits for them, and no log is reused meanwhile.
+fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch, now: Duration) {
     let room = open.room(&s.geometry);
     let makes_way = s.index.is_far_too_large() && s.may_store();
     if makes_way || s.moves.has_page_next() {
@@ -120,7 +127,10 @@ fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch) {
     }
     if !open.reserved || s.foreground_may_open() {
         let most = if makes_way { RECORDS_WHEN_TOO_LARGE } else { usize::MAX };
-        batch.foreground_done = batch.fill(&mut s.foreground, room, most);
+        let (price, before) = (s.price(), batch.blocks());
+        let paced = s.pacer.allowance(price).map_or(usize::MAX, |blocks| s.foreground.records_within(blocks));
+        batch.foreground_done = batch.fill(&mut s.foreground, room, most.min(paced));
+        s.pacer.charge(batch.blocks() - before, price, now);
     }
     batch.moves_done += batch.fill(&mut s.moves, room, usize::MAX);
 }

@@ -13,7 +13,7 @@
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
-//! - `compact`, `background`: space is made while requests go on.
+//! - `compact`, `background`: space is made while requests go on. `pacing`: how the two share the log.
 //! - `unreadable`: what the disk could not read is a bad block like any other, and not asked for again at once.
 //!
 //! Invariants: what was acknowledged is found after any crash. What is damaged is reported, and the replicas concerned
@@ -37,6 +37,7 @@ pub mod limits;
 mod load;
 mod log;
 mod open_page;
+mod pacing;
 mod packed;
 mod page;
 mod pages;

@@ -105,6 +105,7 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
     pub async fn count_pages(&self) -> Result<(), StoreError> {
         let uncounted = self.state.borrow_mut().index.next_uncounted(PAGES_AT_ONCE);
         self.read_pages(&uncounted).await?;
+        self.report_progress(uncounted.len());
         let s = &mut *self.state.borrow_mut();
         uncounted.iter().for_each(|page| s.index.evict(page.chunk));
         if s.index.uncounted() == 0 {
@@ -189,6 +190,7 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
                 break;
             }
         }
+        self.report_progress(pages.len());
         true
     }
 }

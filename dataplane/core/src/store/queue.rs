@@ -62,6 +62,17 @@ impl Queue {
         !matches!(next, Some(Fit::No))
     }
 
+    /// How many records from the front start within so many blocks of data. The last may end beyond them.
+    pub fn records_within(&self, blocks: u64) -> usize {
+        let mut left = blocks.min((MAX_BATCH_DATA / BLOCK) as u64);
+        let starts_within = |item: &&Item| {
+            let before = left;
+            left = left.saturating_sub(item.record.data_blocks().into());
+            before > 0
+        };
+        self.items.iter().take_while(starts_within).count()
+    }
+
     /// Blocks that the queued and the written but not yet applied requests may add.
     pub fn growth(&self) -> u64 {
         self.growth
@@ -112,6 +123,11 @@ impl Batch {
 
     pub fn data_len(&self) -> usize {
         self.data_len
+    }
+
+    /// Blocks that the batch takes in the log.
+    pub fn blocks(&self) -> u64 {
+        if self.is_empty() { 0 } else { ((self.header_len() + self.data_len) / BLOCK) as u64 }
     }
 
     /// Bytes before the data.

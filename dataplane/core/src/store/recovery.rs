@@ -14,6 +14,7 @@ use super::index::Index;
 use super::layout::ShardGeometry;
 use super::limits::{BLOCK, PAGES_AT_ONCE};
 use super::load::{self, Checkpoint};
+use super::pacing::Pacer;
 use super::pages;
 use super::queue::Queue;
 use super::record::Record;
@@ -393,6 +394,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         segments,
         foreground: Queue::default(),
         moves: Queue::default(),
+        pacer: Pacer::default(),
         open: None,
         next_generation,
         next_batch,

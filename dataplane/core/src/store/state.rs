@@ -4,6 +4,7 @@ use super::error::StoreError;
 use super::index::Index;
 use super::layout::ShardGeometry;
 use super::limits::*;
+use super::pacing::{Pacer, Price};
 use super::queue::Queue;
 use super::root::LogPosition;
 use super::segments::SegmentTable;
@@ -33,6 +34,8 @@ pub struct CheckpointState {
     pub root_sequence: u64,
     pub segments: Vec<u32>,
     pub len: u64,
+    /// Segments that the checkpoint in progress has taken.
+    pub taken: u32,
     /// Log written since its replay position.
     pub log_bytes: u64,
     /// Counts who asked for one.
@@ -59,6 +62,7 @@ pub struct State {
     pub segments: SegmentTable,
     pub foreground: Queue,
     pub moves: Queue,
+    pub pacer: Pacer,
     pub open: Option<OpenSegment>,
     pub next_generation: u64,
     pub next_batch: u64,
@@ -111,9 +115,36 @@ impl State {
         1 + len.div_ceil(u64::from(self.geometry.segment_size) - MAX_PIECE as u64) as u32
     }
 
+    /// Free segments that only a checkpoint may use. One in progress already has some of what it needs.
+    fn checkpoint_reserve(&self) -> u32 {
+        self.checkpoint_need().saturating_sub(self.checkpoint.taken)
+    }
+
     /// Free segments that only compaction and checkpoints may use.
     pub fn reserve(&self) -> u32 {
-        self.checkpoint_need() + self.segments.move_reserve()
+        self.checkpoint_reserve() + self.segments.move_reserve()
+    }
+
+    /// Free segments beyond the reserve.
+    pub fn spare(&self) -> u32 {
+        self.segments.free().saturating_sub(self.reserve())
+    }
+
+    /// Bytes that requests can write before the log is out of segments for them.
+    pub fn headroom(&self) -> u64 {
+        let spare = self.spare();
+        let room = self.open.filter(|o| !o.reserved || spare > 0).map_or(0, |o| o.room(&self.geometry));
+        u64::from(spare) * u64::from(self.geometry.segment_size) + room as u64
+    }
+
+    /// Compaction runs while fewer segments than this are spare.
+    fn margin(&self) -> u32 {
+        LOW_FREE_SEGMENTS.max(self.segments.count() / LOW_FREE_FRACTION)
+    }
+
+    /// What requests currently owe the background task for each block.
+    pub fn price(&self) -> Price {
+        Price::at(self.headroom(), u64::from(self.margin()) * u64::from(self.geometry.segment_size))
     }
 
     /// Blocks that entries refer to. Those that have entries of the index are few, and live on what compaction works
@@ -153,7 +184,7 @@ impl State {
 
     /// Whether compaction may open a segment.
     pub fn moves_may_open(&self) -> bool {
-        self.segments.free() > self.checkpoint_need()
+        self.segments.free() > self.checkpoint_reserve()
     }
 
     /// Compaction waits for room that only a checkpoint can make.
@@ -163,7 +194,8 @@ impl State {
 
     /// Whether somebody who waits may have a segment opened.
     pub fn may_open(&self) -> bool {
-        (!self.foreground.is_empty() && self.foreground_may_open()) || (!self.moves.is_empty() && self.moves_may_open())
+        let is_admitted = !self.foreground.is_empty() && !self.pacer.is_blocking();
+        (is_admitted && self.foreground_may_open()) || (!self.moves.is_empty() && self.moves_may_open())
     }
 
     /// Blocks that may be live.
@@ -180,8 +212,7 @@ impl State {
 
     /// Free segments are few enough to compact.
     pub fn is_low(&self) -> bool {
-        let margin = LOW_FREE_SEGMENTS.max(self.segments.count() / LOW_FREE_FRACTION);
-        self.segments.free() < self.reserve() + margin
+        self.spare() < self.margin()
     }
 
     /// The entries of a page were given up, and nobody knows what they referred to.
@@ -195,6 +226,11 @@ impl State {
     /// Somebody waits for space.
     pub fn is_stalled(&self) -> bool {
         !self.foreground.is_empty() && !self.foreground_may_open()
+    }
+
+    /// Requests wait for the background task.
+    pub fn is_urgent(&self) -> bool {
+        self.is_stalled() || (!self.foreground.is_empty() && self.pacer.is_blocking())
     }
 
     /// Somebody waits for a segment, and none will be free unless something is abandoned.

@@ -5,7 +5,7 @@ use super::crash::{Generator, one_life};
 use super::world::*;
 use crate::ports::Runtime;
 use crate::store::*;
-use levee_proto::{ChunkId, Fence, ReplicaId};
+use levee_proto::{ChunkId, Fence, ReplicaId, Version};
 use levee_testing::CrashStyle;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -141,6 +141,51 @@ fn what_is_freed_is_of_use_again_soon() {
     w.assert_state(&shard, &model);
     w.crash(CrashStyle::LoseAll);
     w.assert_state(&w.open(), &model);
+}
+
+/// Fills what is left of the shard with blocks of a newer version, as after a snapshot. Returns how many fit.
+fn fill_version(w: &World, shard: &TestShard, g: &mut Generator, model: &mut Model, version: u32) -> u32 {
+    let fits = |n: &u32| {
+        g.counter += 1;
+        let (chunk, block) = (ChunkId(11 + u64::from(n % 2)), n / 2);
+        let op = Op::Write { chunk, version, seq: seq(1, g.counter), block, count: 1, n: g.counter << 20 };
+        let done = w.run(shard, op.clone());
+        assert!(matches!(done, Ok(()) | Err(StoreError::Full)), "{done:?}");
+        done.inspect(|()| model.apply(&op)).is_ok()
+    };
+    (0..).take_while(fits).count() as u32
+}
+
+/// Each way of freeing space starts on a shard that has no block left, and all that it frees can be written again.
+#[test]
+fn discards_prunes_and_deletions_free_space_on_a_full_shard() {
+    for seed in [4, 5] {
+        let (w, shard, mut g, mut model) = full(seed);
+        let replica = |chunk| shard.replica(chunk).expect("there");
+        g.counter += 1;
+        let discard = Op::Zero { chunk: ChunkId(13), version: 1, seq: seq(1, g.counter), block: 0, count: 400 };
+        soon(&w, &shard, &mut model, discard);
+        assert_eq!(fill_version(&w, &shard, &mut g, &mut model, 2), 400);
+
+        soon(&w, &shard, &mut model, Op::Fence(2));
+        for chunk in [ChunkId(11), ChunkId(12)] {
+            let ReplicaMeta { replica, max_seq, .. } = replica(chunk);
+            soon(&w, &shard, &mut model, Op::Adopt(2, chunk));
+            let point = CommitPoint { chunk, replica, seq: max_seq };
+            soon(&w, &shard, &mut model, Op::Commit { epoch: 2, point });
+            soon(&w, &shard, &mut model, Op::Seal { epoch: 2, seal: Seal { chunk, replica, version: Version(1) } });
+            let drops = (0..200).map(|block| ((block, 1), model.chunks[&chunk].2[&(block, 1)].0)).collect();
+            soon(&w, &shard, &mut model, Op::Prune { chunk, replica, epoch: 2, keep: vec![newest()], drops });
+        }
+        assert_eq!(fill_version(&w, &shard, &mut g, &mut model, 3), 400);
+
+        let ReplicaMeta { chunk, replica, data_entries, .. } = replica(ChunkId(14));
+        soon(&w, &shard, &mut model, Op::Delete(chunk, replica.0));
+        assert!(data_entries > 0);
+        assert_eq!(fill_version(&w, &shard, &mut g, &mut model, 4), data_entries);
+        w.crash(CrashStyle::Random);
+        w.assert_state(&w.open(), &model);
+    }
 }
 
 /// Everything deleted, everything is there again.

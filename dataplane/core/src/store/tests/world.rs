@@ -265,9 +265,13 @@ impl World {
     }
 
     pub fn sized(seed: u64, segments: u32) -> World {
+        World::with_segments(seed, segments, SEGMENT)
+    }
+
+    pub fn with_segments(seed: u64, segments: u32, segment_size: u32) -> World {
         let rt = TestRuntime::new(seed);
-        let size = limits::SHARDS_START + limits::ROOT_AREA + u64::from(segments) * u64::from(SEGMENT);
-        let sb = Superblock::with_layout(size, 1, [7; 16], SEGMENT, segments);
+        let size = limits::SHARDS_START + limits::ROOT_AREA + u64::from(segments) * u64::from(segment_size);
+        let sb = Superblock::with_layout(size, 1, [7; 16], segment_size, segments);
         let disk = MemDisk::new(size, seed);
         rt.block_on(format_as(&disk, &sb)).expect("formats");
         // In every other world.
