@@ -156,6 +156,12 @@ async fn run_checkpoint<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> std::io::Re
     inner.store_pages().await;
     let asked = inner.state.borrow().checkpoint.requested;
     let outcome = checkpoint::write(inner).await?;
+    if outcome == Outcome::Outdated {
+        // The loss has requested another one, which is next. The batch that it has to start behind may be in flight.
+        inner.work.notify();
+        inner.rt.sleep(Duration::from_millis(SHORT_OF_SPACE_POLL_MS)).await;
+        return Ok(());
+    }
     {
         let s = &mut *inner.state.borrow_mut();
         s.checkpoint.served = asked;

@@ -27,6 +27,8 @@ use zerocopy::{Immutable, IntoBytes};
 pub enum Outcome {
     Done,
     NoRoom,
+    /// It has to be written again: see [`CheckpointState::outdated_clear`](super::state::CheckpointState).
+    Outdated,
 }
 
 /// Where the next piece goes.
@@ -56,9 +58,10 @@ pub async fn write<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> io::Result<Outco
             inner.starve(&w.fresh, &e);
             Outcome::NoRoom
         }
+        Ok(Outcome::Done) if position.next_batch <= inner.state.borrow().checkpoint.outdated_clear => Outcome::Outdated,
         done => done?,
     };
-    if outcome == Outcome::NoRoom {
+    if outcome != Outcome::Done {
         let s = &mut *inner.state.borrow_mut();
         s.checkpoint.taken = 0;
         s.segments.release_checkpoint(w.number, &w.segments);

@@ -73,6 +73,8 @@ pub const RECORDS_WHEN_TOO_LARGE: usize = PAGES_WHEN_TOO_LARGE / 3;
 pub const LEAST_EXCESS: u64 = 32 << 10;
 /// Replicas whose pages are looked at before others have their turn.
 pub const EVICT_AT_ONCE: usize = 256;
+/// Pause after a step of shrinking the index that had nothing to wait for.
+pub const SHRINK_PAUSE_US: u64 = 20;
 /// Memory for the pages written last, which are kept so that they can be changed at once: 5 KiB each, and more with
 /// snapshots. Little in simulations, where little is written, so that packing and opening are part of them.
 pub const OPEN_MEMORY: u64 = if cfg!(any(test, feature = "mutants")) { 16 << 10 } else { 20 << 20 };

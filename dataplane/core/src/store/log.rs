@@ -12,6 +12,7 @@ use super::inner::Inner;
 use super::layout::{BATCH_HEADER_LEN, BatchHeader, BatchId, SegmentHeader, SegmentUse};
 use super::limits::*;
 use super::queue::Batch;
+use super::record::Record;
 use super::state::{OpenSegment, State};
 use crate::ports::{Disk, Runtime, is_no_space};
 use crate::sync::timeout;
@@ -98,6 +99,9 @@ fn next_step(s: &mut State, batch: &mut Batch, now: Duration) -> Step {
         }
         if let Some(open) = s.open {
             fill(s, open, batch, now);
+            if batch.items.iter().any(|item| matches!(item.record, Record::ClearDamaged { .. })) {
+                s.checkpoint.last_clear = s.next_batch;
+            }
             if !batch.is_empty() {
                 let id = BatchId { generation: open.generation, number: s.next_batch, first_record: s.next_record };
                 return Step::Write(open, id);

@@ -89,12 +89,18 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
             return Err(StoreError::Io("the disk has failed".into()));
         }
         let s = &mut *self.state.borrow_mut();
+        // Reads make room themselves: the background task may be busy for long.
+        if s.index.wants_to_shrink() {
+            s.index.evict_some();
+        }
         let mut given_up = false;
         for (page, entries) in pages.iter().zip(read) {
             given_up |= s.index.bring_back(page, entries, &mut s.segments);
         }
         if given_up {
             s.recover_from_lost_page();
+        }
+        if given_up || s.index.wants_to_shrink() {
             self.background.notify();
         }
         Ok(())
@@ -122,20 +128,24 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         }
     }
 
-    /// Gives memory back: leaves entries to the log that it has, or else writes some there.
+    /// Gives memory back: leaves entries to the log that it has, or else writes some there. It yields unless there is
+    /// nothing left to do, so it can be called in a loop.
     pub async fn shrink(&self) {
-        let (unstored, is_last) = {
+        let unstored = {
             let s = &mut *self.state.borrow_mut();
             s.index.evict_some();
-            match s.index.is_too_large() && s.may_store() {
-                true => s.index.next_unstored(),
-                false => (Vec::new(), true),
+            let (mut unstored, is_last) =
+                if s.index.is_too_large() { s.index.next_unstored() } else { (Vec::new(), true) };
+            if !s.may_store() {
+                unstored.clear();
             }
+            if unstored.is_empty() && is_last {
+                return s.index.shrink_later();
+            }
+            unstored
         };
-        match unstored.is_empty() {
-            true if is_last => self.state.borrow_mut().index.shrink_later(),
-            true => {}
-            false => _ = self.store(&unstored).await,
+        if !self.store(&unstored).await {
+            self.rt.sleep(Duration::from_micros(SHRINK_PAUSE_US)).await;
         }
     }
 

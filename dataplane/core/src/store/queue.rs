@@ -6,6 +6,7 @@ use super::record::Record;
 use super::tickets::{Subject, Ticket, Tickets, Write};
 use levee_buffer::Bytes;
 use levee_proto::wire::BlockKind;
+use levee_proto::{ChunkId, Epoch};
 use std::collections::VecDeque;
 
 /// One record to be written. A request may have several.
@@ -49,6 +50,17 @@ impl Queue {
 
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
+    }
+
+    /// Replaces the `ClearDamaged` records of these chunks with records that change nothing.
+    pub fn cancel_clears(&mut self, is_affected: impl Fn(ChunkId) -> bool) {
+        for item in &mut self.items {
+            if let Record::ClearDamaged { chunk } = item.record
+                && is_affected(chunk)
+            {
+                item.record = Record::Adopt { epoch: Epoch(0), chunks: vec![chunk] };
+            }
+        }
     }
 
     /// Whether a page of the index is next.

@@ -382,7 +382,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
     segments.collect_free(root.checkpoint, root.replay.generation, next_generation);
     let checkpoint = CheckpointState {
         number: first.max(checkpoint),
-        root_sequence: roots.iter().map(|r| r.sequence).max().unwrap_or(0),
+        root_sequence: root.sequence_to_continue(roots),
         segments: root.segments.clone(),
         len: root.checkpoint_len,
         log_bytes,

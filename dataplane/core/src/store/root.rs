@@ -146,7 +146,14 @@ impl Root {
         })
     }
 
-    /// Writes the root into its slot: the one that the newest root is not in.
+    /// The sequence number that the next root follows, when this one of `all` is in use. The next root must be the
+    /// newest, and must not go into this one's slot: after a fallback, that is the only usable one.
+    pub fn sequence_to_continue(&self, all: &[Root]) -> u64 {
+        let newest = all.iter().map(|r| r.sequence).fold(self.sequence, u64::max);
+        newest + (newest - self.sequence) % 2
+    }
+
+    /// Writes the root into its slot: the one that the root in use is not in.
     pub async fn write<D: Disk>(&self, disk: &D, g: &ShardGeometry) -> io::Result<()> {
         write_block(disk, g.root_pos((self.sequence % 2) as usize), &self.encode(g)).await
     }

@@ -36,6 +36,11 @@ pub struct CheckpointState {
     pub len: u64,
     /// Segments that the checkpoint in progress has taken.
     pub taken: u32,
+    /// The last batch that was given a `ClearDamaged` record.
+    pub last_clear: u64,
+    /// Entries were lost after this batch cleared a replica's damage. A replay of it would clear that loss, too, so a
+    /// checkpoint that may lack the entries has to start behind it.
+    pub outdated_clear: u64,
     /// Log written since its replay position.
     pub log_bytes: u64,
     /// Counts who asked for one.
@@ -221,6 +226,10 @@ impl State {
         self.index.declare_anew(&mut self.segments);
         // That entries are missing must not depend on finding it again.
         self.checkpoint.requested += 1;
+        if !crate::mutant!("a repair clears later damage") {
+            self.checkpoint.outdated_clear = self.checkpoint.last_clear;
+            self.foreground.cancel_clears(|chunk| self.index.get(chunk).is_some_and(|r| r.has_unreported_loss.get()));
+        }
     }
 
     /// Somebody waits for space.

@@ -277,3 +277,25 @@ fn crashes_in_checkpoints_and_in_recoveries_lose_nothing() {
     }
     w.assert_state(&shard, &model);
 }
+
+/// The root write may be torn, or its sector may go bad, so it must replace the root whose checkpoint is unusable.
+#[test]
+fn the_root_that_recovery_fell_back_to_is_not_overwritten() {
+    let (w, mut g, mut model) = (World::new(2), Generator::new(2, BLOCKS), Model::default());
+    let geometry = w.sb.shard(0).unwrap();
+    let shard = w.open();
+    soon(&w, &shard, &mut model, Op::Create(CHUNK, 1));
+    for _ in 0..2 {
+        overwrite(&w, &shard, &mut g, &mut model, 1);
+        w.rt.block_on(shard.checkpoint()).unwrap();
+    }
+    w.crash(CrashStyle::LoseAll);
+    let [newest, older] = &roots(&w)[..] else { panic!("a root is missing") };
+    w.disk.flip_bit(geometry.segment_pos(newest.segments[0]) + 4096 + 50, 1);
+    assert!(w.try_open().expect("opens").1.fell_back);
+    w.crash(CrashStyle::LoseAll);
+    let now = roots(&w);
+    assert_eq!(now[1].checkpoint, older.checkpoint);
+    w.disk.make_unreadable(geometry.root_pos((now[0].sequence % 2) as usize));
+    w.assert_state(&w.open(), &model);
+}

@@ -2,10 +2,13 @@
 
 use super::world::*;
 use crate::ports::Runtime;
+use crate::store::queue::Item;
+use crate::store::record::Record;
 use crate::store::segments::SegmentTable;
 use crate::store::{load, root};
 use crate::sync::join_all;
-use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, ChunkId};
+use levee_proto::wire::{BlockKind, Crcs};
+use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, ChunkId, Fence, Version};
 use levee_testing::{CrashStyle, TestRng};
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -45,6 +48,53 @@ fn memory_is_bounded_and_nothing_is_missing() {
     assert!(reads < 24 + 20, "{reads} reads: a start does not read all entries");
     assert_eq!(shard.usage().used, usage.used, "what has not been read counts, too");
     w.assert_state(&shard, &model);
+}
+
+/// As a backup or a scrub does. The background task is not needed for it, as it may be busy for long.
+#[test]
+fn reads_keep_the_index_within_its_limit() {
+    const CHUNKS: u64 = 64;
+    let mut w = World::sized(1, 24);
+    w.index = 4096;
+    let shard = w.open();
+    let pages = || (1..=CHUNKS).flat_map(|c| (0..16).map(move |page| (ChunkId(c), page * PAGE)));
+    (1..=CHUNKS).for_each(|chunk| w.run(&shard, Op::Create(ChunkId(chunk), chunk)).expect("works"));
+    for (n, (chunk, block)) in (1..).zip(pages()) {
+        w.run(&shard, Op::Write { chunk, version: 1, seq: seq(1, n), block, count: 2, n }).expect("works");
+    }
+    w.rt.block_on(shard.close()).expect("works");
+    let shard = w.open();
+    w.rt.block_on(w.rt.sleep(Duration::from_secs(1)));
+    for has_background_task in [true, false] {
+        if !has_background_task {
+            w.rt.abort_all();
+        }
+        for (chunk, block) in pages() {
+            w.rt.block_on(shard.read(chunk, block, 2, &newest())).expect("reads");
+            assert!(shard.usage().memory < w.index * 3 / 2, "{:?}", shard.usage());
+        }
+    }
+}
+
+/// The background task calls it in a loop, and only the log writer can empty the queue of moves.
+#[test]
+fn shrinking_yields_while_it_cannot_store_pages() {
+    let (w, shard, _) = written();
+    w.rt.abort_all();
+    {
+        let s = &mut *shard.inner().state.borrow_mut();
+        let (kind, crcs) = (BlockKind::Zero, Crcs::none);
+        for page in 30..40 {
+            let (version, seq, block) = (Version(1), seq(2, 1), page * PAGE);
+            let record = Record::Write { chunk: CHUNK, kind, version, seq, block, count: 1, crcs: crcs() };
+            s.index.apply(&record, s.next_record, 0, &mut s.segments);
+        }
+        drop(s.moves.push([Item::of(Record::Lost { blocks: Vec::new() })]));
+        assert!(s.index.is_too_large() && s.may_store());
+    }
+    let before = w.rt.now();
+    w.rt.block_on(shard.inner().shrink());
+    assert!(w.rt.now() > before);
 }
 
 /// Each write changes another page, and there are always more than a batch takes.
@@ -151,6 +201,44 @@ fn a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows() {
     w.disk.flip_bit(lost + 9, 1);
     let (_shard, report) = w.try_open().expect("opens");
     assert_eq!(report.damaged, [CHUNK]);
+}
+
+/// A repair ends, a checkpoint runs and a page is lost, in any order. The checkpoint may lack the page while its replay
+/// starts before the end of the repair. After a crash at any point, the replica is either complete or flagged.
+#[test]
+fn a_replayed_repair_does_not_clear_a_loss_that_a_checkpoint_recorded() {
+    let (written, shard, _) = written();
+    written.rt.block_on(shard.close()).expect("works");
+    let entries = shard.replica(CHUNK).expect("there").entries;
+    for seed in 0..60 {
+        let (w, mut rng) = (written.fork(CrashStyle::KeepAll, seed), TestRng::new(seed));
+        let shard = w.open();
+        w.rt.block_on(w.rt.sleep(Duration::from_secs(1)));
+        w.disk.set_pace(&w.rt, Duration::from_micros(10), Duration::from_micros(1000));
+        let page = shard.inner().state.borrow().index.stored(CHUNK, 0..PAGE)[0];
+        w.disk.flip_bit(shard.inner().geometry.block_pos(page.image.at), 1);
+        for step in 0..3 {
+            let (shard, rt, delay) = (shard.clone(), w.rt.clone(), Duration::from_micros(rng.below(2000)));
+            w.rt.spawn(async move {
+                rt.sleep(delay).await;
+                match step {
+                    0 => shard.load(CHUNK, 0..PAGE).await.expect("works"),
+                    1 => shard.checkpoint().await.expect("works"),
+                    // The replica refuses the end of a repair once it knows of the loss.
+                    _ if shard.replica(CHUNK).is_some_and(|r| r.has_unreported_loss) => {}
+                    _ => join_all([shard.set_fence(VOLUME, Fence(2)), shard.clear_damaged(CHUNK)]).await.clear(),
+                }
+            });
+        }
+        for _ in 0..3 {
+            let number = || shard.inner().state.borrow().checkpoint.number;
+            let before = number();
+            w.rt.run_until(w.rt.sleep(Duration::from_secs(1)), || number() != before);
+            let (restarted, _) = w.fork(CrashStyle::KeepAll, seed).try_open().expect("opens");
+            let replica = restarted.replica(CHUNK).expect("there");
+            assert!(replica.damaged || replica.entries == entries, "seed {seed}: {replica:?}");
+        }
+    }
 }
 
 /// Segments are reused all the time, and a start at any moment finds all that the last checkpoint says is there.
