@@ -82,6 +82,16 @@ fn a_disk_leaves_when_it_is_empty_and_stays_out() {
 }
 
 #[test]
+fn a_volume_that_is_open_for_repair_does_not_keep_a_node_from_leaving() {
+    let mut state = cluster(&[100, 100, 100, 100]);
+    let volume = create(&mut state, "v", 1 << 30, 3).unwrap().id;
+    state.apply(&levee_meta_state::AttachRepair { volume, node: NodeId(4) }).unwrap();
+    state.apply(&RemoveNode { node: NodeId(4), force: false }).expect("nobody could detach it");
+    assert!(!state.is_attached(volume) && state.node(NodeId(4)).is_none());
+    state.check().unwrap();
+}
+
+#[test]
 fn a_node_leaves_with_its_disks() {
     let (mut state, _) = busy();
     let remove = |node, force| Command::RemoveNode(RemoveNode { node: NodeId(node), force });

@@ -6,12 +6,12 @@
 
 use crate::limits::MAX_REMOVED_DISKS;
 use crate::machine::{
-    Answer, Change, Decider, Decision, Node, OnNode, State, Thing, conflict, no_disk, no_node, one_changed,
-    validate_reason,
+    Answer, Change, Decider, Decision, NODE_FEATURES, Node, OnNode, State, Thing, conflict, no_disk, no_node,
+    one_changed, validate_reason,
 };
 use levee_proto::api::{ChangeKind, DiskInfo, EventKind, NodeInfo, Problem, SetNodeState, Severity, ThingKind};
 use levee_proto::units::counted;
-use levee_proto::{DiskId, NodeId};
+use levee_proto::{DiskId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
 /// Empties a node's disks, and keeps new volumes away from it; or takes that back.
@@ -107,7 +107,10 @@ impl Change for RemoveNode {
     fn apply(&self, state: &mut State) -> Result<NodeInfo, Problem> {
         let RemoveNode { node: id, force } = *self;
         let name = state.node_mut(id)?.name.clone();
-        let attached = state.index.attached.get(&id).map_or(0, |volumes| volumes.len());
+        // An operator cannot detach what the cluster opened for repair; it goes on elsewhere.
+        let is_repair = |volume: &VolumeId| state.level() >= NODE_FEATURES && state.index.repairs.contains(volume);
+        let repairs: Vec<VolumeId> = state.attached_volumes(id).filter(is_repair).collect();
+        let attached = state.attached_to(id) - repairs.len();
         if attached > 0 {
             let volumes = counted(attached as u64, "volume", "volumes");
             return Err(conflict(format!("node '{name}' serves {volumes}, which must be detached first")));
@@ -121,6 +124,7 @@ impl Change for RemoveNode {
                 counted(copies, "copy", "copies")
             )));
         }
+        repairs.into_iter().for_each(|volume| state.drop_attachment(volume));
         state.node_mut(id)?.removed = true;
         if let Some(security) = &mut state.tables.security {
             security.revoke(&levee_proto::api::Principal::Node(name), state.tables.clock_ms);
