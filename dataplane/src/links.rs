@@ -100,10 +100,9 @@ impl Links {
         if let Some(client) = self.0.clients.borrow_mut().touch((node, core)) {
             return Some(client.clone());
         }
-        let limits = ClientLimits::default();
         let Inner { cluster, me, .. } = *self.0;
         let client = if (node, core) == (me.node, me.core) {
-            Client::loopback(node, self.0.local.clone(), &limits)
+            Client::loopback(node, self.0.local.clone())
         } else {
             let address = self.address(node, core)?;
             Client::remote(ClientConfig {
@@ -112,7 +111,7 @@ impl Links {
                 to: node,
                 core,
                 address,
-                limits,
+                limits: ClientLimits::default(),
                 security: self.0.security.clone(),
             })
         };

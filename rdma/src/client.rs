@@ -50,8 +50,8 @@ impl Client {
     }
 
     /// The link of a core to its own service, which sees requests as coming `from` this node.
-    pub fn loopback(from: NodeId, service: Rc<dyn Service>, limits: &ClientLimits) -> Client {
-        Client(Rc::new(Handle::Loopback(Loopback::new(from, service, limits))))
+    pub fn loopback(from: NodeId, service: Rc<dyn Service>) -> Client {
+        Client(Rc::new(Handle::Loopback(Loopback::new(from, service))))
     }
 
     /// Sends a request with the data beside it, which is not copied. `done` gets the answer, once, on a

@@ -13,9 +13,6 @@ pub enum LinkError {
     /// The link is down. Whether the request was carried out is unknown.
     #[error("{0}")]
     Down(Arc<str>),
-    /// The client's queue is full: the request was not sent.
-    #[error("too many requests wait for this link: slow down and try again")]
-    Overloaded,
     /// The request cannot be sent at all.
     #[error("the request was not sent: {0}")]
     Invalid(&'static str),

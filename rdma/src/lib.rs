@@ -14,9 +14,9 @@
 //! - Nothing of an older link of the same caller reaches a service once a newer one is served there: see
 //!   [`levee_proto::callers`]. So whatever was sent over a link that broke comes before everything that is
 //!   sent after it, or never.
-//! - Memory is bounded on both ends. The server grants each link a number of requests and bytes in
-//!   flight; what exceeds the grant waits in the client's bounded queue, and beyond that the call fails
-//!   with [`LinkError::Overloaded`]. A peer that exceeds its grant is cut off.
+//! - The server grants each link a number of requests and bytes in flight, and cuts off a peer that
+//!   exceeds its grant. Further requests wait in the client's queue: load never fails a call. The queue
+//!   shares the callers' buffers, and the callers bound how many requests they have outstanding.
 //! - Whatever arrives is checked before it is used. A malformed frame costs its sender the link, and
 //!   nobody else anything. The checksums of block data are left to the service, which verifies them
 //!   where the data lands.

@@ -71,10 +71,6 @@ pub(crate) const TCP_USER_TIMEOUT: Duration = Duration::from_secs(3);
 /// for a minute counts one tick, and then sees what its peers sent meanwhile.
 #[derive(Clone, Debug)]
 pub struct ClientLimits {
-    /// Requests that wait for credits, or for the first attempt to connect.
-    pub queue_requests: usize,
-    /// Bytes that they may hold.
-    pub queue_bytes: usize,
     /// Requests in flight, if the server grants more.
     pub max_in_flight: u32,
     /// Each step of connecting: resolving the name, TCP, and the greeting, which gets longer once it has timed out.
@@ -91,8 +87,6 @@ impl Default for ClientLimits {
     /// Ping after 1 s, down after 3 s.
     fn default() -> Self {
         ClientLimits {
-            queue_requests: 4096,
-            queue_bytes: 64 << 20,
             max_in_flight: 1024,
             connect_timeout: Duration::from_secs(1),
             tick: Duration::from_millis(500),

@@ -55,7 +55,6 @@ struct State {
     credits: Credits,
     table: Table,
     waiting: VecDeque<Waiting>,
-    waiting_bytes: usize,
 }
 
 enum Phase {
@@ -95,7 +94,6 @@ impl Peer {
             credits: Credits::default(),
             table: Table::default(),
             waiting: VecDeque::new(),
-            waiting_bytes: 0,
         };
         let address = RefCell::new(config.address.clone());
         Rc::new(Peer {
@@ -282,12 +280,6 @@ impl State {
             }
             _ => {}
         }
-        let limits = &peer.config.limits;
-        let bytes = self.waiting_bytes + call.cost;
-        if self.waiting.len() >= limits.queue_requests || bytes > limits.queue_bytes {
-            return Err((call.done, LinkError::Overloaded));
-        }
-        self.waiting_bytes = bytes;
         self.waiting.push_back(call);
         Ok(())
     }
@@ -299,7 +291,6 @@ impl State {
             if !self.credits.take(call.cost) {
                 break;
             }
-            self.waiting_bytes -= call.cost;
             let Some(call) = self.waiting.pop_front() else { break };
             failed.extend(transmit_call(link, &mut self.table, &mut self.credits, peer, call).err());
         }
@@ -308,7 +299,6 @@ impl State {
 
     fn take_all(&mut self, error: &LinkError) -> Failed {
         self.credits = Credits::default();
-        self.waiting_bytes = 0;
         let sent = self.table.drain().into_iter().map(|p| p.done);
         let waiting = std::mem::take(&mut self.waiting).into_iter().map(|w| w.done);
         sent.chain(waiting).map(|done| (done, error.clone())).collect()

@@ -1,7 +1,6 @@
 //! What answers requests, and with what.
 
 use crate::Answer;
-use crate::credits::Credits;
 use crate::errors::LinkError;
 use crate::later::{Job, Later};
 use crate::limits::MAX_DETAIL;
@@ -10,7 +9,6 @@ use crate::server::Conn;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{Reply, Request, Status};
-use std::cell::RefCell;
 use std::rc::Rc;
 
 /// What answers requests on this core.
@@ -29,19 +27,13 @@ pub struct Responder(Option<Route>);
 
 enum Route {
     Link { conn: Rc<Conn>, id: u64, kind: u16, cost: usize },
-    Local { later: Rc<Later<LocalJob>>, call: LocalCall },
-}
-
-/// A core's request to itself, and the credits that it holds until it is answered.
-pub(crate) struct LocalCall {
-    pub done: Done,
-    pub credits: Option<(Rc<RefCell<Credits>>, usize)>,
+    Local { later: Rc<Later<LocalJob>>, done: Done },
 }
 
 /// Requests and answers share one queue. Two would wake each other without end, and starve the executor's timers.
 pub(crate) enum LocalJob {
     Request { service: Rc<dyn Service>, from: NodeId, request: Request, data: Bytes, responder: Responder },
-    Answer(LocalCall, Answer),
+    Answer(Done, Answer),
 }
 
 impl Job for LocalJob {
@@ -50,12 +42,7 @@ impl Job for LocalJob {
             LocalJob::Request { service, from, request, data, responder } => {
                 service.handle(from, request, data, responder)
             }
-            LocalJob::Answer(call, answer) => {
-                if let Some((credits, cost)) = call.credits {
-                    credits.borrow_mut().release(cost);
-                }
-                call.done.tell(answer);
-            }
+            LocalJob::Answer(done, answer) => done.tell(answer),
         }
     }
 }
@@ -65,8 +52,8 @@ impl Responder {
         Responder(Some(Route::Link { conn, id, kind, cost }))
     }
 
-    pub(crate) fn local(later: Rc<Later<LocalJob>>, call: LocalCall) -> Responder {
-        Responder(Some(Route::Local { later, call }))
+    pub(crate) fn local(later: Rc<Later<LocalJob>>, done: Done) -> Responder {
+        Responder(Some(Route::Local { later, done }))
     }
 
     /// Answers the request. The answer leaves at the end of the executor's turn; if the link has gone
@@ -78,7 +65,7 @@ impl Responder {
     fn answer(&mut self, reply: Reply, data: Bytes) {
         match self.0.take() {
             Some(Route::Link { conn, id, kind, cost }) => conn.answer(id, kind, cost, &bounded(reply), data),
-            Some(Route::Local { later, call }) => later.push(LocalJob::Answer(call, Ok((reply, data)))),
+            Some(Route::Local { later, done }) => later.push(LocalJob::Answer(done, Ok((reply, data)))),
             None => {}
         }
     }

@@ -270,6 +270,7 @@ impl Volume {
                 _ => front_end(self.0.endpoint.front_end()),
             },
             stall,
+            evicted_disks: gateway.evicted_disks,
         };
         let counts = Counts {
             hedged_reads: gateway.hedged_reads,

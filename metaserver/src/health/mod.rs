@@ -7,6 +7,7 @@
 
 mod condition;
 mod copies;
+mod evictions;
 mod keys;
 mod links;
 mod members;
@@ -43,6 +44,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     nodes::derive(view, &mut all);
     links::derive(view, &mut all);
     nodes::derive_disks(view, &mut all);
+    evictions::derive(view, &mut all);
     copies::derive(view, &mut all);
     volumes::derive(view, &mut all);
     keys::derive(view, &mut all);

@@ -232,5 +232,6 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
             ..Default::default()
         },
         stall: None,
+        evicted_disks: Vec::new(),
     }
 }

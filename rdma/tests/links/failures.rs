@@ -137,20 +137,16 @@ fn who_looks_for_somebody_else_is_refused_with_the_reason() {
 }
 
 #[test]
-fn the_grant_is_kept_and_what_exceeds_the_queue_is_overload() {
+fn the_grant_is_kept_and_what_exceeds_it_waits() {
     run(|| async {
         let service = Rc::new(Hold::default());
         let server = serve_with(service.clone(), ServerLimits { max_requests: 4, ..ServerLimits::default() }).await;
-        let mut config = config(server.local_addr());
-        config.limits.queue_requests = 30;
-        let client = Client::remote(config);
+        let client = Client::remote(config(server.local_addr()));
         assert_eq!(client.request(Request::Ping, Bytes::new()).await, Ok((Reply::Done, Bytes::new())));
         let answers = Answers::default();
         for n in 0..40 {
             answers.call(&client, n);
         }
-        until(|| answers.len() == 6).await;
-        assert!(answers.0.borrow().iter().all(|(n, a)| *n >= 34 && *a == Err(LinkError::Overloaded)));
         until(|| service.held() == 4).await;
         while answers.len() < 40 {
             service.answer_backwards();
@@ -159,7 +155,7 @@ fn the_grant_is_kept_and_what_exceeds_the_queue_is_overload() {
         assert_eq!(service.most.get(), 4);
         let good = |(n, answer): &(u32, Answer)| (*answer == Ok((echo(*n), Bytes::new()))).then_some(*n);
         let ok: std::collections::BTreeSet<u32> = answers.0.borrow().iter().filter_map(good).collect();
-        assert_eq!(ok, (0..34).collect());
+        assert_eq!(ok, (0..40).collect());
         server.stop().await;
     });
 }
@@ -254,7 +250,7 @@ fn an_executor_may_end_with_requests_outstanding() {
     run(|| async {
         let service = Rc::new(Hold::default());
         let server = serve(service.clone()).await;
-        let (remote, local) = (client(&server), Client::loopback(CALLER, service.clone(), &patient()));
+        let (remote, local) = (client(&server), Client::loopback(CALLER, service.clone()));
         for client in [remote, local] {
             let keep = client.clone();
             client.call(numbered(1), Bytes::new(), move |_| drop(keep));

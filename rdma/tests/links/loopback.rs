@@ -4,7 +4,7 @@ use crate::common::*;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{Request, Status};
-use levee_rdma::{Client, ClientLimits, LinkError, Responder, Service};
+use levee_rdma::{Client, Responder, Service};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use std::rc::Rc;
 fn neither_the_service_nor_the_callback_runs_inside_call() {
     run(|| async {
         let service = Rc::new(Echo::default());
-        let client = Client::loopback(CALLER, service.clone(), &ClientLimits::default());
+        let client = Client::loopback(CALLER, service.clone());
         let answers = Rc::new(RefCell::new(vec![]));
         for n in 0..100 {
             let to = answers.clone();
@@ -39,7 +39,7 @@ fn callbacks_call_again_without_end_and_without_starving_others() {
         });
     }
     run(|| async {
-        let client = Client::loopback(CALLER, Rc::new(Echo::default()), &ClientLimits::default());
+        let client = Client::loopback(CALLER, Rc::new(Echo::default()));
         let n = Rc::new(Cell::new(0));
         again(client, n.clone());
         // The timers behind this only fire if the chain lets the reactor run.
@@ -58,7 +58,7 @@ fn data_is_handed_over_and_not_copied() {
     }
     run(|| async {
         let service = Rc::new(Same(Cell::new(std::ptr::null())));
-        let client = Client::loopback(CALLER, service.clone(), &ClientLimits::default());
+        let client = Client::loopback(CALLER, service.clone());
         let data = Bytes::from(vec![7; 4096]);
         let (_, back) = client.request(numbered(1), data.clone()).await.expect("an answer");
         assert_eq!((service.0.get(), back.as_ptr()), (data.as_ptr(), data.as_ptr()));
@@ -66,24 +66,22 @@ fn data_is_handed_over_and_not_copied() {
 }
 
 #[test]
-fn a_dropped_request_is_unavailable_and_too_many_are_overload() {
+fn no_request_is_refused_for_load_and_a_dropped_one_is_unavailable() {
     run(|| async {
         let service = Rc::new(Hold::default());
-        let limits = ClientLimits { queue_requests: 2, ..ClientLimits::default() };
-        let client = Client::loopback(CALLER, service.clone(), &limits);
+        let client = Client::loopback(CALLER, service.clone());
         let answers = Rc::new(RefCell::new(vec![]));
-        for n in 0..3 {
+        let data = Bytes::from(vec![7; 1 << 20]);
+        for n in 0..200 {
             let to = answers.clone();
-            client.call(numbered(n), Bytes::new(), move |answer| {
+            client.call(numbered(n), data.clone(), move |answer| {
                 to.borrow_mut().push(answer.map(|(reply, _)| reply.status()));
             });
         }
-        until(|| answers.borrow().len() == 1).await;
-        assert_eq!(*answers.borrow(), [Err(LinkError::Overloaded)]);
-        until(|| service.held() == 2).await;
+        until(|| service.held() + answers.borrow().len() == 200).await;
         drop(std::mem::take(&mut *service.held.borrow_mut()));
-        until(|| answers.borrow().len() == 3).await;
-        assert_eq!(answers.borrow()[1..], [Ok(Status::Unavailable), Ok(Status::Unavailable)]);
+        until(|| answers.borrow().len() == 200).await;
+        assert_eq!(*answers.borrow(), vec![Ok(Status::Unavailable); 200]);
     });
 }
 
@@ -92,8 +90,7 @@ fn a_call_is_answered_though_the_client_is_dropped_at_once() {
     run(|| async {
         let answered = Rc::new(Cell::new(0));
         for _ in 0..3 {
-            let (client, n) =
-                (Client::loopback(CALLER, Rc::new(Echo::default()), &ClientLimits::default()), answered.clone());
+            let (client, n) = (Client::loopback(CALLER, Rc::new(Echo::default())), answered.clone());
             client.call(numbered(1), Bytes::new(), move |answer| {
                 assert!(answer.is_ok());
                 n.set(n.get() + 1);

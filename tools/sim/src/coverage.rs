@@ -53,12 +53,15 @@ pub const PLACES: &[&str] = &[
     "root converted",
     "segment compacted",
     "shard failed",
+    "shard filled",
     "slow disk waited for",
     "snapshot cloned",
     "snapshot deleted",
     "snapshot read",
     "snapshot taken",
     "snapshots taken together",
+    "space freed for a takeover",
+    "space freed in a degraded chunk",
     "stored block is corrupt",
     "stored block is unreadable",
     "takeover compared entries",
@@ -68,6 +71,8 @@ pub const PLACES: &[&str] = &[
     "volume failed over",
     "volume restored from a backup",
     "volume rolled back",
+    "write bypassed a disk in quarantine",
+    "write waited for a window",
 ];
 
 /// What was not reached, if there were seeds enough.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 /// Every deliberate bug, by name.
 pub const MUTANTS: &[&str] = &[
+    "a backlog evicts its copy",
     "a checkpoint releases another one's segment",
     "a chunk with data is freed",
     "a copy that is away counts as bad",
@@ -21,6 +22,7 @@ pub const MUTANTS: &[&str] = &[
     "a freed chunk is still written to",
     "a lost copy misses nothing",
     "a newcomer counts as filled",
+    "a quarantine ignores recovery",
     "a removed copy is still read",
     "a repair clears later damage",
     "a replica hides that it lost entries",
@@ -61,6 +63,7 @@ pub const MUTANTS: &[&str] = &[
     "newcomers alone decide",
     "nothing is told of what disks hold",
     "one holder is enough to adopt",
+    "only healthy chunks are pruned",
     "overlaps not ordered",
     "overwritten blocks stay live",
     "read before adopted",
@@ -79,6 +82,7 @@ pub const MUTANTS: &[&str] = &[
     "the last batch is dropped",
     "the order begins with the chunk",
     "the source of a comparison is whole",
+    "unacknowledged writes hide",
     "unfenced epoch served",
     "versions share what is remembered",
     "void entries count",
@@ -139,6 +143,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("sealed while it owes writes", "snapshots::a_member_that_owes_a_write_is_not_sealed"),
     ("served before enough have adopted", "cases::nothing_is_served_before_enough_copies_have_adopted"),
     ("served without its keys", "encryption::a_gateway_without_keys_repairs_and_does_nothing_else"),
+    ("unacknowledged writes hide", "full_disks::an_unacknowledged_write_hides_nothing"),
     ("unfenced epoch served", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     ("versions share what is remembered", "shared::versions_of_one_volume_are_told_apart_also_after_a_rollback"),
     ("void entries count", "cases::a_write_that_a_takeover_did_not_see_does_not_come_back_after_the_next"),

@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use super::peers::Peers;
 use super::volume::{Health, Volume};
 use crate::ports::Runtime;
-use levee_proto::api::{ByteRange, ChunkReport, MAX_CHUNK_REPORTS, MAX_LOST_RANGES, MemberReport};
+use levee_proto::api::{ByteRange, ChunkReport, MAX_CHUNK_REPORTS, MAX_EVICTED_DISKS, MAX_LOST_RANGES, MemberReport};
 use levee_proto::{BLOCK_SIZE, DiskId};
 use std::rc::Rc;
 
@@ -29,6 +29,8 @@ pub struct GatewayReport {
     pub hedged_reads: u64,
     /// Times that a disk was left behind for being slow.
     pub evictions: u64,
+    /// Disks to which that has happened repeatedly of late; at most [`MAX_EVICTED_DISKS`].
+    pub evicted_disks: Vec<DiskId>,
     /// Blocks that were read to find out whether they can be.
     pub scrubbed_blocks: u64,
     /// Times that all of the volume was scrubbed.
@@ -39,7 +41,8 @@ pub struct GatewayReport {
 
 impl GatewayReport {
     pub(super) fn of<R: Runtime, C: Cluster>(volume: &Volume<R>, peers: &Peers<R, C>) -> GatewayReport {
-        let counters = &volume.counters;
+        let (counters, now) = (&volume.counters, volume.rt.now());
+        let evicted = peers.sessions().into_iter().filter(|s| s.evictions.are_repeated(now));
         GatewayReport {
             health: volume.health(),
             leaving_replicas: volume.leaving_replicas() as u32,
@@ -50,6 +53,7 @@ impl GatewayReport {
             copied_bytes: counters.copied_bytes.get(),
             hedged_reads: counters.hedged_reads.get(),
             evictions: counters.evictions.get(),
+            evicted_disks: evicted.map(|s| s.disk).take(MAX_EVICTED_DISKS).collect(),
             scrubbed_blocks: counters.scrubbed_blocks.get(),
             scrub_passes: counters.scrub_passes.get(),
             bad_blocks: counters.bad_blocks.get(),

@@ -112,10 +112,10 @@ fn pauses_of_all_disks_do_not_lengthen_a_quarantine() {
     }
 }
 
-/// While one copy of a chunk is quick, the quarantine of the slow ones does grow.
+/// The quarantine of a disk that stays slow does grow. Of two slow ones, evicting either would help no guest.
 #[test]
 fn disks_that_stay_slow_are_tried_ever_more_rarely() {
-    for slow in [1, 2] {
+    for (slow, expected) in [(1, 5..=14), (2, 0..=0)] {
         scenario(|world| async move {
             let (gateway, _) = world.attach();
             put(&world, &gateway, 1, 1).await;
@@ -127,7 +127,7 @@ fn disks_that_stay_slow_are_tried_ever_more_rarely() {
                 pass(&world, 100).await;
             }
             let evictions = gateway.report().evictions;
-            assert!((5..=14).contains(&evictions), "{slow} slow: left behind {evictions} times in two minutes");
+            assert!(expected.contains(&evictions), "{slow} slow: left behind {evictions} times in two minutes");
             set_pace(&world, 2..=3, Duration::ZERO);
             assert_heals(&world, &gateway).await;
         });

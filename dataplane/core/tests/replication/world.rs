@@ -4,6 +4,7 @@
 //! A node has one disk with one shard on each of its [`CORES`], and fails as a whole. What becomes of each request can
 //! be decided by a test ([`World::rule`]).
 
+mod ballast;
 mod index;
 mod links;
 mod meta;

@@ -79,7 +79,7 @@ words! {
     Stopped,
     /// Node: either the meta servers or the other nodes can reach it, but not both.
     Partitioned,
-    /// Node: others wait long for it, or one of its disks does not answer.
+    /// Node: others wait long for it, or one of its disks does not answer. Disk: it is evicted repeatedly.
     Slow,
     /// Node: it became unreachable and returned several times.
     Flapping,

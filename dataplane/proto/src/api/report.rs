@@ -104,7 +104,14 @@ pub struct VolumeReport {
     /// Present while the volume is stalled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stall: Option<StallReport>,
+    /// Disks that were evicted for being slow three times or more, the last time within five minutes; at most
+    /// [`MAX_EVICTED_DISKS`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evicted_disks: Vec<DiskId>,
 }
+
+/// Most evicted disks named in one [`VolumeReport`].
+pub const MAX_EVICTED_DISKS: usize = 16;
 
 /// A request counts as stalled from this age on, milliseconds.
 pub const STALLED_MS: u64 = 1000;

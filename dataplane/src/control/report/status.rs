@@ -100,6 +100,7 @@ fn not_opened(volume: VolumeId, epoch: Epoch, why: String) -> VolumeReport {
         lost: vec![],
         load: VolumeLoad::default(),
         stall: None,
+        evicted_disks: Vec::new(),
         front_end: FrontEndReport::default(),
     }
 }

@@ -16,3 +16,17 @@ fn a_failed_disk_that_works_again_can_be_returned_to_service() {
         assert_eq!(dead.doing.iter().any(|line| line.contains("`levee disk undrain 2`")), failed.is_none(), "{dead:?}");
     }
 }
+
+#[test]
+fn a_disk_that_is_evicted_repeatedly_is_named() {
+    let mut scene = Scene::well();
+    let slow = |scene: &Scene| derive(&scene.view(), &scene.members).into_iter().find(|c| c.word == W::Slow);
+    scene.report().evicted_disks = vec![DiskId(2), DiskId(77)];
+    scene.pass(DOWN);
+    let found = slow(&scene).expect("a warning");
+    assert_eq!((found.kind, found.subject.as_str(), found.severity), (EventKind::Disk, "2", Severity::Warning));
+    assert!(found.doing[0].contains("`levee disk drain 2`"), "{found:?}");
+    scene.report().evicted_disks.clear();
+    scene.pass(DOWN);
+    assert_eq!(slow(&scene), None);
+}

@@ -366,6 +366,7 @@ pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         load: VolumeLoad::default(),
         front_end: FrontEndReport::default(),
         stall: None,
+        evicted_disks: Vec::new(),
     }
 }
 

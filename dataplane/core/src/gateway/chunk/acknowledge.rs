@@ -15,13 +15,21 @@ impl Chunk {
         seq
     }
 
-    /// Begins a write: every live member owes it, the others miss it. Returns the former.
-    pub fn begin(&self, op: &Rc<WriteOp>) -> Slots {
+    /// Begins a write: every live member owes it, the others miss it. Returns the former. The `quarantined` miss
+    /// it, too, unless it cannot be acknowledged without them.
+    pub fn begin(&self, op: &Rc<WriteOp>, quarantined: Slots, min_copies: usize) -> Slots {
+        let mut live = self.live_slots();
         let mut state = self.state_mut();
         debug_assert_eq!(state.stage, Stage::Served);
         state.open.insert(op);
-        let live: Slots = state.present().filter(|(_, m)| m.live).map(|(slot, _)| slot).collect();
-        let away: Slots = state.present().filter(|(_, m)| !m.live).map(|(slot, _)| slot).collect();
+        if !quarantined.is_empty() {
+            let others: Slots = live.iter().filter(|slot| !quarantined.contains(*slot)).collect();
+            if state.nodes_of(others) >= min_copies && others.covers(state.attested) {
+                crate::reached!("write bypassed a disk in quarantine");
+                live = others;
+            }
+        }
+        let away: Slots = state.present().map(|(slot, _)| slot).filter(|slot| !live.contains(*slot)).collect();
         live.iter().for_each(|slot| state.owe(slot, op));
         away.iter().for_each(|slot| state[slot].miss(op.blocks(), op.version));
         live
@@ -72,6 +80,12 @@ impl Chunk {
             state.forgive(slot, op);
         }
         self.changed.notify();
+    }
+
+    /// The seqs of the writes that are not acknowledged, in order, and the seq of the next one.
+    pub fn unacknowledged(&self, epoch: Epoch) -> (Vec<Seq>, Seq) {
+        let state = self.state.borrow();
+        (state.open.iter().filter(|op| !op.is_answered()).map(|op| op.seq).collect(), Seq::new(epoch, state.next))
     }
 
     /// Whether every write is answered, and no member owes one.

@@ -22,11 +22,12 @@ impl Chunk {
     }
 
     /// Whether a chunk that is decided cannot do without the member: the others are too few, or may lack what this one
-    /// has, or writes wait for it.
-    pub fn needs(&self, slot: Slot, min_copies: usize) -> bool {
+    /// has, or writes wait for it. Members on `slow` disks are no substitute.
+    pub fn needs(&self, slot: Slot, min_copies: usize, slow: &[DiskId]) -> bool {
         let state = self.state.borrow();
         let is_served = state.stage == Stage::Served;
         let others = state.present().filter(|(s, m)| *s != slot && m.live && (m.is_current() || !is_served));
+        let others = others.filter(|(_, m)| !slow.contains(&m.place.disk));
         state.nodes_of(others.map(|(s, _)| s).collect()) < min_copies || state.attested.contains(slot)
     }
 

@@ -164,7 +164,12 @@ impl Chunk {
 
     /// Number of members that can be written to.
     pub fn live_members(&self) -> usize {
-        self.state.borrow().present().filter(|(_, m)| m.live).count()
+        self.live_slots().len()
+    }
+
+    /// The members that can be written to.
+    pub fn live_slots(&self) -> Slots {
+        self.state.borrow().present().filter(|(_, m)| m.live).map(|(slot, _)| slot).collect()
     }
 
     /// Number of members that are up to date.

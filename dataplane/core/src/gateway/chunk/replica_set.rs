@@ -8,7 +8,7 @@ use super::state::State;
 use super::write_op::WriteOp;
 use super::{Chunk, Stage};
 use levee_proto::api::{ChunkInfo, ReplicaChange, ReplicaPlace};
-use levee_proto::{ConfigNo, ReplicaId};
+use levee_proto::{ConfigNo, DiskId, ReplicaId};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -33,13 +33,14 @@ impl Plan {
 
 impl Chunk {
     /// What should be done about members that are to be put elsewhere, or about one too many or too few.
-    pub fn plan(self: &Rc<Chunk>, copies: usize, leaving: &Leaving) -> Option<Plan> {
+    /// `full`: disks that refuse data for lack of space.
+    pub fn plan(self: &Rc<Chunk>, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<Plan> {
         let state = self.state.borrow();
         let is_decided = matches!(state.stage, Stage::Adopting | Stage::Served);
         if !is_decided || !state.attested.is_empty() || self.closing.get() {
             return None;
         }
-        let (go, add) = to_change(&state, copies, leaving)?;
+        let (go, add) = to_change(&state, copies, leaving, full)?;
         let stays = || state.present().filter(|(slot, _)| !go.contains(*slot));
         if stays().next().is_none() || !stays().all(|(_, m)| m.is_good()) {
             return None;
@@ -159,7 +160,7 @@ impl State {
 }
 
 /// The members that should go, and how many should come.
-fn to_change(state: &State, copies: usize, leaving: &Leaving) -> Option<(Slots, u8)> {
+fn to_change(state: &State, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<(Slots, u8)> {
     let of = |wanted: &dyn Fn(&Member) -> bool| -> Slots {
         state.present().filter(|(_, m)| wanted(m)).map(|(slot, _)| slot).collect()
     };
@@ -179,6 +180,10 @@ fn to_change(state: &State, copies: usize, leaving: &Leaving) -> Option<(Slots, 
         let goes = moving.iter().next().or_else(spare)?;
         return Some((Slots::NONE.with(goes), 0));
     }
+    // A member that is behind on a full disk cannot catch up, as a move requires: it is replaced instead.
+    if let Some(slot) = moving.iter().find(|slot| !state[*slot].is_good() && full.contains(&state[*slot].place.disk)) {
+        return Some((Slots::NONE.with(slot), (copies + 1 - present) as u8));
+    }
     (!moving.is_empty() || present < copies).then_some((Slots::NONE, 1))
 }
 
@@ -186,7 +191,7 @@ fn to_change(state: &State, copies: usize, leaving: &Leaving) -> Option<(Slots, 
 mod tests {
     use super::*;
     use crate::gateway::chunk::Payload;
-    use levee_proto::{ChunkId, DiskId, Epoch, NodeId, Version};
+    use levee_proto::{ChunkId, Epoch, NodeId, Version};
 
     fn place(n: u64) -> ReplicaPlace {
         ReplicaPlace { replica: ReplicaId(n), node: NodeId(n as u32), disk: DiskId(n as u32) }
@@ -205,7 +210,7 @@ mod tests {
         chunk.state_mut().stage = Stage::Served;
         let seq = chunk.next_seq(Epoch(1));
         let op = Rc::new(WriteOp::new(seq, Version::FIRST, 0..1, Payload::zeros(), None));
-        chunk.begin(&op);
+        chunk.begin(&op, Slots::NONE, 2);
         chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
         assert!(chunk.owe_open(Slot::new(2)).is_empty() && !op.is_owed_by(Slot::new(2)));
         assert!(!chunk.owe_open(Slot::new(1)).is_empty(), "the others are");

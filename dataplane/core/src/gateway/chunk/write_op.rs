@@ -42,6 +42,11 @@ impl Payload {
         Payload { kind: BlockKind::Data, crcs, data }
     }
 
+    /// Bytes of its data.
+    pub fn bytes(&self) -> usize {
+        self.data.len()
+    }
+
     pub fn zeros() -> Payload {
         Payload { kind: BlockKind::Zero, data: Bytes::new(), crcs: Crcs::none() }
     }
@@ -108,11 +113,6 @@ impl WriteOp {
 
     pub fn is_answered(&self) -> bool {
         self.answered.get()
-    }
-
-    /// The members that have not acknowledged it, and are expected to.
-    pub fn owed_by(&self) -> Slots {
-        self.owed_by.get()
     }
 
     pub fn is_owed_by(&self, slot: Slot) -> bool {

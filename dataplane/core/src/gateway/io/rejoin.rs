@@ -35,6 +35,13 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         }
     }
 
+    /// The disk's quarantine has ended: its member is sent the open writes that have bypassed it.
+    pub fn resume(self: &Rc<Self>, chunk: &Rc<Chunk>, session: &Session) {
+        if let Some(slot) = chunk.member_on(session.disk).filter(|slot| chunk.look(*slot, |m| m.is_live())) {
+            self.resend_open(chunk, slot);
+        }
+    }
+
     /// A replica was created: it is sent what was written meanwhile.
     pub fn created(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot, is_forgotten: bool) {
         chunk.created(slot, is_forgotten);

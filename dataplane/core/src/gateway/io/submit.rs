@@ -31,15 +31,19 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         held: Held,
     ) -> Result<Option<RoundTrip>, Stopped> {
         self.volume.until_served(chunk).await?;
+        let (quarantined, permit) = self.peers.wait_for_window(chunk, payload.bytes()).await;
+        self.volume.check_stopped()?;
         if !self.ancestors.is_empty() {
             chunk.presence.write(blocks.clone());
         }
         let (answer, answered) = self.answers.make();
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
         let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(Waiter { answer, held })));
-        for slot in chunk.begin(&op).iter() {
+        for slot in chunk.begin(&op, quarantined, self.volume.min_copies()).iter() {
             self.send(chunk, &op, slot);
         }
+        drop(permit);
+        quarantined.iter().for_each(|slot| self.peers.session_of(chunk, slot).changed.notify());
         let decided_by = answered.await.map(|()| op.decided_by.get());
         self.recycle(op);
         decided_by.ok_or_else(|| self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into())))
@@ -47,11 +51,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
 
     /// Sends again what a member that is live again has not acknowledged.
     pub(super) fn resend_open(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot) {
-        let session = self.peers.session_of(chunk, slot);
         for op in chunk.owe_open(slot) {
-            if op.is_answered() && session.owe(op.data.len()) {
-                return self.peers.lose(&session, "it is too far behind");
-            }
             crate::reached!("open write sent again");
             if crate::mutant!("retry reads the guest's pages again") && op.kind == BlockKind::Data {
                 let changed = Bytes::from(vec![0x5a; op.data.len()]);
@@ -71,31 +71,21 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         self.spare_ops.keep(&mut op, WriteOp::release);
     }
 
-    fn acknowledge(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, session: &Session, trip: RoundTrip) {
-        if op.is_answered() {
-            session.repay(op.data.len());
-        }
+    fn acknowledge(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, trip: RoundTrip) {
         if chunk.acknowledge(op, slot, self.volume.min_copies()) {
             op.decided_by.set(Some(RoundTrip { replied: Some(self.volume.rt.recently()), ..trip }));
-            self.answer(chunk, op);
+            self.answer(op);
         }
     }
 
     /// The write is durable: the guest is told, unless the answer is held back.
-    pub fn answer(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>) {
+    pub fn answer(&self, op: &WriteOp) {
         if op.is_starved.replace(false) {
             let waiting = &self.volume.counters.without_space;
             waiting.set(waiting.get() - 1);
         }
         if let Some(waiter) = op.waiter.take() {
             self.snapshots.hold.answer(op.version, waiter);
-        }
-        // Those who have not written yet owe it, up to a bound.
-        for slot in op.owed_by().iter() {
-            let session = self.peers.session_of(chunk, slot);
-            if session.owe(op.data.len()) {
-                self.peers.lose(&session, "it is too far behind");
-            }
         }
     }
 
@@ -114,7 +104,6 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
                 return;
             }
             if op.is_answered() {
-                session.repay(op.data.len());
                 chunk.give_up(&op, slot);
                 session.changed.notify();
             } else {
@@ -129,7 +118,7 @@ impl<R: Runtime, C: Cluster> WriteAnswers for Writer<R, C> {
         let outcome = self.peers.written(&write, answer);
         let SentWrite { chunk, slot, op, session, .. } = write;
         match outcome {
-            Ok(trip) => self.acknowledge(&chunk, &op, slot, &session, trip),
+            Ok(trip) => self.acknowledge(&chunk, &op, slot, trip),
             Err(PeerError::Refused(..)) => self.send_later(&chunk, &op, slot, &session),
             // The session has ended, and with it the member misses the blocks.
             Err(PeerError::Lost) => {}

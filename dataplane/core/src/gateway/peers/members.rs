@@ -1,15 +1,16 @@
 //! What is asked of one member of a chunk.
 
 use super::session::{Call, Recipient, SentWrite, WriteAnswers};
-use super::{Harmless, PeerError, Peers, Session, Waits};
+use super::window::cost;
+use super::{Harmless, PeerError, Peers, Permit, Session, Waits};
 use crate::bitmap::BlockSet;
-use crate::gateway::chunk::{Chunk, RoundTrip, Slot, WriteOp};
+use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::ports::Runtime;
 use levee_buffer::Bytes;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{
-    BlockEntry, BlockKind, Crcs, Digest, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,
+    BlockEntry, BlockKind, Crcs, Digest, MAX_BLOCKS, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,
 };
 use levee_proto::{Seq, Version, View};
 use std::cmp::Reverse;
@@ -52,6 +53,32 @@ struct Manner {
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
+    /// Waits until the members that a write of so many bytes is sent to have room for it. Returns the members in
+    /// quarantine, to which it is not sent, and a permit to be dropped once it is.
+    pub async fn wait_for_window(&self, chunk: &Chunk, bytes: usize) -> (Slots, Option<Permit>) {
+        let (mut quarantined, mut permit) = (Slots::NONE, None);
+        for slot in chunk.live_slots().iter() {
+            if !chunk.look(slot, |m| m.is_live()) {
+                continue;
+            }
+            let session = self.session_of(chunk, slot);
+            if session.evictions.is_quarantined() {
+                quarantined.insert(slot);
+            } else if crate::mutant!("a backlog evicts its copy") {
+                if session.window.is_overrun() {
+                    self.evict(&session);
+                }
+            } else if session.window.is_full() {
+                crate::reached!("write waited for a window");
+                // Room that is kept while waiting for another disk would hold up other chunks.
+                drop(permit.take());
+                permit = session.window.wait(cost(bytes)).await;
+            }
+        }
+        let is_quarantined = |slot: &Slot| self.session_of(chunk, *slot).evictions.is_quarantined();
+        (quarantined.iter().filter(|slot| chunk.look(*slot, |m| m.is_live()) && is_quarantined(slot)).collect(), permit)
+    }
+
     /// Sends a write. `crcs`: of `data`. `writer` gets the answer, never from inside: see [`Peers::written`].
     pub fn write(
         self: &Rc<Self>,
@@ -66,15 +93,18 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let target = self.target(chunk, slot);
         let request = Request::Write { target, kind, version, seq, block, count, crcs };
         let session = self.session_of(chunk, slot);
+        session.window.send(cost(op.data.len()));
         let sent = self.volume.rt.recently();
         let write = SentWrite { chunk: chunk.clone(), slot, op: op.clone(), session: session.clone(), sent };
         let call = Call::new(sent, Waits::Guests, Recipient::Writer(writer, write));
         self.send(call, &session, self.core_of(&target, &session), request, data);
     }
 
-    /// What the answer to a write means. [`Status::Full`]: the disk has no room.
+    /// Takes the answer to a write, exactly once, and says what it means. [`Status::Full`]: the disk has no room.
     pub fn written(&self, write: &SentWrite, answer: Answer) -> Result<RoundTrip, PeerError> {
-        let SentWrite { chunk, slot, session, sent, .. } = write;
+        let SentWrite { chunk, slot, op, session, sent } = write;
+        let spent = if let Ok((Reply::Written { spent }, _)) = &answer { Some(*spent) } else { None };
+        session.window.complete(cost(op.data.len()), spent, self.volume.rt.recently());
         match self.accept(session, Some((chunk, *slot)), Harmless::Only(Status::Full), "a write", answer)?.0 {
             Reply::Written { spent } => Ok(RoundTrip { disk: session.disk, sent: *sent, spent, replied: None }),
             _ => Err(self.wrong(session, "a write")),
@@ -166,6 +196,16 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let manner = Manner { waits: waits_for(chunk), harmless: Harmless::Only(Status::Full), what: "a repair" };
         let (session, reply) = self.ask_member(chunk, slot, manner, request, data).await?;
         self.is_done(&session, "a repair", reply)
+    }
+
+    /// Makes repairs without data, which a full disk accepts; whether all are durable.
+    pub async fn drop_data(self: &Rc<Self>, chunk: &Chunk, slot: Slot, entries: &[BlockEntry]) -> bool {
+        for part in entries.chunks(MAX_BLOCKS as usize) {
+            if self.repair(chunk, slot, Scope::Named, part.to_vec(), Bytes::new()).await.is_err() {
+                return false;
+            }
+        }
+        true
     }
 
     /// Has a replica created. `adopted`: it is new with the chunk, so there is nothing to reconcile. Returns the

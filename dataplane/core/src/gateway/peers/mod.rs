@@ -6,20 +6,23 @@
 
 mod backup;
 mod disks;
+mod evictions;
 mod fence;
 mod hedge;
 mod members;
 mod meta;
 mod session;
+mod window;
 
 pub use disks::{ByCore, Named};
 pub use hedge::hedged;
 pub use members::{Blocks, Scanned, Tally, is_answer, waits_for};
 pub use session::{SentWrite, Session, Waits, WriteAnswers};
+pub use window::Permit;
 
 use super::chunk::{Chunk, Slot};
 use super::cluster::{Answer, Cluster, LinkDown};
-use super::volume::Volume;
+use super::volume::{Volume, count};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, Oneshots};
 use levee_buffer::Bytes;
@@ -109,7 +112,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         if let Some(s) = self.sessions.borrow().get(&place.disk) {
             return s.clone();
         }
-        let session = Session::new(place.node, place.disk);
+        let session = Session::new(place.node, place.disk, self.volume.options.write_window);
         self.sessions.borrow_mut().insert(place.disk, session.clone());
         (self.tell)(PeerEvent::Needed(session.clone()));
         session
@@ -184,6 +187,15 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         self.volume.changed.notify();
     }
 
+    /// The disk is too slow: it is lost, and quarantined when it returns.
+    pub fn evict(&self, session: &Session) {
+        if session.is_up() {
+            session.evictions.add(self.volume.rt.now());
+            count(&self.volume.counters.evictions, 1);
+        }
+        self.lose(session, "no answer in time");
+    }
+
     /// A wrong answer from a daemon, or one that says it cannot go on: the session starts over.
     fn distrust(&self, session: &Session, why: &str) -> PeerError {
         let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
@@ -197,11 +209,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         session.shunned_until.set(self.volume.rt.now() + SHUN_FOR);
     }
 
-    /// Whether the disk was late not long ago.
+    /// Whether the disk was late not long ago, or is in quarantine.
     pub fn is_shunned(&self, disk: DiskId) -> bool {
-        let until = self.sessions.borrow().get(&disk).map_or(Duration::ZERO, |s| s.shunned_until.get());
+        let sessions = self.sessions.borrow();
+        let Some(session) = sessions.get(&disk) else { return false };
+        let until = session.shunned_until.get();
         // Every read asks this of every member, and nearly always needs no look at the clock.
-        !until.is_zero() && until > self.volume.rt.now()
+        session.evictions.is_quarantined() || (!until.is_zero() && until > self.volume.rt.now())
     }
 
     /// Completes when something is asked of a disk again: to be called when nothing is outstanding.
@@ -285,6 +299,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             Ok((Reply::Error { status, detail }, _)) => (status, detail),
             Ok(done) => return Ok(done),
         };
+        if status == Status::Full {
+            let now = self.volume.rt.now();
+            if !session.is_full(now) {
+                self.volume.changed.notify();
+            }
+            session.set_full(now);
+        }
         if status == Status::Fenced {
             self.depose(&format!("a newer gateway exists: {detail}"));
         } else if harmless.includes(status) {

@@ -4,6 +4,8 @@
 //! the disk's replicas are behind, and it starts over. When the link to a daemon breaks, the sessions with all its
 //! disks end. An answer that comes after that is dropped.
 
+use super::evictions::Evictions;
+use super::window::Window;
 use crate::gateway::chunk::{Chunk, Slot, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::Runtime;
@@ -17,14 +19,8 @@ use std::time::Duration;
 
 /// A copy that has not answered a read for so long is late.
 const LATE: Duration = Duration::from_millis(50);
-/// Bytes of answered writes that a daemon may still have to make durable before it is left behind.
-const MAX_OWED_BYTES: u64 = 128 << 20;
-/// A disk that did not answer in time is left alone for this long, twice as long the next time, and so on, unless it
-/// is needed: while it is slow, it would only be caught up and lost again and again.
-const QUARANTINE: Duration = Duration::from_secs(1);
-const MAX_QUARANTINES: u32 = 5;
-/// After so long without trouble, earlier trouble is forgotten.
-const PARDON: Duration = Duration::from_secs(60);
+/// A disk counts as full for so long after it has refused a request for lack of space.
+const FULL_FOR: Duration = Duration::from_secs(2);
 
 /// Who waits for an answer, which decides how long it may take.
 pub enum Waits {
@@ -101,23 +97,22 @@ pub struct Session {
     /// Outstanding requests, in the order of their numbers. Answers come roughly in that order.
     calls: RefCell<VecDeque<Call>>,
     next_call: Cell<u64>,
-    owed: Cell<u64>,
+    pub window: Rc<Window>,
     /// When it was last asked for something.
     asked: Cell<Duration>,
     /// It was slow to answer a read: others are preferred until then.
     pub shunned_until: Cell<Duration>,
-    /// Times that it did not answer in time, and the last one.
-    strikes: Cell<u32>,
-    struck: Cell<Option<Duration>>,
-    /// It is late, and was found to be needed: not to be looked at again until then.
-    pub spared_until: Cell<Duration>,
+    pub evictions: Evictions,
+    /// When it was last found to be late and needed.
+    pub needed_at: Cell<Duration>,
+    full_until: Cell<Duration>,
     complained: Cell<bool>,
     /// It went down, or there is work for it.
     pub changed: Event,
 }
 
 impl Session {
-    pub fn new(node: NodeId, disk: DiskId) -> Rc<Session> {
+    pub fn new(node: NodeId, disk: DiskId, write_window: u64) -> Rc<Session> {
         Rc::new(Session {
             node,
             disk,
@@ -127,12 +122,12 @@ impl Session {
             forgetful: Cell::new(false),
             calls: RefCell::default(),
             next_call: Cell::new(0),
-            owed: Cell::new(0),
+            window: Window::new(write_window),
             asked: Cell::new(Duration::ZERO),
             shunned_until: Cell::new(Duration::ZERO),
-            strikes: Cell::new(0),
-            struck: Cell::new(None),
-            spared_until: Cell::new(Duration::ZERO),
+            evictions: Evictions::default(),
+            needed_at: Cell::default(),
+            full_until: Cell::default(),
             complained: Cell::new(false),
             changed: Event::new(),
         })
@@ -163,7 +158,6 @@ impl Session {
     pub fn fail(&self, why: &str) {
         self.is_up.set(false);
         self.generation.set(self.generation.get() + 1);
-        self.owed.set(0);
         self.complained.set(false);
         let calls = std::mem::take(&mut *self.calls.borrow_mut());
         for call in calls {
@@ -175,6 +169,7 @@ impl Session {
     /// Drops what is outstanding.
     pub fn forget(&self) {
         drop(self.calls.take());
+        self.window.forget();
     }
 
     /// Notes a request; returns its number.
@@ -195,17 +190,14 @@ impl Session {
         tell.into_iter().for_each(|late| late.send(()));
     }
 
-    /// It did not answer in time. A pause that `is_shared` with other disks says nothing about this one, so its
-    /// quarantine is the shortest.
-    pub fn strike(&self, now: Duration, is_shared: bool) {
-        let recent = self.struck.replace(Some(now)).is_some_and(|at| at + PARDON > now);
-        self.strikes.set(if recent && !is_shared { self.strikes.get() + 1 } else { 1 });
+    /// The disk has refused a request for lack of space.
+    pub(super) fn set_full(&self, now: Duration) {
+        self.full_until.set(now + FULL_FOR);
     }
 
-    /// Until when it is better left alone.
-    pub fn quarantined_until(&self) -> Duration {
-        let Some(since) = self.struck.get() else { return Duration::ZERO };
-        since + QUARANTINE * (1 << (self.strikes.get().clamp(1, MAX_QUARANTINES) - 1))
+    /// Whether it has done so a moment ago.
+    pub fn is_full(&self, now: Duration) -> bool {
+        now < self.full_until.get()
     }
 
     /// Whom to tell of a request's outcome; `None`: the request is void.
@@ -233,17 +225,6 @@ impl Session {
         !self.complained.replace(true)
     }
 
-    /// The node has yet to write `bytes` that the guest has its answer to. Whether that is too much.
-    pub fn owe(&self, bytes: usize) -> bool {
-        self.owed.set(self.owed.get() + bytes as u64);
-        self.owed.get() > MAX_OWED_BYTES
-    }
-
-    /// It has written them.
-    pub fn repay(&self, bytes: usize) {
-        self.owed.set(self.owed.get().saturating_sub(bytes as u64));
-    }
-
     /// Whether nothing is outstanding.
     pub fn is_idle(&self) -> bool {
         self.calls.borrow().is_empty()
@@ -261,6 +242,6 @@ impl Session {
 
     /// Whether an answer takes longer than `limit`; of those that guests wait for, or of any.
     pub fn is_overdue(&self, now: Duration, limit: Duration, of_awaited: bool) -> bool {
-        self.calls.borrow().iter().any(|c| (c.is_awaited || !of_awaited) && c.sent + limit < now)
+        self.calls.borrow().iter().take_while(|c| c.sent + limit < now).any(|c| c.is_awaited || !of_awaited)
     }
 }

@@ -84,7 +84,7 @@ pub fn hopeless(
     void
 }
 
-fn newest_adopted(evidence: &[Evidence]) -> Epoch {
+pub fn newest_adopted(evidence: &[Evidence]) -> Epoch {
     evidence.iter().filter(|e| e.witness).map(|e| e.adopted).max().unwrap_or_default()
 }
 
@@ -113,7 +113,7 @@ pub fn decide(evidence: &[Evidence], void: &Void, keep: &Keep) -> Vec<(Slot, Vec
 }
 
 /// Whether an entry counts: below the newest adopted epoch it may have been void already.
-fn is_evidence(answer: &Evidence, e: &BlockEntry, newest: Epoch) -> bool {
+pub fn is_evidence(answer: &Evidence, e: &BlockEntry, newest: Epoch) -> bool {
     let counts = answer.adopted == newest || e.seq.epoch() >= newest;
     if !counts {
         crate::reached!("entry void at a takeover");

@@ -9,10 +9,13 @@
 
 mod adopt;
 mod decide;
+mod garbage;
+mod make_room;
 mod quorum;
 mod reconcile;
 
 pub use decide::differences;
+pub use garbage::FinalEntries;
 
 use super::chunk::Stage;
 use super::cluster::Cluster;

@@ -57,7 +57,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 holders.extend(answered.iter().find(|(slot, _)| slot == member));
             }
         }
-        (nodes(&holders) >= needed).then_some(holders)
+        if nodes(&holders) < needed {
+            self.make_room(chunk, &answered).await;
+            return None;
+        }
+        Some(holders)
     }
 
     /// Whether all answers are the same, replicas exist, and no entry of theirs can be void.
@@ -91,7 +95,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
 
     /// Lists what the members hold above a seq. Replicas that do not exist are created first, and hold nothing. A
     /// member that cannot say what it holds, or that cannot be created, is left out.
-    async fn evidence(&self, chunk: &Rc<Chunk>, answered: &[Taken], above: Seq) -> Vec<Evidence> {
+    pub(super) async fn evidence(&self, chunk: &Rc<Chunk>, answered: &[Taken], above: Seq) -> Vec<Evidence> {
         let asks = answered.iter().map(|(slot, _)| async move {
             let summary = self.peers.summary(chunk, *slot);
             if summary.is_none() {

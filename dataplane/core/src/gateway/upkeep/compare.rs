@@ -12,19 +12,21 @@ use levee_proto::{Epoch, Seq};
 use std::rc::Rc;
 
 /// Which of a decided chunk's entries can never become void: those of older epochs are part of what was decided; what
-/// this epoch writes may become void at the next takeover, until it is committed.
+/// this epoch writes may become void at the next takeover, until it is acknowledged.
 pub struct Settled {
-    epoch: Epoch,
-    committed: Seq,
+    next: Seq,
+    /// In order.
+    unacknowledged: Vec<Seq>,
 }
 
 impl Settled {
     pub fn of(chunk: &Chunk, epoch: Epoch) -> Settled {
-        Settled { epoch, committed: chunk.committed() }
+        let (unacknowledged, next) = chunk.unacknowledged(epoch);
+        Settled { next, unacknowledged }
     }
 
     pub fn includes(&self, e: &BlockEntry) -> bool {
-        e.seq.epoch() < self.epoch || e.seq <= self.committed
+        e.seq < self.next && self.unacknowledged.binary_search(&e.seq).is_err()
     }
 }
 

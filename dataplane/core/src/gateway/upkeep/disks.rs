@@ -22,8 +22,6 @@ const PROBE_AFTER: Duration = Duration::from_secs(5);
 /// A volume on more disks than this asks each of them less often. So an idle volume costs the same in a cluster of any
 /// size, and keeps few links in use.
 const PROBED_DISKS: usize = 16;
-/// How often a disk in quarantine is looked at.
-const QUARANTINE_POLL: Duration = Duration::from_millis(50);
 
 pub struct Disks<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
@@ -34,7 +32,7 @@ pub struct Disks<R: Runtime, C: Cluster> {
 }
 
 impl<R: Runtime, C: Cluster> Disks<R, C> {
-    pub async fn attend(&self, session: Rc<Session>) {
+    pub async fn attend(self: &Rc<Self>, session: Rc<Session>) {
         let (rt, mut backoff) = (&self.volume.rt, MIN_BACKOFF);
         while !self.volume.is_stopped() && self.volume.chunks.are_on(session.disk) {
             match self.peers.fence(&session).await {
@@ -44,15 +42,15 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
                     backoff = MIN_BACKOFF;
                     session.begin(replicas);
                     self.joined(&session);
+                    if session.evictions.is_quarantined() {
+                        let (this, session, generation) = (self.clone(), session.clone(), session.generation.get());
+                        rt.spawn(async move { this.supervise_quarantine(&session, generation).await });
+                    }
                     self.keep_up_to_date(&session).await;
                 }
                 Err(why) => debug!(node = %session.node, "not reached: {}", why.0),
             }
             rt.sleep(backoff).await;
-            let is_quarantined = || rt.now() < session.quarantined_until() && !self.volume.is_stopped();
-            while is_quarantined() && !self.slow.is_needed(&session) {
-                rt.sleep(QUARANTINE_POLL).await;
-            }
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
         self.peers.forget(&session);

@@ -8,6 +8,8 @@ mod disks;
 mod flatten;
 mod free;
 mod prune;
+mod quarantine;
+mod reclaim;
 mod replica_sets;
 mod restore;
 mod resync;
@@ -30,6 +32,7 @@ use disks::Disks;
 use flatten::Flattening;
 use free::Freeing;
 use prune::Pruning;
+use reclaim::Reclaiming;
 use replica_sets::ReplicaSets;
 use resync::Resync;
 use scrub::Scrub;
@@ -54,6 +57,7 @@ pub struct Upkeep<R: Runtime, C: Cluster> {
     slow: Rc<SlowDisks<R, C>>,
     commits: Rc<Commits<R, C>>,
     pruning: Rc<Pruning<R, C>>,
+    reclaiming: Rc<Reclaiming<R, C>>,
     replica_sets: Rc<ReplicaSets<R, C>>,
     flattening: Rc<Flattening<R, C>>,
     freeing: Rc<Freeing<R, C>>,
@@ -75,6 +79,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             slow,
             commits,
             pruning: Rc::new(Pruning { volume: v(), peers: p(), snapshots: snapshots.clone(), commits: of_pruning }),
+            reclaiming: Rc::new(Reclaiming { volume: v(), peers: p() }),
             replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w() }),
             flattening: Rc::new(Flattening { volume: v(), ancestors, snapshots, reader: r(), writer: w() }),
             freeing: Rc::new(Freeing { volume: v(), peers: p() }),
@@ -89,11 +94,12 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             (self.slow.clone(), self.disks.clone(), self.commits.clone(), self.pruning.clone());
         let (sets, flattening, freeing, scrub) =
             (self.replica_sets.clone(), self.flattening.clone(), self.freeing.clone(), self.scrub.clone());
-        let rt = &self.volume.rt;
+        let (rt, reclaiming) = (&self.volume.rt, self.reclaiming.clone());
         rt.spawn(async move { slow.watch().await });
         rt.spawn(async move { disks.create_replicas().await });
         rt.spawn(async move { commits.run().await });
         rt.spawn(async move { pruning.run().await });
+        rt.spawn(async move { reclaiming.run().await });
         rt.spawn(async move { sets.run().await });
         rt.spawn(async move { flattening.run().await });
         rt.spawn(async move { freeing.run().await });

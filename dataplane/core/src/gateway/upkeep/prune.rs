@@ -4,7 +4,8 @@
 //! deleted snapshot's version shows. Replicas decide entry by entry, up to their commit point, which is the same on all
 //! members: so what one of them drops, the others hold or have dropped as well.
 //!
-//! Only chunks all of whose members are up to date are pruned: the commit point of others does not move.
+//! Only chunks all of whose members are up to date are pruned: the commit point of others does not move. Their
+//! space is freed by `reclaim.rs`.
 
 use super::commit::Commits;
 use crate::gateway::chunk::Chunk;

@@ -79,11 +79,13 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         if leaving.is_empty() && moving == 0 && !has_short() {
             return vec![];
         }
+        let now = self.volume.rt.now();
+        let full: Vec<_> = self.peers.sessions().iter().filter(|s| s.is_full(now)).map(|s| s.disk).collect();
         let mut plans = vec![];
         for chunk in &chunks {
-            let Some(plan) = chunk.plan(copies, &leaving) else { continue };
+            let Some(plan) = chunk.plan(copies, &leaving, &full) else { continue };
             let is_move = plan.remove.is_empty();
-            if (is_move && moves == 0) || !chunk.has_slots(usize::from(plan.add), self.volume.rt.now()) {
+            if (is_move && moves == 0) || !chunk.has_slots(usize::from(plan.add), now) {
                 continue;
             }
             moves -= usize::from(is_move);
@@ -133,7 +135,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
 
     fn end_attest(&self, chunk: &Rc<Chunk>) {
         for op in chunk.end_attest(self.volume.min_copies()) {
-            self.writer.answer(chunk, &op);
+            self.writer.answer(&op);
         }
         chunk.changed.notify();
     }

@@ -3,14 +3,18 @@
 //! A disk that is slow is left behind only for the sake of guests, and where they are better off without it: when a
 //! chunk would have too few copies left, it is waited for. That its daemon is there at all, the link finds out, and one
 //! of which nothing completes any more is abandoned by its daemon.
+//!
+//! Load is no failure. A disk that is late because of its queue, and completes writes at a normal rate, slows guests
+//! down instead (`peers/window.rs`). Nor is a disk evicted in favour of others that are late, too.
 
 use crate::gateway::chunk::{Chunk, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Peers, Session};
 use crate::gateway::takeover::Takeover;
-use crate::gateway::volume::{Volume, count};
+use crate::gateway::volume::Volume;
 use crate::ports::Runtime;
 use crate::sync::timeout;
+use levee_proto::DiskId;
 use std::rc::Rc;
 use std::time::Duration;
 use tracing::warn;
@@ -18,6 +22,8 @@ use tracing::warn;
 /// A request that no guest waits for, or that is made of a disk that cannot be done without, may take so many times the
 /// usual answer time: longer than a daemon lets one operation of a disk take before it gives the disk up.
 const BACKGROUND_FACTOR: u32 = 40;
+/// The same for a disk that completes writes at a normal rate.
+const BUSY_FACTOR: u32 = 10;
 /// How often it is looked at whether a late disk can still not be done without.
 const SPARE_FOR: Duration = Duration::from_millis(250);
 /// How often outstanding requests are looked at.
@@ -54,57 +60,45 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
             }
             let now = rt.now();
             sessions.iter().for_each(|s| s.tell_late(now));
-            let mut is_shared = None;
-            for session in sessions.iter().filter(|s| self.is_too_late(s, now)) {
-                // This is decided before the first disk is left behind, which ends its requests.
-                let is_shared = *is_shared.get_or_insert_with(|| self.is_pause_shared(&sessions, now));
-                self.leave_behind(session, now, is_shared);
-            }
+            sessions.iter().for_each(|s| s.window.widen_if_silent(now));
+            sessions.iter().filter(|s| self.is_too_late(s, now)).for_each(|s| self.peers.evict(s));
         }
-    }
-
-    /// Whether guests wait for as many late disks as a chunk has copies, as when a host or a controller that they share
-    /// pauses. Their requests were not all sent at the same time, so half the limit counts as late.
-    fn is_pause_shared(&self, sessions: &[Rc<Session>], now: Duration) -> bool {
-        let limit = self.volume.options.answer_timeout / 2;
-        let up = || sessions.iter().filter(|s| s.is_up());
-        let late = up().filter(|s| s.is_overdue(now, limit, true)).count();
-        late > 1 && late >= up().count().min(usize::from(self.volume.opened.copies))
     }
 
     /// Whether a disk takes so long to answer that it is better left behind.
     fn is_too_late(&self, session: &Session, now: Duration) -> bool {
         let limit = self.volume.options.answer_timeout;
-        if !session.is_overdue(now, limit, true) || session.spared_until.get() > now {
-            return session.is_overdue(now, limit * BACKGROUND_FACTOR, false);
-        }
-        if !self.is_needed(session) || crate::mutant!("a disk is left behind though it is needed") {
+        let is_busy = session.window.silent_for(now) < limit / 2;
+        if session.is_overdue(now, limit * BACKGROUND_FACTOR, false) {
             return true;
         }
-        session.spared_until.set(now + SPARE_FOR);
-        if session.complain() {
-            crate::reached!("slow disk waited for");
-            let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
-            warn!(%volume, %node, %disk, "no answer in time; it is waited for, as other copies are too few");
+        if !session.is_overdue(now, if is_busy { limit * BUSY_FACTOR } else { limit }, true) {
+            return false;
         }
-        session.is_overdue(now, limit * BACKGROUND_FACTOR, false)
-    }
-
-    fn leave_behind(&self, session: &Session, now: Duration, is_shared: bool) {
-        if session.is_up() {
-            session.strike(now, is_shared);
-            count(&self.volume.counters.evictions, 1);
+        let may_be_spared = !crate::mutant!("a disk is left behind though it is needed");
+        if now >= session.needed_at.get() + SPARE_FOR && may_be_spared && self.is_needed(session) {
+            session.needed_at.set(now);
+            if session.complain() {
+                crate::reached!("slow disk waited for");
+                let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
+                warn!(%volume, %node, %disk, "no answer in time; it is waited for, as other copies are too few");
+            }
         }
-        self.peers.lose(session, "no answer in time");
+        // Disks that have paused together do not all resume at the same moment.
+        now >= session.needed_at.get() + limit
     }
 
     /// Whether a chunk cannot do without the disk.
     pub fn is_needed(&self, session: &Session) -> bool {
+        // The requests of disks that pause together were not all sent at the same time, so half the limit is late.
+        let (now, limit) = (self.volume.rt.now(), self.volume.options.answer_timeout / 2);
+        let is_slow = |s: &Rc<Session>| s.evictions.is_quarantined() || s.is_overdue(now, limit, true);
+        let slow: Vec<DiskId> = self.peers.sessions().into_iter().filter(is_slow).map(|s| s.disk).collect();
         let needs = |c: &Rc<Chunk>| {
             let Some(slot) = c.member_on(session.disk) else { return false };
             match c.stage() {
                 Stage::InDoubt => !self.takeover.has_quorum_without(c, Some(slot)),
-                _ => c.needs(slot, self.volume.min_copies()),
+                _ => c.needs(slot, self.volume.min_copies(), &slow),
             }
         };
         self.volume.chunks.all().iter().any(needs)

@@ -39,6 +39,8 @@ pub struct Stopped(pub String);
 pub struct Options {
     /// A daemon that leaves a request unanswered for so long is left behind and caught up later.
     pub answer_timeout: Duration,
+    /// Bytes of writes in flight to one disk that works at a normal rate; further writes wait.
+    pub write_window: u64,
     /// In about this time every block of every copy is read back once; none: never.
     pub scrub_period: Option<Duration>,
     /// The first scrub is made without pauses: nobody uses the volume, which is open for its copies' sake.
@@ -55,6 +57,7 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             answer_timeout: Duration::from_secs(1),
+            write_window: 8 << 20,
             scrub_period: Some(Duration::from_secs(7 * 24 * 3600)),
             scrub_at_once: false,
             commit_period: Duration::from_secs(2),

@@ -1,0 +1,179 @@
+//! Back-pressure: a limit on the writes that are in flight to one disk.
+//!
+//! A guest's write is acknowledged by the fastest copies, so without a limit the backlog of the slowest would grow
+//! until it is evicted. While a disk works at a normal rate, its window is small, and guests are slowed to that rate.
+//! When it stops responding, or is abnormally slow, the window is widened: guests continue on the other copies until
+//! the disk recovers or is evicted. Afterwards the window shrinks gradually.
+
+use crate::sync::{Sender, oneshot};
+use levee_proto::wire::Spent;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How many times its normal size a window is widened to.
+const WIDENING: u64 = 8;
+/// What a write counts in addition to its data, bytes. It bounds the number of writes without data, too.
+const REQUEST_COST: u64 = 4096;
+/// A disk works at a normal rate if one operation, and the gap between two responses, take at most this long.
+const NORMAL_LATENCY: Duration = Duration::from_millis(100);
+/// The longest gap between two responses that a queue at the disk can explain.
+const MAX_QUEUE_TIME: Duration = Duration::from_secs(5);
+
+/// What a write of so many bytes takes of a window.
+pub fn cost(bytes: usize) -> u64 {
+    bytes as u64 + REQUEST_COST
+}
+
+pub struct Window {
+    normal: u64,
+    limit: Cell<u64>,
+    /// By writes in flight, and by permits.
+    used: Cell<u64>,
+    /// Until then the last response shows that the disk works at a normal rate.
+    working_until: Cell<Duration>,
+    /// Writes that wait for room, in order of arrival, and their costs.
+    waiting: RefCell<VecDeque<(u64, Sender<Permit>)>>,
+    is_waking: Cell<bool>,
+}
+
+/// Room that is reserved for a write that has waited. It is dropped once the write is sent.
+pub struct Permit {
+    window: Rc<Window>,
+    cost: u64,
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.window.release(self.cost);
+    }
+}
+
+impl Window {
+    /// `normal`: its size in bytes while the disk works at a normal rate.
+    pub fn new(normal: u64) -> Rc<Window> {
+        Rc::new(Window {
+            normal,
+            limit: Cell::new(normal),
+            used: Cell::new(0),
+            working_until: Cell::default(),
+            waiting: RefCell::default(),
+            is_waking: Cell::new(false),
+        })
+    }
+
+    /// Whether a new write has to wait.
+    pub fn is_full(&self) -> bool {
+        self.used.get() >= self.limit.get()
+    }
+
+    /// Whether even the widened window is exceeded.
+    pub fn is_overrun(&self) -> bool {
+        self.used.get() > self.normal * WIDENING
+    }
+
+    /// Waits for room in a full window. `None`: the gateway is gone.
+    pub async fn wait(&self, cost: u64) -> Option<Permit> {
+        let (sender, permit) = oneshot();
+        self.waiting.borrow_mut().push_back((cost, sender));
+        permit.await
+    }
+
+    /// A write is sent.
+    pub fn send(&self, cost: u64) {
+        self.used.set(self.used.get() + cost);
+    }
+
+    /// A write has completed. `spent`: as its replica reports, if it succeeded.
+    pub fn complete(self: &Rc<Self>, cost: u64, spent: Option<Spent>, now: Duration) {
+        if let Some(spent) = spent.filter(|spent| spent.disk() <= NORMAL_LATENCY) {
+            // Behind the writes of other volumes, responses to this one are far apart.
+            self.working_until.set(now + NORMAL_LATENCY + (spent.waiting() * 2).min(MAX_QUEUE_TIME));
+            // Guests get half of the disk's rate while a backlog is worked off.
+            let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
+            self.limit.set(shrunk.max(self.normal));
+        }
+        self.release(cost);
+    }
+
+    /// For how long the disk has not shown that it works at a normal rate.
+    pub fn silent_for(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.working_until.get())
+    }
+
+    /// Widens the window unless the disk works at a normal rate.
+    pub fn widen_if_silent(self: &Rc<Self>, now: Duration) {
+        if !self.silent_for(now).is_zero() {
+            self.limit.set(self.normal * WIDENING);
+            self.wake();
+        }
+    }
+
+    /// Drops the writes that wait.
+    pub fn forget(&self) {
+        drop(self.waiting.take());
+    }
+
+    fn release(self: &Rc<Self>, cost: u64) {
+        self.used.set(self.used.get() - cost);
+        self.wake();
+    }
+
+    /// Invariant afterwards: writes wait only while the window is full.
+    fn wake(self: &Rc<Self>) {
+        // The permit of a cancelled write is dropped inside the loop, which must not recurse.
+        if self.is_waking.replace(true) {
+            return;
+        }
+        while !self.is_full() {
+            let Some((cost, sender)) = self.waiting.borrow_mut().pop_front() else { break };
+            self.send(cost);
+            sender.send(Permit { window: self.clone(), cost });
+        }
+        self.is_waking.set(false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::{Context, Poll, Waker};
+
+    fn fast() -> Option<Spent> {
+        Some(Spent::default())
+    }
+
+    fn poll<T>(future: &mut (impl Future<Output = T> + Unpin)) -> Poll<T> {
+        std::pin::Pin::new(future).poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn room_is_given_in_order_and_cancelled_writes_take_none() {
+        let window = Window::new(100);
+        window.send(100);
+        let mut waiting: Vec<_> = (0..100_000).map(|_| Box::pin(window.wait(100))).collect();
+        assert!(waiting.iter_mut().all(|write| poll(write).is_pending()));
+        waiting.drain(..99_998);
+        window.complete(100, fast(), Duration::ZERO);
+        let first = poll(&mut waiting[0]);
+        assert!(first.is_ready() && poll(&mut waiting[1]).is_pending());
+        drop(first);
+        assert!(poll(&mut waiting[1]).is_ready() && !window.is_full());
+    }
+
+    #[test]
+    fn a_widened_window_shrinks_at_half_the_rate_of_its_disk() {
+        let (window, now) = (Window::new(100), Duration::from_secs(1));
+        window.widen_if_silent(now);
+        let fill = || std::iter::from_fn(|| (!window.is_full()).then(|| window.send(10))).count();
+        assert_eq!(fill(), 80);
+        let mut respond = || {
+            window.complete(10, fast(), now);
+            window.widen_if_silent(now);
+            fill()
+        };
+        assert_eq!(std::iter::repeat_with(&mut respond).take(140).sum::<usize>(), 70);
+        assert_eq!(std::iter::repeat_with(&mut respond).take(10).sum::<usize>(), 10);
+    }
+}
