@@ -115,8 +115,9 @@ impl Process {
         let head = opened.versions.version;
         world.log(|| format!("{}: {name} opened at epoch {epoch}", self.node));
         let links = Links::new(world.clone(), self.clone(), name.clone(), caller(&open.want), epoch);
-        let commit_period = world.setup().commit_period;
-        let options = Options { commit_period, replicas_per_page: REPLICAS_PER_PAGE, ..Options::default() };
+        let (commit_period, write_window) = (world.setup().commit_period, world.setup().write_window);
+        let options =
+            Options { commit_period, write_window, replicas_per_page: REPLICAS_PER_PAGE, ..Options::default() };
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);
         self.leaving.borrow().tell(volume, &gateway);
         let standby = self.standby.borrow_mut().remove(&volume);

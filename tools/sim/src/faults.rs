@@ -83,6 +83,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Recreate => recreate::strike(world).await,
         Fault::Unattended => crate::failover::strike(world).await,
         Fault::Migration => crate::migration::strike(world, unsettle).await,
+        Fault::Fill => crate::ballast::strike(world),
         Fault::Restart => restart(world, &node),
         Fault::Checkpoint => {
             let process = node.process.borrow().clone();

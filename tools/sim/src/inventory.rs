@@ -1,5 +1,6 @@
 //! What a daemon reports of what its disks hold.
 
+use crate::ballast::BALLAST;
 use crate::process::{Process, SimShard};
 use crate::world::{FILLER, World};
 use levee_core::control::{Holdings, Outcome};
@@ -38,7 +39,11 @@ impl Process {
         let mut held = Holdings::default();
         for ((disk, _), shard) in &*self.shards.borrow() {
             held.add_fences(shard);
-            held.add_replicas(*disk, shard, shard.all_replicas().iter().filter(|r| r.volume != FILLER));
+            held.add_replicas(
+                *disk,
+                shard,
+                shard.all_replicas().iter().filter(|r| ![FILLER, BALLAST].contains(&r.volume)),
+            );
         }
         held
     }

@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 mod backups;
+mod ballast;
 pub mod campaign;
 pub mod check;
 pub mod control;
@@ -44,4 +45,5 @@ pub mod restore;
 pub mod run;
 pub mod setup;
 pub mod snapshots;
+mod trials;
 pub mod world;

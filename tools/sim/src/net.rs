@@ -39,6 +39,8 @@ struct Inner {
     /// Directions in which nothing gets through.
     cut: RefCell<BTreeSet<(NodeId, NodeId)>>,
     healed: Event,
+    /// The least time between two requests on a link to a node: it limits the rate.
+    service_times: RefCell<BTreeMap<NodeId, Duration>>,
     /// By calling process, and node and core that are called: the present link, and broken ones on which something is
     /// still under way.
     links: RefCell<BTreeMap<Ends, Vec<Rc<Link>>>>,
@@ -118,6 +120,7 @@ impl Net {
             delay,
             cut: RefCell::default(),
             healed: Event::new(),
+            service_times: RefCell::default(),
             links: RefCell::default(),
             processes: RefCell::default(),
         }))
@@ -178,6 +181,11 @@ impl Net {
         }
     }
 
+    /// From now on each link to the node carries one request in this time.
+    pub fn set_service_time(&self, node: NodeId, time: Duration) {
+        self.0.service_times.borrow_mut().insert(node, time);
+    }
+
     /// Everything gets through again.
     pub fn heal(&self) {
         self.0.cut.borrow_mut().clear();
@@ -198,7 +206,10 @@ impl Net {
                 match &mut *link.waiting.borrow_mut() {
                     _ if link.broken.get() => {}
                     Some(waiting) => waiting.push(request),
-                    None => link.requests.push(self.arrival(&link), request),
+                    None => {
+                        let service_time = self.0.service_times.borrow().get(&to).copied().unwrap_or_default();
+                        link.requests.push(self.arrival(&link).max(link.requests.last.get() + service_time), request);
+                    }
                 }
             }
             None => self.refuse(from, to, done),

@@ -1,9 +1,11 @@
 //! One run: a safety phase, in which everything goes wrong, and a liveness phase, in which nothing does any more and
 //! everything has to become whole in bounded time.
 
+use crate::ballast;
 use crate::check;
 use crate::faults;
 use crate::setup::Setup;
+use crate::trials;
 use crate::world::{Failure, World};
 use levee_core::ports::Runtime;
 use levee_core::probe;
@@ -80,8 +82,11 @@ async fn story(world: &World) {
     world.log(|| format!("{:?}", world.setup()));
     let nodes = world.nodes();
     nodes.iter().for_each(|n| world.start(n));
+    world.guests().iter().for_each(|guest| faults::attach(world, guest.name()));
+    if let Some(trial) = world.setup().trial {
+        trials::run(world, trial).await;
+    }
     for (guest, volume) in world.guests().iter().zip(&world.setup().volumes) {
-        faults::attach(world, guest.name());
         guest.start(volume.depth, world.setup().think);
     }
     world.rt().sleep(WARM_UP).await;
@@ -102,9 +107,12 @@ async fn recover(world: &World) {
     world.guests().iter().for_each(|g| g.finish());
     world.rt().sleep(faults::LONGEST).await;
     faults::stop_all(world);
+    ballast::remove_all(world).await;
     let end = world.rt().now() + if world.setup().slow.is_some() { SLOW_RECOVERY } else { RECOVERY };
     loop {
         while let Some(why) = check::unfinished(world) {
+            // A daemon that was still starting shows its ballast only now.
+            ballast::remove(world);
             if world.rt().now() > end {
                 return world.fail("stuck", &why);
             }

@@ -64,6 +64,16 @@ pub enum Fault {
     Unattended,
     /// A volume is migrated, or that is given up.
     Migration,
+    /// Disks are full, or have room again.
+    Fill,
+}
+
+/// A kind of stress without faults: see `trials.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trial {
+    Saturation,
+    Pauses,
+    FullDisks,
 }
 
 const ALL: [Fault; 21] = [
@@ -131,6 +141,10 @@ pub struct Setup {
     pub commit_period: Duration,
     /// Bytes of snapshots that a daemon remembers; 0: none.
     pub shared_cache: u64,
+    /// Bytes of writes in flight to one disk.
+    pub write_window: u64,
+    /// What the cluster has to stand before the faults begin.
+    pub trial: Option<Trial>,
     /// Disks that are still slow when faults have stopped.
     pub slow: Option<SlowDisks>,
     /// What entries of blocks may take in memory, bytes of each shard.
@@ -191,6 +205,8 @@ impl Setup {
             // Short in half of the runs: no run lasts long.
             commit_period: Duration::from_millis(if rng.one_in(2) { rng.spread(20, 300) } else { 2000 }),
             shared_cache: some_cache(seed),
+            write_window: some_window(seed),
+            trial: some_trial(seed).filter(|_| !nearly_full),
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             // A disk that takes seconds is not asked three times for each write, too.
             index_memory: if seed % 4 == 3 && !is_slow { 0 } else { u64::MAX },
@@ -220,6 +236,18 @@ fn some_cache(seed: u64) -> u64 {
         1 => rng.between(8 << 10, 256 << 10),
         _ => 0,
     }
+}
+
+/// In half of the runs so small that a few writes fill it. Drawn apart.
+fn some_window(seed: u64) -> u64 {
+    let rng = &mut TestRng::new(seed ^ 0x717d_0e00);
+    if rng.one_in(2) { rng.spread(8 << 10, 256 << 10) } else { 8 << 20 }
+}
+
+/// In a tenth of the runs. Drawn apart.
+fn some_trial(seed: u64) -> Option<Trial> {
+    let trials = [Trial::Saturation, Trial::Pauses, Trial::FullDisks];
+    trials.get(TestRng::new(seed ^ 0x7a1a_1500).index(30)).copied()
 }
 
 /// One node's, all, or so many that fewer than two copies of a chunk may be quick. Drawn apart as well.
@@ -271,6 +299,9 @@ fn late_faults(seed: u64) -> Vec<(Fault, u64)> {
     }
     if rng.one_in(6) {
         faults.push((Fault::Migration, rng.spread(6, 24)));
+    }
+    if TestRng::new(seed ^ 0xf111_ed00).one_in(12) {
+        faults.extend([(Fault::Fill, 8), (Fault::Snapshot, 16)]);
     }
     faults
 }

@@ -1,0 +1,77 @@
+//! Disks that fill up, unevenly: data of no volume takes all but a few blocks.
+
+use crate::process::SimShard;
+use crate::world::{Node, World};
+use levee_buffer::Bytes;
+use levee_core::ports::Runtime;
+use levee_core::reached;
+use levee_core::store::NewReplica;
+use levee_proto::wire::{BlockKind, Crcs};
+use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, Epoch, ReplicaId, Seq, Version, VolumeId};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Its ids are below those that the meta servers assign.
+pub const BALLAST: VolumeId = VolumeId(0);
+const CHUNK: ChunkId = ChunkId(0);
+const REPLICA: ReplicaId = ReplicaId(1);
+/// Blocks in one write.
+const STEP: u32 = 250;
+
+fn shards(node: &Node) -> Vec<SimShard> {
+    node.process.borrow().iter().flat_map(|p| p.shards.borrow().values().cloned().collect::<Vec<_>>()).collect()
+}
+
+/// Fills the node's shards that hold a replica, up to `room` blocks each. It stops at a failure.
+pub async fn fill(node: &Node, room: u64) {
+    for shard in shards(node).iter().filter(|s| s.replica(CHUNK).is_none() && !s.all_replicas().is_empty()) {
+        let usage = shard.usage();
+        let blocks = (usage.capacity.saturating_sub(usage.used) / BLOCK_SIZE as u64).saturating_sub(room) as u32;
+        let new =
+            NewReplica { volume: BALLAST, chunk: CHUNK, replica: REPLICA, config: ConfigNo::FIRST, adopted: Epoch(1) };
+        if shard.create_replica(new).await.is_err() {
+            return;
+        }
+        let all = Bytes::from(vec![1; STEP as usize * BLOCK_SIZE]);
+        for block in (0..blocks).step_by(STEP as usize) {
+            let count = STEP.min(blocks - block);
+            let (seq, data) = (Seq::new(Epoch(1), u64::from(block) + 1), all.slice(0..count as usize * BLOCK_SIZE));
+            let write = shard.write(CHUNK, BlockKind::Data, Version::FIRST, seq, block, count, Crcs::of(&data), data);
+            if write.await.is_err() {
+                return;
+            }
+        }
+        reached!("shard filled");
+    }
+}
+
+/// Has the ballast of running daemons deleted; whether there was none.
+pub fn remove(world: &World) -> bool {
+    let all = world.nodes().into_iter().flat_map(|node| shards(&node));
+    let filled: Vec<_> = all.filter(|shard| shard.replica(CHUNK).is_some()).collect();
+    filled.iter().for_each(|shard| drop(shard.delete_replica(CHUNK, REPLICA)));
+    filled.is_empty()
+}
+
+/// Some nodes are full, or nearly, until a later strike or the end of all faults.
+pub fn strike(world: &World) {
+    if world.one_in(4) {
+        remove(world);
+        return;
+    }
+    let nodes: Vec<Rc<Node>> = world.nodes().into_iter().filter(|_| !world.one_in(3)).collect();
+    for node in nodes {
+        let (process, room) = (node.process.borrow().clone(), world.below(12));
+        process.iter().for_each(|process| {
+            let node = node.clone();
+            process.rt.spawn(async move { fill(&node, room).await });
+        });
+    }
+}
+
+/// Removes all ballast, unless its daemon is down.
+pub async fn remove_all(world: &World) {
+    while !remove(world) {
+        world.rt().sleep(Duration::from_millis(100)).await;
+    }
+}
