@@ -267,6 +267,10 @@ bench-snapshots: build ## Measure what snapshots and clones take, and what they 
 bench-upkeep: build ## Measure what guests notice of scrubbing, snapshots and compaction
 	$(BIN)/levee-bench upkeep --dir $(TARGET)/bench --out $(TARGET)/bench/upkeep.json
 
+.PHONY: soak
+soak: build ## Load a nearly full cluster for half an hour: no eviction, no stall
+	$(BIN)/levee-bench soak --dir $(TARGET)/bench --out $(TARGET)/bench/soak.json
+
 bench-qos: build ## Measure how exactly I/O limits and weights hold, and what they cost other volumes
 	$(BIN)/levee-bench qos --dir $(TARGET)/bench --out $(TARGET)/bench/qos.json
 

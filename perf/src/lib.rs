@@ -13,6 +13,7 @@
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
 //! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
 //! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
+//! - [`soak`]: whether a nearly full cluster under load evicts copies, or stalls.
 //! - [`suite`]: Levee beside raw disks and qemu-storage-daemon, in one run.
 //! - [`upkeep`]: what a steady load notices of scrubbing, snapshots and compaction.
 //! - [`results`]: what the suite measured, as a file, a table and a page, and compared with an earlier result.
@@ -41,7 +42,9 @@ pub mod results;
 pub mod rng;
 pub mod security;
 pub mod snapshots;
+pub mod soak;
 mod spread;
 pub mod suite;
 pub mod torture;
 pub mod upkeep;
+mod writer;

@@ -17,6 +17,7 @@ use levee_perf::results::compare::{self, CompareOptions};
 use levee_perf::results::page::{self, ReportOptions};
 use levee_perf::security::{self, SecurityOptions};
 use levee_perf::snapshots::{self, SnapshotOptions};
+use levee_perf::soak::{self, SoakOptions};
 use levee_perf::suite::{self, SuiteOptions};
 use levee_perf::upkeep::{self, UpkeepOptions};
 
@@ -42,6 +43,7 @@ use levee_perf::upkeep::{self, UpkeepOptions};
   levee-bench security                                         compare open, authenticated and encrypted clusters
   levee-bench security --at-rest                               compare a plain and an encrypted volume
   levee-bench snapshots                                        take and delete a thousand snapshots under load
+  levee-bench soak                                             load a nearly full cluster for half an hour
   levee-bench upkeep                                           scrub, take snapshots and compact under load"
 )]
 struct Args {
@@ -76,6 +78,8 @@ enum Command {
     Moves(MoveOptions),
     /// Measure the effect of scrubbing, snapshots and compaction on guests
     Upkeep(UpkeepOptions),
+    /// Load a nearly full cluster; the exit status is 1 if a copy is evicted or a request stalls
+    Soak(SoakOptions),
     /// Measure the memory of a daemon whose disk was written in small random blocks, and its restart
     Index(IndexOptions),
     /// Measure how exactly I/O limits and weights hold, and what they cost other volumes
@@ -112,6 +116,12 @@ fn bench(args: Args) -> Result<()> {
             let report = failover::run(&options)?;
             show(&report.table(), &options.out);
             ensure!(report.ok(), "acknowledged changes were lost, or the guest's data are wrong");
+            return Ok(());
+        }
+        Some(Command::Soak(options)) => {
+            let figures = soak::run(&options)?;
+            show(&figures.table(), &options.out);
+            ensure!(figures.ok(), "a copy was evicted, or a request stalled");
             return Ok(());
         }
         Some(Command::Upkeep(options)) => (upkeep::run(&options)?, options.out),

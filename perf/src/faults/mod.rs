@@ -38,6 +38,7 @@ use crate::limits::{MAX_FAULT_NODES, MAX_FAULT_VOLUMES};
 use crate::options::{Place, say, seconds};
 use crate::process::Daemon;
 use crate::torture::millis;
+use crate::writer::Writer;
 use disk::FaultDisk;
 use inject::{Done, Injector, SWAPPED};
 use kind::Need;
@@ -50,6 +51,8 @@ use volumes::Loads;
 /// Of all disks of a node together, bytes: where disks are to become full they are small.
 const DISK_SIZE: u64 = 16 << 30;
 const SMALL_DISK_SIZE: u64 = 3 << 29;
+/// One round in so many has a saturating stream of writes beside the verified loads.
+const SATURATED_EVERY: u32 = 3;
 /// How long the cluster may take to become whole after a round.
 const WHOLE_LIMIT: Duration = Duration::from_secs(90);
 /// How long a started gateway may take to serve its volume again.
@@ -268,10 +271,17 @@ impl Run<'_> {
         known: &mut Vec<Daemon>,
         doubts: &mut Doubts,
     ) -> Result<Round> {
-        loads.let_run(plan.load)?;
-        check_alive(known, &self.cluster.daemons()?, &[])?;
-        loads.take_windows();
-        let done = self.injector.carry_out(&plan.faults)?;
+        let inject = || {
+            loads.let_run(plan.load)?;
+            check_alive(known, &self.cluster.daemons()?, &[])?;
+            loads.take_windows();
+            self.injector.carry_out(&plan.faults)
+        };
+        let (done, streamed) = if number.is_multiple_of(SATURATED_EVERY) {
+            Writer::stream(loads.stream_socket()).beside(inject).map(|(done, written)| (done, written.bytes))?
+        } else {
+            (inject()?, 0)
+        };
         let running = self.cluster.daemons()?;
         check_alive(known, &running, &done)?;
         *known = running;
@@ -286,7 +296,7 @@ impl Run<'_> {
         }
         let windows = loads.take_windows();
         let gateways: Vec<String> = loads.gateways().map(str::to_string).collect();
-        let mut round = Round::new(number, plan, &done, &gateways, &windows);
+        let mut round = Round { streamed_bytes: streamed, ..Round::new(number, plan, &done, &gateways, &windows) };
         if let Some(Settled { whole, restarted }) = settled {
             round.whole_ms = Some(millis(whole));
             round.restarted = restarted;
@@ -324,8 +334,9 @@ impl Run<'_> {
             None => "-".into(),
         };
         let whole = round.whole_ms.map_or("not waited for".into(), |ms| format!("after {ms:.0} ms"));
+        let stream = if round.streamed_bytes > 0 { ", under a saturating load" } else { "" };
         say(&format!(
-            "round {}/{}: {}; stall {} at struck gateways, {} elsewhere; whole {whole}",
+            "round {}/{}: {}{stream}; stall {} at struck gateways, {} elsewhere; whole {whole}",
             round.number,
             self.options.rounds,
             round.faults.join(" + "),

@@ -29,6 +29,8 @@ pub struct Round {
     pub whole_ms: Option<f64>,
     /// Daemons that had to be started again before that.
     pub restarted: Vec<String>,
+    /// Written by the saturating load, in rounds that have one.
+    pub streamed_bytes: u64,
 }
 
 /// What the guest of one volume saw in a round.
@@ -63,7 +65,16 @@ impl Round {
         });
         let volumes = volumes.collect();
         let faults = done.iter().map(|done| done.what.clone()).collect();
-        Round { number, kind: plan.kind, label, faults, volumes, whole_ms: None, restarted: Vec::new() }
+        Round {
+            number,
+            kind: plan.kind,
+            label,
+            faults,
+            volumes,
+            whole_ms: None,
+            restarted: Vec::new(),
+            streamed_bytes: 0,
+        }
     }
 
     /// Longest stall of the volumes whose gateway was struck, or was not.

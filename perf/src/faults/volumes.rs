@@ -9,11 +9,14 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::{FaultOptions, interrupt};
 use crate::cluster::{Attached, Cluster};
+use crate::load;
 use crate::rng::mix;
 use crate::torture::{self, Control, Report, Window};
 
 /// How often the load is looked at while waiting.
 const GLANCE: Duration = Duration::from_millis(10);
+const STREAM: &str = "stream";
+const STREAM_SIZE: u64 = 16 << 20;
 
 /// One volume with its load.
 struct Load {
@@ -24,7 +27,11 @@ struct Load {
 }
 
 /// All of them.
-pub struct Loads(Vec<Load>);
+pub struct Loads {
+    verified: Vec<Load>,
+    /// The volume of the saturating load.
+    stream: Attached,
+}
 
 impl Loads {
     /// Creates the volumes, serves each on another node, and puts them under load.
@@ -39,23 +46,32 @@ impl Loads {
             let thread = std::thread::spawn(move || torture::run(&mine, &theirs));
             loads.push(Load { name, attached, control, thread });
         }
-        Ok(Loads(loads))
+        cluster.create_volume(STREAM, STREAM_SIZE)?;
+        let stream = cluster.attach_at(STREAM, &format!("node-{}", options.volumes % options.nodes + 1))?;
+        // Overwriting needs no space, so it goes on while disks are full.
+        load::fill(&stream.socket, STREAM_SIZE)?;
+        Ok(Loads { verified: loads, stream })
     }
 
+    pub fn stream_socket(&self) -> PathBuf {
+        self.stream.socket.clone()
+    }
+
+    /// Of all volumes.
     pub fn names(&self) -> Vec<String> {
-        self.0.iter().map(|load| load.name.clone()).collect()
+        self.verified.iter().map(|load| load.name.clone()).chain([STREAM.into()]).collect()
     }
 
     /// Name of the node that serves each volume.
     pub fn gateways(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(|load| load.attached.node.as_str())
+        self.verified.iter().map(|load| load.attached.node.as_str())
     }
 
     /// Sleeps for `time`, or less if a load ends by itself or the run is interrupted.
     pub fn let_run(&self, time: Duration) -> Result<()> {
         let until = Instant::now() + time;
         loop {
-            if let Some(ended) = self.0.iter().find(|load| load.thread.is_finished()) {
+            if let Some(ended) = self.verified.iter().find(|load| load.thread.is_finished()) {
                 bail!("the load on volume {} gave up", ended.name)
             }
             interrupt::check()?;
@@ -69,14 +85,14 @@ impl Loads {
 
     /// Waits until something completes on each volume. The loads' own stall limit bounds it.
     pub fn wait_for_progress(&self) -> Result<()> {
-        let before: Vec<u64> = self.0.iter().map(|load| load.control.completions()).collect();
-        self.wait_until(|| self.0.iter().zip(&before).all(|(load, count)| load.control.completions() > *count))
+        let before: Vec<u64> = self.verified.iter().map(|load| load.control.completions()).collect();
+        self.wait_until(|| self.verified.iter().zip(&before).all(|(load, count)| load.control.completions() > *count))
     }
 
     /// Has every unit of every volume read back and compared.
     pub fn read_back(&self) -> Result<()> {
-        let asked: Vec<u64> = self.0.iter().map(|load| load.control.ask_for_check()).collect();
-        self.wait_until(|| self.0.iter().zip(&asked).all(|(load, number)| load.control.checks_done() >= *number))
+        let asked: Vec<u64> = self.verified.iter().map(|load| load.control.ask_for_check()).collect();
+        self.wait_until(|| self.verified.iter().zip(&asked).all(|(load, number)| load.control.checks_done() >= *number))
     }
 
     fn wait_until(&self, done: impl Fn() -> bool) -> Result<()> {
@@ -88,23 +104,23 @@ impl Loads {
 
     /// What each volume's guest saw since the last call.
     pub fn take_windows(&self) -> Vec<Window> {
-        self.0.iter().map(|load| load.control.take_window()).collect()
+        self.verified.iter().map(|load| load.control.take_window()).collect()
     }
 
     /// Has the loads end at once: they would wait for a cluster that does not answer.
     pub fn abandon(&self) {
-        self.0.iter().for_each(|load| load.control.abandon());
+        self.verified.iter().for_each(|load| load.control.abandon());
     }
 
     /// Ends the loads, each with a last read-back.
     pub fn finish(self) -> Result<Vec<Report>> {
-        self.0.iter().for_each(|load| load.control.stop());
+        self.verified.iter().for_each(|load| load.control.stop());
         let join = |load: Load| match load.thread.join() {
             Ok(report) => report.with_context(|| format!("load on volume {}", load.name)),
             Err(_) => bail!("the thread of the load on volume {} panicked", load.name),
         };
         // All are joined before the first failure is told.
-        let ended: Vec<_> = self.0.into_iter().map(join).collect();
+        let ended: Vec<_> = self.verified.into_iter().map(join).collect();
         ended.into_iter().collect()
     }
 }
