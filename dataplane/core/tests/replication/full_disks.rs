@@ -5,7 +5,7 @@ use crate::changes::fill;
 use crate::snapshots::{shown, snapshot_of, until};
 use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_proto::api::DiskState;
-use levee_proto::wire::Request;
+use levee_proto::wire::{Request, Status};
 use levee_proto::{BLOCK_SIZE, View};
 use std::ops::Range;
 
@@ -68,7 +68,7 @@ fn deleting_a_snapshot_ends_a_stall_with_or_without_the_third_copy() {
             // The stalled write comes first, and pins the commit point.
             let large = put_later(&world, &gateway, 100, content(7).repeat(5));
             world.rule(|_, _, r| match r {
-                Request::Write { block: 100, .. } => Fate::Refuse(levee_proto::wire::Status::Full),
+                Request::Write { block: 100, .. } => Fate::Refuse(Status::Full),
                 _ => Fate::Deliver,
             });
             overwrite(&world, &gateway, 0..20).await;
@@ -153,14 +153,17 @@ fn a_full_disk_can_be_drained() {
 fn an_unacknowledged_write_hides_nothing() {
     scenario(2, |world| async move {
         let (first, view) = with_snapshot(&world).await;
-        world.fill_disk(N2, 0).await;
-        world.fill_disk(N3, 0).await;
+        world.rule(|_, node, r| match r {
+            Request::Write { .. } if node != N1 => Fate::Refuse(Status::Full),
+            _ => Fate::Deliver,
+        });
         let done = put_later(&world, &first, 0, content(200));
         first.set_versions(world.delete_snapshot(VOLUME, &view)).unwrap();
         pass(&world, 10_000).await;
         first.stop("its node dies");
         world.kill(N1);
         let (second, _) = world.attach();
-        assert_eq!(get(&world, &second, 0).await, if done.get() { 200 } else { 100 });
+        assert_eq!(get(&world, &second, 0).await, 100);
+        assert!(!done.get());
     });
 }
