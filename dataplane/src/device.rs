@@ -2,12 +2,12 @@
 
 use crate::stats::IoStats;
 use levee_buffer::Bytes;
-use levee_core::control::Admission;
+use levee_core::control::{Admission, Writers};
 use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;
-use levee_proto::api::{Claim, Claimed};
+use levee_proto::api::{Claim, Claimed, FrontEndId, OpenedVolume};
 use levee_proto::wire::Crcs;
-use levee_vhost::{Answered, BlockDevice, IoError, ReadData};
+use levee_vhost::{Answered, BlockDevice, IoError, LastWriter, ReadData};
 use std::cell::OnceCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -18,6 +18,9 @@ pub struct VolumeDevice<R: Runtime, C: Cluster> {
     /// Empty while the other node of a migration serves the volume.
     pub gateway: OnceCell<Gateway<R, C>>,
     pub admission: Rc<Admission<R>>,
+    pub writers: Rc<Writers<R>>,
+    /// A copy of [`Writers::last`] for the protocol thread.
+    pub last_writer: LastWriter,
     /// Bytes, until there is a gateway.
     pub first_size: u64,
     pub clock: R,
@@ -30,19 +33,36 @@ pub struct VolumeDevice<R: Runtime, C: Cluster> {
 
 impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
     /// Lets requests through to the gateway of an attachment.
-    pub fn open(&self, gateway: &Gateway<R, C>, attachment: Claimed) {
+    pub fn open(&self, gateway: &Gateway<R, C>, opened: &OpenedVolume, attachment: Claimed) {
         self.gateway.get_or_init(|| gateway.clone());
+        self.writers.open(opened.epoch, opened.writer);
+        self.last_writer.set(self.writers.last());
         self.admission.open(attachment);
     }
 
-    /// The gateway for a request. This waits only during a migration.
+    /// The gateway for a request. This waits only during a migration, and for a front end's first write.
     async fn admitted(&self, modifies: bool) -> Result<&Gateway<R, C>, IoError> {
         if !self.admission.is_free() {
             let claim = if modifies { Claim::Write } else { Claim::Read };
             // The box keeps the futures of all other requests small.
             Box::pin(self.admission.admit(claim)).await.map_err(|_| IoError::Stopped)?;
         }
-        self.gateway.get().filter(|gateway| !(modifies && gateway.is_read_only())).ok_or(IoError::Failed)
+        let gateway = self.gateway.get().filter(|it| !(modifies && it.is_read_only())).ok_or(IoError::Failed)?;
+        if modifies && !self.writers.is_free() {
+            Box::pin(self.admit_writer(gateway)).await?;
+        }
+        Ok(gateway)
+    }
+
+    async fn admit_writer(&self, gateway: &Gateway<R, C>) -> Result<(), IoError> {
+        let _pending = self.stats.begin(self.clock.recently());
+        let admitted = self.writers.admit();
+        self.last_writer.set(self.writers.last());
+        admitted.await.map_err(|why| {
+            // This ends the connection. If the volume is still attached here, it is opened again.
+            gateway.stop(&why.0);
+            IoError::Stopped
+        })
     }
 
     /// Counts a request as waiting until it has ended.
@@ -83,6 +103,14 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
 
     fn content(&self) -> u128 {
         self.content
+    }
+
+    fn last_writer(&self) -> LastWriter {
+        self.last_writer.clone()
+    }
+
+    fn front_end_started(&self, front_end: FrontEndId) {
+        self.writers.started(front_end);
     }
 
     fn guest_arrived(&self) {

@@ -4,7 +4,10 @@ use std::future::Future;
 use std::time::Duration;
 
 use levee_buffer::{Bytes, List};
+use levee_proto::api::FrontEndId;
 use levee_proto::wire::Crcs;
+
+use crate::identity::LastWriter;
 
 /// The data of a read, in pieces that follow each other.
 pub type ReadData = List<Bytes>;
@@ -79,6 +82,14 @@ pub trait BlockDevice: 'static {
     fn content(&self) -> u128 {
         0
     }
+
+    /// A front end that reconnects is not served if this shows that another one has written meanwhile.
+    fn last_writer(&self) -> LastWriter {
+        LastWriter::default()
+    }
+
+    /// Requests come from this front end from now on. Called for each queue that it starts.
+    fn front_end_started(&self, _front_end: FrontEndId) {}
 
     /// A guest continues here that another QEMU has stopped in good order. Called for each queue that it has used.
     fn guest_arrived(&self) {}

@@ -21,6 +21,7 @@ use virtio_bindings::bindings::{virtio_blk, virtio_config, virtio_ring};
 use crate::config::{DeviceConfig, WRITEBACK_OFFSET};
 use crate::dirty::DirtyLog;
 use crate::guard::Breakage;
+use crate::identity::{LastWriter, new_identity};
 use crate::inflight::{InflightError, InflightRegion};
 use crate::limits::MAX_MEMORY_REGIONS;
 use crate::memory::MemoryMap;
@@ -58,6 +59,7 @@ pub(crate) struct Device {
     pub queue_size: u16,
     pub read_only: bool,
     pub content: u128,
+    pub last_writer: LastWriter,
     pub shared: Arc<Shared>,
     pub starter: Starter,
     /// How long requests in flight are waited for when a ring is stopped.
@@ -76,6 +78,8 @@ pub(crate) struct Handler {
 
 impl Handler {
     pub fn new(device: Device, connection: Arc<OwnedFd>) -> Result<Self> {
+        // A front end without an in-flight region is a new one on each connection.
+        *device.shared.identity() = new_identity(device.last_writer.get().position());
         let breakage = Breakage::default();
         let memory = MemoryMap::new(breakage.clone());
         let dirty = Arc::new(DirtyLog::new(breakage.clone()));
@@ -289,11 +293,14 @@ impl VhostUserBackendReqHandlerMut for Handler {
 
     fn get_inflight_fd(&mut self, area: &VhostUserInflight) -> Result<(VhostUserInflight, File)> {
         self.has_made_region = true;
-        InflightRegion::create(area.num_queues, area.queue_size, self.device.content).map_err(refused)
+        let identity = new_identity(self.device.last_writer.get().position());
+        InflightRegion::create(area.num_queues, area.queue_size, self.device.content, identity).map_err(refused)
     }
 
     fn set_inflight_fd(&mut self, area: &VhostUserInflight, file: File) -> Result<()> {
-        self.inflight = Some(InflightRegion::map(area, &file, &self.breakage, self.device.content).map_err(refused)?);
+        let region = InflightRegion::map(area, &file, &self.breakage, self.device.content).map_err(refused)?;
+        *self.device.shared.identity() = region.admit(self.device.last_writer.get()).map_err(refused)?;
+        self.inflight = Some(region);
         Ok(())
     }
 

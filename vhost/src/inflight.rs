@@ -10,7 +10,11 @@
 //! queue region, 64-byte aligned:
 //!   0 features u64 | 8 version u16 | 10 desc_num u16 | 12 last_batch_head u16 | 14 used_idx u16
 //!   16 + 16 * head: inflight u8 | 5 unused | next u16 | counter u64
+//!   behind the entries of queue 0: front end's id u64 | last writer that it has seen u64
 //! ```
+//!
+//! The front end's identity ([`FrontEndId`]) lies in padding, which releases before 0.3.0 ignore. Their regions have
+//! zeros there, and get an identity at their next connection.
 //!
 //! The region ends with a magic number u64, how many entries each queue has u64 (0: as many as the front end says), and
 //! which disk it belongs to, and which of its contents: [`BlockDevice::content`](crate::BlockDevice::content). A front
@@ -30,12 +34,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{self, Acquire, Relaxed, Release, SeqCst};
 
+use levee_proto::api::{FrontEndId, Writer};
 use nix::fcntl::{FcntlArg, SealFlag, fcntl};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use vhost::vhost_user::message::VhostUserInflight;
 use vm_memory::{AtomicAccess, Bytes, MmapRegion, VolatileMemory};
 
 use crate::guard::{self, Breakage, Guard, MapError};
+use crate::identity::new_identity;
 use crate::limits::{MAX_QUEUE_SIZE, MAX_QUEUES};
 
 /// Layout version of a queue region.
@@ -43,6 +49,9 @@ const VERSION: u16 = 1;
 const ALIGNMENT: usize = 64;
 const HEADER_LEN: usize = 16;
 const ENTRY_LEN: usize = 16;
+
+const IDENTITY_LEN: usize = 16;
+const SEEN_AT: usize = 8;
 
 /// What follows the queues' regions.
 const TRAILER_LEN: usize = 32;
@@ -76,6 +85,8 @@ pub(crate) enum InflightError {
     Newer(levee_format::Error),
     /// It was made for another disk, or another content of it.
     OtherContent,
+    /// Another front end has written since its own was last connected.
+    OtherWriter,
     /// The mapping is shorter than it was.
     Access,
 }
@@ -93,6 +104,10 @@ impl fmt::Display for InflightError {
                 "the volume has changed since the guest last used it (it was rolled back, given to another user, \
                  or deleted and created again): reset or restart the guest to use it",
             ),
+            InflightError::OtherWriter => f.write_str(
+                "another user has written to the volume since the guest last used it: reset or restart the guest to \
+                 use it",
+            ),
             InflightError::Access => f.write_str("the in-flight region cannot be accessed"),
         }
     }
@@ -102,6 +117,11 @@ impl std::error::Error for InflightError {}
 
 fn queue_region_len(queue_size: u16) -> usize {
     (HEADER_LEN + ENTRY_LEN * usize::from(queue_size)).next_multiple_of(ALIGNMENT)
+}
+
+/// Where a region with so many entries in each queue has the front end's identity.
+fn identity_at(entries: u16) -> usize {
+    HEADER_LEN + ENTRY_LEN * usize::from(entries)
 }
 
 fn region_len(queues: u16, queue_size: u16) -> Result<usize, InflightError> {
@@ -118,9 +138,16 @@ pub(crate) struct InflightRegion {
 
 impl InflightRegion {
     /// A new, empty region in a file to be given to the front end.
-    pub fn create(queues: u16, queue_size: u16, content: u128) -> Result<(VhostUserInflight, File), InflightError> {
+    pub fn create(
+        queues: u16,
+        queue_size: u16,
+        content: u128,
+        identity: FrontEndId,
+    ) -> Result<(VhostUserInflight, File), InflightError> {
         region_len(queues, queue_size)?;
         let (len, file) = region_file(queues, MAX_QUEUE_SIZE, content)?;
+        let bytes = [identity.id.to_le_bytes(), identity.seen.to_le_bytes()].concat();
+        file.write_all_at(&bytes, identity_at(MAX_QUEUE_SIZE) as u64).map_err(InflightError::System)?;
         Ok((VhostUserInflight::new(len, 0, queues, queue_size), file))
     }
 
@@ -157,6 +184,25 @@ impl InflightRegion {
             return Err(InflightError::Geometry);
         }
         Ok(InflightRegion { mapping: Arc::new(mapping), queues: area.num_queues, queue_size })
+    }
+
+    /// The identity of the region's front end, unless another one has written since it was last connected.
+    pub fn admit(&self, last: Writer) -> Result<FrontEndId, InflightError> {
+        let (first, at) = (self.queue(0).ok_or(InflightError::Access)?, identity_at(self.queue_size));
+        // Every queue whose size is a power of two has the padding.
+        if at + IDENTITY_LEN > queue_region_len(self.queue_size) {
+            return Err(InflightError::Geometry);
+        }
+        let identity = match first.load::<u64>(at, Acquire)? {
+            // Nothing tells which writers the front end of an older daemon has seen.
+            0 => new_identity(0),
+            id => FrontEndId { id: u64::from_le(id), seen: u64::from_le(first.load(at + SEEN_AT, Acquire)?) },
+        };
+        if !last.admits(identity) {
+            return Err(InflightError::OtherWriter);
+        }
+        first.store(at, identity.id.to_le(), Release)?;
+        Ok(identity)
     }
 
     /// The part of queue `index`; `None` if the region has none for it.

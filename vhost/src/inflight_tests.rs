@@ -1,11 +1,13 @@
 //! Crashes between any two steps, and regions filled by somebody else.
 
+use levee_proto::Epoch;
 use proptest::prelude::*;
 
 use super::*;
 
 const SIZE: u16 = 8;
 const CONTENT: u128 = 7 << 64 | 3;
+const IDENTITY: FrontEndId = FrontEndId { id: 77, seen: 5 << 32 | 2 };
 
 /// A region as the front end holds it.
 struct Kept {
@@ -15,8 +17,13 @@ struct Kept {
 
 impl Kept {
     fn new() -> Self {
-        let (area, file) = InflightRegion::create(2, SIZE, CONTENT).unwrap();
+        let (area, file) = InflightRegion::create(2, SIZE, CONTENT, IDENTITY).unwrap();
         Kept { area, file }
+    }
+
+    fn admit(&self, front_end: u64, epoch: u32, turn: u32) -> Result<FrontEndId, InflightError> {
+        let region = InflightRegion::map(&self.area, &self.file, &Breakage::default(), CONTENT).unwrap();
+        region.admit(Writer { front_end, epoch: Epoch(epoch), turn })
     }
 
     fn queue(&self) -> InflightQueue {
@@ -98,8 +105,8 @@ fn geometry_is_checked() {
     assert!(matches!(bad(|a| a.mmap_offset = u64::MAX), Some(InflightError::Geometry)));
     assert!(matches!(bad(|a| a.num_queues = 3), Some(InflightError::Geometry)));
     assert!(matches!(bad(|a| a.num_queues = u16::MAX), Some(InflightError::Geometry)));
-    assert!(InflightRegion::create(0, 8, 0).is_err());
-    assert!(InflightRegion::create(1, MAX_QUEUE_SIZE + 1, 0).is_err());
+    assert!(InflightRegion::create(0, 8, 0, IDENTITY).is_err());
+    assert!(InflightRegion::create(1, MAX_QUEUE_SIZE + 1, 0, IDENTITY).is_err());
     let Kept { area, .. } = Kept::new();
     let unsealed = tempfile::tempfile().unwrap();
     unsealed.set_len(area.mmap_size).unwrap();
@@ -179,4 +186,30 @@ fn a_region_of_an_older_daemon_is_taken_up() {
     kept.queue().submitted(3).unwrap();
     assert_eq!(kept.queue().resume(SIZE, 0).unwrap(), Some(vec![3]));
     assert!(kept.queue().resume(SIZE + 1, 0).is_err());
+}
+
+#[test]
+fn a_region_is_refused_after_another_writer() {
+    let kept = Kept::new();
+    for (front_end, epoch, turn) in [(0, 0, 0), (9, 4, 7), (9, 5, 2), (IDENTITY.id, 8, 1)] {
+        assert_eq!(kept.admit(front_end, epoch, turn).unwrap(), IDENTITY);
+    }
+    for (epoch, turn) in [(5, 3), (6, 1)] {
+        assert!(matches!(kept.admit(9, epoch, turn), Err(InflightError::OtherWriter)));
+    }
+}
+
+/// Release 0.1.0 made regions with as many entries as the front end said, and 0.2.0 with the most.
+#[test]
+fn a_region_of_an_older_daemon_gets_an_identity_and_keeps_its_requests() {
+    for entries in [1, 2, SIZE, MAX_QUEUE_SIZE] {
+        let (len, file) = region_file(2, entries, CONTENT).unwrap();
+        let kept = Kept { area: VhostUserInflight::new(len, 0, 2, entries), file };
+        kept.queue().initialize(0, &[entries - 1]).unwrap();
+        assert!(matches!(kept.admit(9, 1, 1), Err(InflightError::OtherWriter)));
+        let identity = kept.admit(0, 0, 0).unwrap();
+        assert_eq!(kept.admit(identity.id, 2, 1).unwrap(), identity);
+        assert!(matches!(kept.admit(identity.id + 1, 3, 1), Err(InflightError::OtherWriter)));
+        assert_eq!(kept.queue().resume(entries, 0).unwrap(), Some(vec![entries - 1]));
+    }
 }

@@ -40,6 +40,7 @@ mod fair;
 mod front_end;
 mod guard;
 mod handler;
+mod identity;
 mod inflight;
 mod kick;
 pub mod limits;
@@ -60,6 +61,7 @@ mod vring;
 
 pub use device::{Answered, Arrival, BlockDevice, IoError, ReadData};
 pub use front_end::{Connected, FrontEnd};
+pub use identity::LastWriter;
 pub use server::{ServerConfig, ServerHandle, serve};
 pub use socket::{Access, ServeError};
 pub use throttle::{IoLimits, IoUsage};

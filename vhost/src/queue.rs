@@ -143,6 +143,7 @@ pub(crate) async fn run<D: BlockDevice>(
     pace: Pace,
 ) {
     let (kick, ended) = (Kick::new(start.kick.take(), reactor.clone()), start.ended.clone());
+    device.front_end_started(*start.shared.identity());
     if start.has_arrived {
         device.guest_arrived();
     }

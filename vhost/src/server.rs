@@ -152,6 +152,7 @@ pub async fn serve<D: BlockDevice>(device: Rc<D>, config: ServerConfig) -> Resul
         queue_size: config.queue_size,
         read_only: device.is_read_only(),
         content: device.content(),
+        last_writer: device.last_writer(),
         shared: shared.clone(),
         starter,
         drain: config.drain,

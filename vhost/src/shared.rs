@@ -5,6 +5,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use levee_proto::api::FrontEndId;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use crate::front_end::{Connected, FrontEnd};
@@ -23,6 +24,7 @@ pub(crate) struct Shared {
     pub wake: EventFd,
     connection: Mutex<Option<UnixStream>>,
     front_end: Mutex<FrontEnd>,
+    identity: Mutex<FrontEndId>,
     changed: Arc<dyn Fn() + Send + Sync>,
     pub log: Arc<LogLimit>,
     /// Where this connection's front end wants to be told of changes.
@@ -39,6 +41,7 @@ impl Shared {
             wake: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,
             connection: Mutex::new(None),
             front_end: Mutex::default(),
+            identity: Mutex::default(),
             changed,
             log: Arc::default(),
             notices: Mutex::new(None),
@@ -68,6 +71,11 @@ impl Shared {
 
     pub fn front_end(&self) -> MutexGuard<'_, FrontEnd> {
         self.front_end.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Of the front end that is connected.
+    pub fn identity(&self) -> MutexGuard<'_, FrontEndId> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn set_connected(&self, connected: Option<Connected>) {

@@ -157,6 +157,7 @@ mod usage;
 mod versions;
 mod volumes;
 mod watch;
+mod writers;
 
 pub use attachment::*;
 pub use audit::*;
@@ -198,6 +199,7 @@ pub use usage::*;
 pub use versions::*;
 pub use volumes::*;
 pub use watch::*;
+pub use writers::*;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

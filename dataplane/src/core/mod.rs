@@ -186,8 +186,9 @@ impl Core {
         let links = VolumeLinks::new(joined.links.clone(), &opened, want.attachment);
         let endpoint = self.standby.borrow_mut().remove(&id).unwrap_or_else(|| {
             let (name, size, view) = (opened.name.clone(), opened.size, opened.view.clone());
-            let (tenure, seizures) = (want.tenure, opened.seizures);
-            Endpoint::new(&StandbyIntent { volume: id, name, tenure, size, view, seizures }, &self.config.asks)
+            let (tenure, seizures, writer) = (want.tenure, opened.seizures, opened.writer);
+            let volume = StandbyIntent { volume: id, name, tenure, size, view, seizures, writer };
+            Endpoint::new(&volume, &self.config.asks)
         });
         let volume = Volume::open(opened, want, endpoint, joined.node, links, serve, self.config.news.clone());
         volume.set_background(&self.background.borrow());

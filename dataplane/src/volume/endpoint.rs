@@ -5,9 +5,9 @@ use crate::links::VolumeLinks;
 use crate::meta_requests::Asks;
 use crate::ports::GlommioRuntime;
 use crate::stats::IoStats;
-use levee_core::control::Admission;
+use levee_core::control::{Admission, Writers};
 use levee_proto::api::StandbyIntent;
-use levee_vhost::{Access, FrontEnd, IoLimits, ServeError, ServerConfig, ServerHandle};
+use levee_vhost::{Access, FrontEnd, IoLimits, LastWriter, ServeError, ServerConfig, ServerHandle};
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -40,9 +40,14 @@ pub struct Endpoint {
 impl Endpoint {
     pub fn new(volume: &StandbyIntent, asks: &Asks) -> Endpoint {
         let (asks, name, tenure) = (asks.clone(), volume.name.clone(), volume.tenure.id);
+        let claim = move |claim| asks.claim(&name, tenure, claim);
+        let last_writer = LastWriter::default();
+        last_writer.set(volume.writer.unwrap_or_default());
         let device = VolumeDevice {
             gateway: OnceCell::new(),
-            admission: Rc::new(Admission::new(GlommioRuntime, move |claim| asks.claim(&name, tenure, claim))),
+            admission: Rc::new(Admission::new(GlommioRuntime, claim.clone())),
+            writers: Writers::new(GlommioRuntime, claim),
+            last_writer,
             first_size: volume.size,
             clock: GlommioRuntime,
             serial: format!("levee-{}", volume.volume),
@@ -96,6 +101,7 @@ impl Endpoint {
     /// Leaves waiting requests to the next connection, and closes a socket that was not handed over.
     pub async fn close(&self) {
         self.device.admission.close();
+        self.device.writers.close();
         if let Some(server) = self.standby.take() {
             server.stop().await;
         }

@@ -121,7 +121,7 @@ impl Volume {
         // Nobody uses one without a socket: it is open for its copies' sake.
         let gateway_options = Options { scrub_at_once: options.socket.is_none(), ..Options::default() };
         let gateway = Gateway::open(rt, links, node, opened.clone(), gateway_options);
-        endpoint.device.open(&gateway, Claimed { attachment: want.attachment, borrowed: want.borrowed });
+        endpoint.device.open(&gateway, &opened, Claimed { attachment: want.attachment, borrowed: want.borrowed });
         let volume = Volume(Rc::new(Inner {
             id: opened.id,
             qos: RefCell::new(Qos::new(opened.id, &opened.versions)),
@@ -318,7 +318,10 @@ impl Volume {
     /// Requests that have waited for long, and what for.
     fn stall(&self, gateway: &GatewayReport) -> Option<StallReport> {
         let (requests, oldest) = self.0.stats.waiting(Duration::from_millis(STALLED_MS))?;
-        let why = what_waits(gateway).unwrap_or_else(|| "its copies have not answered".into());
+        let why = what_waits(gateway).unwrap_or_else(|| match self.0.endpoint.device.writers.is_waiting() {
+            true => "the first write of its guest waits for the meta servers".into(),
+            false => "its copies have not answered".into(),
+        });
         Some(StallReport { requests: requests as u32, oldest_ms: oldest.as_millis() as u64, why })
     }
 

@@ -34,7 +34,7 @@ pub async fn end(
     change(&call, OnVolume { name, request }).await
 }
 
-/// Ask for a volume that migrates to or from the node
+/// Ask for a volume that migrates to or from the node, or record the front end that writes to a volume
 #[utoipa::path(post, path = "/v1/volumes/{name}/claim", tag = "daemons", request_body = ClaimVolume,
     operation_id = "claim_volume",
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = Claimed)))]
@@ -58,7 +58,7 @@ pub async fn claim(
 
 /// Why a claim has to wait for the node that has the volume. Fencing does not depend on this.
 fn obstacle(holder: &Attachment, pending: &MigrationInfo, claim: &Claim) -> Option<&'static str> {
-    if matches!(claim, Claim::Listening(_) | Claim::Arrival) {
+    if matches!(claim, Claim::Listening(_) | Claim::Arrival | Claim::Writer(_)) {
         return None;
     }
     // Otherwise two busy nodes could take the volume from each other before either has served a request.

@@ -33,3 +33,4 @@ mod schedules;
 mod snapshots;
 mod state_file;
 mod trash;
+mod writers;

@@ -6,6 +6,7 @@ use crate::limits::SECTOR;
 use crate::line::{self, Driver, Line, Link, Route};
 use crate::pump::{Command, Job, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
+use levee_frontend::Identity;
 use nix::errno::Errno;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub struct Disk {
     /// Its sender is dropped when the thread ends.
     size: watch::Receiver<u64>,
     read_only: bool,
+    identity: Option<Identity>,
 }
 
 #[derive(Default)]
@@ -40,7 +42,7 @@ impl Disk {
 
     fn start(socket: PathBuf, read_only: bool, reconnects: bool) -> Result<Disk> {
         let mut front = line::connect(&socket)?;
-        let config = front.config();
+        let (config, identity) = (front.config(), front.identity());
         ensure!(read_only || config.max_discard.min(config.max_write_zeroes) > 0, "the daemon cannot write zeros");
         if !reconnects {
             front.forbid_reconnects();
@@ -56,7 +58,12 @@ impl Disk {
             }
         };
         std::thread::Builder::new().name("disk".into()).spawn(drive).context("cannot start a thread")?;
-        Ok(Disk { line, shared: Arc::default(), size, read_only })
+        Ok(Disk { line, shared: Arc::default(), size, read_only, identity })
+    }
+
+    /// That of the front end of its first route.
+    pub fn first_identity(&self) -> Option<Identity> {
+        self.identity.clone()
     }
 
     pub fn link(&self) -> Link {

@@ -12,4 +12,5 @@ pub mod nbd;
 mod pump;
 
 pub use disk::Disk;
+pub use levee_frontend::Identity;
 pub use line::{Link, Route};

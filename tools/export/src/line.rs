@@ -6,7 +6,7 @@
 use crate::limits::{PIECE, ROUTE_LOOK};
 use crate::pump::{Job, Pump};
 use anyhow::{Result, ensure};
-use levee_frontend::{FrontEnd, FrontEndOptions};
+use levee_frontend::{FrontEnd, FrontEndOptions, Identity};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -25,14 +25,26 @@ pub enum Link {
 }
 
 /// A way to a volume. It carries jobs until it breaks or is no longer wanted; an error fails the disk.
-pub struct Route(pub(crate) Box<Carry>);
+pub struct Route {
+    carry: Box<Carry>,
+    identity: Option<Identity>,
+}
 
 type Carry = dyn FnOnce(&mut Driver) -> Result<()> + Send;
 
 impl Route {
+    pub(crate) fn new(carry: impl FnOnce(&mut Driver) -> Result<()> + Send + 'static) -> Route {
+        Route { carry: Box::new(carry), identity: None }
+    }
+
+    /// That of its front end, if it leads to a socket.
+    pub fn identity(&self) -> Option<Identity> {
+        self.identity.clone()
+    }
+
     /// Jobs wait.
     pub fn nowhere() -> Route {
-        Route(Box::new(|_| Ok(())))
+        Route::new(|_| Ok(()))
     }
 
     /// Connects to a volume's socket on this host. No job is sent yet, so the caller can check whom it has reached.
@@ -41,7 +53,7 @@ impl Route {
     }
 
     fn of(front: FrontEnd) -> Route {
-        Route(Box::new(|driver| driver.pump(front)))
+        Route { identity: front.identity(), carry: Box::new(|driver| driver.pump(front)) }
     }
 }
 
@@ -154,7 +166,7 @@ impl Driver {
         loop {
             let next = self.line.inbox().as_mut().map(|inbox| inbox.next.take());
             match next {
-                Some(Some(Route(carry))) => carry(self)?,
+                Some(Some(Route { carry, .. })) => carry(self)?,
                 Some(None) => std::thread::sleep(ROUTE_LOOK),
                 None => return Ok(()),
             }

@@ -6,14 +6,15 @@ use crate::gateway::Links;
 use crate::meta::MetaError;
 use crate::process::{Process, RETRY, Served, SimAdmission, core_of_shard};
 use crate::world::World;
-use levee_core::control::{Action, Admission, Leaving, NotServed, Open, Outcome, Serving, fulfil, refusal};
+use levee_core::control::{Action, Admission, Leaving, NotServed, Open, Outcome, Serving, Writers, fulfil, refusal};
 use levee_core::gateway::{Gateway, NotDone, Options};
 use levee_core::mutant;
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_meta_state::{ConfirmDeleted, OnVolume};
-use levee_proto::api::{AttachIntent, AttachmentId, ClaimVolume, Claimed, OpenedVolume, ReplicaRef, VolumeEra};
+use levee_proto::api::{AttachIntent, AttachmentId, Claim, ClaimVolume, Claimed, OpenedVolume, ReplicaRef, VolumeEra};
 use levee_proto::{Epoch, VolumeId};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use levee_core::control::Controller;
 const REPLICAS_PER_PAGE: u32 = 1;
 /// How often the intent is looked at when nothing is heard.
 const LOOK: Duration = Duration::from_secs(1);
+
+type Claiming = Pin<Box<dyn Future<Output = Result<Claimed, NotDone>>>>;
 
 impl Process {
     /// Does what the meta servers want, for as long as the process lives.
@@ -91,17 +94,22 @@ impl Process {
     }
 
     fn admission(self: &Rc<Self>, world: &World, name: &str, tenure: u64) -> SimAdmission {
+        Rc::new(Admission::new(self.rt.clone(), self.claims(world, name, tenure)))
+    }
+
+    /// Sends the claims of one tenure to the meta server.
+    fn claims(self: &Rc<Self>, world: &World, name: &str, tenure: u64) -> impl Fn(Claim) -> Claiming + use<> {
         let (this, meta, name) = (self.clone(), world.meta().clone(), name.to_string());
-        Rc::new(Admission::new(self.rt.clone(), move |claim| {
+        move |claim| {
             let request = ClaimVolume { node: this.node, incarnation: this.incarnation, tenure, claim };
             let (this, meta, name) = (this.clone(), meta.clone(), name.clone());
-            async move {
+            Box::pin(async move {
                 meta.ask(&this, OnVolume { name, request }).await.map_err(|error| match error {
                     MetaError::Refused(problem) => refusal(problem),
                     MetaError::Unreachable => NotDone::Retry("the meta server cannot be reached".into()),
                 })
-            }
-        }))
+            })
+        }
     }
 
     async fn open(self: &Rc<Self>, world: &World, open: &Open) -> Result<Serving, NotServed> {
@@ -118,6 +126,8 @@ impl Process {
         let (commit_period, write_window) = (world.setup().commit_period, world.setup().write_window);
         let options =
             Options { commit_period, write_window, replicas_per_page: REPLICAS_PER_PAGE, ..Options::default() };
+        let writers = Writers::new(self.rt.clone(), self.claims(world, &name, open.want.tenure.id));
+        writers.open(epoch, opened.writer);
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);
         self.leaving.borrow().tell(volume, &gateway);
         let standby = self.standby.borrow_mut().remove(&volume);
@@ -125,7 +135,7 @@ impl Process {
         admission.open(Claimed { attachment: open.want.attachment, borrowed: open.want.borrowed });
         let served = Served { gateway: gateway.clone(), epoch, admission: admission.clone() };
         self.served.borrow_mut().insert(volume, served).iter().for_each(|old| old.admission.close());
-        world.attached(volume, Rc::new(Device { process: self.clone(), gateway, epoch, admission }), head);
+        world.attached(volume, Rc::new(Device { process: self.clone(), gateway, epoch, admission, writers }), head);
         Ok(serving)
     }
 

@@ -9,6 +9,7 @@ const ENOUGH: u64 = 10_000;
 /// Every place that counts itself (`reached!`), here and in the code that ships.
 pub const PLACES: &[&str] = &[
     "a name was given to another volume",
+    "a write precedes the record of its writer",
     "another page of a fence",
     "answer held back",
     "checkpoint written",
@@ -23,6 +24,8 @@ pub const PLACES: &[&str] = &[
     "entries read from the log",
     "entry void at a takeover",
     "fence below the fence",
+    "former user admitted",
+    "former user refused",
     "gateway got a key",
     "group given up",
     "group of snapshots complete",

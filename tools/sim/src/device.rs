@@ -3,9 +3,11 @@
 use crate::gateway::SimGateway;
 use crate::meta::Meta;
 use crate::process::{Process, SimAdmission};
+use levee_core::control::Writers;
 use levee_core::reached;
 use levee_proto::api::Claim;
 use levee_proto::{Epoch, VolumeId};
+use levee_testing::TestRuntime;
 use std::rc::Rc;
 
 /// What serves the guest.
@@ -14,6 +16,7 @@ pub struct Device {
     pub gateway: SimGateway,
     pub epoch: Epoch,
     pub admission: SimAdmission,
+    pub writers: Rc<Writers<TestRuntime>>,
 }
 
 impl Device {

@@ -84,6 +84,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Unattended => crate::failover::strike(world).await,
         Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Fill => crate::ballast::strike(world),
+        Fault::Users => crate::users::strike(world, unsettle).await,
         Fault::Restart => restart(world, &node),
         Fault::Checkpoint => {
             let process = node.process.borrow().clone();

@@ -46,4 +46,5 @@ pub mod run;
 pub mod setup;
 pub mod snapshots;
 mod trials;
+mod users;
 pub mod world;

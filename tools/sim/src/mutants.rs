@@ -21,6 +21,8 @@ pub const MUTANTS: &[&str] = &[
     "a fence does not wait for a slow disk",
     "a freed chunk is still written to",
     "a lost copy misses nothing",
+    "a new gateway forgets the writer",
+    "a new writer does not wait for its record",
     "a newcomer counts as filled",
     "a quarantine ignores recovery",
     "a removed copy is still read",

@@ -64,6 +64,8 @@ pub enum Fault {
     Unattended,
     /// A volume is migrated, or that is given up.
     Migration,
+    /// Several users have a volume in turn, and former ones come back.
+    Users,
     /// Disks are full, or have room again.
     Fill,
 }
@@ -302,6 +304,10 @@ fn late_faults(seed: u64) -> Vec<(Fault, u64)> {
     }
     if TestRng::new(seed ^ 0xf111_ed00).one_in(12) {
         faults.extend([(Fault::Fill, 8), (Fault::Snapshot, 16)]);
+    }
+    // An older meta state forgets writers.
+    if rng.one_in(8) && faults.iter().all(|(fault, _)| *fault != Fault::OldMeta) {
+        faults.push((Fault::Users, rng.spread(6, 24)));
     }
     faults
 }

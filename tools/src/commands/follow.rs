@@ -10,9 +10,11 @@ use crate::client::{ClientError, MetaClient};
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECONNECT_LEASE};
 use anyhow::{Context, Result, bail, ensure};
 use levee_export::nbd::Peers;
-use levee_export::{Disk, Link, Route};
+use levee_export::{Disk, Identity, Link, Route};
 use levee_proto::NodeId;
-use levee_proto::api::{Attachment, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo};
+use levee_proto::api::{
+    Attachment, FrontEndId, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo,
+};
 use std::time::Instant;
 use tokio::time::{sleep, timeout};
 
@@ -35,6 +37,8 @@ pub struct Follower {
     first: VolumeInfo,
     pub tenure: Tenure,
     at: Position,
+    /// That of the front end that the disk has used last, unless that is on another host.
+    identity: Option<Identity>,
     /// When it last asked whether the volume can return to this host.
     looked_home: Instant,
     is_exclusive: bool,
@@ -53,6 +57,7 @@ impl Follower {
     pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
         let at = Position::Local(redundancy::user(&volume).map(|user| user.node).unwrap_or_default());
         Follower {
+            identity: disk.first_identity(),
             disk,
             tenure: Tenure::of(&volume),
             first: volume,
@@ -115,7 +120,13 @@ impl Follower {
     /// Where failover plays no part, a disk waits for a detached volume to be attached again, as a guest does.
     fn is_lost(&self, volume: &VolumeInfo) -> bool {
         let may_wait = !self.is_exclusive && volume.failover.is_none() && matches!(self.at, Position::Local(_));
-        self.tenure.is_seized(volume) || self.tenure.own(volume).is_none() && !may_wait
+        self.tenure.is_seized(volume) || self.is_superseded(volume) || self.tenure.own(volume).is_none() && !may_wait
+    }
+
+    /// Whether another front end has written. Daemons cannot tell that on a new route, which has a new front end.
+    fn is_superseded(&self, volume: &VolumeInfo) -> bool {
+        let own = self.identity.as_ref().and_then(Identity::read);
+        own.zip(volume.writer).is_some_and(|((id, seen), last)| !last.admits(FrontEndId { id, seen }))
     }
 
     async fn step(&mut self, meta: &MetaClient, peers: Option<&Peers>, volume: &VolumeInfo) -> Result<()> {
@@ -157,12 +168,13 @@ impl Follower {
             None => {
                 let route = Route::socket(socket.into()).await?;
                 // Another user's attachment would have the same socket.
-                let now = meta.volume(&self.first.name).await?.attachment;
-                ensure!(now.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
+                let now = meta.volume(&self.first.name).await?;
+                ensure!(!self.is_superseded(&now), "another user has written to it");
+                ensure!(now.attachment.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
                 (route, Position::Local(user.node))
             }
         };
-        self.at = at;
+        (self.at, self.identity) = (at, route.identity());
         self.disk.reroute(route);
         eprintln!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
         Ok(())

@@ -105,6 +105,59 @@ fn a_guest_does_not_go_on_with_another_content() {
     other.close();
 }
 
+/// Waits until the volume's present gateway refuses the guest, which then has an unfinished write.
+fn assert_refused(cluster: &Cluster, guest: &mut Guest) {
+    guest.begin_block(0);
+    cluster.until("the former guest is refused", |cluster| {
+        assert!(guest.is_stuck_for(Duration::from_millis(20)), "it wrote over the data of another guest");
+        front_end(cluster)["last_refusal"].as_str().filter(|why| why.contains("another user has written")).map(drop)
+    });
+}
+
+#[test]
+fn a_guest_is_refused_once_another_has_written() {
+    let cluster = Cluster::start(&["--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "64M"]);
+    let socket = cluster.attach("vol", "node-1");
+    let restart = |node| {
+        cluster.kill(node);
+        cluster.up();
+        cluster.until("the volume is served", |_| UnixStream::connect(&socket).ok());
+    };
+    let mut first = Guest::connect(&socket);
+    first.fill(0..MIB, 1);
+
+    // A reader in between changes nothing.
+    restart("node-1");
+    let mut reader = Guest::connect(&socket);
+    assert_eq!(reader.read(0, 4096), [1; 4096]);
+    cluster.ok(&["volume", "detach", "vol", "--force"]);
+    cluster.attach("vol", "node-1");
+    first.fill(0..MIB, 2);
+
+    // A detach from a dead node, and another user elsewhere.
+    cluster.kill("node-1");
+    cluster.ok(&["volume", "detach", "vol", "--force"]);
+    let mut second = Guest::connect(&cluster.attach("vol", "node-2"));
+    second.fill(0..MIB, 3);
+    cluster.ok(&["volume", "detach", "vol", "--force"]);
+    cluster.up();
+    cluster.attach("vol", "node-1");
+    assert_refused(&cluster, &mut first);
+    second.fill(0..MIB, 4);
+
+    // No command at all: another guest comes first after a restart. Its write is known after the next restart.
+    restart("node-1");
+    let mut third = Guest::connect(&socket);
+    third.fill(0..MIB, 5);
+    restart("node-1");
+    assert_refused(&cluster, &mut second);
+    restart("node-1");
+    assert_refused(&cluster, &mut reader);
+    assert!(third.contents(MIB).iter().all(|byte| *byte == 5));
+    third.close();
+}
+
 /// The arguments that the README gives, for a guest with more processors than most have.
 #[test]
 fn qemu_starts_as_the_readme_says() {

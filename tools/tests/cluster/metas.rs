@@ -1,8 +1,9 @@
 //! Three meta servers: without a leader, and without all of them.
 
 use crate::cluster::Cluster;
-use crate::guest::Load;
+use crate::guest::{Guest, Load};
 use serde_json::Value;
+use std::time::Duration;
 
 const SIZE: u64 = 32 << 20;
 const METAS: [&str; 3] = ["meta-1", "meta-2", "meta-3"];
@@ -45,4 +46,32 @@ fn volumes_do_not_need_the_meta_servers_that_die() {
     let report = load.finish();
     assert_eq!(report.reconnects, 0, "{report:?}");
     cluster.verify_equal("vol");
+}
+
+#[test]
+fn a_new_writer_needs_the_meta_servers_only_while_its_predecessor_may_return() {
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "64M", "--copies", "1"]);
+    let socket = cluster.attach("vol", "node-1");
+    let mut first = Guest::connect(&socket);
+    first.fill(0..4096, 1);
+
+    // A guest is restarted.
+    cluster.kill("meta-1");
+    first.close();
+    let mut second = Guest::connect(&socket);
+    second.fill(0..4096, 2);
+    cluster.up();
+    cluster.until("its write is recorded", |cluster| (cluster.volume("vol")["writer"]["turn"] == 2).then_some(()));
+
+    // That guest loses its gateway, and another one comes first.
+    cluster.ok(&["volume", "detach", "vol", "--force"]);
+    cluster.attach("vol", "node-1");
+    cluster.kill("meta-1");
+    let mut third = Guest::connect(&socket);
+    third.begin_block(0);
+    assert!(third.is_stuck_for(Duration::from_secs(1)), "nobody would know of this write after a crash");
+    cluster.up();
+    third.finish();
+    third.close();
 }

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::EventFd;
 
+use crate::identity::Identity;
 use crate::layout::Layout;
 use crate::limits::{MAX_QUEUES, MAX_SLOT_DATA, RECONNECT_PAUSE, SLOT_DESCRIPTORS, SLOTS_PER_QUEUE};
 use crate::memory::GuestMemory;
@@ -147,6 +148,11 @@ impl FrontEnd {
     /// Whether daemons hand over what is in flight: without it a restart may lose or repeat requests.
     pub fn tracks_inflight(&self) -> bool {
         self.inflight.is_some()
+    }
+
+    /// `None` if daemons do not track requests in flight.
+    pub fn identity(&self) -> Option<Identity> {
+        self.inflight.as_ref().map(Inflight::identity)
     }
 
     /// Why the last attempt to connect failed.

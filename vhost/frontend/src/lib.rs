@@ -9,6 +9,7 @@
 //! the protocol is an error, never a panic.
 
 mod device;
+mod identity;
 mod layout;
 pub mod limits;
 mod memory;
@@ -19,6 +20,7 @@ mod ring;
 mod session;
 
 pub use device::{Completion, FrontEnd, FrontEndOptions, Reconnect, Tag};
+pub use identity::Identity;
 pub use memory::GuestMemory;
 pub use request::{Operation, Shape};
 pub use session::DeviceConfig;

@@ -6,10 +6,12 @@
 use std::fs::File;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 
+use crate::identity::Identity;
 use crate::layout::Layout;
 use crate::limits::{MAX_INFLIGHT_REGION, RING_SIZE};
 use crate::memory::GuestMemory;
@@ -60,10 +62,16 @@ pub struct DeviceConfig {
 
 /// Shared memory in which the daemons note what is in flight, kept for the next one.
 pub struct Inflight {
-    file: File,
+    file: Arc<File>,
     size: u64,
     offset: u64,
     queues: u16,
+}
+
+impl Inflight {
+    pub fn identity(&self) -> Identity {
+        Identity { region: self.file.clone(), offset: self.offset }
+    }
 }
 
 /// Kick and call of one queue.
@@ -217,7 +225,7 @@ fn hand_over_inflight(channel: &mut Channel, queues: u16, kept: &mut Option<Infl
             "the daemon's in-flight region is out of bounds: {size} bytes at {offset}"
         );
         let file = answer.file.context("the daemon sent no file for its in-flight region")?;
-        *kept = Some(Inflight { file, size, offset, queues });
+        *kept = Some(Inflight { file: Arc::new(file), size, offset, queues });
     }
     if let Some(i) = kept {
         channel.tell(Request::SetInflightFd, inflight_payload(i.size, i.offset, i.queues), &[i.file.as_raw_fd()])?;

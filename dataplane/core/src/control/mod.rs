@@ -19,12 +19,14 @@ mod inventory;
 mod refusal;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 pub use action::{Action, Leaving, NotServed, Open, Outcome, Serving};
 pub use admission::Admission;
 pub use controller::Controller;
 pub use inventory::Holdings;
 pub use refusal::refusal;
+pub use writers::Writers;
 
 use crate::sync::join_all;
 use std::cell::RefCell;

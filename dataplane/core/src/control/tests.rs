@@ -54,6 +54,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         encryption: None,
         versions,
         seizures: None,
+        writer: None,
         read_only: false,
     }
 }

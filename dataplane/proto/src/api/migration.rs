@@ -1,5 +1,6 @@
 //! Live migration: for a while two nodes have a socket for a volume, and one of them serves it.
 
+use super::Writer;
 use crate::ids::{NodeId, VolumeId};
 use crate::view::View;
 use serde::{Deserialize, Serialize};
@@ -56,6 +57,9 @@ pub struct StandbyIntent {
     /// As in [`super::VolumeInfo`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seizures: Option<u32>,
+    /// As in [`super::VolumeInfo`]. Absent on the target, whose user starts before the source's has stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<Writer>,
 }
 
 /// One user's use of a volume, which may last for several attachments.
@@ -66,7 +70,7 @@ pub struct Tenure {
     pub second_socket: bool,
 }
 
-/// What a node of a migration tells the meta servers.
+/// What a node tells the meta servers about the use of a volume. All but `writer` concern a migration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Claim {
@@ -78,9 +82,11 @@ pub enum Claim {
     Write,
     /// A guest has arrived that the source has stopped. This ends the migration.
     Arrival,
+    /// A front end is about to write. The node must have the volume already.
+    Writer(Writer),
 }
 
-/// A node of a migration asks for the volume. It may ask again.
+/// A node claims a volume. The request may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClaimVolume {
     pub node: NodeId,

@@ -79,6 +79,11 @@ impl Software {
         reported.unwrap_or_else(|| if locks.is_empty() { Software::release_0_1() } else { Software::release_0_2() })
     }
 
+    /// Whether a storage daemon reports the [`Writer`](super::Writer)s of its volumes.
+    pub fn reports_writers(&self) -> bool {
+        ![RELEASE_0_1, RELEASE_0_2].contains(&self.version.as_str())
+    }
+
     /// Whether two storage daemons have a link protocol in common.
     pub fn can_link(&self, other: &Software) -> bool {
         self.features.contains(FEATURE_LINK_2) == other.features.contains(FEATURE_LINK_2)

@@ -162,6 +162,9 @@ pub struct VolumeInfo {
     /// How often it was taken from a user whose node was down. Front ends from before the last time are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seizures: Option<u32>,
+    /// The front end that wrote last, if known. Those that were connected before it wrote are refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<super::Writer>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -219,6 +222,9 @@ pub struct OpenedVolume {
     /// As in [`VolumeInfo`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seizures: Option<u32>,
+    /// Absent if the meta servers do not record writers yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<super::Writer>,
 }
 
 /// What a gateway has to encrypt and decrypt.

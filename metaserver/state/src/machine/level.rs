@@ -47,6 +47,9 @@ pub const MOBILITY: u32 = 12;
 /// From this one on the versions and features of storage daemons are stored.
 pub const NODE_FEATURES: u32 = 13;
 
+/// From this one on the last writer of each volume is stored.
+pub const WRITERS: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

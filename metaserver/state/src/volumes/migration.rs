@@ -4,7 +4,7 @@
 //! pending: the target's first write ends it, and after that the source cannot claim the volume back.
 
 use crate::limits::MAX_SOCKET_PATH;
-use crate::machine::{Change, MOBILITY, Migration, OnVolume, Party, State, conflict, invalid, over};
+use crate::machine::{Change, MOBILITY, Migration, OnVolume, Party, State, WRITERS, conflict, invalid, over};
 use levee_proto::api::{
     Claim, ClaimVolume, Claimed, EndMigration, EventKind, MigrationSide, Problem, StandbyIntent, VolumeInfo,
 };
@@ -82,6 +82,10 @@ impl Change for OnVolume<ClaimVolume> {
     const LEVEL: u32 = MOBILITY;
     const TAKES_KEY: bool = false;
 
+    fn level(&self) -> u32 {
+        if matches!(self.request.claim, Claim::Writer(_)) { WRITERS } else { MOBILITY }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         match &self.request.claim {
             Claim::Listening(path) if path.len() > MAX_SOCKET_PATH || path.contains(char::is_control) => {
@@ -104,12 +108,18 @@ impl Change for OnVolume<ClaimVolume> {
                 (Claim::Listening(socket), true) => {
                     state.replace_migration(id, Some(Migration { socket: Some(socket.clone()), ..pending }));
                 }
-                (Claim::Listening(_), false) => {}
+                (Claim::Listening(_), false) | (Claim::Writer(_), _) => {}
                 (Claim::Write | Claim::Arrival, true) => state.end_migration(id, &pending, MigrationSide::Target)?,
                 _ => state.hand_to(id, asking)?,
             },
             None if state.is_held_by(id, asking) => {}
             None => return Err(over(name)),
+        }
+        if let Claim::Writer(writer) = request.claim {
+            if !state.is_held_by(id, asking) {
+                return Err(over(name));
+            }
+            state.record_writer(id, writer)?;
         }
         let volume = &state.tables.volumes[&id];
         Ok(Claimed { attachment: volume.user().ok_or_else(|| over(name))?.id, borrowed: volume.is_borrowed() })
@@ -152,7 +162,7 @@ impl State {
         self.hand_to(id, party)?;
         self.replace_migration(id, None);
         if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|_| keep == MigrationSide::Target) {
-            volume.moved_by = Some(party.tenure);
+            (volume.moved_by, volume.writer) = (Some(party.tenure), None);
         }
         let name = self.tables.volumes[&id].name.clone();
         self.tell(EventKind::Volume, &name, format!("{what} node '{}'", self.node_name(party.node)));
@@ -186,6 +196,7 @@ impl State {
                 size: volume.size,
                 view: volume.view(),
                 seizures: volume.seizures_for(waiting == pending.target),
+                writer: volume.writer.filter(|_| waiting == pending.source),
             })
         };
         self.index.migrating.iter().filter_map(intent).collect()

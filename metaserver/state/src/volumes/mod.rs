@@ -24,3 +24,4 @@ pub mod trash;
 mod trash_space;
 pub mod unused;
 pub mod update;
+mod writers;

@@ -51,11 +51,12 @@ impl Change for OnVolume<OpenVolume> {
                 format!("copies have seen a larger epoch than {epoch}, the newest: the meta servers' state is too old");
             state.note(EventKind::Volume, Severity::Error, name, text);
         }
+        let writer = state.writer_at_open(id, request.node);
         let volume = &state.tables.volumes[&id];
         let mut room = MapRoom::new();
         let opened = opened(id, volume, state.versions(id), room.take(volume));
         let (parent, era) = (state.parent_info_within(volume, &mut room), state.era(id));
-        Ok(OpenedVolume { parent, era, encryption: state.opened_encryption(id), ..opened })
+        Ok(OpenedVolume { parent, era, writer, encryption: state.opened_encryption(id), ..opened })
     }
 }
 
@@ -99,5 +100,6 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         versions,
         read_only: volume.read_only,
         seizures: volume.seizures_for(volume.is_borrowed()),
+        writer: None,
     }
 }

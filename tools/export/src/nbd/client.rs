@@ -41,7 +41,7 @@ impl Peers {
 
     pub fn route(&self, host: String, export: String, read_only: bool) -> Route {
         let target = Target { peers: self.clone(), host, export, read_only };
-        Route(Box::new(move |driver| {
+        Route::new(move |driver| {
             let (line, sent) = (driver.line.clone(), Sent::default());
             let unwanted = async {
                 while line.keeps_route() {
@@ -56,7 +56,7 @@ impl Peers {
             });
             driver.put_back(sent.into_inner().into_values());
             Ok(())
-        }))
+        })
     }
 }
 

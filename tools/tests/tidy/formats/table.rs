@@ -109,6 +109,7 @@ pub const FORMATS: &[Format] = &[
             Named("vhost/src/inflight.rs", &["ALIGNMENT", "HEADER_LEN", "ENTRY_LEN", "VERSION_AT", "DESC_NUM_AT"]),
             Named("vhost/src/inflight.rs", &["LAST_BATCH_HEAD_AT", "USED_IDX_AT", "ENTRY_NEXT_AT", "ENTRY_COUNTER_AT"]),
             Named("vhost/src/inflight.rs", &["TRAILER_LEN", "TRAILER_MAGIC", "ENTRIES_AT", "CONTENT_AT"]),
+            Named("vhost/src/inflight.rs", &["IDENTITY_LEN", "SEEN_AT"]),
         ],
     },
     in_file!("backup-repository", released: 1, "tools/backup/src/repository.rs", ["Description", "KIND"]),

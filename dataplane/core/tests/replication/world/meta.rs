@@ -73,6 +73,7 @@ impl World {
             restore: volume.restore.clone().filter(|_| volume.versions.flatten),
             versions: VolumeVersions { epoch: Epoch(volume.epoch), ..volume.versions.clone() },
             seizures: None,
+            writer: None,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }

@@ -6,6 +6,7 @@ use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
     ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState, Tenure,
+    Writer,
 };
 use levee_proto::{ChunkId, ConfigNo, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -73,6 +74,9 @@ pub struct Volume {
     /// How often it was taken from a user whose node was down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seizures: Option<u32>,
+    /// The front end that wrote last: see [`crate::volumes::writers`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<Writer>,
 }
 
 /// A migration whose target has not taken over yet. One of its parties has the volume's attachment.
@@ -133,6 +137,7 @@ impl Volume {
             trashed: None,
             failover: None,
             seizures: None,
+            writer: None,
         }
     }
 

@@ -1,0 +1,36 @@
+//! Which front end wrote to a volume last. See `docs/decisions/0036-failover.md`.
+
+use crate::ids::Epoch;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The front end that wrote to a volume last. All fields are 0 if none is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Writer {
+    /// The random id in its in-flight region.
+    pub front_end: u64,
+    /// The epoch of the gateway that it wrote through.
+    pub epoch: Epoch,
+    /// Counts the writers of that gateway, from 1.
+    pub turn: u32,
+}
+
+/// The identity of a front end, which it keeps in its in-flight region across connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FrontEndId {
+    pub id: u64,
+    /// The [`Writer::position`] of the volume's writer when the front end first connected.
+    pub seen: u64,
+}
+
+impl Writer {
+    /// Orders the writers of a volume.
+    pub fn position(self) -> u64 {
+        u64::from(self.epoch.0) << 32 | u64::from(self.turn)
+    }
+
+    /// Whether the front end may reconnect: no other one has written since it first connected.
+    pub fn admits(self, front_end: FrontEndId) -> bool {
+        self.front_end == front_end.id || self.position() <= front_end.seen
+    }
+}

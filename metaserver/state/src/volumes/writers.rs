@@ -1,0 +1,39 @@
+//! The front end that wrote to a volume last. Gateways refuse those that were connected before it wrote.
+//!
+//! The record outlives attachments, so it does not matter by which commands a volume changes hands. It is dropped in
+//! two cases: when a migration ends on its target, which refuses the source's front ends in another way
+//! ([`crate::Volume::seizures`]), and when a daemon opens the volume that does not report writers.
+
+use crate::machine::{State, WRITERS, conflict, no_volume};
+use levee_proto::api::{Problem, Writer};
+use levee_proto::{NodeId, VolumeId};
+
+impl State {
+    /// Only the newest gateway may record a writer. A request that was overtaken by a later one changes nothing.
+    pub(crate) fn record_writer(&mut self, id: VolumeId, writer: Writer) -> Result<(), Problem> {
+        let volume = self.tables.volumes.get_mut(&id).ok_or_else(|| no_volume(id))?;
+        volume.holder(writer.epoch)?;
+        if volume.is_borrowed() {
+            return Err(conflict(format!("volume '{}' is only borrowed: claim it for writing first", volume.name)));
+        }
+        if volume.writer.is_none_or(|last| last.epoch != writer.epoch || last.turn < writer.turn) {
+            volume.writer = Some(writer);
+        }
+        Ok(())
+    }
+
+    /// The last writer for a gateway that opens the volume on this node; `None` if writers are not recorded.
+    pub(crate) fn writer_at_open(&mut self, id: VolumeId, node: NodeId) -> Option<Writer> {
+        let is_recorded = self.level() >= WRITERS;
+        let is_older = self.node(node)?.software.as_ref().is_some_and(|software| !software.reports_writers());
+        let volume = self.tables.volumes.get_mut(&id).filter(|_| is_recorded)?;
+        if volume.is_borrowed() {
+            return Some(Writer::default());
+        }
+        // An outdated record would lock out the guest of an older daemon when that is upgraded.
+        if is_older && volume.user().is_some() {
+            volume.writer = None;
+        }
+        Some(volume.writer.unwrap_or_default())
+    }
+}
