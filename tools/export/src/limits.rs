@@ -38,6 +38,14 @@ pub const MAX_EXTENTS: usize = 2000;
 pub const RESIZE_TIME: Duration = Duration::from_secs(60);
 /// A connection's buffer for each direction, bytes.
 pub const STREAM_BUFFER: usize = 128 << 10;
+/// How long a connection's input must have run dry before its backlog counts as ended. TCP needs time to resume.
+pub const BACKLOG_SETTLE: Duration = Duration::from_millis(250);
+/// More than the socket buffers of a client and the server hold, bytes. Each request counts at least as a [`BLOCK`].
+pub const MAX_BACKLOG: u64 = 64 << 20;
+/// How often a new connection checks the backlogs of older ones.
+pub const BACKLOG_POLL: Duration = Duration::from_millis(10);
+/// How long a client may pause within a request, or leave its replies unread, before newer connections go ahead.
+pub const STUCK_CLIENT: Duration = Duration::from_secs(2);
 /// How long an export stays open without clients, at most. Tools often connect several times in a row.
 pub const LINGER: Duration = Duration::from_millis(500);
 /// Silence after which a TCP client is probed, and the pause between probes. A dead one must not keep its volume.

@@ -18,6 +18,7 @@ mod large;
 mod metas;
 mod mirrors;
 mod names;
+mod nbd;
 mod node_loss;
 mod operations;
 mod projects;

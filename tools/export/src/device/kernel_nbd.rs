@@ -4,6 +4,7 @@
 
 use crate::disk::Disk;
 use crate::limits::{MAX_NETLINK_MESSAGE, SECTOR};
+use crate::nbd::order::Connections;
 use crate::nbd::transmit::{Extensions, export_flags, transmit};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
@@ -37,8 +38,10 @@ pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
     ours.set_nonblocking(true)?;
     let (runtime, served) = (tokio::runtime::Builder::new_current_thread().enable_io().build()?, disk.clone());
     std::thread::Builder::new().name("nbd".into()).spawn(move || {
-        let serve =
-            async { transmit(Box::new(tokio::net::UnixStream::from_std(ours)?), &served, Extensions::default()).await };
+        let connection = Connections::default().join(served.clone().into());
+        let serve = async {
+            transmit(Box::new(tokio::net::UnixStream::from_std(ours)?), connection, Extensions::default()).await
+        };
         // Whatever has ended the connection, the device is dead, and its owner learns it from the disk.
         let _ = runtime.block_on(serve);
         served.disconnect();

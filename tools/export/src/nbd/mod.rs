@@ -8,6 +8,7 @@ mod exports;
 mod handshake;
 mod listener;
 mod negotiate;
+pub(crate) mod order;
 mod resize;
 mod server;
 mod status;

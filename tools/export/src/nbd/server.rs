@@ -8,6 +8,7 @@ use super::exports::Exports;
 use super::handshake::Client;
 use super::listener::{Accepted, Listener};
 use super::negotiate::negotiate;
+use super::order::Connections;
 use super::transmit::transmit;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, MAX_STRANGERS, NEGOTIATION_TIME};
 use anyhow::{Context, Result};
@@ -31,6 +32,7 @@ pub async fn serve(listener: Listener, catalog: Rc<dyn Catalog>, max_clients: us
 
 async fn accept(listener: Listener, exports: &Rc<Exports>, max_clients: usize) {
     let (mut handshakes, mut clients, mut strangers) = (JoinSet::new(), JoinSet::<Result<()>>::new(), Vec::new());
+    let connections = Rc::new(Connections::default());
     loop {
         tokio::select! {
             biased;
@@ -43,7 +45,7 @@ async fn accept(listener: Listener, exports: &Rc<Exports>, max_clients: usize) {
             Some(admitted) = handshakes.join_next() => {
                 let Ok(Ok(Ok(client))) = admitted else { continue };
                 if clients.len() < max_clients {
-                    clients.spawn_local(attend(client, exports.clone()));
+                    clients.spawn_local(attend(client, exports.clone(), connections.clone()));
                 } else {
                     eprintln!("levee: a client was refused: {max_clients} are connected; see --max-connections");
                 }
@@ -73,10 +75,8 @@ fn make_room(strangers: &mut Vec<(Option<IpAddr>, AbortHandle)>) {
     }
 }
 
-async fn attend(mut client: Client, exports: Rc<Exports>) -> Result<()> {
+async fn attend(mut client: Client, exports: Rc<Exports>, connections: Rc<Connections>) -> Result<()> {
     let chosen = timeout(NEGOTIATION_TIME, negotiate(&mut client, &exports)).await;
     let Some(chosen) = chosen.context("no export was opened in time")?? else { return Ok(()) };
-    // If this client has reconnected, the writes of its broken connection must not overtake its new ones.
-    chosen.disk.barrier();
-    transmit(client.stream, &chosen.disk, chosen.extensions).await
+    transmit(client.stream, connections.join(chosen.disk), chosen.extensions).await
 }

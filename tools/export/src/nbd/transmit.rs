@@ -4,6 +4,7 @@
 //! that does not read its replies stalls only itself.
 
 use super::handshake::Stream;
+use super::order::{Connection, Watched};
 use super::resize::Resizer;
 use super::status::Status;
 use crate::disk::Disk;
@@ -12,7 +13,8 @@ use crate::pump::{Command, Kind, Outcome};
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use nix::errno::Errno;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use std::rc::Rc;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -151,12 +153,17 @@ impl Request {
 }
 
 /// Returns when the client has left and all its requests have ended, so that it counts for as long as it uses memory.
-pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, extensions: Extensions) -> Result<()> {
+pub async fn transmit(stream: Box<dyn Stream>, connection: Rc<Connection>, extensions: Extensions) -> Result<()> {
     let structured = extensions.structured;
-    let (input, output) = tokio::io::split(stream);
+    let (input, output) = tokio::io::split(Watched { stream, connection: connection.clone() });
     let (sender, mut replies) = unbounded_channel();
     let budget = Semaphore::new(MAX_PAYLOAD as usize);
-    let receiving = receive(BufReader::with_capacity(STREAM_BUFFER, input), disk, extensions, &budget, sender);
+    let receiving = async {
+        let input = BufReader::with_capacity(STREAM_BUFFER, input);
+        let received = receive(input, &connection, extensions, &budget, sender).await;
+        connection.end_input();
+        received
+    };
     let sending = async {
         let sent = send(BufWriter::with_capacity(STREAM_BUFFER, output), structured, &budget, &mut replies).await;
         budget.close();
@@ -168,16 +175,23 @@ pub async fn transmit(stream: Box<dyn Stream>, disk: &Disk, extensions: Extensio
 }
 
 async fn receive(
-    mut input: impl AsyncRead + Unpin,
-    disk: &Disk,
+    mut input: impl AsyncBufRead + Unpin,
+    connection: &Connection,
     Extensions { mut status, resizer, .. }: Extensions,
     budget: &Semaphore,
     replies: UnboundedSender<(Request, Outcome)>,
 ) -> Result<()> {
+    let disk = &*connection.disk;
     loop {
+        input.fill_buf().await?;
+        connection.begin_request();
         let mut header = [0; REQUEST_LEN];
         input.read_exact(&mut header).await?;
         let request = Request::parse(&header)?;
+        if request.command == CMD_DISCONNECT {
+            return Ok(());
+        }
+        connection.wait_for_older().await;
         budget.acquire_many(request.charge()).await?.forget();
         let mut data = Vec::new();
         if request.command == CMD_WRITE {
@@ -185,15 +199,15 @@ async fn receive(
             data = vec![0; request.len as usize];
             input.read_exact(&mut data).await?;
         }
-        let replies = replies.clone();
+        let (replies, payload) = (replies.clone(), data.len());
         let done = move |outcome| drop(replies.send((request, outcome)));
         match (request.command, request.for_disk(data), &mut status) {
-            (CMD_DISCONNECT, ..) => return Ok(()),
             (CMD_BLOCK_STATUS, _, Some(status)) => done(request.block_status(disk, status).await),
             (CMD_RESIZE, ..) => done(request.resize(disk, resizer.as_ref()).await),
-            (_, Some(command), _) => disk.submit(command, done),
+            (_, Some(command), _) => connection.submit(command, done)?,
             _ => done(Err(Errno::EINVAL)),
         }
+        connection.end_request(payload);
     }
 }
 

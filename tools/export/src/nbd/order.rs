@@ -1,0 +1,223 @@
+//! Orders a new connection behind the requests that older connections to its export have sent already.
+//!
+//! A client that reconnects gives up its old connection, whose requests may still wait in buffers. They must not land
+//! after the new ones. NBD has no client identity, so the old connection cannot be told from a second one of a working
+//! client, and is not closed. Instead, the first request of a new connection waits until the *backlog* of each older
+//! one has been submitted. A backlog ends when its connection has run dry for [`BACKLOG_SETTLE`], or has delivered more
+//! than buffers hold.
+//!
+//! A backlog that depends on a stuck client is not waited for. If the new connection writes before that backlog has
+//! ended, the old connection is closed at its next write.
+
+use super::handshake::Stream;
+use crate::disk::Disk;
+use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, STUCK_CLIENT};
+use crate::pump::{Command, Outcome};
+use anyhow::{Result, ensure};
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll};
+use std::time::Instant;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::task::coop::has_budget_remaining;
+
+/// All connections of a server that have chosen an export.
+#[derive(Default)]
+pub struct Connections(RefCell<Vec<Weak<Connection>>>);
+
+impl Connections {
+    pub fn join(&self, disk: Rc<Disk>) -> Rc<Connection> {
+        let mut all = self.0.borrow_mut();
+        all.retain(|other| other.strong_count() > 0);
+        let older = all.iter().filter_map(Weak::upgrade).filter(|other| Rc::ptr_eq(&other.disk, &disk));
+        let ahead = older.map(|other| (Rc::downgrade(&other), other.begin_backlog())).collect();
+        let connection = Rc::new(Connection { disk, ahead: RefCell::new(ahead), flow: RefCell::default() });
+        all.push(Rc::downgrade(&connection));
+        connection
+    }
+}
+
+/// What a connection had not submitted yet when a newer one began.
+#[derive(Default)]
+struct Backlog {
+    /// Bytes that have been delivered since.
+    delivered: Cell<u64>,
+    /// When the connection first had no more input.
+    dry_since: Cell<Option<Instant>>,
+    has_ended: Cell<bool>,
+}
+
+#[derive(Default)]
+struct Flow {
+    /// From the first request until the end of the input.
+    has_requests: bool,
+    /// A request has been received in part, or is not submitted yet.
+    is_in_request: bool,
+    /// Since when the stream has had no input, and no room for output.
+    read_blocked: Option<Instant>,
+    write_blocked: Option<Instant>,
+    /// Its own, one for each newer connection.
+    backlogs: Vec<Weak<Backlog>>,
+    /// Begins when a newer connection writes before its backlog has ended.
+    overtaken: Option<Rc<Backlog>>,
+}
+
+impl Flow {
+    fn backlogs(&self) -> impl Iterator<Item = Rc<Backlog>> {
+        self.backlogs.iter().filter_map(Weak::upgrade)
+    }
+
+    /// Ends the backlogs that have run dry.
+    fn settle(&mut self) {
+        let Some(since) = self.read_blocked.filter(|_| !self.is_in_request) else { return };
+        for backlog in self.backlogs() {
+            let since = backlog.dry_since.get().unwrap_or(since);
+            backlog.dry_since.set(Some(since));
+            if !self.has_requests || since.elapsed() >= BACKLOG_SETTLE {
+                backlog.has_ended.set(true);
+            }
+        }
+        self.prune();
+    }
+
+    fn prune(&mut self) {
+        self.backlogs.retain(|backlog| backlog.upgrade().is_some_and(|backlog| !backlog.has_ended.get()));
+    }
+
+    /// Whether the client has stopped within a request, or does not read its replies.
+    fn is_stuck(&self) -> bool {
+        let waits = [self.read_blocked.filter(|_| self.is_in_request), self.write_blocked];
+        waits.into_iter().flatten().any(|since| since.elapsed() >= STUCK_CLIENT)
+    }
+}
+
+pub struct Connection {
+    pub disk: Rc<Disk>,
+    /// The older connections and their backlogs, until the first write.
+    ahead: RefCell<Vec<(Weak<Connection>, Rc<Backlog>)>>,
+    flow: RefCell<Flow>,
+}
+
+impl Connection {
+    fn begin_backlog(&self) -> Rc<Backlog> {
+        let (backlog, mut flow) = (Rc::default(), self.flow.borrow_mut());
+        flow.prune();
+        flow.backlogs.push(Rc::downgrade(&backlog));
+        flow.settle();
+        backlog
+    }
+
+    /// Older connections whose backlogs have not ended.
+    fn unfinished(&self) -> Vec<Rc<Connection>> {
+        let unfinished = |(older, backlog): &(Weak<Connection>, Rc<Backlog>)| {
+            let older = older.upgrade()?;
+            older.flow.borrow_mut().settle();
+            (!backlog.has_ended.get()).then_some(older)
+        };
+        self.ahead.borrow().iter().filter_map(unfinished).collect()
+    }
+
+    /// The first byte of a request has arrived.
+    pub fn begin_request(&self) {
+        self.flow.borrow_mut().is_in_request = true;
+    }
+
+    /// Holds back the connection's first request.
+    pub async fn wait_for_older(&self) {
+        if self.flow.borrow().has_requests {
+            return;
+        }
+        while self.unfinished().iter().any(|older| !older.flow.borrow().is_stuck()) {
+            tokio::time::sleep(BACKLOG_POLL).await;
+        }
+        self.disk.barrier();
+    }
+
+    /// Submits a command, unless it could destroy a newer connection's write.
+    pub fn submit(&self, command: Command, done: impl FnOnce(Outcome) + Send + 'static) -> Result<()> {
+        if command.kind.modifies() {
+            let is_overtaken = self.flow.borrow().overtaken.as_ref().is_some_and(|backlog| !backlog.has_ended.get());
+            ensure!(!is_overtaken, "its client was stuck while a newer connection wrote, so its write may be outdated");
+            self.overtake();
+        }
+        self.disk.submit(command, done);
+        Ok(())
+    }
+
+    fn overtake(&self) {
+        if self.ahead.borrow().is_empty() {
+            return;
+        }
+        for older in self.unfinished() {
+            let backlog = older.begin_backlog();
+            older.flow.borrow_mut().overtaken = Some(backlog);
+        }
+        self.ahead.take();
+        // A stuck connection may have gone on since the first request.
+        self.disk.barrier();
+    }
+
+    /// A request with so many bytes of payload was submitted or refused.
+    pub fn end_request(&self, payload: usize) {
+        let mut flow = self.flow.borrow_mut();
+        (flow.has_requests, flow.is_in_request) = (true, false);
+        for backlog in flow.backlogs() {
+            backlog.delivered.update(|bytes| bytes + payload.max(BLOCK as usize) as u64);
+            backlog.has_ended.update(|has_ended| has_ended || backlog.delivered.get() > MAX_BACKLOG);
+        }
+        flow.prune();
+    }
+
+    /// No request is read any more.
+    pub fn end_input(&self) {
+        let mut flow = self.flow.borrow_mut();
+        (flow.has_requests, flow.is_in_request, flow.read_blocked) = (false, false, Some(Instant::now()));
+    }
+}
+
+/// A client's stream, which tells its connection when it blocks.
+pub struct Watched {
+    pub stream: Box<dyn Stream>,
+    pub connection: Rc<Connection>,
+}
+
+/// Tokio also returns `Pending` to make a busy task yield, which says nothing about the stream.
+fn note<T>(blocked: &mut Option<Instant>, poll: &Poll<T>) {
+    if poll.is_ready() {
+        *blocked = None;
+    } else if has_budget_remaining() {
+        blocked.get_or_insert_with(Instant::now);
+    }
+}
+
+impl AsyncRead for Watched {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_read(cx, buf);
+        let mut flow = self.connection.flow.borrow_mut();
+        flow.settle();
+        note(&mut flow.read_blocked, &poll);
+        poll
+    }
+}
+
+impl AsyncWrite for Watched {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
+        note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
+        poll
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
+        poll
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let poll = Pin::new(&mut self.stream).poll_shutdown(cx);
+        note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
+        poll
+    }
+}
