@@ -107,7 +107,7 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
     if let Some(dead) = &claim.record {
         wait_unused(name, &dead.device).await?;
     }
-    let inherited = claim.clear()?.filter(|dead| dead.cluster == cluster).and_then(|dead| dead.attachment);
+    let inherited = claim.record.as_ref().filter(|dead| dead.cluster == cluster).and_then(|dead| dead.attachment);
     let Held { mut disk, follower, attachment } = hold_as_asked(&meta, args).await?;
     let attachment = attachment.or(inherited);
     let (has_migrated, stale) = (Cell::new(false), disk.clone());
@@ -122,6 +122,7 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
         std::future::pending().await
     };
     let served = async {
+        claim.remove_device()?;
         let device = Device::create(backend, &disk, records::file(name, "disk"))?;
         let record = Record { device: device.clone(), read_only: disk.is_read_only(), attachment, cluster };
         let mapping = Mapping::new(name, &record, Some(Pid::this().as_raw()));
@@ -144,8 +145,9 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
     };
     // From here on requests fail, so that removing the device cannot wait for an unreachable daemon.
     disk.close().await;
-    let removed = claim.clear();
-    served.and(removed).and(release(&meta, &args.volume, attachment).await)
+    // The record goes last: if this process is killed, `levee unmap` finds the attachment in it.
+    let released = release(&meta, &args.volume, attachment).await;
+    served.and(claim.clear()).and(released)
 }
 
 async fn hold_as_asked(meta: &MetaClient, args: &Map) -> Result<Held> {
@@ -192,15 +194,21 @@ pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
         ended.with_context(|| format!("process {pid} is still unmapping '{name}': check `levee mapped` later"))?;
     }
     let complaint = take_complaint(name, logged);
-    if let Some(Record { attachment: attachment @ Some(_), cluster, .. }) = Claim::take(name)?.clear()? {
-        let is_same = Target::find(global)?.urls == cluster;
-        ensure!(is_same, "'{name}' is unmapped, but stays attached: detach it with --cluster {}", cluster.join(","));
-        release(&cluster::connect(global)?, &args.volume, attachment).await?;
-    }
+    let mut claim = Claim::take(name)?;
+    let released = release_recorded(name, claim.record.as_ref(), args, global).await;
+    claim.clear().and(released)?;
     match complaint {
         Some(complaint) => bail!("'{name}' is unmapped, but {complaint}"),
         None => out.result(&serde_json::json!({ "name": name }), || format!("{name} is unmapped.")),
     }
+}
+
+/// Ends the attachment that a dead process has left.
+async fn release_recorded(name: &str, record: Option<&Record>, args: &Unmap, global: &Global) -> Result<()> {
+    let Some(Record { attachment: attachment @ Some(_), cluster, .. }) = record else { return Ok(()) };
+    let is_same = Target::find(global)?.urls == *cluster;
+    ensure!(is_same, "'{name}' is unmapped, but stays attached: detach it with --cluster {}", cluster.join(","));
+    release(&cluster::connect(global)?, &args.volume, *attachment).await
 }
 
 /// A zombie has no program any more, and counts as ended. A killed process loses its program before its lock.

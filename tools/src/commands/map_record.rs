@@ -99,12 +99,14 @@ impl<'a> Claim<'a> {
         let (record, link) = (self.record.insert(record), link(self.name));
         std::os::unix::fs::symlink(record.device.path(), &link).with_context(|| format!("cannot create {link}"))?;
         record.device.announce();
-        let bytes = serde_json::to_vec(&levee_format::versioned(record, FORMAT))?;
+        let mut bytes = serde_json::to_vec(&levee_format::versioned(record, FORMAT))?;
+        // One write replaces all of a dead process's record, so that there is a record at every moment.
+        bytes.resize(bytes.len().max(usize::try_from(self.file.metadata()?.len())?), b' ');
         self.file.write_all_at(&bytes, 0).with_context(|| format!("cannot write to {RECORDS}"))
     }
 
-    /// Removes the link, and then the device, whose number may be reused at once. Returns what was recorded.
-    pub fn clear(&mut self) -> Result<Option<Record>> {
+    /// Removes the link, and then the device, whose number may be reused at once. The record stays.
+    pub fn remove_device(&self) -> Result<()> {
         match fs::remove_file(link(self.name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             removed => removed.with_context(|| format!("cannot remove {}", link(self.name)))?,
@@ -113,8 +115,15 @@ impl<'a> Claim<'a> {
             record.device.announce();
             record.device.remove()?;
         }
+        Ok(())
+    }
+
+    /// Removes the device and the record. Nothing tells afterwards which attachment was the mapping's.
+    pub fn clear(&mut self) -> Result<()> {
+        self.remove_device()?;
         self.file.set_len(0)?;
-        Ok(self.record.take())
+        self.record = None;
+        Ok(())
     }
 }
 
