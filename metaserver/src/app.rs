@@ -11,6 +11,7 @@ use crate::raft::{Contact, Directory, Network, Raft, Replicated};
 use crate::traffic::counts::Requests;
 use crate::traffic::rates::Limiter;
 use levee_client::DaemonHttp;
+use levee_proto::VolumeId;
 use levee_proto::api::Roster;
 use openraft::RaftMetrics;
 use std::collections::BTreeMap;
@@ -47,6 +48,8 @@ pub struct App {
     pub requests: Requests,
     /// How many failovers this member has decided.
     pub failovers: AtomicU64,
+    /// The volumes that this leader does not fail over any more.
+    pub held_failovers: Mutex<Vec<VolumeId>>,
     observed: Mutex<Observed>,
     history: Mutex<History>,
     /// Why repair is suspended, if it is.
@@ -85,6 +88,7 @@ impl App {
             limiter: Limiter::new(args.rates()),
             requests: Requests::default(),
             failovers: AtomicU64::default(),
+            held_failovers: Mutex::default(),
             held: Mutex::default(),
             history: Mutex::default(),
             observed: Mutex::new(Observed::new(0, Instant::now(), policy.down_after)),

@@ -7,8 +7,8 @@ use crate::origin::Origin;
 use levee_meta_state::{Failovers, Reassign, Reassignment, Sight};
 use levee_proto::api::ServeState;
 use levee_proto::{NodeId, VolumeId};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -23,6 +23,7 @@ pub async fn run(app: Arc<App>) {
         }
         if app.leader() == Some(app.id) {
             let commands = with_view(&app, |view| failovers.look(view.state, view, view.now - started));
+            *app.held_failovers.lock().unwrap_or_else(PoisonError::into_inner) = failovers.held().collect();
             let proposals: JoinSet<()> = commands.into_iter().map(|command| propose(app.clone(), command)).collect();
             proposals.join_all().await;
         }

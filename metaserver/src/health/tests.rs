@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 mod disks;
+mod failover;
 
 const DOWN: Duration = Duration::from_secs(3);
 const CHUNKS: u64 = 10;

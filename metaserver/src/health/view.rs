@@ -5,10 +5,11 @@ use crate::clock::now_ms;
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::State;
-use levee_proto::NodeId;
 use levee_proto::api::*;
+use levee_proto::{NodeId, VolumeId};
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::time::Instant;
 
 /// What it is derived from.
@@ -21,6 +22,8 @@ pub struct View<'a> {
     pub now_ms: u64,
     /// Why repair is suspended, if it is.
     pub held: Option<&'a str>,
+    /// The volumes that do not fail over any more.
+    pub held_failovers: Vec<VolumeId>,
     /// The projects whose key provider fails, and why.
     pub key_problems: BTreeMap<String, String>,
     /// Copies on each node's disks, once somebody has asked.
@@ -39,6 +42,7 @@ impl<'a> View<'a> {
             now,
             now_ms,
             held: None,
+            held_failovers: Vec::new(),
             key_problems: BTreeMap::new(),
             copies: OnceCell::new(),
             nodes: OnceCell::new(),
@@ -97,9 +101,11 @@ impl<'a> View<'a> {
 /// Looks at the cluster as this member sees it, which leads.
 pub fn with_view<T>(app: &App, look: impl FnOnce(&View<'_>) -> T) -> T {
     let (held, key_problems) = (app.repair_held(), app.keys.problems());
+    let held_failovers = app.held_failovers.lock().unwrap_or_else(PoisonError::into_inner).clone();
     app.observed(|observed, now| {
         app.replicated.read(|state| {
-            look(&View { held: held.as_deref(), key_problems, ..View::new(state, observed, app.policy, now, now_ms()) })
+            let view = View::new(state, observed, app.policy, now, now_ms());
+            look(&View { held: held.as_deref(), held_failovers, key_problems, ..view })
         })
     })
 }

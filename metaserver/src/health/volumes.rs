@@ -3,6 +3,7 @@
 use super::condition::{Doing, condition};
 use super::view::View;
 use levee_meta_state::Volume;
+use levee_meta_state::limits::MAX_FAILOVERS_IN_A_ROW;
 use levee_proto::api::*;
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
@@ -22,6 +23,7 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
         let way_out = format!("run `levee volume accept-loss {name}` to use it without them: they read as zeros");
         found.push(of(&name, ConditionWord::Held, Severity::Error, what).doing(way_out));
     }
+    found.extend(view.held_failovers.iter().filter_map(|id| view.state.volume(*id)).map(crashing));
     let away = view.state.node_ids().filter(|node| view.is_down(*node));
     let left = away.flat_map(|node| view.state.attached_volumes(node).map(move |id| (node, id)));
     found.extend(left.filter_map(|(node, id)| abandoned(view, node, view.state.volume(id)?)).take(MAX_CONDITIONS));
@@ -43,6 +45,16 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     found.sort_by_key(|condition| (Reverse(condition.severity), view.state.told_since(&condition.key()).is_none()));
     found.truncate(MAX_CONDITIONS);
     all.append(&mut found);
+}
+
+/// A volume that has used up its failovers.
+fn crashing(Volume { name, .. }: &Volume) -> Condition {
+    let what = format!(
+        "volume {name} does not fail over any more: {MAX_FAILOVERS_IN_A_ROW} nodes in a row went down soon after they \
+         took it over, so it may crash its storage daemon"
+    );
+    let todo = format!("run `levee volume detach {name} --force`, start the daemons, and read their logs");
+    of(name, ConditionWord::Flapping, Severity::Error, what).doing(todo)
 }
 
 /// A volume whose node is away.

@@ -138,6 +138,8 @@ pub const MAX_IO_WEIGHT: u64 = 1000;
 
 /// Volumes that fail over at a time. Each takeover makes disks list their replicas, which competes with guests.
 pub const MAX_FAILOVERS: usize = 32;
+/// Failovers of one volume in a row, without a period of service between them.
+pub const MAX_FAILOVERS_IN_A_ROW: u32 = 3;
 /// Longest failover policy, bytes.
 pub const MAX_FAILOVER_POLICY: usize = 255;
 

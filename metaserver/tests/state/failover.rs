@@ -1,8 +1,8 @@
 //! Failover: the leader's decisions, and who may have a volume afterwards.
 
 use crate::common::*;
-use levee_meta_state::limits::MAX_FAILOVERS;
-use levee_meta_state::{Failovers, OnVolume, Reassign, Reassignment, Sight, State};
+use levee_meta_state::limits::{MAX_FAILOVERS, MAX_FAILOVERS_IN_A_ROW};
+use levee_meta_state::{Detach, Failovers, OnVolume, Reassign, Reassignment, Sight, State};
 use levee_proto::api::*;
 use levee_proto::{NodeId, VolumeId};
 use std::time::Duration;
@@ -117,4 +117,89 @@ fn only_an_unclaimed_volume_returns_and_only_the_first_claim_wins() {
     state.apply(&reassign(&state, 3, Failover)).unwrap();
     assert_eq!(lead(&mut state, &[], 0..9), [1, 0, 0]);
     assert_eq!(attachment(&state, "v0").tenure(), tenure);
+}
+
+/// One node at most is down, and the others serve their volumes.
+struct Down(Option<NodeId>);
+
+impl Sight for Down {
+    fn silence(&self, node: NodeId) -> Option<Duration> {
+        (self.0 != Some(node)).then_some(Duration::ZERO)
+    }
+    fn is_reached(&self, _: NodeId) -> bool {
+        false
+    }
+    fn is_maintained(&self, _: NodeId) -> bool {
+        false
+    }
+    fn has_room(&self, _: NodeId) -> bool {
+        true
+    }
+    fn is_served(&self, _: VolumeId) -> bool {
+        true
+    }
+    fn was_used(&self, _: VolumeId) -> bool {
+        false
+    }
+}
+
+/// A leader that looks once a second.
+struct Leader {
+    state: State,
+    failovers: Failovers,
+    now: Duration,
+}
+
+impl Leader {
+    fn new() -> Leader {
+        let failovers = Failovers::new(Duration::from_secs(3));
+        let mut leader = Leader { state: serving(1, "any"), failovers, now: Duration::ZERO };
+        leader.rest(3);
+        leader
+    }
+
+    fn decide(&mut self, down: Option<NodeId>) -> Vec<Reassign> {
+        self.now += Duration::from_secs(1);
+        self.failovers.look(&self.state, &Down(down), self.now)
+    }
+
+    fn commit(&mut self, down: Option<NodeId>) -> u32 {
+        let commands = self.decide(down);
+        commands.iter().for_each(|command| drop(self.state.apply(command).unwrap()));
+        commands.iter().map(|command| u32::from(command.why == Reassignment::Failover)).sum()
+    }
+
+    fn rest(&mut self, seconds: u32) {
+        (0..seconds).for_each(|_| assert_eq!(self.commit(None), 0));
+    }
+
+    /// The volume crashes each node that serves it, after so many seconds. Returns the number of failovers.
+    fn crash(&mut self, times: u32, seconds: u32) -> u32 {
+        let once = |_| {
+            self.rest(seconds);
+            self.commit(Some(attachment(&self.state, "v0").node))
+        };
+        (0..times).map(once).sum()
+    }
+}
+
+#[test]
+fn a_volume_that_crashes_its_nodes_stops_failing_over_until_it_is_served_or_attached_again() {
+    let mut leader = Leader::new();
+    assert_eq!((leader.crash(20, 3), leader.failovers.held().count()), (MAX_FAILOVERS_IN_A_ROW, 1));
+    leader.rest(8);
+    assert_eq!(leader.failovers.held().count(), 0);
+    assert_eq!((leader.crash(20, 3), leader.failovers.held().count()), (MAX_FAILOVERS_IN_A_ROW, 1));
+    leader.state.apply(&Detach { name: "v0".into() }).unwrap();
+    attach(&mut leader.state, "v0", Some("n2")).unwrap();
+    assert_eq!((leader.crash(1, 0), leader.failovers.held().count()), (1, 0));
+}
+
+#[test]
+fn failovers_with_service_between_them_and_lost_proposals_do_not_add_up() {
+    let mut leader = Leader::new();
+    assert_eq!(leader.crash(20, 8), 20);
+    leader.rest(8);
+    (0..20).for_each(|_| assert_eq!(leader.decide(Some(NodeId(1))).len(), 1));
+    assert_eq!(leader.crash(20, 1), MAX_FAILOVERS_IN_A_ROW);
 }

@@ -81,7 +81,7 @@ words! {
     Partitioned,
     /// Node: others wait long for it, or one of its disks does not answer. Disk: it is evicted repeatedly.
     Slow,
-    /// Node: it became unreachable and returned several times.
+    /// Node: it became unreachable and returned several times. Volume: it has failed over too often in a row.
     Flapping,
     /// Node: a second daemon with its name was rejected.
     Doubled,
