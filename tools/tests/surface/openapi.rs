@@ -56,6 +56,13 @@ fn is_nullable(schema: &Value) -> bool {
     items(&schema["type"]).iter().any(|kind| kind == "null") || items(&schema["oneOf"]).iter().any(is_nullable)
 }
 
+/// The tag and the content of an alternative like `{"tag": content}`. Only a caller that chooses it needs the tag.
+fn variant<'a>(schema: &Value, part: &'a Value) -> Option<(&'a String, &'a Value)> {
+    let is_alternative = !is_nullable(schema) && items(&schema["oneOf"]).contains(part);
+    let [(name, content)] = fields(&part["properties"]).collect::<Vec<_>>()[..] else { return None };
+    (is_alternative && items(&part["required"]) == [name.as_str()]).then_some((name, content))
+}
+
 impl<'a> Reader<'a> {
     fn add(&mut self, subject: &str, property: &str) {
         self.facts.insert(format!("{subject} | {property}"));
@@ -116,7 +123,10 @@ impl<'a> Reader<'a> {
         }
         items(&schema["enum"]).iter().for_each(|value| self.add(subject, &format!("may be {value}")));
         for part in ["allOf", "oneOf", "anyOf"].iter().flat_map(|key| items(&schema[key])) {
-            self.schema(subject, part, direction);
+            match variant(schema, part).filter(|_| direction == Direction::Request) {
+                Some((name, content)) => self.schema(&format!("{subject}.{name}"), content, direction),
+                None => self.schema(subject, part, direction),
+            }
         }
         for (key, suffix) in [("items", "[]"), ("prefixItems", "[]"), ("additionalProperties", "{}")] {
             for item in items(&schema[key]).iter().filter(|item| item.is_object()) {
@@ -134,4 +144,22 @@ impl<'a> Reader<'a> {
             }
         }
     }
+}
+
+#[test]
+fn a_new_variant_requires_nothing_but_a_new_field_of_a_variant_does() {
+    use serde_json::json;
+    let variant = |tag: &str, field: &str| {
+        let content = json!({ "properties": { field: {} }, "required": [field] });
+        json!({ "properties": { tag: content }, "required": [tag] })
+    };
+    let of = |variants: &[Value]| {
+        let content = json!({ "json": { "schema": { "oneOf": variants } } });
+        facts(&[json!({ "paths": { "/a": { "post": { "requestBody": { "content": content } } } } })])
+    };
+    let release = [(of(&[variant("old", "x")]), "1".to_string())];
+    let complaints = |today: &[Value]| crate::compare::complaints("api", &release, &of(today), "").join("\n");
+    assert_eq!(complaints(&[variant("old", "x"), variant("new", "y")]), "");
+    assert!(complaints(&[variant("old", "y")]).contains("json.old | requires y"));
+    assert!(complaints(&[variant("new", "y")]).contains("json.old | exists"));
 }
