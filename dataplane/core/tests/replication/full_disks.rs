@@ -5,7 +5,7 @@ use crate::changes::fill;
 use crate::snapshots::{shown, snapshot_of, until};
 use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_proto::api::DiskState;
-use levee_proto::wire::{Request, Status};
+use levee_proto::wire::{BlockKind, Request, Status};
 use levee_proto::{BLOCK_SIZE, View};
 use std::ops::Range;
 
@@ -165,5 +165,48 @@ fn an_unacknowledged_write_hides_nothing() {
         let (second, _) = world.attach();
         assert_eq!(get(&world, &second, 0).await, 100);
         assert!(!done.get());
+    });
+}
+
+/// Nodes 1 and 2 hold a write that node 3, which is away, has adopted a state without.
+#[test]
+fn a_takeover_keeps_what_an_absent_member_may_bring_back() {
+    scenario(2, |world| async move {
+        let (first, view) = with_snapshot(&world).await;
+        pass(&world, 5000).await;
+        first.set_versions(world.delete_snapshot(VOLUME, &view)).unwrap();
+        world.rule(|_, node, r| match r {
+            Request::Write { block: 0, .. } if node != N1 => Fate::Refuse(Status::Full),
+            Request::Write { block: 100, .. } | Request::Repair { .. } if node == N1 => Fate::Refuse(Status::Full),
+            _ => Fate::Deliver,
+        });
+        put_later(&world, &first, 0, content(200));
+        put(&world, &first, 100, 7).await;
+        pass(&world, 100).await;
+        first.stop("its node dies");
+        world.kill(N1);
+        world.rule(
+            |_, node, r| if matches!(r, Request::Adopt { .. }) && node != N3 { Fate::Hold } else { Fate::Deliver },
+        );
+        let (second, _) = world.attach();
+        pass(&world, 500).await;
+        second.stop("its node dies");
+        world.no_rule();
+        world.kill(N3);
+        world.start(N1).await;
+        world.rule(|_, node, r| match r {
+            Request::Repair { entries, .. } if node == N1 && entries.iter().any(|e| e.kind == BlockKind::Data) => {
+                Fate::Refuse(Status::Full)
+            }
+            _ => Fate::Deliver,
+        });
+        let (third, _) = world.attach();
+        pass(&world, 3000).await;
+        world.start(N3).await;
+        until(&world, "the takeover", || third.health().waiting == 0).await;
+        world.no_rule();
+        healthy(&world, &third).await;
+        assert_holds(&world, &third, 0).await;
+        assert_heals(&world, &third).await;
     });
 }

@@ -140,3 +140,23 @@ fn a_copy_in_quarantine_catches_up_and_takes_over_when_another_fails() {
         assert_heals(&world, &gateway).await;
     });
 }
+
+/// Chunk 0 is on nodes 2, 3 and 4, chunk 1 on nodes 3, 4 and 5.
+#[test]
+fn a_hung_disk_that_one_chunk_needs_does_not_stall_the_others() {
+    crate::cases::told(5, 5, 2, |world| async move {
+        let gateway = gateway_with_paces(&world, 1).await;
+        world.kill(N2);
+        world.hang(N3, true);
+        let waiting = crate::cases::put_later(&world, &gateway, 1, crate::cases::content(2));
+        let (begun, data) = (world.rt().now(), Bytes::from(vec![7; 1 << 20]));
+        for _ in 0..20 {
+            gateway.write(1 << 20, data.clone()).await.unwrap();
+        }
+        assert!(world.rt().now() - begun < Duration::from_secs(2) && !waiting.get());
+        world.hang(N3, false);
+        world.start(N2).await;
+        assert_eq!(get(&world, &gateway, 1).await, 2);
+        assert_heals(&world, &gateway).await;
+    });
+}

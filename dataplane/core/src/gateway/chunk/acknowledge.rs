@@ -15,15 +15,15 @@ impl Chunk {
         seq
     }
 
-    /// Begins a write: every live member owes it, the others miss it. Returns the former. The `quarantined` miss
+    /// Begins a write: every live member owes it, the others miss it. Returns the former. The `bypassed` miss
     /// it, too, unless it cannot be acknowledged without them.
-    pub fn begin(&self, op: &Rc<WriteOp>, quarantined: Slots, min_copies: usize) -> Slots {
+    pub fn begin(&self, op: &Rc<WriteOp>, bypassed: Slots, min_copies: usize) -> Slots {
         let mut live = self.live_slots();
         let mut state = self.state_mut();
         debug_assert_eq!(state.stage, Stage::Served);
         state.open.insert(op);
-        if !quarantined.is_empty() {
-            let others: Slots = live.iter().filter(|slot| !quarantined.contains(*slot)).collect();
+        if !bypassed.is_empty() {
+            let others: Slots = live.iter().filter(|slot| !bypassed.contains(*slot)).collect();
             if state.nodes_of(others) >= min_copies && others.covers(state.attested) {
                 crate::reached!("write bypassed a disk in quarantine");
                 live = others;

@@ -180,8 +180,10 @@ fn to_change(state: &State, copies: usize, leaving: &Leaving, full: &[DiskId]) -
         let goes = moving.iter().next().or_else(spare)?;
         return Some((Slots::NONE.with(goes), 0));
     }
-    // A member that is behind on a full disk cannot catch up, as a move requires: it is replaced instead.
-    if let Some(slot) = moving.iter().find(|slot| !state[*slot].is_good() && full.contains(&state[*slot].place.disk)) {
+    // A member that is behind on a full disk cannot catch up, as a move requires. It is replaced instead, unless that
+    // would leave a single copy.
+    let is_stuck = |slot: &Slot| !state[*slot].is_good() && full.contains(&state[*slot].place.disk);
+    if let Some(slot) = moving.iter().find(is_stuck).filter(|_| present > 2) {
         return Some((Slots::NONE.with(slot), (copies + 1 - present) as u8));
     }
     (!moving.is_empty() || present < copies).then_some((Slots::NONE, 1))
@@ -214,6 +216,16 @@ mod tests {
         chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
         assert!(chunk.owe_open(Slot::new(2)).is_empty() && !op.is_owed_by(Slot::new(2)));
         assert!(!chunk.owe_open(Slot::new(1)).is_empty(), "the others are");
+    }
+
+    #[test]
+    fn a_member_that_is_behind_on_a_full_disk_is_replaced_only_if_two_others_stay() {
+        let mut leaving = Leaving::default();
+        leaving.set_replicas([ReplicaId(0)].into());
+        let (chunk, full) = (chunk(), [DiskId(0)]);
+        assert_eq!(to_change(&chunk.state_mut(), 3, &leaving, &full), Some((Slots::NONE.with(Slot::new(0)), 1)));
+        chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
+        assert_eq!(to_change(&chunk.state_mut(), 2, &leaving, &full), Some((Slots::NONE, 1)));
     }
 
     #[test]

@@ -35,7 +35,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         }
     }
 
-    /// The disk's quarantine has ended: its member is sent the open writes that have bypassed it.
+    /// Sends the disk's member the open writes that have bypassed it.
     pub fn resume(self: &Rc<Self>, chunk: &Rc<Chunk>, session: &Session) {
         if let Some(slot) = chunk.member_on(session.disk).filter(|slot| chunk.look(*slot, |m| m.is_live())) {
             self.resend_open(chunk, slot);

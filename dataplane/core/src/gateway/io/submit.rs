@@ -31,7 +31,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         held: Held,
     ) -> Result<Option<RoundTrip>, Stopped> {
         self.volume.until_served(chunk).await?;
-        let (quarantined, permit) = self.peers.wait_for_window(chunk, payload.bytes()).await;
+        let (bypassed, permit) = self.peers.wait_for_window(chunk, payload.bytes()).await;
         self.volume.check_stopped()?;
         if !self.ancestors.is_empty() {
             chunk.presence.write(blocks.clone());
@@ -39,11 +39,11 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         let (answer, answered) = self.answers.make();
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
         let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(Waiter { answer, held })));
-        for slot in chunk.begin(&op, quarantined, self.volume.min_copies()).iter() {
+        for slot in chunk.begin(&op, bypassed, self.volume.min_copies()).iter() {
             self.send(chunk, &op, slot);
         }
         drop(permit);
-        quarantined.iter().for_each(|slot| self.peers.session_of(chunk, slot).changed.notify());
+        bypassed.iter().for_each(|slot| self.peers.session_of(chunk, slot).changed.notify());
         let decided_by = answered.await.map(|()| op.decided_by.get());
         self.recycle(op);
         decided_by.ok_or_else(|| self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into())))

@@ -53,17 +53,14 @@ struct Manner {
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
-    /// Waits until the members that a write of so many bytes is sent to have room for it. Returns the members in
-    /// quarantine, to which it is not sent, and a permit to be dropped once it is.
+    /// Waits until the members that a write of so many bytes is sent to have room for it. Returns the members that it
+    /// is to bypass, and a permit to be dropped once it is sent.
     pub async fn wait_for_window(&self, chunk: &Chunk, bytes: usize) -> (Slots, Option<Permit>) {
-        let (mut quarantined, mut permit) = (Slots::NONE, None);
-        for slot in chunk.live_slots().iter() {
-            if !chunk.look(slot, |m| m.is_live()) {
-                continue;
-            }
+        let (mut may_bypass, mut permit) = (false, None);
+        for slot in chunk.live_slots().iter().filter(|slot| chunk.look(*slot, |m| m.is_live())) {
             let session = self.session_of(chunk, slot);
-            if session.evictions.is_quarantined() {
-                quarantined.insert(slot);
+            if session.is_bypassed() {
+                may_bypass = true;
             } else if crate::mutant!("a backlog evicts its copy") {
                 if session.window.is_overrun() {
                     self.evict(&session);
@@ -73,10 +70,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
                 // Room that is kept while waiting for another disk would hold up other chunks.
                 drop(permit.take());
                 permit = session.window.wait(cost(bytes)).await;
+                may_bypass = true;
             }
         }
-        let is_quarantined = |slot: &Slot| self.session_of(chunk, *slot).evictions.is_quarantined();
-        (quarantined.iter().filter(|slot| chunk.look(*slot, |m| m.is_live()) && is_quarantined(slot)).collect(), permit)
+        let bypassed =
+            || chunk.live_slots().iter().filter(|slot| self.session_of(chunk, *slot).is_bypassed()).collect();
+        (if may_bypass { bypassed() } else { Slots::NONE }, permit)
     }
 
     /// Sends a write. `crcs`: of `data`. `writer` gets the answer, never from inside: see [`Peers::written`].
@@ -104,7 +103,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     pub fn written(&self, write: &SentWrite, answer: Answer) -> Result<RoundTrip, PeerError> {
         let SentWrite { chunk, slot, op, session, sent } = write;
         let spent = if let Ok((Reply::Written { spent }, _)) = &answer { Some(*spent) } else { None };
-        session.window.complete(cost(op.data.len()), spent, self.volume.rt.recently());
+        session.window.complete(cost(op.data.len()), spent, *sent, self.volume.rt.recently());
         match self.accept(session, Some((chunk, *slot)), Harmless::Only(Status::Full), "a write", answer)?.0 {
             Reply::Written { spent } => Ok(RoundTrip { disk: session.disk, sent: *sent, spent, replied: None }),
             _ => Err(self.wrong(session, "a write")),

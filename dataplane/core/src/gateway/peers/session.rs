@@ -105,6 +105,8 @@ pub struct Session {
     pub evictions: Evictions,
     /// When it was last found to be late and needed.
     pub needed_at: Cell<Duration>,
+    /// It is late and silent, and is kept only because some chunk needs it.
+    pub is_stalled: Cell<bool>,
     full_until: Cell<Duration>,
     complained: Cell<bool>,
     /// It went down, or there is work for it.
@@ -127,6 +129,7 @@ impl Session {
             shunned_until: Cell::new(Duration::ZERO),
             evictions: Evictions::default(),
             needed_at: Cell::default(),
+            is_stalled: Cell::new(false),
             full_until: Cell::default(),
             complained: Cell::new(false),
             changed: Event::new(),
@@ -169,7 +172,7 @@ impl Session {
     /// Drops what is outstanding.
     pub fn forget(&self) {
         drop(self.calls.take());
-        self.window.forget();
+        self.window.end_waiting();
     }
 
     /// Notes a request; returns its number.
@@ -188,6 +191,11 @@ impl Session {
         let tell: Vec<_> = late.filter_map(|c| c.late.take()).collect();
         drop(calls);
         tell.into_iter().for_each(|late| late.send(()));
+    }
+
+    /// Whether writes that can do without the disk are not sent to it.
+    pub fn is_bypassed(&self) -> bool {
+        self.evictions.is_quarantined() || (self.is_stalled.get() && self.window.is_full())
     }
 
     /// The disk has refused a request for lack of space.

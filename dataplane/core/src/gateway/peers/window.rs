@@ -20,6 +20,8 @@ const REQUEST_COST: u64 = 4096;
 const NORMAL_LATENCY: Duration = Duration::from_millis(100);
 /// The longest gap between two responses that a queue at the disk can explain.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(5);
+/// And one that a queue in the link can. It is short, because a faulty link looks the same.
+const MAX_LINK_TIME: Duration = Duration::from_millis(400);
 
 /// What a write of so many bytes takes of a window.
 pub fn cost(bytes: usize) -> u64 {
@@ -73,7 +75,7 @@ impl Window {
         self.used.get() > self.normal * WIDENING
     }
 
-    /// Waits for room in a full window. `None`: the gateway is gone.
+    /// Waits for room in a full window. `None`: waiting was ended without room.
     pub async fn wait(&self, cost: u64) -> Option<Permit> {
         let (sender, permit) = oneshot();
         self.waiting.borrow_mut().push_back((cost, sender));
@@ -86,10 +88,12 @@ impl Window {
     }
 
     /// A write has completed. `spent`: as its replica reports, if it succeeded.
-    pub fn complete(self: &Rc<Self>, cost: u64, spent: Option<Spent>, now: Duration) {
+    pub fn complete(self: &Rc<Self>, cost: u64, spent: Option<Spent>, sent: Duration, now: Duration) {
         if let Some(spent) = spent.filter(|spent| spent.disk() <= NORMAL_LATENCY) {
             // Behind the writes of other volumes, responses to this one are far apart.
-            self.working_until.set(now + NORMAL_LATENCY + (spent.waiting() * 2).min(MAX_QUEUE_TIME));
+            let in_link = now.saturating_sub(sent + spent.waiting() + spent.disk());
+            let queues = (spent.waiting() * 2).min(MAX_QUEUE_TIME) + (in_link * 2).min(MAX_LINK_TIME);
+            self.working_until.set(now + NORMAL_LATENCY + queues);
             // Guests get half of the disk's rate while a backlog is worked off.
             let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
             self.limit.set(shrunk.max(self.normal));
@@ -110,8 +114,8 @@ impl Window {
         }
     }
 
-    /// Drops the writes that wait.
-    pub fn forget(&self) {
+    /// Ends the waiting of all writes.
+    pub fn end_waiting(&self) {
         drop(self.waiting.take());
     }
 
@@ -155,7 +159,7 @@ mod tests {
         let mut waiting: Vec<_> = (0..100_000).map(|_| Box::pin(window.wait(100))).collect();
         assert!(waiting.iter_mut().all(|write| poll(write).is_pending()));
         waiting.drain(..99_998);
-        window.complete(100, fast(), Duration::ZERO);
+        window.complete(100, fast(), Duration::ZERO, Duration::ZERO);
         let first = poll(&mut waiting[0]);
         assert!(first.is_ready() && poll(&mut waiting[1]).is_pending());
         drop(first);
@@ -169,7 +173,7 @@ mod tests {
         let fill = || std::iter::from_fn(|| (!window.is_full()).then(|| window.send(10))).count();
         assert_eq!(fill(), 80);
         let mut respond = || {
-            window.complete(10, fast(), now);
+            window.complete(10, fast(), now, now);
             window.widen_if_silent(now);
             fill()
         };

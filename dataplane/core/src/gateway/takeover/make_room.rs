@@ -5,7 +5,7 @@ use super::Takeover;
 use super::decide::{Evidence, is_evidence, newest_adopted};
 use super::garbage::FinalEntries;
 use super::quorum::Taken;
-use crate::gateway::chunk::{Chunk, Slot, Slots};
+use crate::gateway::chunk::{Chunk, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use levee_proto::Seq;
@@ -22,9 +22,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             return;
         }
         let evidence = self.evidence(chunk, answered, Seq::ZERO).await;
-        let keep = self.volume.versions.keep();
+        let (known, keep) = (self.final_entries(chunk, &evidence), self.volume.versions.keep());
         for answer in evidence.iter().filter(|answer| full.contains(answer.member)) {
-            let known = self.final_entries(chunk, &evidence, answer.member);
             let garbage = known.garbage(&answer.entries, &keep, self.volume.epoch());
             if !garbage.is_empty() {
                 crate::reached!("space freed for a takeover");
@@ -34,13 +33,14 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         }
     }
 
-    /// The entries by which `member` may judge: those that are committed, and those that `min_copies` nodes hold.
-    ///
-    /// A member that is away may have adopted a state without one of the latter. Then `member` must hold that entry
-    /// itself: a takeover that voids it there compares all entries, and first restores what it has hidden.
-    fn final_entries(&self, chunk: &Chunk, evidence: &[Evidence], member: Slot) -> FinalEntries {
+    /// What is committed is final. So is what `min_copies` nodes hold, unless a member that is away, or damaged, may
+    /// have adopted a later state without it.
+    fn final_entries(&self, chunk: &Chunk, evidence: &[Evidence]) -> FinalEntries {
         let witnesses = || evidence.iter().filter(|answer| answer.witness);
-        let (are_all, newest) = (witnesses().count() == chunk.copies(), newest_adopted(evidence));
+        let newest = newest_adopted(evidence);
+        let is_newest_known = witnesses().count() == chunk.copies()
+            || self.volume.epoch().0.saturating_sub(newest.0) == 1
+            || crate::mutant!("space is freed without an absent adopter");
         let mut holders: BTreeMap<_, Slots> = BTreeMap::new();
         let mut known = vec![];
         for answer in witnesses() {
@@ -49,7 +49,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 let holders = holders.entry((entry.block, entry.version, entry.seq)).or_default();
                 holders.insert(answer.member);
                 let is_durable = chunk.nodes_of(holders.iter()) >= self.volume.min_copies();
-                if entry.seq <= commit || (is_durable && (are_all || holders.contains(member))) {
+                if entry.seq <= commit || (is_durable && is_newest_known) {
                     known.push(*entry);
                 }
             }

@@ -69,7 +69,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
     pub fn new(parts: Parts<R, C>) -> Upkeep<R, C> {
         let Parts { volume, peers, ancestors, snapshots, reader, writer, takeover } = parts;
         let (v, p, r, w) = (|| volume.clone(), || peers.clone(), || reader.clone(), || writer.clone());
-        let slow = Rc::new(SlowDisks { volume: v(), peers: p(), takeover });
+        let slow = Rc::new(SlowDisks { volume: v(), peers: p(), writer: w(), takeover });
         let resync = Resync { volume: v(), peers: p(), reader: r(), writer: w() };
         let commits = Rc::new(Commits { volume: v(), peers: p() });
         let (of_pruning, of_disks) = (commits.clone(), slow.clone());

@@ -9,6 +9,7 @@
 
 use crate::gateway::chunk::{Chunk, Stage};
 use crate::gateway::cluster::Cluster;
+use crate::gateway::io::Writer;
 use crate::gateway::peers::{Peers, Session};
 use crate::gateway::takeover::Takeover;
 use crate::gateway::volume::Volume;
@@ -37,6 +38,7 @@ const SLACK: Duration = Duration::from_millis(100);
 pub struct SlowDisks<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
+    pub writer: Rc<Writer<R, C>>,
     pub takeover: Rc<Takeover<R, C>>,
 }
 
@@ -49,6 +51,7 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
             rt.sleep(INTERVAL).await;
             let late = (rt.now() - begun).saturating_sub(INTERVAL);
             let sessions = self.peers.sessions();
+            sessions.iter().for_each(|s| self.end_stall_if_over(s));
             if sessions.iter().all(|s| s.is_idle()) {
                 timeout(rt, MAX_SLEEP, self.peers.until_busy()).await;
                 let now = rt.now();
@@ -78,6 +81,9 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         let may_be_spared = !crate::mutant!("a disk is left behind though it is needed");
         if now >= session.needed_at.get() + SPARE_FOR && may_be_spared && self.is_needed(session) {
             session.needed_at.set(now);
+            if !is_busy {
+                self.stall(session);
+            }
             if session.complain() {
                 crate::reached!("slow disk waited for");
                 let (volume, node, disk) = (self.volume.name(), session.node, session.disk);
@@ -88,19 +94,38 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         now >= session.needed_at.get() + limit
     }
 
+    /// The disk is waited for, but only by the chunks that need it: once its window is full, others bypass it.
+    fn stall(&self, session: &Session) {
+        session.is_stalled.set(true);
+        session.window.end_waiting();
+        self.chunks_needing(session).for_each(|chunk| self.writer.resume(&chunk, session));
+    }
+
+    fn end_stall_if_over(&self, session: &Session) {
+        let (rt, limit) = (&self.volume.rt, self.volume.options.answer_timeout);
+        if session.is_stalled.get() && !session.is_overdue(rt.now(), limit, true) {
+            session.is_stalled.set(false);
+            self.volume.chunks.all().iter().for_each(|chunk| self.writer.resume(chunk, session));
+        }
+    }
+
     /// Whether a chunk cannot do without the disk.
     pub fn is_needed(&self, session: &Session) -> bool {
+        self.chunks_needing(session).next().is_some()
+    }
+
+    fn chunks_needing(&self, session: &Session) -> impl Iterator<Item = Rc<Chunk>> {
         // The requests of disks that pause together were not all sent at the same time, so half the limit is late.
         let (now, limit) = (self.volume.rt.now(), self.volume.options.answer_timeout / 2);
         let is_slow = |s: &Rc<Session>| s.evictions.is_quarantined() || s.is_overdue(now, limit, true);
         let slow: Vec<DiskId> = self.peers.sessions().into_iter().filter(is_slow).map(|s| s.disk).collect();
-        let needs = |c: &Rc<Chunk>| {
+        let needs = move |c: &Rc<Chunk>| {
             let Some(slot) = c.member_on(session.disk) else { return false };
             match c.stage() {
                 Stage::InDoubt => !self.takeover.has_quorum_without(c, Some(slot)),
                 _ => c.needs(slot, self.volume.min_copies(), &slow),
             }
         };
-        self.volume.chunks.all().iter().any(needs)
+        self.volume.chunks.all().into_iter().filter(needs)
     }
 }
