@@ -5,72 +5,108 @@
 //! Bounds, each a known limit of the protocol (`docs/protocol.md`):
 //! - one node of a run is struck, as often as one likes, and only where every volume has two copies of every write;
 //! - not the last batches of a log: without them it looks as after a crash, and nobody can tell;
-//! - not the batch that a replica was made with, as a whole: that it was ever there would be forgotten.
+//! - not the batch that a replica was made with, as a whole: that it was ever there would be forgotten;
+//! - roots and checkpoints only become unreadable, and readable again if a shard cannot be opened without them.
 
 use crate::process::SimDisk;
 use crate::world::World;
+use levee_core::ports::Runtime;
 use levee_core::reached;
-use levee_core::store::survey::{Kind, Part, survey};
+use levee_core::store::survey::{Kind, Needed, Part, survey};
 use levee_proto::BLOCK_SIZE;
 use levee_testing::MemDisk;
-use std::rc::Rc;
+use std::collections::BTreeSet;
+
+/// The longest that further sectors take to go bad.
+const MAX_DELAY_MS: u64 = 2000;
 
 /// Damages what a disk of the node that is struck in this run holds.
 pub fn strike(world: &World) {
     strike_with(world, false);
 }
 
-/// Sectors of such a disk go bad.
+/// Sectors of such a disk go bad: now, and again in the middle of whatever comes next.
 pub fn spoil(world: &World) {
     strike_with(world, true);
+    let (later, delay) = (world.clone(), world.some_time(MAX_DELAY_MS));
+    world.rt().spawn(async move {
+        later.rt().sleep(delay).await;
+        strike_with(&later, true);
+    });
+}
+
+/// A shard that has lost both checkpoints is not opened. Its sectors are then readable again, as after a cable was
+/// replaced: the run goes on, and the store has to cope with roots that come back.
+pub fn restore_roots_and_checkpoints(disk: &SimDisk) {
+    for part in parts(disk).iter().filter(|p| matches!(p.kind, Kind::Root | Kind::Checkpoint)) {
+        (part.pos..part.pos + part.len as u64).step_by(BLOCK_SIZE).for_each(|pos| disk.disk.make_readable(pos));
+    }
+}
+
+fn parts(disk: &SimDisk) -> Vec<Part> {
+    survey(&disk.layout, &disk.disk.used_pages(), |pos, len| disk.disk.peek(pos, len))
 }
 
 fn strike_with(world: &World, unreadable: bool) {
     let nodes = world.nodes();
     let tainted = nodes.iter().find(|n| n.disks.iter().any(|d| d.tainted.get())).cloned();
     let node = tainted.unwrap_or_else(|| world.some_node());
-    let disk = node.disks[world.below(node.disks.len() as u64) as usize].clone();
+    let disk = &node.disks[world.below(node.disks.len() as u64) as usize];
+    let fair: Vec<Part> = parts(disk).into_iter().filter(|part| is_fair(part, unreadable)).collect();
+    if unreadable && world.setup().index_memory == 0 && world.one_in(3) {
+        return spoil_many_pages(world, disk, &fair);
+    }
     for _ in 0..1 + world.below(4) {
-        once(world, &disk, unreadable);
+        let Some(part) = choose(world, &fair, unreadable) else { continue };
+        disk.tainted.set(true);
+        match unreadable {
+            false => damage(world, &disk.disk, part, &fair),
+            true => make_unreadable(world, &disk.disk, part),
+        }
     }
 }
 
-fn once(world: &World, disk: &Rc<SimDisk>, unreadable: bool) {
-    let used = disk.disk.used_pages();
-    let parts = survey(&disk.layout, &used, |pos, len| disk.disk.peek(pos, len));
-    let fair: Vec<Part> = parts.into_iter().filter(is_fair).collect();
-    if fair.is_empty() {
-        return;
+/// Half of the pages that a restart would read go bad at once: a replay reads many, and few of them matter.
+fn spoil_many_pages(world: &World, disk: &SimDisk, fair: &[Part]) {
+    let pages = fair.iter().filter(|p| p.kind == Kind::IndexPage && p.needed != Needed::Hardly);
+    for page in pages.filter(|_| world.one_in(2)) {
+        disk.tainted.set(true);
+        make_unreadable(world, &disk.disk, page);
     }
-    // Each kind as often as any other, though most blocks are data.
-    let kinds: Vec<Kind> = fair.iter().map(|p| p.kind).collect();
-    let kind = kinds[world.below(kinds.len() as u64) as usize];
+}
+
+/// Half of the time a part of the kind that matters most in this run. Otherwise each kind is as likely as any other,
+/// though most blocks are data. Within a kind, what is in use is as likely as what is not, though most is stale.
+fn choose<'a>(world: &World, fair: &'a [Part], unreadable: bool) -> Option<&'a Part> {
     let often = match unreadable {
-        _ if world.setup().index_memory == 0 && world.one_in(2) => Kind::IndexPage,
+        _ if world.setup().index_memory == 0 && !world.one_in(4) => Kind::IndexPage,
         true => Kind::BatchData,
         false => Kind::BatchHeader,
     };
-    let kind = if world.one_in(2) { often } else { kind };
-    let of_kind: Vec<&Part> = fair.iter().filter(|p| p.kind == kind).collect();
-    if of_kind.is_empty() {
-        return;
-    }
-    let part = of_kind[world.below(of_kind.len() as u64) as usize];
-    disk.tainted.set(true);
-    match unreadable {
-        false => damage(world, &disk.disk, part, &fair),
-        true => make_unreadable(world, &disk.disk, part),
-    }
+    let kind = if world.one_in(2) { often } else { pick(world, fair.iter().map(|p| p.kind))? };
+    let of_kind = || fair.iter().filter(|p| p.kind == kind);
+    let needed = pick(world, of_kind().map(|p| p.needed))?;
+    let pos = pick(world, of_kind().filter(|p| p.needed == needed).map(|p| p.pos))?;
+    of_kind().find(|p| p.pos == pos)
 }
 
-fn is_fair(part: &Part) -> bool {
+/// One of the distinct values.
+fn pick<T: Ord>(world: &World, values: impl Iterator<Item = T>) -> Option<T> {
+    let values: BTreeSet<T> = values.collect();
+    let at = world.below(values.len().max(1) as u64);
+    values.into_iter().nth(at as usize)
+}
+
+fn is_fair(part: &Part, unreadable: bool) -> bool {
     match part.kind {
         // Copies of each other, of which one may go.
         Kind::Superblock => part.pos == 0,
-        Kind::Root | Kind::Other => false,
+        Kind::Root | Kind::Checkpoint => unreadable,
+        Kind::Other => false,
         Kind::SegmentHeader => true,
         Kind::BatchHeader => !part.tail && !part.creates,
-        Kind::BatchData | Kind::IndexPage => !part.tail,
+        Kind::BatchData => !part.tail,
+        Kind::IndexPage => !part.tail || part.only_pages,
     }
 }
 

@@ -70,11 +70,16 @@ async fn one(world: &World, fault: Fault) {
                 disk.disk.flip_read(world.below(SOON));
             }
         }
+        Fault::CrashLoop => crate::crashes::strike(world).await,
         Fault::Storm => storm(world).await,
         Fault::Failover => failover(world).await,
         Fault::Takeovers => takeovers(world).await,
         Fault::Corruption => corruption(world, damage::strike).await,
-        Fault::BadSectors => corruption(world, damage::spoil).await,
+        Fault::BadSectors => {
+            for _ in 0..1 + world.below(3) {
+                corruption(world, damage::spoil).await;
+            }
+        }
         Fault::Evacuate if world.one_in(3) => moves::strike(world).await,
         Fault::Evacuate => evacuate(world, &node).await,
         Fault::LoseNode => lose_node(world, &node),

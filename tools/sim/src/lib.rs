@@ -26,6 +26,7 @@ pub mod campaign;
 pub mod check;
 pub mod control;
 pub mod coverage;
+mod crashes;
 pub mod damage;
 pub mod device;
 mod encryption;

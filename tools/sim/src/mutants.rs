@@ -105,17 +105,8 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
-    (
-        "a checkpoint releases another one's segment",
-        "store::tests::full::a_checkpoint_keeps_a_segment_that_the_older_root_names",
-    ),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
-    (
-        "a repair clears later damage",
-        "store::tests::pages::a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows",
-    ),
-    ("a replica hides that it lost entries", "lost_pages::damage_that_only_a_write_finds_is_repaired"),
     (
         "a root is converted without a backup",
         "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",

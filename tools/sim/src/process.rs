@@ -3,10 +3,11 @@
 //! It opens its disks, registers, and follows the meta servers' intent (`control.rs`). Every part of it is a task of
 //! its process, so that it dies, and is stopped, as a whole, at any place where it waits.
 
+use crate::damage;
 use crate::gateway::SimGateway;
 use crate::meta::MetaError;
 use crate::net::Link;
-use crate::world::World;
+use crate::world::{Node, World};
 use levee_buffer::Bytes;
 use levee_core::control::{Admission, Controller, Leaving};
 use levee_core::ports::Runtime;
@@ -164,7 +165,7 @@ impl Process {
             let superblock = match store::read_superblock(&disk.disk).await {
                 Ok(superblock) => superblock,
                 Err(e) => {
-                    world.daemon_gave_up(self, disk, &e.to_string());
+                    self.give_up(world, disk, &e.to_string());
                     return None;
                 }
             };
@@ -177,7 +178,7 @@ impl Process {
                         shards.insert(number, shard);
                     }
                     Err(e) => {
-                        world.daemon_gave_up(self, disk, &e.to_string());
+                        self.give_up(world, disk, &e.to_string());
                         return None;
                     }
                 }
@@ -185,6 +186,21 @@ impl Process {
             all.push(shards);
         }
         Some(all)
+    }
+
+    /// The daemon exits, and is started again.
+    fn give_up(&self, world: &World, disk: &SimDisk, why: &str) {
+        world.daemon_gave_up(self, disk, why);
+        damage::restore_roots_and_checkpoints(disk);
+        let (cluster, id, number) = (world.clone(), self.node, self.number);
+        world.rt().spawn(async move {
+            cluster.rt().sleep(RETRY).await;
+            let is_this = |node: &Rc<Node>| node.process.borrow().as_ref().is_some_and(|p| p.number == number);
+            if let Some(node) = cluster.nodes().into_iter().find(|node| node.id == id).filter(is_this) {
+                cluster.kill(&node, false);
+                cluster.start(&node);
+            }
+        });
     }
 
     pub(crate) async fn register(&self, world: &World, opened: &[BTreeMap<u16, SimShard>]) -> Option<Registered> {

@@ -40,6 +40,8 @@ pub enum Fault {
     BadSectors,
     /// What a disk returns is not what it holds.
     BadRead,
+    /// A node crashes at chosen disk writes, again and again.
+    CrashLoop,
     /// Several faults in a row, too fast to recover between.
     Storm,
     /// The node of a gateway is cut off while its guest writes, and another takes over.
@@ -184,10 +186,13 @@ impl Setup {
         }
         some_bad_sectors(seed, &volumes, &mut faults);
         faults.extend(late_faults(seed));
+        some_crash_loops(seed, nearly_full, &mut faults);
         if faults.is_empty() {
             faults.push((Fault::Kill, 1));
         }
         let is_slow = faults.iter().any(|(fault, _)| *fault == Fault::SlowDisk);
+        // A disk that takes seconds is not asked three times for each write, too.
+        let index_memory = if is_slow { u64::MAX } else { some_index_memory(seed, &faults) };
         Setup {
             seed,
             nodes,
@@ -210,8 +215,7 @@ impl Setup {
             write_window: some_window(seed),
             trial: some_trial(seed).filter(|_| !nearly_full),
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
-            // A disk that takes seconds is not asked three times for each write, too.
-            index_memory: if seed % 4 == 3 && !is_slow { 0 } else { u64::MAX },
+            index_memory,
         }
     }
 }
@@ -283,6 +287,27 @@ fn some_bad_sectors(seed: u64, volumes: &[VolumeSetup], faults: &mut Vec<(Fault,
         faults.retain(|(fault, _)| *fault != Fault::LoseNode);
         let others: u64 = faults.iter().map(|(_, weight)| weight).sum();
         faults.push((Fault::BadSectors, 1 + others / 3));
+    }
+}
+
+/// In most runs with nearly full disks, and in some others. Drawn apart.
+fn some_crash_loops(seed: u64, nearly_full: bool, faults: &mut Vec<(Fault, u64)>) {
+    if TestRng::new(seed ^ 0xc4a5_4e50).below(8) < if nearly_full { 6 } else { 1 } {
+        let others: u64 = faults.iter().map(|(_, weight)| weight).sum();
+        faults.push((Fault::CrashLoop, 1 + others / if nearly_full { 2 } else { 6 }));
+    }
+}
+
+/// None, so that pages are always on disk; so little that only those written last stay; or enough. Mostly none where
+/// sectors go bad. Drawn apart.
+fn some_index_memory(seed: u64, faults: &[(Fault, u64)]) -> u64 {
+    let rng = &mut TestRng::new(seed ^ 0x1dec_5000);
+    let has_bad_sectors = faults.iter().any(|(fault, _)| *fault == Fault::BadSectors);
+    match rng.below(8) {
+        0 => rng.spread(1, 32 << 10),
+        1 => 0,
+        2..7 if has_bad_sectors => 0,
+        _ => u64::MAX,
     }
 }
 

@@ -30,7 +30,7 @@ const SEGMENT: u32 = 2 << 20;
 const SEGMENTS: u32 = 14;
 /// The fewest that a shard may have; and with these, of one that is nearly full, the blocks that are filled beforehand.
 const FEW_SEGMENTS: u32 = 12;
-const FILLED: u32 = 1250;
+pub const FILLED: u32 = 1250;
 /// Whose they are: a volume that the meta servers do not know, in chunks far beyond theirs.
 pub const FILLER: VolumeId = VolumeId(u64::MAX);
 const FILLER_CHUNK: u64 = 1 << 40;
@@ -394,6 +394,9 @@ impl World {
         self.log(|| format!("{}: disk {}, shard {shard}: {report}", process.node, disk.id.get()));
         if report.tail_cut {
             reached!("recovery cut a torn tail");
+        }
+        if report.fell_back {
+            reached!("recovery fell back to the older root");
         }
         if !report.is_clean() {
             reached!("recovery found damage");

@@ -243,7 +243,8 @@ impl Index {
     /// the memory.
     fn settle(&mut self) {
         let affordable = OPEN_MEMORY.min(self.memory.limit / 2);
-        while self.counts.open_memory > affordable && self.counts.open_pages > LEAST_OPEN_PAGES {
+        let least = if self.memory.limit == 0 { 0 } else { LEAST_OPEN_PAGES };
+        while self.counts.open_memory > affordable && self.counts.open_pages > least {
             let behind = self.with_open_pages.range((Bound::Excluded(self.last_settled), Bound::Unbounded)).next();
             let Some(next) = behind.or(self.with_open_pages.first()) else { return };
             self.last_settled = *next;
@@ -327,7 +328,7 @@ impl Index {
         self.counts.memory
     }
 
-    /// Sets what entries may take in memory, bytes.
+    /// Sets what entries may take in memory, bytes. With 0, for simulations, not even the pages written last stay.
     pub fn limit_memory(&mut self, limit: u64) {
         self.memory.limit = limit;
     }
@@ -349,7 +350,8 @@ impl Index {
 
     /// Nothing can be done now: to be tried again when more is taken.
     pub fn shrink_later(&mut self) {
-        self.memory.stuck_at = self.counts.memory + (self.memory.limit / 16).max(PAGE_SLOTS as u64);
+        let least = if self.memory.limit == 0 { 1 } else { PAGE_SLOTS as u64 };
+        self.memory.stuck_at = self.counts.memory + (self.memory.limit / 16).max(least);
     }
 
     /// Somebody is about to look at pages of a chunk: they stay.

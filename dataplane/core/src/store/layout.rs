@@ -64,9 +64,9 @@ pub enum SegmentUse {
     Checkpoint = 2,
 }
 
-const SEGMENT_MAGIC: [u8; 8] = *b"LEVEESEG";
+pub const SEGMENT_MAGIC: [u8; 8] = *b"LEVEESEG";
 const BATCH_MAGIC: [u8; 4] = *b"LVBA";
-const PIECE_MAGIC: [u8; 4] = *b"LVCP";
+pub const PIECE_MAGIC: [u8; 4] = *b"LVCP";
 
 /// First block of every segment in use; the rest of the block is zeros.
 #[derive(Clone, Copy, Debug, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]

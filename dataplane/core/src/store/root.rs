@@ -11,7 +11,7 @@ use std::io;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-const MAGIC: [u8; 8] = *b"LEVEEROT";
+pub const MAGIC: [u8; 8] = *b"LEVEEROT";
 /// Most segments of one checkpoint: what a root can name.
 pub const MAX_CHECKPOINT_SEGMENTS: usize = (BLOCK - FIXED_LEN) / 4;
 const FIXED_LEN: usize = 104;

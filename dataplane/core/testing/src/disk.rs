@@ -187,7 +187,12 @@ impl MemDisk {
         self.0.borrow_mut().faults.power = Some(operations);
     }
 
-    /// Whether [`MemDisk::power_off_after`] has struck.
+    /// The same during a write whose first page `matches`, after `skip` others that do.
+    pub fn power_off_at_write(&self, skip: u64, matches: impl Fn(&[u8]) -> bool + 'static) {
+        self.0.borrow_mut().faults.power_at_write = Some((skip, Box::new(matches)));
+    }
+
+    /// Whether the power has failed in one of these ways.
     pub fn is_off(&self) -> bool {
         self.0.borrow().faults.off
     }
@@ -200,6 +205,11 @@ impl MemDisk {
     /// From now on the page at `pos` cannot be read, until it is written: a bad sector, which the disk then replaces.
     pub fn make_unreadable(&self, pos: u64) {
         self.0.borrow_mut().bad.insert(pos / PAGE as u64);
+    }
+
+    /// The page at `pos` can be read again, with the content that it had.
+    pub fn make_readable(&self, pos: u64) {
+        self.0.borrow_mut().bad.remove(&(pos / PAGE as u64));
     }
 
     /// Positions of the pages that cannot be read, in order.
@@ -256,6 +266,7 @@ impl MemDisk {
             let s = &mut *self.0.borrow_mut();
             let len = pages.len() * PAGE;
             s.check_range(pos, len)?;
+            s.faults.note_write(&pages);
             s.counts.writes += 1;
             s.counts.bytes_written += len as u64;
             s.next_id += 1;

@@ -244,7 +244,7 @@ impl World {
         let (mut services, mut all, mut clean) = (vec![], vec![], true);
         for core in 0..CORES {
             // One member leaves all that it knows of blocks to its log.
-            let index_memory = if node.0 % 3 == 2 { 0 } else { u64::MAX };
+            let index_memory = if node.0 % 3 == 2 { 1 } else { u64::MAX };
             let opened = Shard::open(disk.clone(), self.0.rt.clone(), &superblock, core, index_memory).await;
             let (shard, report) = opened.unwrap();
             clean &= report.is_clean();

@@ -154,7 +154,7 @@ fn a_replay_keeps_no_more_in_memory_than_the_shard_did() {
     let (w, _shard, model) = written();
     w.crash(CrashStyle::KeepAll);
     let geometry = w.sb.shard(0).expect("it has one");
-    let replayed = w.rt.block_on(crate::store::recovery::recover(&w.disk, &geometry, 0)).expect("recovers");
+    let replayed = w.rt.block_on(crate::store::recovery::recover(&w.disk, &geometry, w.index)).expect("recovers");
     assert!(replayed.report.records > 0 && replayed.state.index.stored_pages() >= 12);
     w.assert_state(&w.open(), &model);
 }

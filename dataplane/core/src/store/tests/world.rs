@@ -255,7 +255,7 @@ pub struct World {
     pub rt: TestRuntime,
     pub disk: MemDisk,
     pub sb: Superblock,
-    /// What entries may take in memory. With nothing, all are left to the log as soon as they are not written any more.
+    /// What entries may take in memory. With one byte, all are left to the log once they are not written any more.
     pub index: u64,
 }
 
@@ -275,7 +275,7 @@ impl World {
         let disk = MemDisk::new(size, seed);
         rt.block_on(format_as(&disk, &sb)).expect("formats");
         // In every other world.
-        let index = if seed % 2 == 1 { 0 } else { u64::MAX };
+        let index = if seed % 2 == 1 { 1 } else { u64::MAX };
         World { rt, disk, sb, index }
     }
 

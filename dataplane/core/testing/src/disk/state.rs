@@ -76,11 +76,26 @@ pub struct Faults {
     pub flip_read: Option<u64>,
     /// Operations that still begin before the power fails.
     pub power: Option<u64>,
+    /// The power fails at a write that matches, after so many others that do.
+    pub power_at_write: Option<(u64, WriteFilter)>,
     pub off: bool,
     pub space: Option<Space>,
 }
 
+/// Is given the first page of a write.
+pub type WriteFilter = Box<dyn Fn(&[u8]) -> bool>;
+
 impl Faults {
+    /// A write of these pages begins.
+    pub fn note_write(&mut self, pages: &[Page]) {
+        if let Some((skip, matches)) = &mut self.power_at_write
+            && pages.first().is_some_and(|page| matches(&bytes_of(page.as_ref())))
+        {
+            self.off |= *skip == 0;
+            *skip = skip.saturating_sub(1);
+        }
+    }
+
     /// Nothing strikes any more; the file system below stays as full as it is.
     pub fn clear(&mut self) {
         *self = Faults { space: self.space.take(), ..Faults::default() };
