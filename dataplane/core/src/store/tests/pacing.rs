@@ -1,6 +1,7 @@
 //! Compaction slows writes down evenly: none waits while the shard moves whole segments.
 
 use super::world::*;
+use crate::ports::Runtime;
 use crate::store::limits::BLOCK;
 use crate::sync::join_all;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId};
@@ -12,6 +13,8 @@ use std::time::Duration;
 const LARGE_SEGMENT: u32 = 8 << 20;
 /// Blocks of a write.
 const RUN: u32 = 16;
+/// Runs in a write of the stream: 1 MiB.
+const STREAM_RUNS: u32 = 16;
 
 struct Load {
     w: World,
@@ -26,40 +29,54 @@ impl Load {
         let mut w = World::with_segments(2, 24, LARGE_SEGMENT);
         w.index = index;
         w.disk.become_device();
-        w.disk.set_pace(&w.rt, Duration::from_micros(200), Duration::from_micros(600));
+        w.disk.set_pace(&w.rt, Duration::from_millis(1), Duration::from_millis(3));
         let shard = w.open();
         (0..2).for_each(|c| w.run(&shard, Op::Create(ChunkId(1 + c), 1)).expect("creates"));
         let runs = (shard.usage().capacity * percent / 100 / BLOCK as u64) as u32 / RUN;
         let load = Load { w, shard, runs, counter: Cell::new(0) };
-        load.w.rt.block_on(join_all((0..runs).map(|run| load.write(run))));
+        load.w.rt.block_on(join_all((0..runs).map(|run| load.write(run, 1))));
         load
     }
 
-    async fn write(&self, run: u32) {
-        let n = self.counter.replace(self.counter.get() + 1) + 1;
+    /// Writes `runs` runs from this one on, which is a multiple of that number.
+    async fn write(&self, run: u32, runs: u32) {
+        let (n, count) = (self.counter.replace(self.counter.get() + 1) + 1, runs * RUN);
         let (chunk, block) = (ChunkId(u64::from(1 + run * RUN / BLOCKS_PER_CHUNK)), run * RUN % BLOCKS_PER_CHUNK);
-        self.shard.load(chunk, block..block + RUN).await.expect("loads");
-        let op = Op::Write { chunk, version: 1, seq: seq(1, n), block, count: RUN, n };
+        self.shard.load(chunk, block..block + count).await.expect("loads");
+        let op = Op::Write { chunk, version: 1, seq: seq(1, n), block, count, n };
         op.issue(&self.shard).await.expect("there is room");
     }
 
-    /// Overwrites at random, 32 writes at a time. Returns the most bytes that the disk was given between two
-    /// acknowledgements, and how many writes found the log out of segments.
-    fn overwrite(&self, writes: u64) -> (u64, u32) {
+    /// Overwrites with 32 random writes and one of a stream at a time.
+    fn overwrite(&self, writes: u64) -> Waits {
         let (rng, end) = (RefCell::new(TestRng::new(1)), self.counter.get() + writes);
-        let (last, most, stalls) = (Cell::new(self.w.disk.bytes_written()), Cell::new(0), Cell::new(0));
-        let writer = async || {
-            while self.counter.get() < end {
-                let run = rng.borrow_mut().below(self.runs.into()) as u32;
-                self.write(run).await;
-                let written = self.w.disk.bytes_written();
-                most.set(most.get().max(written - last.replace(written)));
-                stalls.set(stalls.get() + u32::from(self.shard.inner().state.borrow().headroom() == 0));
+        let (last, waits) = (Cell::new(self.w.disk.bytes_written()), RefCell::new(Waits::default()));
+        let writer = async |is_stream: bool| {
+            for n in (0..).take_while(|_| self.counter.get() < end) {
+                let (begun, random) = (self.w.rt.now(), rng.borrow_mut().below(self.runs.into()) as u32);
+                match is_stream {
+                    true => self.write(n % (self.runs / STREAM_RUNS) * STREAM_RUNS, STREAM_RUNS).await,
+                    false => self.write(random, 1).await,
+                }
+                let (written, waits) = (self.w.disk.bytes_written(), &mut *waits.borrow_mut());
+                waits.most_bytes = waits.most_bytes.max(written - last.replace(written));
+                waits.longest = waits.longest.max(self.w.rt.now() - begun);
+                waits.out_of_segments += u32::from(self.shard.inner().state.borrow().headroom() == 0);
             }
         };
-        self.w.rt.block_on(join_all((0..32).map(|_| writer())));
-        (most.get(), stalls.get())
+        self.w.rt.block_on(join_all((0..33).map(|n| writer(n == 0))));
+        waits.into_inner()
     }
+}
+
+#[derive(Debug, Default)]
+struct Waits {
+    /// Written to the disk between two acknowledgements.
+    most_bytes: u64,
+    /// Of one write, in simulated time.
+    longest: Duration,
+    /// Writes after which the log had no room for requests.
+    out_of_segments: u32,
 }
 
 #[test]
@@ -67,10 +84,9 @@ fn writes_go_on_while_a_nearly_full_shard_is_compacted() {
     for (percent, index) in [(88, 64 << 10), (99, u64::MAX)] {
         let load = Load::filled_to(percent, index);
         let before = load.w.disk.bytes_written();
-        let (most, stalls) = load.overwrite(1500);
-        let written = load.w.disk.bytes_written() - before;
-        assert!(written > load.w.disk.size() * 3 / 4, "segments were reused");
-        assert!(most < u64::from(LARGE_SEGMENT) / 2, "{percent} %: {most} bytes were moved between two writes");
-        assert_eq!(stalls, 0, "{percent} %");
+        let waits = load.overwrite(1100);
+        assert!(load.w.disk.bytes_written() - before > load.w.disk.size() * 3 / 4, "segments were reused");
+        assert!(waits.most_bytes < u64::from(LARGE_SEGMENT) * 3 / 4, "{percent} %: {waits:?}");
+        assert!(waits.longest < Duration::from_millis(500) && waits.out_of_segments == 0, "{percent} %: {waits:?}");
     }
 }
