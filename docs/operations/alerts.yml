@@ -169,6 +169,15 @@ groups:
           description: Add disks or nodes, or delete volumes or snapshots.
           page: capacity.md
 
+      - alert: LeveeDisksFillUp
+        expr: max by (subject) (levee_condition{kind="capacity",subject=~"disks|chunks"}) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Some disks are running out of space, or of room for new chunks ({{ $labels.subject }})"
+          description: Writes will wait, even if other disks have space. `levee doctor` names a disk and the remedy.
+          page: capacity.md
+
       - alert: LeveeClusterFull
         expr: levee_capacity_level >= 2
         labels: { severity: critical }

@@ -5,6 +5,7 @@ use super::extract::{Answer, Body, Path, Query};
 use crate::app::App;
 use crate::data_keys;
 use crate::error::Error;
+use crate::observed::free_space;
 use crate::observed::reports::{Demand, Observed};
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State, lacks_room};
@@ -105,9 +106,11 @@ impl<R> Gateway<R> {
         Placing<R>: Change + Into<Command>,
     {
         let Gateway { mut call, calling, name, request } = self;
-        let look = |state: &State, seen: &Observed, now| (nodes(seen, state, now), seen.full_disks(state));
-        let (alive, full) = call.observed(|seen, now| call.replicated.read(|state| look(state, seen, now)));
-        let outcome = calling.propose(&mut call, Placing { name, request, alive, full }).await;
+        let look = |state: &State, seen: &Observed, now| {
+            (nodes(seen, state, now), seen.full_disks(state), free_space::for_placement(state, seen, demand))
+        };
+        let (alive, full, space) = call.observed(|seen, now| call.replicated.read(|state| look(state, seen, now)));
+        let outcome = calling.propose(&mut call, Placing { name, request, alive, full, space }).await;
         let is_unmet = match &outcome {
             Ok(Answer(answer)) => refusal(answer).is_some_and(lacks_room),
             Err(error) => error.problem.kind == ProblemKind::NoSpace && lacks_room(&error.problem.detail),

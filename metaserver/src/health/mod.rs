@@ -13,6 +13,7 @@ mod links;
 mod members;
 mod nodes;
 mod operations;
+mod space;
 mod tell;
 #[cfg(test)]
 mod tests;
@@ -49,6 +50,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     volumes::derive(view, &mut all);
     keys::derive(view, &mut all);
     operations::derive(view, &mut all);
+    space::derive(view, &mut all);
     for condition in &mut all {
         condition.since_ms = view.state.told_since(&condition.key());
     }

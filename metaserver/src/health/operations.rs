@@ -2,7 +2,7 @@
 
 use super::condition::{Doing, condition};
 use super::view::View;
-use crate::observed::fullness;
+use crate::observed::{free_space, fullness};
 use levee_proto::api::*;
 use levee_proto::units::{counted, show_time};
 
@@ -50,12 +50,13 @@ fn filling(view: &View<'_>) -> Option<Condition> {
     Some(condition(EventKind::Capacity, "cluster", word, severity, what).doing(todo))
 }
 
-/// The early warning for the trash. With thin chunks, disks run out of places before they run out of bytes.
+/// The early warning for the trash. Disks with very thin chunks run out of slots before they run out of bytes.
 fn trash_at_risk(view: &View<'_>) -> Option<Condition> {
     let count = view.state.trash().len() as u64;
     let percent = view.state.limits().warn_percent.filter(|_| count > 0)?;
     let disks = view.state.disks().filter(|(_, disk)| disk.state() == DiskState::InService);
-    let (placed, slots) = disks.fold((0, 0), |(placed, slots), (_, disk)| (placed + disk.live(), slots + disk.slots()));
+    let rooms = disks.filter_map(|(id, disk)| Some((disk, free_space::headroom(view.state, view.observed, id, disk)?)));
+    let (placed, slots) = rooms.fold((0, 0), |sum, (disk, room)| (sum.0 + disk.live(), sum.1 + room.max_copies));
     let is_filling = fullness::info(view.state, view.observed).level != CapacityLevel::Fine;
     (is_filling || placed * 100 > slots * u64::from(percent)).then(|| {
         let volumes = counted(count, "deleted volume", "deleted volumes");

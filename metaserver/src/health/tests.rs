@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 mod disks;
 mod failover;
+mod space;
 
 const DOWN: Duration = Duration::from_secs(3);
 const CHUNKS: u64 = 10;
@@ -64,7 +65,7 @@ fn register(state: &mut State, node: u32, incarnation: u128) {
 }
 
 fn beat(node: u32) -> Heartbeat {
-    let disk = DiskUsage { disk: DiskId(node), used: 1, failed: None, load: DiskLoad::default() };
+    let disk = DiskUsage { disk: DiskId(node), used: 1, failed: None, load: DiskLoad::default(), fill: None };
     let link = |other| LinkReport { node: NodeId(other), up: true, latency_us: 100, rdma: false };
     let links = (1..=3).filter(|other| *other != node).map(link).collect();
     let (incarnation, volumes, deleted, locks) = (Uuid::from_u128(u128::from(node)), vec![], vec![], vec![]);
@@ -120,7 +121,7 @@ impl Scene {
             panic!()
         };
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
-        self.apply(Command::Allocate(Placing { name: "v".into(), request, alive, full: BTreeSet::new() }));
+        self.apply(Command::Allocate(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }));
         let report = serde_json::json!({
             "volume": opened.id, "epoch": opened.epoch, "state": "serving", "healthy_chunks": 1, "degraded_chunks": 0,
         });

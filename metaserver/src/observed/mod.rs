@@ -1,5 +1,6 @@
 //! What daemons report, and what follows from it. In the leader's memory only: it is worthless after seconds.
 
+pub mod free_space;
 pub mod fullness;
 pub mod io_shares;
 pub mod load_history;

@@ -183,6 +183,7 @@ mod tests {
             used: 0,
             failed: None,
             load: DiskLoad { oldest_io_us, ..Default::default() },
+            fill: None,
         };
         observed.heartbeat(NodeId(3), Heartbeat { disks: vec![disk(0)], ..beat(&[]) }, now);
         for (node, latency) in [(1, 10), (2, slow), (4, 10)] {

@@ -6,8 +6,8 @@
 
 use crate::health::View;
 use crate::limits::{TRASH_NOTICE, TRASH_PATIENCE, TRASH_PAUSE, TRASH_URGENT_NOTICE, TRASH_WARNING_LIFE};
-use crate::observed::fullness;
 use crate::observed::reports::Demand;
+use crate::observed::{free_space, fullness};
 use levee_meta_state::{Command, Disk, EvictTrash, Eviction, Note, Volume};
 use levee_proto::api::{CapacityLevel, DiskState, EventKind, Severity};
 use levee_proto::{DiskId, VolumeId};
@@ -130,9 +130,11 @@ fn without_places(view: &View<'_>, volume: &Volume, nodes: u8, full: &BTreeSet<D
     if fitting().map(|(_, disk)| disk.node).collect::<BTreeSet<_>>().len() < usize::from(nodes) {
         return Vec::new();
     }
-    let is_taken =
-        |disk: &Disk| disk.live() + u64::from(volume.geometry.group_chunks) > view.state.unreserved_slots(disk);
-    fitting().filter(|(id, disk)| full.contains(id) || is_taken(disk)).map(|(id, _)| id).collect()
+    let is_taken = |id: DiskId, disk: &Disk| {
+        let room = free_space::headroom(view.state, view.observed, id, disk);
+        room.is_some_and(|room| room.more_copies < u64::from(volume.geometry.group_chunks))
+    };
+    fitting().filter(|(id, disk)| full.contains(id) || is_taken(*id, disk)).map(|(id, _)| id).collect()
 }
 
 /// The disks on which a purge frees space now.

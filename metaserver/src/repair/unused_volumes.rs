@@ -258,6 +258,7 @@ mod tests {
                     request,
                     alive: alive.clone(),
                     full: Default::default(),
+                    space: None,
                 }),
             );
             apply(&mut state, Command::Detach(Detach { name }));

@@ -104,7 +104,8 @@ async fn a_disk_that_the_last_release_could_not_open_is_not_to_be_wiped() {
     let mut old = start(&c, 1, 11, Release::Second).await.unwrap();
     let advice =
         "the shard cannot be recovered (both roots are damaged): remove the disk and add it again as an empty one";
-    let usage = DiskUsage { disk: DiskId(1), used: 0, failed: Some(advice.into()), load: DiskLoad::default() };
+    let usage =
+        DiskUsage { disk: DiskId(1), used: 0, failed: Some(advice.into()), load: DiskLoad::default(), fill: None };
     old.beat.disks = vec![usage];
     let dead = |health: Health| health.conditions.into_iter().find(|condition| condition.word == ConditionWord::Dead);
     let condition = patiently("the disk's death", async || report(&c, &[&old]).await.and_then(dead)).await;

@@ -23,7 +23,13 @@ impl Daemon {
         let registered = c.register(i, u128::from(i) + 10).await;
         let (node, disk) = (registered.node, registered.disks[0]);
         let mut beat = heartbeat(u128::from(i) + 10);
-        beat.disks.push(DiskUsage { disk, used: 0, failed: failed.map(Into::into), load: DiskLoad::default() });
+        beat.disks.push(DiskUsage {
+            disk,
+            used: 0,
+            failed: failed.map(Into::into),
+            load: DiskLoad::default(),
+            fill: None,
+        });
         let c = c.clone();
         let beats = tokio::spawn(async move {
             loop {

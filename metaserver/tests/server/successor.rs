@@ -27,7 +27,8 @@ async fn group_with_node(first: &RegisterNode) -> (Group, Registered) {
 async fn beat(c: &Client, registered: &Registered, process: &RegisterNode) -> Result<HeartbeatAck, Problem> {
     let load = DiskLoad::default();
     let named = registered.disks.iter().zip(&process.disks);
-    let usage = |disk, failed: bool| DiskUsage { disk, used: 0, failed: failed.then(|| "away".into()), load };
+    let usage =
+        |disk, failed: bool| DiskUsage { disk, used: 0, failed: failed.then(|| "away".into()), load, fill: None };
     let disks = named.map(|(id, disk)| usage(*id, process.missing.contains(&disk.uuid))).collect();
     let beat = Heartbeat { incarnation: process.incarnation, disks, locks: process.locks.clone(), ..heartbeat(0) };
     c.beat(registered.node, &beat).await

@@ -16,6 +16,7 @@ mod maps;
 mod migration;
 mod mirrors;
 mod operations;
+mod overcommit;
 mod placement;
 mod plan;
 mod projects;

@@ -218,6 +218,6 @@ fn what_is_kept_for_repairs_is_given_to_repairs_only_and_full_disks_get_nothing(
     let epoch = open(&mut state, "v", 101).unwrap().epoch;
     let request = AllocateChunks { epoch, indexes: (0..40).collect() };
     let (alive, full) = (everyone(&state), BTreeSet::from([DiskId(1)]));
-    state.apply(&Placing { name: "v".into(), request, alive, full }).unwrap();
+    state.apply(&Placing { name: "v".into(), request, alive, full, space: None }).unwrap();
     assert_eq!(state.disk(DiskId(1)).unwrap().placed, 0, "not even as the gateway's own");
 }

@@ -208,6 +208,7 @@ fn change_command() -> impl Strategy<Value = Command> {
                 request: ChangeReplicas { epoch: Epoch(back), changes },
                 alive,
                 full: Default::default(),
+                space: None,
             })
         },
     )
@@ -237,7 +238,8 @@ pub fn command() -> impl Strategy<Value = Command> {
         12 => (volume_name(), 0..4u32, proptest::collection::vec(0..12u32, 1..6), alive())
             .prop_map(|(name, back, indexes, alive)| {
                 Command::Allocate(Placing {
-                    name, request: AllocateChunks { epoch: Epoch(back), indexes }, alive, full: Default::default(),
+                    name, request: AllocateChunks { epoch: Epoch(back), indexes }, alive,
+                    full: Default::default(), space: None,
                 })
             }),
         2 => (1..=5u32)
@@ -348,10 +350,10 @@ pub fn aim(command: Command, state: &State) -> Command {
                 request: OpenVolume { node: at.node, incarnation, attachment, fenced: None },
             })
         }
-        Command::Allocate(Placing { name, request, alive, full }) => {
+        Command::Allocate(Placing { name, request, alive, full, space }) => {
             let newest = state.volume_named(&name).map_or(0, |v| v.epoch.0);
             let epoch = Epoch(newest.saturating_sub(request.epoch.0 / 3));
-            Command::Allocate(Placing { name, request: AllocateChunks { epoch, ..request }, alive, full })
+            Command::Allocate(Placing { name, request: AllocateChunks { epoch, ..request }, alive, full, space })
         }
         Command::Reassign(drawn @ Reassign { from, to, why, .. }) => {
             let user = state.volume(from.volume).and_then(|volume| volume.user());
@@ -362,13 +364,13 @@ pub fn aim(command: Command, state: &State) -> Command {
             replicas.truncate(3);
             Command::ConfirmDeleted(ConfirmDeleted { node, replicas })
         }
-        Command::ChangeReplicas(Placing { name, request, alive, full }) => {
+        Command::ChangeReplicas(Placing { name, request, alive, full, space }) => {
             let Ok(volume) = state.volume_named(&name) else {
-                return Command::ChangeReplicas(Placing { name, request, alive, full });
+                return Command::ChangeReplicas(Placing { name, request, alive, full, space });
             };
             let epoch = Epoch(volume.epoch.0.saturating_sub(request.epoch.0 / 3));
             let changes = request.changes.into_iter().map(|c| aim_change(c, state, volume.id)).collect();
-            Command::ChangeReplicas(Placing { name, request: ChangeReplicas { epoch, changes }, alive, full })
+            Command::ChangeReplicas(Placing { name, request: ChangeReplicas { epoch, changes }, alive, full, space })
         }
         Command::StartRebalance(StartRebalance { goal, moves }) => {
             Command::StartRebalance(StartRebalance { goal, moves: aim_moves(moves, state) })

@@ -262,7 +262,7 @@ fn live_nodes_come_first_and_enough_of_them() {
     let mut places = |index: u32, alive: &[u32]| {
         let alive = alive.iter().map(|n| NodeId(*n)).collect();
         let request = AllocateChunks { epoch, indexes: vec![index] };
-        let answer = state.apply(&Placing { name: "v".into(), request, alive, full: Default::default() });
+        let answer = state.apply(&Placing { name: "v".into(), request, alive, full: Default::default(), space: None });
         state.check().unwrap();
         answer.map(|_| {
             let chunks = open(&mut state, "v", 101).unwrap().chunks;

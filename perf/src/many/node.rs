@@ -185,7 +185,13 @@ impl Node {
     }
 
     fn heartbeat(&self, News { only_news, volumes, gone }: News) -> Heartbeat {
-        let disk = |disk: &DiskId| DiskUsage { disk: *disk, used: 1 << 30, failed: None, load: DiskLoad::default() };
+        let disk = |disk: &DiskId| DiskUsage {
+            disk: *disk,
+            used: 1 << 30,
+            failed: None,
+            load: DiskLoad::default(),
+            fill: None,
+        };
         let link = |node: &NodeId| LinkReport { node: *node, up: true, latency_us: 150, rdma: false };
         Heartbeat {
             incarnation: self.incarnation,

@@ -124,7 +124,7 @@ fn use_once(state: &mut State, i: u64, chunks: u32, alive: &BTreeSet<NodeId>) {
     if chunks > 0 {
         let request = AllocateChunks { epoch: opened.epoch, indexes: (0..chunks).collect() };
         let (alive, full) = (alive.clone(), BTreeSet::new());
-        state.apply(&Placing { name: name.clone(), request, alive, full }).expect("placed");
+        state.apply(&Placing { name: name.clone(), request, alive, full, space: None }).expect("placed");
     }
     state.apply(&Detach { name }).expect("detached");
 }

@@ -62,7 +62,7 @@ impl Cluster for Links {
         async move {
             let request = ChangeReplicas { epoch: this.epoch, changes };
             let (name, alive, full) = (this.volume.clone(), this.world.meta().alive(), Default::default());
-            this.ask(Placing { name, request, alive, full }).await.map_err(not_done)
+            this.ask(Placing { name, request, alive, full, space: None }).await.map_err(not_done)
         }
     }
 
@@ -71,7 +71,7 @@ impl Cluster for Links {
         async move {
             let request = AllocateChunks { epoch: this.epoch, indexes };
             let (name, alive, full) = (this.volume.clone(), this.world.meta().alive(), Default::default());
-            let allocated = this.ask(Placing { name, request, alive, full }).await.map_err(not_done)?;
+            let allocated = this.ask(Placing { name, request, alive, full, space: None }).await.map_err(not_done)?;
             Ok(allocated.chunks)
         }
     }

@@ -67,7 +67,7 @@ impl Late {
         let Late { process, caller, name, epoch } = self;
         let request = AllocateChunks { epoch, indexes: vec![0] };
         let alive = world.meta().alive();
-        let allocate = Placing { name, request, alive, full: Default::default() };
+        let allocate = Placing { name, request, alive, full: Default::default(), space: None };
         if world.meta().ask_as(&process, caller, allocate).await.is_ok() {
             world.fail("deposed", &format!("the gateway of volume {}, which is gone, got chunks", caller.volume));
         }

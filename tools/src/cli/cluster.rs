@@ -1,8 +1,8 @@
 //! The grammar of `levee cluster`.
 
 use crate::values;
-use clap::{Args, Subcommand};
-use levee_proto::api::{ChangeLimits, ChangePlacement, Limit, MAX_RESERVE_PERCENT};
+use clap::{Args, Subcommand, value_parser};
+use levee_proto::api::{ChangeLimits, ChangePlacement, Limit, MAX_CHUNK_OVERCOMMIT, MAX_RESERVE_PERCENT};
 
 #[derive(Subcommand)]
 pub enum Cluster {
@@ -47,13 +47,16 @@ pub struct Placement {
     /// Place one copy on the node that serves the volume: on or off
     #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
     local_copy: Option<bool>,
+    /// While it has free space, a disk accepts this many times the copies that would fit as whole chunks; 1 to 128
+    #[arg(long, value_name = "FACTOR", value_parser = value_parser!(u8).range(1..=i64::from(MAX_CHUNK_OVERCOMMIT)))]
+    chunk_overcommit: Option<u8>,
 }
 
 impl Placement {
     /// What is to be changed; `None`: nothing.
     pub fn change(&self) -> Option<ChangePlacement> {
-        let Placement { scatter_width, reserve, local_copy } = *self;
-        let change = ChangePlacement { scatter_width, reserve_percent: reserve, local_copy };
+        let Placement { scatter_width, reserve, local_copy, chunk_overcommit } = *self;
+        let change = ChangePlacement { scatter_width, reserve_percent: reserve, local_copy, chunk_overcommit };
         Some(change).filter(|change| *change != ChangePlacement::default())
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::MetaClient;
 use crate::output::Output;
-use levee_proto::api::{ChangePlacement, PlacementPolicy};
+use levee_proto::api::{ChangePlacement, DEFAULT_CHUNK_OVERCOMMIT, PlacementPolicy};
 
 pub async fn placement(meta: &MetaClient, change: Option<&ChangePlacement>, out: &Output) -> anyhow::Result<()> {
     let policy = match change {
@@ -19,8 +19,10 @@ fn describe(policy: &PlacementPolicy) -> String {
     format!(
         "Scatter width   {width}\n\
          Reserve         {} % of each disk for repairs and moves\n\
+         Overcommit      up to {} times the copies that fit on a disk as whole chunks\n\
          Local copy      {}",
         policy.reserve_percent,
+        policy.chunk_overcommit.unwrap_or(DEFAULT_CHUNK_OVERCOMMIT),
         if policy.local_copy { "on the node that serves the volume" } else { "off" }
     )
 }

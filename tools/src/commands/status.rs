@@ -8,7 +8,7 @@ use crate::client::{MetaClient, Survey, Surveyed};
 use crate::errors::Found;
 use crate::output::Output;
 use levee_proto::api::{
-    CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, Health, MaintenanceInfo, NodeInfo, NodeState,
+    CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, EventKind, Health, MaintenanceInfo, NodeInfo, NodeState,
     RebalanceState, RebalanceStatus, Severity, VolumeInfo,
 };
 use levee_proto::units::show_size;
@@ -212,6 +212,10 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
     text.extend(repair_line(&status.repair));
     let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());
     text.extend(detail.map(|detail| format!("Capacity      {detail}\n")));
+    let is_note = |c: &&Condition| c.kind == EventKind::Capacity && c.severity == Severity::Info;
+    for note in status.health.conditions.iter().filter(is_note).filter(|c| c.subject != "cluster") {
+        text.push_str(&format!("Capacity      {}\n", note.text));
+    }
     if status.rebalance.state == RebalanceState::Running {
         let RebalanceStatus { done, moves, .. } = status.rebalance;
         text.push_str(&format!("Rebalance     {done} of {moves} copies moved\n"));

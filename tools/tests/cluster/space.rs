@@ -42,6 +42,8 @@ fn a_full_disk_makes_writes_wait_until_something_is_discarded() {
     let volume = cluster.volume("vol");
     assert_eq!(volume["attachment"]["report"]["state"], "serving", "{volume}");
 
+    cluster.until("the full shard is reported", |c| c.run(&["status"]).stdout.contains("fullest shard").then_some(()));
+
     // Eight stripe units are given back: the waiting requests complete, and others go on.
     for unit in 0..8 {
         guest.discard(unit * 4 * MIB, MIB);
@@ -62,6 +64,7 @@ fn a_full_disk_makes_writes_wait_until_something_is_discarded() {
 #[test]
 fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     let cluster = Cluster::start(&["--disk-size", "512M"]);
+    cluster.ok(&["cluster", "placement", "--chunk-overcommit", "1"]);
     cluster.create("old", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("old", "node-1"));
     guest.write(0, 16 * MIB);
@@ -69,6 +72,7 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     cluster.until("the use of space is reported", |c| (used(c) >= 3 * 16 * MIB).then_some(()));
 
     // Chunks come four at a time, and the disks have room for six whole ones.
+    assert!(cluster.run(&["doctor"]).expect(1).stdout.contains("running out of room for new chunks"));
     cluster.create("new", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("new", "node-2"));
     guest.begin_write(0);
@@ -99,4 +103,21 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     cluster.ok(&["volume", "detach", "new"]);
     cluster.ok(&["volume", "delete", "new", "--purge"]);
     cluster.until("all space is given back", |c| (used(c) == 0).then_some(()));
+}
+
+#[test]
+fn thin_chunks_are_placed_and_repaired_by_their_bytes() {
+    // Six whole chunks fit on a disk, and each volume has four.
+    let cluster = Cluster::start(&["--disk-size", "512M"]);
+    for name in ["a", "b", "c", "d"] {
+        cluster.create(name, &["--size", "256M", "--copies", "2"]);
+        let mut guest = Guest::connect(&cluster.attach(name, "node-1"));
+        guest.write(0, MIB);
+        guest.close();
+    }
+    cluster.ok(&["node", "drain", "node-3", "--wait", "--timeout", "2m"]);
+    let disks = cluster.ok(&["disk", "list"]);
+    let mut copies: Vec<_> = disks.as_array().unwrap().iter().map(|disk| disk["replicas"].as_u64().unwrap()).collect();
+    copies.sort_unstable();
+    assert_eq!(copies, [0, 16, 16]);
 }

@@ -18,7 +18,7 @@ use super::record::{NewReplica, Record, Seal};
 use super::replica::*;
 use super::slot::{Ledger, Place};
 use levee_buffer::List;
-use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Fence, Version, VolumeId};
+use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Epoch, Fence, Version, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
@@ -27,6 +27,8 @@ use std::ops::{Bound, Range};
 pub struct Index {
     replicas: BTreeMap<ChunkId, Replica>,
     by_volume: BTreeSet<(VolumeId, ChunkId)>,
+    /// Replicas that have adopted no epoch: they are still being filled.
+    newcomers: BTreeSet<ChunkId>,
     fences: BTreeMap<VolumeId, Fence>,
     counts: Counts,
     /// Replicas with open pages.
@@ -97,6 +99,10 @@ impl Index {
         self.replicas.len()
     }
 
+    pub fn newcomer_count(&self) -> usize {
+        self.newcomers.len()
+    }
+
     /// Entries with data, and without.
     pub fn entry_counts(&self) -> (u64, u64) {
         (self.counts.data_entries, self.counts.entries - self.counts.data_entries)
@@ -127,6 +133,7 @@ impl Index {
         self.remove(replica.chunk, ledger);
         replica.chains.declare(ledger);
         self.by_volume.insert((replica.volume, replica.chunk));
+        self.newcomers.extend((replica.adopted == Epoch(0)).then_some(replica.chunk));
         self.counts += *replica.chains.counts();
         self.replicas.insert(replica.chunk, replica);
     }
@@ -159,6 +166,7 @@ impl Index {
     fn remove(&mut self, chunk: ChunkId, ledger: &mut impl Ledger) {
         if let Some(mut r) = self.replicas.remove(&chunk) {
             self.by_volume.remove(&(r.volume, chunk));
+            self.newcomers.remove(&chunk);
             self.counts -= *r.chains.counts();
             self.with_open_pages.remove(&chunk);
             r.chains.clear(ledger);
@@ -189,9 +197,7 @@ impl Index {
                     self.remove(*chunk, ledger);
                 }
             }
-            Record::Adopt { epoch, chunks } => {
-                chunks.iter().for_each(|c| self.with(*c, number, |r| r.adopted = r.adopted.max(*epoch)));
-            }
+            Record::Adopt { epoch, chunks } => chunks.iter().for_each(|c| self.adopt(*c, *epoch, number)),
             Record::Fence { volume, fence } => self.set_fence(*volume, *fence),
             Record::Config { chunk, config } => {
                 self.with(*chunk, number, |r| r.config = r.config.max(*config));
@@ -442,6 +448,13 @@ impl Index {
         }
         self.memory.counted_to = ChunkId(0);
         List::new()
+    }
+
+    fn adopt(&mut self, chunk: ChunkId, epoch: Epoch, number: u64) {
+        self.with(chunk, number, |r| r.adopted = r.adopted.max(epoch));
+        if self.get(chunk).is_some_and(|r| r.adopted > Epoch(0)) {
+            self.newcomers.remove(&chunk);
+        }
     }
 
     /// Ids of replicas only grow: an older one never replaces a newer one.

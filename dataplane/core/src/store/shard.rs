@@ -44,6 +44,8 @@ pub struct Usage {
     pub free_segments: u32,
     /// Log that a restart would have to replay.
     pub replay: u64,
+    /// Replicas, without newcomers that are still being filled.
+    pub complete_replicas: u64,
 }
 
 /// What a replica takes: its blocks with data, of all versions.
@@ -364,6 +366,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             segments: s.segments.count(),
             free_segments: s.segments.free(),
             replay: s.checkpoint.log_bytes,
+            complete_replicas: (s.index.replica_count() - s.index.newcomer_count()) as u64,
         }
     }
 

@@ -7,6 +7,10 @@ use utoipa::ToSchema;
 
 /// Most of [`PlacementPolicy::reserve_percent`].
 pub const MAX_RESERVE_PERCENT: u8 = 50;
+/// Default of [`PlacementPolicy::chunk_overcommit`]: copies with 4 MiB of data on average can fill a disk.
+pub const DEFAULT_CHUNK_OVERCOMMIT: u8 = 16;
+/// Maximum of [`PlacementPolicy::chunk_overcommit`].
+pub const MAX_CHUNK_OVERCOMMIT: u8 = 128;
 /// Weight of a disk that is used as its size says.
 pub const FULL_WEIGHT: u32 = 100;
 /// Most of a disk's weight.
@@ -23,11 +27,14 @@ pub struct PlacementPolicy {
     pub reserve_percent: u8,
     /// Whether one copy goes to the node of the volume's gateway.
     pub local_copy: bool,
+    /// While it has free space, a disk accepts this many times the copies that would fit as whole chunks. Absent: 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk_overcommit: Option<u8>,
 }
 
 impl Default for PlacementPolicy {
     fn default() -> Self {
-        PlacementPolicy { scatter_width: None, reserve_percent: 5, local_copy: true }
+        PlacementPolicy { scatter_width: None, reserve_percent: 5, local_copy: true, chunk_overcommit: None }
     }
 }
 
@@ -41,6 +48,9 @@ pub struct ChangePlacement {
     pub reserve_percent: Option<u8>,
     #[serde(default)]
     pub local_copy: Option<bool>,
+    /// 1 to 128. With 1, each copy reserves a whole chunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk_overcommit: Option<u8>,
 }
 
 /// Drains a node, or returns it to service.

@@ -53,6 +53,18 @@ pub struct DiskUsage {
     pub failed: Option<String>,
     #[serde(default)]
     pub load: DiskLoad,
+    /// Absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fill: Option<DiskFill>,
+}
+
+/// How the used space of a disk is distributed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DiskFill {
+    /// Copies on the disk, without those that a repair or a move is still filling.
+    pub complete_copies: u64,
+    /// Usage of the fullest shard, in percent of its current capacity.
+    pub fullest_shard_percent: u8,
 }
 
 /// The state of a volume, as its gateway reports it.

@@ -5,11 +5,24 @@ use crate::control::node::JoinedDisk;
 use crate::core::CoreReport;
 use crate::volume::VolumeStatus;
 use levee_core::control::NotServed;
+use levee_core::store::Usage;
 use levee_proto::api::*;
 use levee_proto::{Epoch, VolumeId};
 
 /// Most chunks that are named, over all volumes: a node that was lost degrades thousands.
 const MAX_CHUNKS: usize = 1024;
+
+/// `None` while no shard is open.
+fn fill<'a>(shards: impl Iterator<Item = &'a Usage>) -> Option<DiskFill> {
+    let of_shard = |usage: &Usage| DiskFill {
+        complete_copies: usage.complete_replicas,
+        fullest_shard_percent: (usage.used * 100).checked_div(usage.capacity).map_or(100, |p| p.min(100) as u8),
+    };
+    shards.map(of_shard).reduce(|a, b| DiskFill {
+        complete_copies: a.complete_copies + b.complete_copies,
+        fullest_shard_percent: a.fullest_shard_percent.max(b.fullest_shard_percent),
+    })
+}
 
 impl Reporter {
     /// How the daemon does.
@@ -46,7 +59,8 @@ impl Reporter {
                 load: sum.load.plus(&s.load.load),
                 oldest_io_us: sum.oldest_io_us.max(s.load.oldest_io_us),
             });
-            DiskUsage { disk: disk.id, used: shares().map(|s| s.used).sum(), failed, load }
+            let fill = fill(shares().flat_map(|s| &s.shards).filter_map(|shard| shard.usage.as_ref()));
+            DiskUsage { disk: disk.id, used: shares().map(|s| s.used).sum(), failed, load, fill }
         };
         disks.map(usage).collect()
     }

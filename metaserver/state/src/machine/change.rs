@@ -1,6 +1,7 @@
 //! What a command is.
 
 use crate::machine::answers::Answer;
+use crate::machine::level::OVERCOMMIT;
 use crate::machine::records::keys::Key;
 use crate::machine::refusals::unavailable;
 use crate::machine::state::State;
@@ -140,16 +141,32 @@ pub struct Placing<R> {
     /// Disks that are so full, by what they report, that nothing is put on them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub full: BTreeSet<DiskId>,
+    /// Without it, each copy needs room for a whole chunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<FreeSpace>,
+}
+
+/// What the proposer knows of the disks' free bytes. It is part of the command, so all members place copies alike.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FreeSpace {
+    /// The total number of copies that a disk's free bytes allow. Disks that are far from this limit are left out.
+    pub limits: Vec<(DiskId, u64)>,
+    /// Disks above the warning level, which are chosen last.
+    pub filling: BTreeSet<DiskId>,
 }
 
 impl<R> Placing<R> {
-    /// Older members know of no full disks.
+    /// Older members know of no full disks, and of no overcommit.
     pub(crate) fn needed_level(&self) -> u32 {
+        if self.space.is_some() {
+            return OVERCOMMIT;
+        }
         if self.full.is_empty() { 1 } else { 2 }
     }
 
     /// What the lists of nodes and disks take in the log.
     pub(crate) fn lists_weight(&self) -> usize {
-        (self.alive.len() + self.full.len()) * 6
+        let space = self.space.as_ref().map_or(0, |space| space.limits.len() * 16 + space.filling.len() * 6);
+        (self.alive.len() + self.full.len()) * 6 + space
     }
 }

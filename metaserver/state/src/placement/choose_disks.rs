@@ -2,9 +2,9 @@
 //!
 //! Copies of a chunk are on distinct nodes, and these in distinct zones and racks as far as there are some with room:
 //! every further copy goes where the fewest of its siblings are, and only then where the smallest share of space is
-//! used. A node without a zone is one by itself.
+//! used. A node without a zone is one by itself. Disks whose bytes are above the warning level come after the others.
 
-use crate::machine::{Disk, Node, State};
+use crate::machine::{Disk, FreeSpace, Node, State};
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT};
 use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId};
@@ -25,12 +25,17 @@ struct Share {
     total: u64,
     /// How many may be used.
     slots: u64,
+    /// How many fit as whole chunks.
+    whole_slots: u64,
+    /// Of one disk: it is above the warning level. Of several: all are.
+    is_filling: bool,
 }
 
 impl Share {
-    /// `used / total` in units so small that different shares of real disks differ.
+    /// `used / total` in units so small that different shares of real disks differ; larger than any such ratio
+    /// if the disks are filling.
     fn ratio(&self) -> u128 {
-        (u128::from(self.used) << 64) / u128::from(self.total.max(1))
+        (u128::from(self.is_filling) << 127) | ((u128::from(self.used) << 64) / u128::from(self.total.max(1)))
     }
 }
 
@@ -41,6 +46,8 @@ pub(crate) struct Scope<'a> {
     pub alive: &'a BTreeSet<NodeId>,
     /// Disks that are so full, by what they report, that nothing is put on them.
     pub full: &'a BTreeSet<DiskId>,
+    /// Without it, disks are not overcommitted.
+    pub space: Option<&'a FreeSpace>,
     pub class: Option<DiskClass>,
     /// Whether the share of each disk that is kept for repairs may be used.
     pub reserve: bool,
@@ -67,6 +74,10 @@ impl<'a> NodeRoom<'a> {
     fn new(node: &'a Node, disks: BTreeMap<DiskId, Share>) -> NodeRoom<'a> {
         let ratio = sum(disks.values()).ratio();
         NodeRoom { node, disks, ratio }
+    }
+
+    fn is_overcommitted(&self) -> bool {
+        self.disks.values().all(|share| share.is_filling || share.used >= share.whole_slots)
     }
 }
 
@@ -97,13 +108,6 @@ pub(crate) struct Taken {
 pub(crate) type Crowd = (usize, usize);
 
 impl State {
-    /// How many copies a disk can hold before new chunks are refused: the rest is reserved for repairs.
-    pub fn unreserved_slots(&self, disk: &Disk) -> u64 {
-        // Older members know of no reserve.
-        let percent = if self.level() < 2 { 0 } else { self.tables.placement.reserve_percent };
-        disk.slots() - disk.slots() * u64::from(percent) / 100
-    }
-
     /// How close a copy on this node would be to those on others.
     pub(crate) fn crowd<'a>(&self, node: NodeId, others: impl Iterator<Item = &'a NodeId>) -> Crowd {
         let Some(node) = self.tables.nodes.get(&node) else { return (0, 0) };
@@ -134,12 +138,13 @@ fn shares_rack(a: &Node, b: &Node) -> bool {
 impl<'a> Room<'a> {
     pub fn of(state: &'a State, scope: Scope<'a>) -> Room<'a> {
         let mut room = Room { state, scope, nodes: BTreeMap::new(), out: 0 };
+        let limits: BTreeMap<DiskId, u64> = scope.space.iter().flat_map(|space| &space.limits).copied().collect();
         for (id, node) in &state.tables.nodes {
             let known = || node.disks.iter().filter_map(|id| Some((*id, state.tables.disks.get(id)?)));
             let in_service = |disk: &Disk| disk.state() == DiskState::InService;
             room.out += usize::from(known().next().is_some() && !known().any(|(_, disk)| in_service(disk)));
             let fitting = known().filter(|(id, disk)| in_service(disk) && room.considers(*id, disk));
-            let shares = fitting.map(|(id, disk)| (id, room.share(disk)));
+            let shares = fitting.map(|(id, disk)| (id, room.share(id, disk, limits.get(&id).copied())));
             let disks: BTreeMap<DiskId, Share> =
                 shares.filter(|(_, share)| share.used < share.slots && share.total > 0).collect();
             if !disks.is_empty() {
@@ -153,10 +158,16 @@ impl<'a> Room<'a> {
         self.scope.class.is_none_or(|class| class == disk.class) && !self.scope.full.contains(&id)
     }
 
-    fn share(&self, disk: &Disk) -> Share {
-        let all = disk.slots();
-        let slots = if self.scope.reserve { all } else { self.state.unreserved_slots(disk) };
-        Share { used: disk.placed, total: all * u64::from(disk.weight) * 100 / u64::from(FULL_WEIGHT), slots }
+    fn share(&self, id: DiskId, disk: &Disk, limit: Option<u64>) -> Share {
+        let Scope { space, reserve, .. } = self.scope;
+        let by_bytes = space.map_or(0, |_| limit.unwrap_or(u64::MAX));
+        Share {
+            used: disk.placed,
+            total: disk.slots() * u64::from(disk.weight) * 100 / u64::from(FULL_WEIGHT),
+            slots: self.state.slot_limit(disk, by_bytes, reserve),
+            whole_slots: self.state.slot_limit(disk, 0, reserve),
+            is_filling: space.is_some_and(|space| space.filling.contains(&id)),
+        }
     }
 
     /// Places on distinct nodes; or how many live nodes, and nodes at all, have room. Fewer than `copies`, but not
@@ -196,7 +207,8 @@ impl<'a> Room<'a> {
         chunk: ChunkId,
         chosen: &[(NodeId, &Node)],
     ) -> impl Ord + use<> {
-        let local = need.local && id == need.gateway && chosen.is_empty();
+        // Local copies must not overcommit one node while others have room: they may all grow.
+        let local = need.local && id == need.gateway && chosen.is_empty() && !at.is_overcommitted();
         let turn = mix(chunk.0 ^ mix(u64::from(id.0)));
         let crowd = crowd(at.node, chosen.iter().map(|(_, node)| *node));
         (!local, !self.is_alive(id, need), crowd, at.ratio, turn, id)
@@ -215,7 +227,9 @@ impl<'a> Room<'a> {
                 && members.iter().filter(|id| self.is_alive(**id, need)).count() >= need.min_copies
         };
         let share = |members: &[NodeId]| sum(members.iter().flat_map(|id| self.nodes[id].disks.values())).ratio();
-        let is_local = |members: &[NodeId]| need.local && members.contains(&need.gateway);
+        let is_local = |members: &[NodeId]| {
+            need.local && members.contains(&need.gateway) && !self.nodes[&need.gateway].is_overcommitted()
+        };
         let usable = groups.iter().filter(|(_, members)| fits(members));
         usable.min_by_key(|(_, members)| (!is_local(members), share(members))).map(|(group, _)| *group)
     }
@@ -280,9 +294,11 @@ impl<'a> Room<'a> {
 }
 
 fn sum<'a>(shares: impl Iterator<Item = &'a Share>) -> Share {
-    shares.fold(Share::default(), |sum, disk| Share {
+    shares.fold(Share { is_filling: true, ..Share::default() }, |sum, disk| Share {
         used: sum.used + disk.used,
         total: sum.total + disk.total,
         slots: sum.slots + disk.slots,
+        whole_slots: sum.whole_slots + disk.whole_slots,
+        is_filling: sum.is_filling && disk.is_filling,
     })
 }

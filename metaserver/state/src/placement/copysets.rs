@@ -8,15 +8,21 @@
 //! copies of a chunk, groups are not heeded: copies count more.
 
 use crate::limits::{MAX_COPIES, MIN_GROUP};
-use crate::machine::{Change, State, invalid};
+use crate::machine::{Change, OVERCOMMIT, State, invalid};
 use levee_proto::NodeId;
-use levee_proto::api::{ChangePlacement, EventKind, MAX_RESERVE_PERCENT, PlacementPolicy, Problem};
+use levee_proto::api::{
+    ChangePlacement, EventKind, MAX_CHUNK_OVERCOMMIT, MAX_RESERVE_PERCENT, PlacementPolicy, Problem,
+};
 use std::collections::BTreeMap;
 
 impl Change for ChangePlacement {
     type Answer = ();
     const LEVEL: u32 = 2;
     const OF_CLUSTER: bool = true;
+
+    fn level(&self) -> u32 {
+        if self.chunk_overcommit.is_some() { OVERCOMMIT } else { Self::LEVEL }
+    }
 
     fn validate(&self) -> Result<(), Problem> {
         let least = u16::from(MAX_COPIES) - 1;
@@ -27,6 +33,9 @@ impl Change for ChangePlacement {
             ))),
             ChangePlacement { reserve_percent: Some(percent), .. } if *percent > MAX_RESERVE_PERCENT => {
                 Err(invalid(format!("reserve_percent must be at most {MAX_RESERVE_PERCENT}, not {percent}")))
+            }
+            ChangePlacement { chunk_overcommit: Some(factor), .. } if !(1..=MAX_CHUNK_OVERCOMMIT).contains(factor) => {
+                Err(invalid(format!("chunk_overcommit must be 1 to {MAX_CHUNK_OVERCOMMIT}, not {factor}")))
             }
             _ => Ok(()),
         }
@@ -42,14 +51,16 @@ impl Change for ChangePlacement {
         }
         policy.reserve_percent = self.reserve_percent.unwrap_or(policy.reserve_percent);
         policy.local_copy = self.local_copy.unwrap_or(policy.local_copy);
+        policy.chunk_overcommit = self.chunk_overcommit.or(policy.chunk_overcommit);
         let after = *policy;
         if before.scatter_width != after.scatter_width {
             state.regroup();
         }
         if before != after {
             let width = after.scatter_width.map_or("no limit".into(), |width| width.to_string());
+            let overcommit = after.chunk_overcommit.map(|n| format!(", chunk overcommit {n}")).unwrap_or_default();
             let text = format!(
-                "placement: scatter width {width}, {} % of each disk for repairs, local copies {}",
+                "placement: scatter width {width}, {} % of each disk for repairs, local copies {}{overcommit}",
                 after.reserve_percent,
                 if after.local_copy { "on" } else { "off" }
             );

@@ -12,5 +12,6 @@ pub mod disk_service;
 pub mod leaving;
 pub mod moves;
 pub mod new_chunks;
+pub mod overcommit;
 pub mod replica_changes;
 pub mod what_if;

@@ -207,7 +207,7 @@ impl State {
         if chunk.replicas.iter().any(|r| r.disk == one.to) {
             return Err(Misplaced.because(format!("disk {} has a copy of the chunk already", one.to)));
         }
-        if to.state() != DiskState::InService || to.placed >= to.slots() {
+        if to.state() != DiskState::InService || to.placed >= self.max_slots(to) {
             return Err(Misplaced.because(format!("disk {} accepts no new copies", one.to)));
         }
         if volume.class.is_some_and(|class| class != to.class) {

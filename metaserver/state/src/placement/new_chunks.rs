@@ -43,11 +43,11 @@ impl Change for Placing<AllocateChunks> {
     }
 
     fn apply(&self, state: &mut State) -> Result<AllocatedChunks, Problem> {
-        let Placing { name, request, alive, full } = self;
+        let Placing { name, request, alive, full, space } = self;
         let id = state.volume_id(name)?;
         let (need, missing) = state.check_allocation(id, request)?;
         let class = state.tables.volumes[&id].class;
-        let mut room = Room::of(state, Scope { alive, full, class, reserve: false });
+        let mut room = Room::of(state, Scope { alive, full, space: space.as_ref(), class, reserve: false });
         let mut plan = Vec::with_capacity(missing.len());
         for (next, index) in (state.tables.last.chunk + 1..).zip(missing) {
             let places = room.take(need, ChunkId(next)).map_err(|(live, all)| no_room(name, need, live, all))?;

@@ -74,7 +74,7 @@ impl Change for Placing<ChangeReplicas> {
     }
 
     fn apply(&self, state: &mut State) -> Result<ChangedReplicas, Problem> {
-        let Placing { name, request, alive, full } = self;
+        let Placing { name, request, alive, full, space } = self;
         let id = state.volume_id(name)?;
         let volume = &state.tables.volumes[&id];
         volume.holder(request.epoch)?;
@@ -82,7 +82,8 @@ impl Change for Placing<ChangeReplicas> {
         if let Some(none) = request.changes.iter().find(|c| !is_there(c) && c.add > 0) {
             return Err(not_found(format!("volume '{name}' has no chunk {}: it cannot be changed", none.index)));
         }
-        let mut room = Room::of(state, Scope { alive, full, class: volume.class, reserve: true });
+        let mut room =
+            Room::of(state, Scope { alive, full, space: space.as_ref(), class: volume.class, reserve: true });
         let mut plans = Vec::with_capacity(request.changes.len());
         let mut refusals = Vec::new();
         let present = request.changes.iter().filter(is_there);

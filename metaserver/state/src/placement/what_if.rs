@@ -1,9 +1,9 @@
 //! What would become of copies if disks were emptied or lost, found out on a copy of the state.
 
-use crate::machine::{Chunk, Decider, Decision, Disk, Frozen, State, Volume, no_disk};
+use crate::machine::{Chunk, Decider, Decision, Disk, FreeSpace, Frozen, State, Volume, no_disk};
 use crate::placement::choose_disks::{Room, Scope, Taken};
 use levee_proto::api::{DiskClass, DiskForecast, DiskState, Forecast, Load, Problem, ReplicaPlace, WhatIf};
-use levee_proto::{DiskId, NodeId};
+use levee_proto::{CHUNK_SIZE, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What is known beside the state.
@@ -62,15 +62,29 @@ impl State {
         let mut count = Count::default();
         let mut rooms: BTreeMap<Option<DiskClass>, Room<'_>> = BTreeMap::new();
         let (zones, racks) = self.domains_in_service();
+        let space = self.space_for(leaving, around);
         for volume in self.tables.volumes.values() {
             let class = volume.class;
-            let scope = Scope { alive: &around.alive, full: &around.full, class, reserve: true };
+            let scope = Scope { alive: &around.alive, full: &around.full, space: Some(&space), class, reserve: true };
             for chunk in volume.chunks.values().filter(|c| c.replicas.iter().any(|r| leaving.contains(&r.disk))) {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, scope));
                 self.place_chunk(volume, chunk, leaving, around, room, (zones, racks), &mut count);
             }
         }
         count
+    }
+
+    /// How many copies each disk could hold, if the new ones are of the mean size of those that leave.
+    fn space_for(&self, leaving: &BTreeSet<DiskId>, around: &Surroundings) -> FreeSpace {
+        let mean = |id: &DiskId| if around.used.contains_key(id) { self.mean_copy(*id, around) } else { CHUNK_SIZE };
+        let size = leaving.iter().map(mean).max().unwrap_or(CHUNK_SIZE).max(1);
+        let percent = u64::from(self.limits().full_percent.unwrap_or(100));
+        let limit = |id: &DiskId, disk: &Disk| {
+            let free = (disk.capacity / 100 * percent).checked_sub(*around.used.get(id)?)?;
+            Some(disk.placed + free / size)
+        };
+        let limits = self.tables.disks.iter().map(|(id, disk)| (*id, limit(id, disk).unwrap_or(0))).collect();
+        FreeSpace { limits, filling: BTreeSet::new() }
     }
 
     #[allow(clippy::too_many_arguments, reason = "one loop's body")]

@@ -82,7 +82,7 @@ pub fn open(state: &mut State, name: &str, incarnation: u64) -> Result<OpenedVol
 pub fn allocate(state: &mut State, name: &str, epoch: Epoch, indexes: &[u32]) -> Result<Vec<ChunkInfo>, Problem> {
     let alive = everyone(state);
     let request = AllocateChunks { epoch, indexes: indexes.to_vec() };
-    state.apply(&Placing { name: name.into(), request, alive, full: Default::default() }).map(|a| a.chunks)
+    state.apply(&Placing { name: name.into(), request, alive, full: Default::default(), space: None }).map(|a| a.chunks)
 }
 
 /// Replaces the members `remove` of each chunk by `add` others.
@@ -110,7 +110,7 @@ pub fn change_alive(
         add: *add,
     };
     let request = ChangeReplicas { epoch, changes: changes.iter().map(change).collect() };
-    let answer = state.apply(&Placing { name: name.into(), request, alive, full: Default::default() })?;
+    let answer = state.apply(&Placing { name: name.into(), request, alive, full: Default::default(), space: None })?;
     state.check().expect("a sound state");
     Ok(answer)
 }

@@ -92,7 +92,7 @@ pub struct Decision {
 }
 
 impl Disk {
-    /// How many replicas fit: none is placed without room for all of its chunk.
+    /// How many replicas fit if each takes a whole chunk.
     pub fn slots(&self) -> u64 {
         self.capacity / CHUNK_SIZE
     }
