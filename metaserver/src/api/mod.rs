@@ -37,6 +37,7 @@ mod rebalance;
 mod recovery;
 mod relay;
 mod repair;
+mod salvage;
 mod schedules;
 mod scope;
 mod scope_rules;
@@ -133,6 +134,14 @@ fn qos_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(qos::show_project, qos::set_project))
 }
 
+fn recovery_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(recovery::inventory))
+        .routes(routes!(recovery::show))
+        .routes(routes!(recovery::accept_loss))
+        .routes(routes!(salvage::plan, salvage::salvage))
+}
+
 /// Answered by the leader, whichever member is asked.
 fn documented_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
@@ -141,9 +150,7 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(nodes::show_disk, operate::set_disk_weight, operate::remove_disk))
         .routes(routes!(nodes::show_node, operate::remove_node))
         .routes(routes!(nodes::heartbeat))
-        .routes(routes!(recovery::inventory))
-        .routes(routes!(recovery::show))
-        .routes(routes!(recovery::accept_loss))
+        .merge(recovery_routes())
         .routes(routes!(volumes::create, volumes::list))
         .routes(routes!(volumes::show, volumes::update, volumes::delete))
         .routes(routes!(batches::create_volumes))

@@ -117,9 +117,7 @@ impl Scene {
         };
         let attachment = info.attachment.expect("attached").attachment;
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
-        let Answer::Opened(opened) = self.apply(Command::Open(OnVolume { name: "v".into(), request })) else {
-            panic!()
-        };
+        let Answer::Opened(opened) = self.apply(OnVolume { name: "v".into(), request }.into()) else { panic!() };
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
         self.apply(Command::Allocate(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }));
         let report = serde_json::json!({
@@ -195,9 +193,7 @@ impl Scene {
         self.apply(Command::AttachRepair(AttachRepair { volume: VolumeId(1), node: NodeId(1) }));
         let attachment = self.state.volume_named("v").expect("it is there").attachment.expect("attached").attachment;
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
-        let Answer::Opened(opened) = self.apply(Command::Open(OnVolume { name: "v".into(), request })) else {
-            panic!()
-        };
+        let Answer::Opened(opened) = self.apply(OnVolume { name: "v".into(), request }.into()) else { panic!() };
         self.report().epoch = opened.epoch;
     }
 

@@ -33,6 +33,9 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
         };
         if !view.is_down(at.node) {
             served(&volume.name, !at.repair, &view.name(at.node), report, &mut found);
+            if is_stranded(view, report) {
+                advise_salvage(&volume.name, &mut found);
+            }
         }
     }
     for (id, at) in view.state.repairs().filter(|(_, at)| !view.is_down(at.node)) {
@@ -57,6 +60,28 @@ fn crashing(Volume { name, .. }: &Volume) -> Condition {
     of(name, ConditionWord::Flapping, Severity::Error, what).doing(todo)
 }
 
+/// Whether a chunk has no usable copy although each of its copies is either reachable or on a dead disk.
+fn is_stranded(view: &View<'_>, report: &VolumeReport) -> bool {
+    let is_stuck = |member: &MemberReport| {
+        [MemberReport::AWAITS_QUORUM, MemberReport::AWAITS_COMPARISON].contains(&member.doing.as_str())
+            || view.state.disk(member.disk).is_some_and(|disk| disk.state() == DiskState::Dead)
+    };
+    let has_no_copy = |chunk: &ChunkReport| chunk.current == 0 && chunk.behind.iter().all(is_stuck);
+    report.state == ServeState::Serving && report.degraded.iter().any(has_no_copy)
+}
+
+/// Adds the remedy to the condition that was just found of the volume, or to a new one.
+fn advise_salvage(name: &str, found: &mut Vec<Condition>) {
+    let blocked = found.pop_if(|last| last.subject == name).unwrap_or_else(|| {
+        let what = format!("volume {name} is blocked: some chunks have no complete copy");
+        of(name, ConditionWord::Waiting, Severity::Error, what)
+    });
+    found.push(blocked.doing(format!(
+        "its remaining copies are too few or damaged: unless a dead disk can return, detach it and run \
+         `levee volume salvage {name}`"
+    )));
+}
+
 /// A volume whose node is away.
 fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition> {
     volume.user()?;
@@ -70,7 +95,8 @@ fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition
 /// Whether there is something to be said of it.
 fn is_notable(report: &VolumeReport) -> bool {
     let waits = report.full || report.waiting_chunks > 0 || report.stall.is_some() || report.detail.is_some();
-    report.state != ServeState::Serving || waits || !report.lost.is_empty()
+    let has_loss = !report.lost.is_empty() || report.degraded.iter().any(|chunk| chunk.current == 0);
+    report.state != ServeState::Serving || waits || has_loss
 }
 
 fn of(name: &str, word: ConditionWord, severity: Severity, what: String) -> Condition {

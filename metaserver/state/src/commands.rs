@@ -175,6 +175,7 @@ commands! {
     Claim(OnVolume<ClaimVolume>),
     SetNodeSoftware(SetNodeSoftware),
     EnableFeature(EnableFeature),
+    Salvage(OnVolume<SalvageVolume>),
     ;
     CancelRebalance,
 }

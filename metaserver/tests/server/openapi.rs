@@ -97,6 +97,8 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/replicas",
     "post /v1/volumes/{name}/resize",
     "post /v1/volumes/{name}/rollback",
+    "get /v1/volumes/{name}/salvage",
+    "post /v1/volumes/{name}/salvage",
     "post /v1/volumes/{name}/sealed",
     "post /v1/capacity/limits",
     "post /v1/placement",

@@ -30,6 +30,7 @@ mod released_log;
 mod repair;
 mod restores;
 mod rules;
+mod salvage;
 mod schedules;
 mod snapshots;
 mod state_file;

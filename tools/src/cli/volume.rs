@@ -240,6 +240,18 @@ Example:
         #[arg(value_parser = values::volume)]
         name: String,
     },
+    /// Bring a volume back from too few copies, or from damaged ones, accepting the loss of what they lack
+    #[command(after_help = "\
+Use it when `levee doctor` advises it. The volume must be detached, and lost disks must have been declared dead. \
+Without --yes it says what would be lost. Afterwards, check the file system in the volume.
+
+Example:
+  levee node remove host-1 --force && levee node remove host-2 --force && levee volume salvage vm1")]
+    Salvage {
+        /// Name of the volume
+        #[arg(value_parser = values::volume)]
+        name: String,
+    },
     /// Serve a volume on a node, and wait until it is ready for a virtual machine
     #[command(after_help = "\
 A snapshot is attached as VOLUME@NAME, read-only, whether its volume is in use or not. It cannot be deleted while it \

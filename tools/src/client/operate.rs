@@ -62,6 +62,14 @@ impl MetaClient {
         self.ask(Method::DELETE, "/v1/rebalance").await
     }
 
+    pub async fn salvage_plan(&self, volume: &str) -> Result<SalvagePlan> {
+        self.ask(Method::GET, &format!("/v1/volumes/{volume}/salvage")).await
+    }
+
+    pub async fn salvage(&self, volume: &str, request: &SalvageVolume) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/volumes/{volume}/salvage"), Some(request)).await
+    }
+
     pub async fn accept_loss(&self, volume: &str) -> Result<VolumeInfo> {
         self.ask(Method::POST, &format!("/v1/volumes/{volume}/accept-loss")).await
     }

@@ -47,6 +47,7 @@ mod qemu_probe;
 mod qos;
 mod rebalance;
 mod redundancy;
+mod salvage;
 mod schedule;
 mod security;
 mod security_enable;
@@ -255,6 +256,7 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::RecoverEpochs { name } => volume::recover_epochs(&meta, name, out).await,
         Volume::Flatten { name, timeout } => clones::flatten(&meta, name, *timeout, out).await,
         Volume::AcceptLoss { name } => volume::accept_loss(&meta, name, out).await,
+        Volume::Salvage { name } => salvage::salvage(&meta, name, out).await,
         Volume::Attach { name, node, timeout } => {
             let node = node::name_of(&meta, node.as_deref()).await?;
             attach::attach(&meta, name, node.as_deref(), *timeout, out).await

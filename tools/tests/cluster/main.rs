@@ -26,6 +26,7 @@ mod qos;
 mod readers;
 mod repair;
 mod resize;
+mod salvage;
 mod security;
 mod shared_reads;
 mod slips;

@@ -11,7 +11,7 @@ const BASES: std::ops::Range<u16> = 20_000..31_000;
 /// Ports between two bases: more than a cluster of tests uses.
 const STEP: u16 = 200;
 const MOST_METAS: u16 = 3;
-const MOST_NODES: u16 = 4;
+const MOST_NODES: u16 = 5;
 /// The admin endpoint and the cores.
 const PORTS_PER_NODE: u16 = 9;
 

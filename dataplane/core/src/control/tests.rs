@@ -55,6 +55,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         versions,
         seizures: None,
         writer: None,
+        salvage: None,
         read_only: false,
     }
 }

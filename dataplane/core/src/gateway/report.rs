@@ -84,7 +84,7 @@ fn report(chunk: &Chunk, copies: u8, leaving: &Leaving, is_fenced: &impl Fn(Disk
             return None;
         }
         let doing = match in_doubt && is_fenced(m.place.disk) {
-            true => "up; waiting for a quorum of copies".into(),
+            true => MemberReport::AWAITS_QUORUM.into(),
             false => doing(m, leaving.is_dead(&m.place)),
         };
         let missing_blocks = m.missing().map_or(0, |missing| missing.doubtful().len());
@@ -107,7 +107,7 @@ fn doing(m: &Member, is_dead: bool) -> String {
         Some((Step::Create, _)) => "waiting to be created".into(),
         _ if !m.is_live() => "disk unreachable: waiting for it, or for re-replication".into(),
         None => "up to date".into(),
-        Some((Step::Compare, _)) => "waiting to be compared with another copy".into(),
+        Some((Step::Compare, _)) => MemberReport::AWAITS_COMPARISON.into(),
         Some((_, blocks)) if blocks > 0 => format!("{blocks} blocks are being copied to it"),
         Some(_) => "almost up to date".into(),
     }

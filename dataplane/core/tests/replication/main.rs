@@ -21,6 +21,7 @@ mod overload;
 mod readers;
 mod replica;
 mod restore;
+mod salvage;
 mod shared;
 mod slow_ancestors;
 mod slow_disks;

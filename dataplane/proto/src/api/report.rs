@@ -194,6 +194,13 @@ pub struct MemberReport {
     pub missing_blocks: u32,
 }
 
+impl MemberReport {
+    /// `doing` of a reachable copy of a chunk that is in doubt.
+    pub const AWAITS_QUORUM: &str = "up; waiting for a quorum of copies";
+    /// `doing` of a reachable copy whose entries are unknown.
+    pub const AWAITS_COMPARISON: &str = "waiting to be compared with another copy";
+}
+
 /// Stages of serving a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]

@@ -225,6 +225,9 @@ pub struct OpenedVolume {
     /// Absent if the meta servers do not record writers yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<super::Writer>,
+    /// An operator has accepted the loss of what copies lack that were last reconciled in this epoch or earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub salvage: Option<Epoch>,
 }
 
 /// What a gateway has to encrypt and decrypt.

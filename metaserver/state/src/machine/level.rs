@@ -53,6 +53,9 @@ pub const WRITERS: u32 = 13;
 /// From this one on disks accept more copies than would fit as whole chunks.
 pub const OVERCOMMIT: u32 = 13;
 
+/// From this one on volumes can be salvaged from too few copies.
+pub const SALVAGE: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

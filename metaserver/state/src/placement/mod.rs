@@ -14,4 +14,5 @@ pub mod moves;
 pub mod new_chunks;
 pub mod overcommit;
 pub mod replica_changes;
+pub mod salvage;
 pub mod what_if;

@@ -55,7 +55,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     }
 
     /// Has members adopt this epoch: one request per core and disk for all chunks. Returns those that did.
-    async fn adopt_all(&self, agreed: &[(Rc<Chunk>, Vec<Taken>)]) -> BTreeSet<(ChunkId, Slot)> {
+    pub(super) async fn adopt_all(&self, agreed: &[(Rc<Chunk>, Vec<Taken>)]) -> BTreeSet<(ChunkId, Slot)> {
         let mut by_core = ByCore::<Adopter>::new();
         for (chunk, members) in agreed {
             for (slot, _) in members {

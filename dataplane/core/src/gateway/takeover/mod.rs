@@ -13,6 +13,7 @@ mod garbage;
 mod make_room;
 mod quorum;
 mod reconcile;
+mod salvage;
 
 pub use decide::differences;
 pub use garbage::FinalEntries;
@@ -60,6 +61,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 break;
             }
             let is_patient = volume.rt.now() < begin + volume.options.takeover_grace;
+            if !is_patient {
+                self.salvage(&ready).await;
+            }
             ready.retain(|c| self.has_quorum(c) && (!is_patient || self.answered(c).len() == c.copies()));
             if ready.is_empty() {
                 timeout(&volume.rt, POLL, changed).await;

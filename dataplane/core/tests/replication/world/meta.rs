@@ -74,6 +74,7 @@ impl World {
             versions: VolumeVersions { epoch: Epoch(volume.epoch), ..volume.versions.clone() },
             seizures: None,
             writer: None,
+            salvage: None,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }
@@ -336,6 +337,14 @@ impl World {
     /// How many chunks were given back.
     pub fn freed(&self) -> u64 {
         self.0.freed.get()
+    }
+
+    /// The node's copies leave their replica sets without a replacement, as in a salvage.
+    pub fn give_up(&self, node: NodeId) {
+        for chunk in self.0.volumes.borrow_mut().get_mut(&VOLUME).unwrap().chunks.values_mut() {
+            chunk.replicas.retain(|place| place.node != node);
+            chunk.config = ConfigNo(chunk.config.0 + 1);
+        }
     }
 
     /// Where the chunk at this position is.

@@ -77,6 +77,18 @@ pub struct Volume {
     /// The front end that wrote last: see [`crate::volumes::writers`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<Writer>,
+    /// See [`crate::placement::salvage`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub salvage: Option<AcceptedDamage>,
+}
+
+/// An operator's consent to go on with damaged copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptedDamage {
+    /// The volume's epoch when it was given.
+    pub epoch: Epoch,
+    /// A user's gateway has got it, so the next epoch does not.
+    pub is_used: bool,
 }
 
 /// A migration whose target has not taken over yet. One of its parties has the volume's attachment.
@@ -138,6 +150,7 @@ impl Volume {
             failover: None,
             seizures: None,
             writer: None,
+            salvage: None,
         }
     }
 
