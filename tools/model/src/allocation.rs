@@ -55,6 +55,7 @@ pub struct State {
     glimpsed: Option<Option<usize>>,
     allocated: usize,
     writes: u8,
+    pages: u8,
     /// What was acknowledged last and not freed.
     truth: Entry,
     /// What takeovers have decided: writes that took effect whoever hears so.
@@ -89,6 +90,14 @@ pub enum Step {
         w: usize,
         i: usize,
     },
+    /// A running replica loses its entry.
+    LosePage {
+        i: usize,
+    },
+    /// The gateway takes the members' word that the chunk is empty, and asks to free it.
+    FindEmpty {
+        w: usize,
+    },
     /// A node deletes the replica of a chunk that was freed.
     Delete {
         i: usize,
@@ -106,12 +115,24 @@ impl fmt::Display for Step {
             Step::Create { w, i } => write!(f, "gateway {} creates a replica at {}", w + 1, node_name(*i)),
             Step::Write { w } => write!(f, "gateway {} begins to write", w + 1),
             Step::Deliver { w, i } => write!(f, "the write of gateway {} reaches {}", w + 1, node_name(*i)),
+            Step::LosePage { i } => write!(f, "{} loses its entry with a page of its index", node_name(*i)),
+            Step::FindEmpty { w } => write!(f, "gateway {} is told that the chunk is empty, and frees it", w + 1),
             Step::Delete { i } => write!(f, "{} deletes the replica of the freed chunk", node_name(*i)),
         }
     }
 }
 
 impl Allocation {
+    /// Whether enough members that have acknowledged the last write deny that they hold data.
+    fn seems_empty(&self, state: &State, writer: &Writer, chunk: usize) -> bool {
+        let denies = |i: usize| {
+            let replica = &state.nodes[i][chunk];
+            writer.acked & (1 << i) != 0 && replica.admits(writer.epoch, self.rules) && replica.held().count() == 0
+        };
+        let mut members = 0..state.nodes.len();
+        if self.rules.on(Rule::FreeNeedsAll) { members.all(denies) } else { members.any(denies) }
+    }
+
     fn steps_of_writer(&self, state: &State, w: usize, out: &mut Vec<Step>) {
         let writer = &state.writers[w];
         if writer.asked != Asked::Nothing {
@@ -126,6 +147,9 @@ impl Allocation {
             out.push(Step::Ask { w, what: Asked::Free });
         }
         let Some(chunk) = writer.chunk else { return };
+        if self.bounds.budget.pages > 0 && idle && writer.open.is_none() && self.seems_empty(state, writer, chunk) {
+            out.push(Step::FindEmpty { w });
+        }
         let closed = writer.asked == Asked::Free && self.rules.on(Rule::CloseBeforeFree);
         if writer.open.is_none() && !closed && state.writes > 0 {
             out.push(Step::Write { w });
@@ -169,6 +193,14 @@ impl State {
                 self.writes -= 1;
             }
             Step::Deliver { w, i } => self.deliver(w, i, setup),
+            Step::LosePage { i } => {
+                self.pages -= 1;
+                self.mapped.into_iter().for_each(|chunk| self.nodes[i][chunk].lose_entry(0));
+            }
+            Step::FindEmpty { w } => {
+                self.writers[w].asked = Asked::Free;
+                self.broken = (self.truth != Entry::ABSENT).then_some(Invariant::I1);
+            }
             Step::Delete { i } => self.delete(i),
         }
     }
@@ -279,6 +311,7 @@ impl Model for Allocation {
             glimpsed: None,
             allocated: 0,
             writes: self.bounds.budget.writes,
+            pages: self.bounds.budget.pages,
             truth: Entry::ABSENT,
             effective: vec![],
             broken: None,
@@ -292,6 +325,8 @@ impl Model for Allocation {
         (0..state.writers.len()).for_each(|w| self.steps_of_writer(state, w, out));
         let freed = |n: &[Replica; CHUNKS]| (0..state.allocated).any(|c| n[c].exists && state.mapped != Some(c));
         out.extend((0..state.nodes.len()).filter(|i| freed(&state.nodes[*i])).map(|i| Step::Delete { i }));
+        let holds = |i: &usize| state.mapped.is_some_and(|c| state.nodes[*i][c].held().count() > 0);
+        out.extend((0..state.nodes.len()).filter(|i| state.pages > 0 && holds(i)).map(|i| Step::LosePage { i }));
         if state.writers.len() >= usize::from(self.bounds.epochs) {
             return;
         }

@@ -9,8 +9,10 @@ pub struct Budget {
     pub losses: u8,
     /// A replica's daemon is killed and starts again.
     pub restarts: u8,
-    /// A replica loses an entry to corruption.
+    /// A replica restarts, and has lost an entry to corruption.
     pub damages: u8,
+    /// A running replica loses an entry with a page of its index, at any step.
+    pub pages: u8,
     /// Changes of the replica set.
     pub changes: u8,
 }
@@ -33,7 +35,7 @@ pub struct Bounds {
 impl Bounds {
     /// R and m with one block, and nothing that goes wrong but gateways.
     pub const fn of(copies: usize, min: usize) -> Bounds {
-        let budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, changes: 0 };
+        let budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0 };
         Bounds { copies, min, spares: 0, blocks: 1, epochs: 3, budget, buffered: false }
     }
 

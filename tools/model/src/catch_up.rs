@@ -37,6 +37,9 @@ impl World {
                 }
             } else if view.sending.is_empty() && view.adopt && self.may_adopt(g, i, setup) {
                 out.push(Step::Adopt { g, i });
+                // The request is admitted, and the page is lost before its record is applied.
+                let lost = node.replica.held().filter(|_| self.left.pages > 0);
+                out.extend(lost.map(|block| Step::AdoptAndLose { g, i, block }));
             }
         }
     }

@@ -101,6 +101,7 @@ fn words(before: &World, after: &World, step: Step) -> String {
             format!("{} brings block {block} of {} to the reconciled state", gateway(g), node_name(i))
         }
         Step::Adopt { g, i } => format!("{} has {} adopt the epoch", gateway(g), node_name(i)),
+        Step::AdoptAndLose { i, block, .. } => format!("{} loses block {block} while it adopts", node_name(i)),
         Step::Write { g, block } => format!("{} begins to write block {block}", gateway(g)),
         Step::Discard { g, block } => format!("{} begins to discard block {block}", gateway(g)),
         Step::Deliver { g, i, op: o } => format!("{} of {} reaches {}", op(g, o), gateway(g), node_name(i)),
@@ -108,7 +109,7 @@ fn words(before: &World, after: &World, step: Step) -> String {
             format!("{} reads {}, which is not acknowledged, from {}", gateway(g), op(g, o), node_name(i))
         }
         Step::Lose { g, i } => format!("{} loses its link to {}", gateway(g), node_name(i)),
-        Step::Distrust { g, i } => format!("{} is refused by {}, which has restarted", gateway(g), node_name(i)),
+        Step::Distrust { g, i } => format!("{} is refused by {}, which must be fenced again", gateway(g), node_name(i)),
         Step::Create { g, i } => format!("{} creates a replica at {}", gateway(g), node_name(i)),
         Step::Compare { g, i, from } => format!("{} compares {} with {}", gateway(g), node_name(i), node_name(from)),
         Step::Fetch { g, i, from, block } => {
@@ -130,6 +131,7 @@ fn words(before: &World, after: &World, step: Step) -> String {
         Step::Restart { i, lost: Some(block) } => {
             format!("{} restarts, and has lost block {block} to corruption", node_name(i))
         }
+        Step::LosePage { i, block } => format!("{} loses block {block} with a page of its index", node_name(i)),
         Step::Late { i, at } => {
             let late = before.nodes[i].late[at];
             format!("a late {:?} ({:?} of block {}) reaches {}", late.kind, late.entry, late.block, node_name(i))

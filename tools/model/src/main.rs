@@ -81,6 +81,7 @@ fn bounds(s: &Scenario) -> String {
         ("losses", b.budget.losses),
         ("restarts", b.budget.restarts),
         ("damages", b.budget.damages),
+        ("pages", b.budget.pages),
         ("changes", b.budget.changes),
     ];
     more.iter().filter(|(_, n)| *n > 0).for_each(|(what, n)| text += &format!(" {what}={n}"));

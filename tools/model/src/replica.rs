@@ -12,6 +12,8 @@ pub struct Replica {
     pub exists: bool,
     /// Corruption made it lose entries, and it knows.
     pub damaged: bool,
+    /// It has lost entries since it last responded to a fence.
+    pub unreported: bool,
     /// The highest epoch that fenced it; kept by the node whether the replica exists or not.
     pub fence: Epoch,
     /// That epoch has fenced it since it started.
@@ -42,10 +44,18 @@ impl Replica {
 
     /// Whether it takes requests of `epoch`.
     pub fn admits(&self, epoch: Epoch, rules: Rules) -> bool {
+        if self.must_report(rules) {
+            return false;
+        }
         if epoch < self.fence {
             return !rules.on(Rule::RefuseBelowFence);
         }
         (self.awake && epoch == self.fence) || !rules.on(Rule::FenceFirst)
+    }
+
+    /// Whether it refuses everything but a fence, because no gateway knows of its loss.
+    pub fn must_report(&self, rules: Rules) -> bool {
+        self.unreported && rules.on(Rule::RefuseAfterLoss)
     }
 
     /// Whether guests may read from it.
@@ -61,6 +71,7 @@ impl Replica {
     pub fn fence(&mut self, epoch: Epoch) {
         self.fence = self.fence.max(epoch);
         self.awake = true;
+        self.unreported = false;
     }
 
     pub fn create(&mut self) {
@@ -89,7 +100,7 @@ impl Replica {
     /// It holds the whole state that `epoch` decided.
     pub fn adopt(&mut self, epoch: Epoch) {
         self.adopted = epoch;
-        self.damaged = false;
+        self.damaged = self.unreported;
     }
 
     /// Its daemon is killed and starts again; `lost`: corruption took a block's entry.
@@ -100,10 +111,22 @@ impl Replica {
             self.fence = 0;
         }
         if let Some(block) = lost {
-            self.entries[usize::from(block)] = Entry::ABSENT;
-            self.damaged = true;
-            self.commit = Seq::default();
+            self.lose_entry(block);
         }
+        self.unreported = false;
+    }
+
+    /// A block's entry turns out to be unreadable.
+    pub fn lose_entry(&mut self, block: u8) {
+        self.entries[usize::from(block)] = Entry::ABSENT;
+        self.damaged = true;
+        self.unreported = true;
+        self.commit = Seq::default();
+    }
+
+    /// The blocks of which it has an entry to lose.
+    pub fn held(&self) -> impl Iterator<Item = u8> {
+        (0..).zip(self.entries).filter(|(_, entry)| entry.seq.counter() > 0).map(|(block, _)| block)
     }
 
     /// Compaction drops a tombstone that hides nothing any more.

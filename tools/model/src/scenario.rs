@@ -29,7 +29,7 @@ const fn large(name: &'static str, text: &'static str, bounds: Bounds) -> Scenar
     Scenario { large: true, ..of(name, text, bounds) }
 }
 
-const TWO: Budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, changes: 0 };
+const TWO: Budget = Budget { writes: 2, discards: 0, losses: 0, restarts: 0, damages: 0, pages: 0, changes: 0 };
 const ONE: Budget = Budget { writes: 1, ..TWO };
 const THREE: Budget = Budget { writes: 3, ..TWO };
 
@@ -67,6 +67,12 @@ pub const SCENARIOS: &[Scenario] = &[
     ),
     of("damage", "a replica loses an entry to corruption", three(3, Budget { damages: 1, ..TWO })),
     of("double-damage", "replicas lose entries twice", three(2, Budget { damages: 2, ..ONE })),
+    of("lost-page", "a running replica loses an entry at any step", three(3, Budget { pages: 1, ..ONE })),
+    of(
+        "lost-pages",
+        "running replicas lose entries twice, also while one is repaired",
+        with_blocks(2, three(1, Budget { pages: 2, ..TWO })),
+    ),
     of("replace", "a member is replaced", with_spares(1, three(2, Budget { changes: 1, ..TWO }))),
     of("replace-two", "two members are replaced at once", with_spares(2, three(2, Budget { changes: 1, ..ONE }))),
     of(
@@ -84,6 +90,14 @@ pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         kind: Kind::Allocation,
         ..of("allocation", "a chunk is allocated, freed, allocated anew", three(3, TWO))
+    },
+    Scenario {
+        kind: Kind::Allocation,
+        ..of(
+            "free-damaged",
+            "replicas lose entries before they are asked for data",
+            three(1, Budget { pages: 2, ..TWO }),
+        )
     },
     large(
         "large-3-2",
@@ -139,6 +153,8 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::EpochPerIncarnation, "base-2-2"),
     off(Rule::DamagedIsNoWitness, "damage"),
     off(Rule::FenceFirst, "damage"),
+    off(Rule::RefuseAfterLoss, "lost-page"),
+    off(Rule::ClearListedDamage, "lost-page"),
     Mutant { with: Some(Rule::OwedIsDoubtful), ..off(Rule::ForgetAcks, "double-damage") },
     Mutant { with: Some(Rule::OwedIsDoubtful), ..off(Rule::AdoptAfterWrites, "double-damage") },
     Mutant { live: true, ..off(Rule::OwedIsDoubtful, "links") },
@@ -162,6 +178,7 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::ReadSealed, "snapshot"),
     off(Rule::AllocateByCurrent, "allocation"),
     off(Rule::CloseBeforeFree, "allocation"),
+    Mutant { with: Some(Rule::RefuseAfterLoss), ..off(Rule::FreeNeedsAll, "free-damaged") },
     off(Rule::MapAfterOpen, "allocation"),
     off(Rule::NewChunkIds, "allocation"),
     off(Rule::ReadComplete, "two-blocks"),

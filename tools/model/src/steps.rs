@@ -12,6 +12,7 @@ pub enum Step {
     Reconcile { g: usize },
     Place { g: usize, i: usize, block: u8 },
     Adopt { g: usize, i: usize },
+    AdoptAndLose { g: usize, i: usize, block: u8 },
     Write { g: usize, block: u8 },
     Discard { g: usize, block: u8 },
     Deliver { g: usize, i: usize, op: u8 },
@@ -30,6 +31,7 @@ pub enum Step {
     Drop { i: usize, block: u8 },
     Flush { i: usize },
     Restart { i: usize, lost: Option<u8> },
+    LosePage { i: usize, block: u8 },
     Late { i: usize, at: usize },
 }
 
@@ -70,8 +72,10 @@ impl World {
                 out.push(Step::Restart { i, lost: None });
             }
             if self.left.damages > 0 {
-                let held = (0..setup.bounds.blocks).filter(|b| node.replica.entries[usize::from(*b)].seq.counter() > 0);
-                out.extend(held.map(|b| Step::Restart { i, lost: Some(b) }));
+                out.extend(node.replica.held().map(|b| Step::Restart { i, lost: Some(b) }));
+            }
+            if self.left.pages > 0 {
+                out.extend(node.replica.held().map(|block| Step::LosePage { i, block }));
             }
         }
     }
@@ -84,6 +88,10 @@ impl World {
             Step::Reconcile { g } => self.reconcile(g, setup),
             Step::Place { g, i, block } => self.place(g, i, block, setup),
             Step::Adopt { g, i } => self.adopt(g, i, setup),
+            Step::AdoptAndLose { g, i, block } => {
+                self.lose_page(i, block);
+                self.adopt(g, i, setup);
+            }
             Step::Write { g, block } => {
                 self.left.writes -= 1;
                 self.begin_write(g, block, false);
@@ -118,6 +126,7 @@ impl World {
             Step::Drop { i, block } => self.nodes[i].replica.drop_tombstone(block),
             Step::Flush { i } => self.flush(i, setup),
             Step::Restart { i, lost } => self.restart(i, lost, setup),
+            Step::LosePage { i, block } => self.lose_page(i, block),
             Step::Late { i, at } => {
                 let node = &mut self.nodes[i];
                 node.late.remove(at).arrive(&mut node.replica, setup.rules);
@@ -137,6 +146,11 @@ impl World {
         } else {
             self.nodes[i].views[g].answer = Some(self.nodes[i].replica.answer());
         }
+    }
+
+    fn lose_page(&mut self, i: usize, block: u8) {
+        self.left.pages -= 1;
+        self.nodes[i].replica.lose_entry(block);
     }
 
     fn restart(&mut self, i: usize, lost: Option<u8>, setup: &Setup) {

@@ -27,7 +27,7 @@ impl World {
             if view.answer.is_none() && node.replica.fence <= gateway.epoch {
                 out.push(Step::Fence { g, i });
             }
-            if view.answer.is_some() && !node.replica.awake {
+            if view.answer.is_some() && (!node.replica.awake || node.replica.must_report(setup.rules)) {
                 out.push(Step::Distrust { g, i });
             }
             if !view.in_attempt {
@@ -137,6 +137,8 @@ impl World {
     pub fn adopt(&mut self, g: usize, i: usize, setup: &Setup) {
         let gateway = &self.gateways[g];
         let node = &mut self.nodes[i];
+        // Without the refusal, a replica does not keep track of what it has reported.
+        node.replica.unreported = node.replica.must_report(setup.rules) && setup.rules.on(Rule::ClearListedDamage);
         node.replica.adopt(gateway.epoch);
         if gateway.is_decided() {
             node.views[g].adopt = false;

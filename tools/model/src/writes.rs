@@ -32,7 +32,7 @@ impl World {
             if self.left.losses > 0 {
                 out.push(Step::Lose { g, i });
             }
-            if !node.replica.awake && setup.rules.on(Rule::FenceFirst) {
+            if (!node.replica.awake && setup.rules.on(Rule::FenceFirst)) || node.replica.must_report(setup.rules) {
                 out.push(Step::Distrust { g, i });
             }
             if !self.reaches(g, i, setup) || !node.replica.exists || node.replica.unflushed.is_some() {

@@ -43,6 +43,8 @@ holds! {
     buffered "buffered"
     damage "damage"
     double_damage "double-damage"
+    lost_page "lost-page"
+    lost_pages "lost-pages"
     replace "replace"
     replace_two "replace-two"
     drain "drain"
@@ -50,6 +52,7 @@ holds! {
     discard "discard"
     snapshot "snapshot"
     allocation "allocation"
+    free_damaged "free-damaged"
 }
 
 #[test]
