@@ -6,7 +6,7 @@
 LOAD_SIZE=16M
 # Load before and after each step.
 MARGIN_S=0.5
-declare -A LOADS
+declare -A LOADS=()
 seed=0
 
 start_loads() {

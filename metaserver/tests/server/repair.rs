@@ -101,8 +101,11 @@ async fn most_nodes_are_not_given_up_at_once() {
     group.members[0].start();
     group.ready().await;
     let only = Daemon::start(&c, 1, None).await;
-    let held = patiently("repair being held", async || c.get::<RepairInfo>("/v1/repair").await.unwrap().held).await;
-    assert!(held.contains("of 3 nodes are down"), "{held}");
+    // It may be held already before the third node has registered.
+    patiently("repair being held", async || {
+        c.get::<RepairInfo>("/v1/repair").await.unwrap().held.filter(|held| held.contains("of 3 nodes are down"))
+    })
+    .await;
     let others = disks(&c).await.into_values().filter(|d| d.node != only.node);
     assert!(others.into_iter().all(|d| d.state == DiskState::InService));
     // One comes back: the other may be given up.

@@ -185,7 +185,7 @@ fn what_a_damaged_copy_acknowledged_does_not_count() {
         // This is how the gateway hears of it.
         put_later(&world, &first, 30, content(30));
         pass(&world, 300).await;
-        // Then node 1 gets them, node 3 does not. Both are late, so they are waited for before they are sent them again.
+        // Then node 1 gets them, node 3 does not. Both are late, so they are waited for first.
         held.borrow_mut().remove(0);
         pass(&world, 46_000).await;
         assert!(written.iter().all(|w| w.get()), "nodes 1 and 2 are enough");
