@@ -92,6 +92,7 @@ fn describe(args: &Args, replay: &Replay, digits: &str) {
     println!(
         "  changes that only the others hold are lost; volumes with new chunks from them are blocked until you decide;"
     );
+    println!("  rollbacks and deletions of snapshots that have reached the disks are repeated;");
     println!("  volumes stay offline until every node reports its disks;");
     println!("  the others must never be started again with their present directories: there would be two groups.");
 }

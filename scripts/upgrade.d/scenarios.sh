@@ -166,7 +166,8 @@ going_back() {
     switch 0.2.0 "$first"
     compare_data
 
-    restart_under_load "$TODAY" "${METAS[@]}" "${NODES[@]}"
+    # Disks keep their format while any node runs 0.2.0.
+    restart_under_load "$TODAY" "${METAS[@]}" node-1 node-2
     switch 0.2.0 node-2
 
     # The level has risen, so 0.2.0 refuses a meta server's directory, and leaves it usable.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 use utoipa::ToSchema;
 
-/// Most ranges that a view hides: one per rollback that did not swallow an earlier one.
+/// Most ranges that a view hides: one per rollback. The meta servers remove those whose entries were pruned.
 pub const MAX_HIDDEN: usize = 32;
 
 /// Which versions of a volume a reader sees: those up to `version` but the hidden ones.
@@ -70,6 +70,16 @@ impl View {
     #[inline]
     pub fn sees(&self, version: Version) -> bool {
         version <= self.version && (self.hidden.is_empty() || self.hiding(version).is_none())
+    }
+
+    /// Whether any version of a range is visible. Both ends are included.
+    pub fn sees_any(&self, (first, last): (Version, Version)) -> bool {
+        first <= self.version && self.hiding(first).is_none_or(|(_, end)| end < last)
+    }
+
+    /// The head version at the time of the latest rollback, or 0. It grows with every rollback.
+    pub fn last_hidden(&self) -> Version {
+        self.hidden.last().map_or(Version(0), |(_, last)| *last)
     }
 
     /// The view of the head after a volume, whose head was at `head`, was rolled back to this snapshot. `None` if that

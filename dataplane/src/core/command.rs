@@ -64,6 +64,8 @@ pub enum Command {
     Peers(Arc<Vec<PeerInfo>>),
     /// Volumes that are not in their first era.
     Eras(Arc<Vec<VolumeEra>>),
+    /// The cluster has enabled disk format 2.
+    EnableHistories,
     /// Serve a volume, for an attachment of it; or say why not.
     Open {
         volume: Box<OpenedVolume>,

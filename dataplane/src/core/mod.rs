@@ -113,6 +113,7 @@ impl Core {
             Command::Eras(eras) => {
                 self.if_joined(|joined| joined.replicas.set_eras(eras.iter().map(|e| (e.volume, e.era))));
             }
+            Command::EnableHistories => self.if_joined(|joined| joined.replicas.enable_histories()),
             Command::Leave(leaving) => self.change_background(|b| b.leaving = leaving),
             Command::BackgroundRate(rate) => self.change_background(|b| b.rate = rate),
             Command::Shares(shares) => self.set_shares(&shares),

@@ -11,7 +11,7 @@ const SLICE: usize = 64;
 /// Adds what a disk holds, bit by bit; nothing is known of one that was never recovered.
 pub async fn add_holdings(all: &mut Holdings, disk: DiskId, shards: Option<ServedShards>) {
     for shard in shards.iter().flat_map(|shards| shards.mine.values()) {
-        all.add_fences(shard);
+        all.add_volumes(shard);
         for some in shard.all_replicas().chunks(SLICE) {
             all.add_replicas(disk, shard, some);
             levee_reactor::sleep(Duration::from_micros(1)).await;

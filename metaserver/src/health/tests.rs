@@ -207,11 +207,11 @@ impl Scene {
             config: ConfigNo(1),
             version: Version(1),
         };
-        let (generation, fences) = (self.state.generation(), vec![]);
-        for node in 1..=3 {
-            let (replicas, fences) = (if node == 1 { vec![replica] } else { vec![] }, fences.clone());
+        for node in [1, 2, 3, 1, 2, 3] {
+            let (generation, fences) = (self.state.generation(), vec![]);
+            let replicas = if node == 1 { vec![replica] } else { vec![] };
             let incarnation = Uuid::from_u128(u128::from(node));
-            let request = Inventory { incarnation, generation, replicas, fences, complete: true };
+            let request = Inventory { incarnation, generation, replicas, fences, histories: vec![], complete: true };
             self.apply(Command::Inventory(OnNode { node: NodeId(node), request }));
         }
     }

@@ -14,13 +14,9 @@ const MAX_LOOKED_AT: usize = 10_000;
 
 pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     let mut found = Vec::new();
-    for HeldVolume { volume, name, lost_chunks } in view.state.recovery_info().held {
-        let name = name.unwrap_or_else(|| volume.to_string());
-        let what = format!(
-            "volume {name} is blocked: {lost_chunks} of its chunks are on disks, but their positions were lost with \
-             the meta servers"
-        );
-        let way_out = format!("run `levee volume accept-loss {name}` to use it without them: they read as zeros");
+    for held in view.state.recovery_info().held {
+        let (what, way_out) = held.explain();
+        let name = held.name.unwrap_or_else(|| held.volume.to_string());
         found.push(of(&name, ConditionWord::Held, Severity::Error, what).doing(way_out));
     }
     found.extend(view.held_failovers.iter().filter_map(|id| view.state.volume(*id)).map(crashing));

@@ -58,9 +58,9 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace, Frozen, Group,
-    History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OnNode, OnSnapshot,
-    OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, Scheduled, Snapshot,
-    Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
+    HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OnNode,
+    OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey, Scheduled,
+    Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;

@@ -34,6 +34,9 @@ pub const MIRROR_CLONES: [u64; 3] = [64, 512, 4096];
 pub const MAX_SNAPSHOT_MIRRORS: usize = 7;
 /// Snapshots of one volume, those that clones keep after they were deleted included.
 pub const MAX_SNAPSHOTS: usize = 1000;
+/// Hidden ranges that a view keeps even if they are empty. A copy that lost a record of pruning is thus pruned again
+/// several times before its entries could become visible.
+pub const KEPT_HIDDEN: usize = 8;
 /// Snapshots that one run of a schedule takes, and as many that it deletes.
 pub const MAX_SCHEDULED: usize = 1000;
 /// Volumes that one command creates from a snapshot, or deletes: commits wait meanwhile.
@@ -90,6 +93,10 @@ pub const RECOVERY_EPOCHS: u64 = 256;
 /// Generations whose times differ by so much, and that begin with one state, have epochs of their own; so many of them.
 pub const RECOVERY_EPOCH_MS: u64 = 1000;
 pub const OPENS_IN_EPOCH_MS: u64 = 16;
+/// How far versions leap in a recovery, at least: more snapshots than a volume can have had without a trace on disks.
+pub const RECOVERY_VERSIONS: u32 = 1 << 16;
+/// Versions leap to the time of the recovery in these units, so that two recoveries from one state use different ones.
+pub const RECOVERY_VERSION_MS: u64 = 4000;
 /// How often at most a volume was opened in a lost part of the state: a fence that is farther above was not a
 /// gateway's.
 pub const MAX_OPENS_LOST: u32 = 1 << 20;
@@ -115,7 +122,9 @@ pub const MAX_AUDITED_REFUSALS: usize = 5_000;
 /// Bytes of each text in an audit record.
 pub const MAX_AUDIT_TEXT: usize = 512;
 /// Projects, including deleted ones, whose names and usage are kept.
-pub const MAX_PROJECTS: usize = 100_000;
+pub const MAX_PROJECTS: usize = 1_000_000;
+/// The same below level 13.
+pub const MAX_PROJECTS_BEFORE_13: usize = 100_000;
 /// Schedules of a project other than the default one, so that it cannot use up those of the cluster.
 pub const MAX_PROJECT_SCHEDULES: usize = 20;
 /// Measurements of usage in one command.

@@ -2,6 +2,7 @@
 
 mod callers;
 mod capacity;
+mod century;
 mod clones;
 mod common;
 mod encryption;
@@ -9,6 +10,7 @@ mod failover;
 mod features;
 mod golden;
 mod groups;
+mod histories;
 mod hostile;
 mod jobs;
 mod keys;
@@ -29,6 +31,7 @@ mod recovery;
 mod released_log;
 mod repair;
 mod restores;
+mod rollbacks;
 mod rules;
 mod salvage;
 mod schedules;

@@ -8,16 +8,17 @@ use std::collections::BTreeMap;
 
 const GIB: u64 = 1 << 30;
 
-fn apply(state: &mut State, command: Command) {
+pub fn apply(state: &mut State, command: Command) {
     state.apply(&command).unwrap_or_else(|p| panic!("{command:?}: {p}"));
     state.check().expect("a sound state");
 }
 
 /// What each daemon's disks hold, in the end of the lost part.
 #[derive(Default)]
-struct World {
-    replicas: BTreeMap<NodeId, Vec<HeldReplica>>,
-    fences: BTreeMap<NodeId, Vec<HeldFence>>,
+pub struct World {
+    pub replicas: BTreeMap<NodeId, Vec<HeldReplica>>,
+    pub histories: BTreeMap<NodeId, Vec<HeldHistory>>,
+    pub fences: BTreeMap<NodeId, Vec<HeldFence>>,
 }
 
 impl World {
@@ -31,7 +32,7 @@ impl World {
     }
 
     /// The copies of a chunk are there, and know of this set.
-    fn hold(&mut self, volume: VolumeId, chunk: &ChunkInfo, version: u32) {
+    pub fn hold(&mut self, volume: VolumeId, chunk: &ChunkInfo, version: u32) {
         for place in &chunk.replicas {
             let held = HeldReplica {
                 disk: place.disk,
@@ -47,19 +48,25 @@ impl World {
         }
     }
 
-    fn told(&self, state: &State, node: NodeId) -> Command {
+    pub fn told(&self, state: &State, node: NodeId) -> Command {
         let request = Inventory {
             incarnation: state.node(node).expect("it is there").incarnation,
             generation: state.generation(),
             replicas: self.replicas.get(&node).cloned().unwrap_or_default(),
             fences: self.fences.get(&node).cloned().unwrap_or_default(),
+            histories: self.histories.get(&node).cloned().unwrap_or_default(),
             complete: true,
         };
         Command::Inventory(OnNode { node, request })
     }
 
-    fn all_tell(&self, state: &mut State) {
-        for node in everyone(state) {
+    pub fn all_tell(&self, state: &mut State) {
+        self.tell(state, &Vec::from_iter(everyone(state)));
+    }
+
+    /// These nodes report in both rounds.
+    pub fn tell(&self, state: &mut State, nodes: &[NodeId]) {
+        for &node in nodes.iter().chain(nodes) {
             let told = self.told(state, node);
             apply(state, told);
         }
@@ -67,7 +74,7 @@ impl World {
 }
 
 /// A volume `v` of three copies on four nodes, attached to `n1`, with a chunk at 0; its first gateway.
-fn with_volume() -> (State, World, OpenedVolume, ChunkInfo) {
+pub fn with_volume() -> (State, World, OpenedVolume, ChunkInfo) {
     let mut state = cluster(&[100, 100, 100, 100]);
     create(&mut state, "v", GIB, 3).unwrap();
     attach(&mut state, "v", Some("n1")).unwrap();
@@ -79,7 +86,7 @@ fn with_volume() -> (State, World, OpenedVolume, ChunkInfo) {
     (state, world, first, chunk)
 }
 
-fn recover(old: &State) -> State {
+pub fn recover(old: &State) -> State {
     let mut state = old.clone();
     apply(&mut state, Command::Recover(Recover { at_ms: 1000 }));
     state
@@ -142,6 +149,7 @@ fn gateways_of_the_lost_part_are_refused_and_volumes_wait_for_all_nodes() {
     assert_eq!(state.recovery_info().awaited, ["n3"]);
     // An operator gives it up.
     set_disk(&mut state, 3, DiskState::Dead, Decider::Operator);
+    world.tell(&mut state, &[1, 2, 4].map(NodeId));
     assert!(state.recovery_info().awaited.is_empty());
     open(&mut state, "v", 101).unwrap();
 }
@@ -216,6 +224,8 @@ fn a_volume_whose_chunks_are_unknown_is_held_and_nothing_is_deleted() {
     assert!(everyone(&state).iter().all(|n| state.intent(*n, 0).unwrap().deletes.is_empty()));
 
     apply(&mut state, Command::AcceptLoss(AcceptLoss { name: "v".into() }));
+    // Daemons report again at each start.
+    world.all_tell(&mut state);
     let opened = open(&mut state, "v", 101).unwrap();
     let anew = allocate(&mut state, "v", opened.epoch, &[1]).unwrap().remove(0);
     assert!(anew.chunk > lost_chunk.chunk);
@@ -244,8 +254,8 @@ fn a_volume_is_written_above_every_version_that_was_written() {
     let mut state = recover(&old);
     world.all_tell(&mut state);
     let opened = open(&mut state, "v", 101).unwrap();
-    assert_eq!(opened.version, Version(4));
-    assert_eq!(opened.view, View { version: Version(4), hidden: vec![].into() });
+    assert!(opened.version > Version(4));
+    assert_eq!(opened.view, View::of(opened.version));
 }
 
 #[test]
@@ -258,7 +268,8 @@ fn nothing_is_frozen_before_the_newest_version_is_known() {
     world.all_tell(&mut state);
     snapshot(&mut state, &["v@s"]).unwrap();
     let versions = state.volume_versions("v").unwrap();
-    assert_eq!((versions.snapshots[0].version, versions.view.version), (Version(4), Version(5)));
+    assert!(versions.snapshots[0].version > Version(4));
+    assert_eq!(versions.snapshots[0].version.next(), Some(versions.view.version));
 }
 
 #[test]
@@ -267,12 +278,9 @@ fn a_daemon_that_comes_later_replaces_a_gateway_whose_epoch_it_refuses() {
     let late = chunk.replicas[2].node;
     let far = HeldFence { volume: first.id, era: Era(0), epoch: Epoch(7000) };
     let mut state = recover(&old);
-    for node in everyone(&state).into_iter().filter(|n| *n != late) {
-        let told = world.told(&state, node);
-        apply(&mut state, told);
-    }
-    let disk = chunk.replicas[2].disk;
-    set_disk(&mut state, disk.0, DiskState::Dead, Decider::Operator);
+    set_disk(&mut state, chunk.replicas[2].disk.0, DiskState::Dead, Decider::Operator);
+    let others: Vec<NodeId> = everyone(&state).into_iter().filter(|n| *n != late).collect();
+    world.tell(&mut state, &others);
     let opened = open(&mut state, "v", 101).unwrap();
     assert!(opened.epoch < far.epoch);
     let before = attachment(&state, "v").attachment;

@@ -88,6 +88,8 @@ struct Inner {
     registers: RefCell<Registers>,
     /// Epoch of the first gateway that has to do with `registers`: the volume was rolled back before.
     since: Cell<Epoch>,
+    /// A write was acknowledged at that epoch or a later one.
+    has_written: Cell<bool>,
     device: RefCell<Option<Rc<Device>>>,
     /// Devices that were replaced.
     ghosts: RefCell<Vec<Rc<Device>>>,
@@ -113,6 +115,7 @@ impl Guest {
             rng: RefCell::new(TestRng::new(seed)),
             registers: RefCell::new(registers),
             since: Cell::default(),
+            has_written: Cell::new(false),
             device: RefCell::default(),
             ghosts: RefCell::default(),
             outstanding: RefCell::default(),
@@ -206,10 +209,15 @@ impl Guest {
         let since = Epoch(self.0.world.meta().epoch(self.0.volume) + 1);
         self.moved(Version::MAX, since);
         self.0.since.set(since);
+        self.0.has_written.set(false);
         self.0.registers.replace(to);
         let old = self.0.device.take();
         self.0.ghosts.borrow_mut().extend(old);
         self.crash();
+    }
+
+    pub fn has_written_since_rollback(&self) -> bool {
+        self.0.has_written.get()
     }
 
     /// Lets go of its devices: the end of a run.
@@ -357,6 +365,7 @@ impl Guest {
         if device.epoch < self.0.since.get() || (op.kind == Kind::Discard && is_replaced()) {
             return true;
         }
+        self.0.has_written.set(self.0.has_written.get() || op.kind == Kind::Write);
         if let Err(why) = self.0.registers.borrow_mut().acknowledge(op.sectors(), begun) {
             self.0.world.fail("acknowledged", &format!("{}: {why}", self.0.name));
         }

@@ -251,7 +251,9 @@ impl Process {
                 let mine = mine.map(|(n, s)| (*n, s.clone())).collect();
                 disks.insert(disk.id.get(), DiskShards { total: shards.len() as u16, mine });
             }
-            self.services.borrow_mut().push(ReplicaService::new(self.rt.clone(), disks));
+            let service = ReplicaService::new(self.rt.clone(), disks);
+            service.enable_histories();
+            self.services.borrow_mut().push(service);
         }
     }
 }

@@ -1,21 +1,31 @@
 //! The meta servers go on with an older state: most of them were lost for good, and the one that is left had not heard
 //! of everything.
 //!
-//! What gateways did meanwhile stays: what was answered must be there when they have been taken over. A state is only
-//! gone back to if no chunk and no snapshot was made or dropped since, or none of it is left on disks, and if no
-//! replica set was changed so often that nobody can tell who is in it: what becomes of those is for an operator to
+//! What gateways did meanwhile stays: what was answered must be there when they have been taken over. The lost part may
+//! have snapshots, deletions of snapshots and rollbacks. It has no new or freed chunk that is still on disks, and no
+//! replica set that was changed so often that nobody can tell who is in it: what becomes of those is for an operator to
 //! decide (and tests of the state machine tell it).
 
+use crate::faults;
 use crate::meta::Meta;
+use crate::setup::Fault;
+use crate::snapshots;
 use crate::world::World;
+use levee_core::ports::Runtime;
+use levee_core::sync::timeout;
 use levee_core::{mutant, reached};
-use levee_meta_state::{Decider, Parent, Recover, SetDisk, Snapshot, State};
-use levee_proto::api::DiskState;
+use levee_meta_state::{AcceptLoss, Decider, Parent, Recover, SetDisk, State};
+use levee_proto::api::{DiskState, HoldReason};
 use levee_proto::{ChunkId, Version, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Changes of a replica set after which all that were members still fit into one.
 const MAX_CHANGES: u32 = 2;
+/// The longest pause of a guest that is waited for between two changes.
+const MAX_THINK: Duration = Duration::from_millis(500);
+/// The operator checks the progress of a recovery at this interval.
+const POLL: Duration = Duration::from_millis(20);
 
 /// What an operator would have to decide about if it differed.
 #[derive(PartialEq)]
@@ -24,30 +34,87 @@ struct Kept {
     size: u64,
     chunks: BTreeMap<u32, ChunkId>,
     parent: Option<Parent>,
-    hidden: Vec<(Version, Version)>,
-    snapshots: BTreeMap<Version, Snapshot>,
 }
 
 fn kept(state: &State, id: VolumeId) -> Option<Kept> {
     let volume = state.volume(id)?;
-    let history = volume.history();
     Some(Kept {
         name: volume.name.clone(),
         size: volume.size,
         chunks: volume.chunks.iter().map(|(index, chunk)| (*index, chunk.id)).collect(),
         parent: volume.parent,
-        hidden: history.hidden.clone(),
-        snapshots: history.snapshots.clone(),
     })
 }
 
 /// Keeps the state as it is, or goes back to the one that was kept.
-pub fn strike(world: &World) {
+pub async fn strike(world: &World) {
     let meta = world.meta();
-    match meta.kept() {
-        Some(old) if is_possible(world, &old) => go_back(world, meta, old),
-        _ => meta.keep(),
+    if world.setup().faults.iter().any(|(fault, _)| *fault == Fault::Snapshot) && world.one_in(2) {
+        // More happens to snapshots than between two other faults, before the state is kept and afterwards.
+        change_snapshots(world).await;
+        meta.keep();
+        change_snapshots(world).await;
     }
+    let Some(old) = meta.kept().filter(|old| is_possible(world, old)) else { return meta.keep() };
+    let lost = lost_history(&meta.state(), &old);
+    if lost.rollback {
+        reached!("rollback lost with the meta servers");
+    }
+    if lost.deletion {
+        reached!("snapshot deletion lost with the meta servers");
+    }
+    go_back(world, meta, old);
+    world.rt().spawn(accept_empty_volumes(world.clone()));
+    if lost.rollback || lost.deletion {
+        // No disk is declared dead meanwhile: a history that is reported late needs an operator's decision.
+        faults::unsettle(world);
+        timeout(world.rt(), 4 * faults::LONGEST, until_reported(world)).await;
+    }
+}
+
+async fn change_snapshots(world: &World) {
+    for _ in 0..2 + world.below(3) {
+        snapshots::change_history(world);
+        // Guests write for a while, and pruning may begin.
+        world.rt().sleep(world.setup().think.min(MAX_THINK) + world.some_time(1500)).await;
+    }
+}
+
+async fn until_reported(world: &World) {
+    while !world.meta().state().recovery_info().awaited.is_empty() {
+        world.rt().sleep(POLL).await;
+    }
+}
+
+/// A volume whose only chunks were never created on disks looks deleted. The operator knows better.
+async fn accept_empty_volumes(world: World) {
+    until_reported(&world).await;
+    let held = world.meta().state().recovery_info().held;
+    for name in held.into_iter().filter(|h| h.reason == Some(HoldReason::CopiesDeleted)).filter_map(|h| h.name) {
+        if let Err(problem) = world.meta().apply(&AcceptLoss { name }) {
+            world.fail("meta", &format!("a loss cannot be accepted: {}", problem.detail));
+        }
+    }
+}
+
+struct LostHistory {
+    rollback: bool,
+    deletion: bool,
+}
+
+fn lost_history(now: &State, old: &State) -> LostHistory {
+    let snapshots = |state: &State, id| -> BTreeSet<Version> {
+        state.volume(id).into_iter().flat_map(|volume| volume.history().snapshots.keys().copied()).collect()
+    };
+    LostHistory {
+        rollback: old.volume_ids().any(|id| is_rolled_back(now, old, id)),
+        deletion: old.volume_ids().any(|id| !snapshots(old, id).is_subset(&snapshots(now, id))),
+    }
+}
+
+fn is_rolled_back(now: &State, old: &State, id: VolumeId) -> bool {
+    let last_hidden = |state: &State| state.volume(id).map(|volume| volume.view().last_hidden());
+    last_hidden(now) != last_hidden(old)
 }
 
 fn is_possible(world: &World, old: &State) -> bool {
@@ -56,6 +123,17 @@ fn is_possible(world: &World, old: &State) -> bool {
     ids(&now) == ids(old)
         && ids(old).into_iter().all(|id| kept(&now, id) == kept(old, id) && changes(&now, old, id) <= MAX_CHANGES)
         && being_deleted(world, &now).is_subset(&known(world, old))
+        && is_history_certain(world, &now, old)
+}
+
+/// Whether guests know what their volumes hold after the recovery. A rollback without a write after it may be lost.
+fn is_history_certain(world: &World, now: &State, old: &State) -> bool {
+    let LostHistory { rollback, deletion } = lost_history(now, old);
+    let is_alive = |disk| old.disk(disk).is_some_and(|disk| disk.state() != DiskState::Dead);
+    let are_awaited = world.nodes().iter().all(|n| n.lost.get() || n.disks.iter().any(|d| is_alive(d.id.get())));
+    let are_written =
+        world.guests().iter().all(|g| !is_rolled_back(now, old, g.volume()) || g.has_written_since_rollback());
+    (are_awaited && are_written) || !(rollback || deletion)
 }
 
 /// How often a replica set of the volume was changed since, at most.

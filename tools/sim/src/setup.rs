@@ -60,6 +60,8 @@ pub enum Fault {
     Snapshot,
     /// The meta servers go on with an older state.
     OldMeta,
+    /// A volume is rolled back many times in a row.
+    Rollbacks,
     /// A volume is deleted, and another gets its name.
     Recreate,
     /// A node or the leader is in trouble, and volumes fail over without an operator.
@@ -333,6 +335,12 @@ fn late_faults(seed: u64) -> Vec<(Fault, u64)> {
     // An older meta state forgets writers.
     if rng.one_in(8) && faults.iter().all(|(fault, _)| *fault != Fault::OldMeta) {
         faults.push((Fault::Users, rng.spread(6, 24)));
+    }
+    if faults.iter().any(|(fault, _)| *fault == Fault::OldMeta) && rng.one_in(2) {
+        faults.push((Fault::Snapshot, rng.spread(1, 8)));
+    }
+    if rng.one_in(12) {
+        faults.push((Fault::Rollbacks, rng.spread(2, 8)));
     }
     faults
 }

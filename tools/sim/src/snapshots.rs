@@ -79,6 +79,7 @@ impl Taken {
 /// The snapshots of one volume.
 #[derive(Default)]
 pub struct Snapshots {
+    /// Also the deleted ones, which an older state of the meta servers may bring back.
     taken: RefCell<Vec<Taken>>,
     named: Cell<u64>,
 }
@@ -140,7 +141,7 @@ pub async fn strike(world: &World) {
     let guests = world.guests();
     guests.iter().for_each(|g| g.snapshots().forget_given_up(world, g.name()));
     let Some(guest) = &world.some_guest() else { return };
-    let count = guest.snapshots().taken.borrow().len();
+    let count = live(world, guest).len();
     match world.below(10) {
         0..3 if guests.len() > 1 && world.one_in(2) => take_together(world, &guests),
         0..3 if count < MAX_SNAPSHOTS => take(world, guest),
@@ -160,18 +161,31 @@ pub async fn strike(world: &World) {
     }
 }
 
+/// Takes a snapshot, deletes one or rolls back to one. Unlike [`strike`], it creates no volume.
+pub fn change_history(world: &World) {
+    let Some(guest) = &world.some_guest() else { return };
+    match world.below(3) {
+        0 if !live(world, guest).is_empty() => delete(world, guest),
+        1 if !complete(world, guest).is_empty() => rollback(world, guest),
+        _ => take(world, guest),
+    }
+}
+
 impl Snapshots {
     fn next_name(&self) -> String {
         format!("s{}", self.named.replace(self.named.get() + 1))
     }
 
-    fn is_full(&self) -> bool {
-        self.taken.borrow().len() >= MAX_SNAPSHOTS
-    }
-
     fn push(&self, name: String, version: Version, together: Option<Rc<Order>>) {
         self.taken.borrow_mut().push(Taken { name, version, shown: None, together });
     }
+}
+
+/// The names of the volume's snapshots that are not deleted.
+pub fn live(world: &World, guest: &Guest) -> Vec<String> {
+    let state = world.meta().state();
+    let all = state.volume(guest.volume()).into_iter().flat_map(|volume| volume.history().snapshots.values());
+    all.filter(|s| s.state != SnapshotState::Deleting).map(|s| s.name.clone()).collect()
 }
 
 fn begin(world: &World, snapshots: Vec<SnapshotName>) -> Result<Vec<SnapshotInfo>, Problem> {
@@ -181,9 +195,9 @@ fn begin(world: &World, snapshots: Vec<SnapshotName>) -> Result<Vec<SnapshotInfo
     Ok(made)
 }
 
-fn take(world: &World, guest: &Guest) {
+pub fn take(world: &World, guest: &Guest) {
     let snapshots = guest.snapshots();
-    if snapshots.is_full() {
+    if live(world, guest).len() >= MAX_SNAPSHOTS {
         return delete(world, guest);
     }
     let name = snapshots.next_name();
@@ -205,7 +219,7 @@ fn take(world: &World, guest: &Guest) {
 }
 
 fn take_together(world: &World, guests: &[Guest]) {
-    let some: Vec<&Guest> = guests.iter().filter(|g| !g.snapshots().is_full()).collect();
+    let some: Vec<&Guest> = guests.iter().filter(|g| live(world, g).len() < MAX_SNAPSHOTS).collect();
     let names: Vec<String> = some.iter().map(|g| g.snapshots().next_name()).collect();
     let wanted = some.iter().zip(&names).map(|(g, name)| name_of(g.name(), name)).collect::<Vec<_>>();
     if wanted.len() < 2 {
@@ -225,10 +239,12 @@ fn take_together(world: &World, guests: &[Guest]) {
 }
 
 fn delete(world: &World, guest: &Guest) {
-    let snapshots = guest.snapshots();
-    let at = world.below(snapshots.taken.borrow().len() as u64) as usize;
-    let gone = snapshots.taken.borrow_mut().remove(at);
-    let name = name_of(guest.name(), &gone.name);
+    let live = live(world, guest);
+    delete_named(world, guest, &live[world.below(live.len() as u64) as usize]);
+}
+
+pub fn delete_named(world: &World, guest: &Guest, name: &str) {
+    let name = name_of(guest.name(), name);
     world.log(|| format!("{name} is deleted"));
     reached!("snapshot deleted");
     if let Err(problem) = world.meta().apply(&DeleteSnapshot(name)) {
@@ -290,7 +306,10 @@ fn rollback(world: &World, guest: &Guest) {
     if complete.is_empty() || world.alive().is_empty() {
         return;
     }
-    let (name, _) = &complete[world.below(complete.len() as u64) as usize];
+    roll_back_to(world, guest, &complete[world.below(complete.len() as u64) as usize].0);
+}
+
+pub fn roll_back_to(world: &World, guest: &Guest, name: &str) {
     let name = name_of(guest.name(), name);
     let shown = guest.snapshots().taken.borrow().iter().find(|t| t.name == name.snapshot).and_then(Taken::begin_with);
     let Some(shown) = shown else { return };
@@ -323,9 +342,13 @@ fn flatten(world: &World, guest: &Guest) {
 }
 
 /// Snapshots of which every replica set has enough sealed members, and what they see.
-fn complete(world: &World, guest: &Guest) -> Vec<(String, View)> {
+pub fn complete(world: &World, guest: &Guest) -> Vec<(String, View)> {
     let state = world.meta().state();
     let Ok(versions) = state.volume_versions(guest.name()) else { return vec![] };
+    if !state.recovery_info().awaited.is_empty() {
+        // Nothing is opened, and snapshots may yet turn out to be deleted.
+        return vec![];
+    }
     let mut all = vec![];
     for taken in &*guest.snapshots().taken.borrow() {
         let name = name_of(guest.name(), &taken.name);
@@ -366,8 +389,10 @@ pub async fn compare(world: &World, guest: &Guest) {
         };
         let blocks: BTreeSet<u64> = written.iter().map(|s| s / SECTORS).collect();
         let seen = read(world, guest.volume(), &view, &blocks).await;
+        if !live(world, guest).contains(&name) {
+            continue;
+        }
         let mut taken = guest.snapshots().taken.borrow_mut();
-        // It may have been deleted meanwhile.
         let Some(shown) = taken.iter_mut().find(|t| t.name == name).and_then(|t| t.shown.as_mut()) else { continue };
         for (block, bytes) in seen {
             for (sector, number) in bytes.chunks(SECTOR).zip(block * SECTORS..) {

@@ -230,8 +230,9 @@ Example:
     },
     /// Put a volume back into use without the data that was lost with the meta servers
     #[command(after_help = "\
-After `levee-metad recover`, a volume is blocked if it had chunks that the meta servers no longer know; `levee doctor` \
-names it. The data in these chunks is lost: they read as zeros, or, in a clone, as its parent snapshot.
+After `levee-metad recover`, a volume is blocked if its disks show a change that the meta servers have lost and cannot \
+repeat; `levee doctor` names it, and says which data is affected. Chunks that the meta servers no longer know read as \
+zeros, or, in a clone, as its parent snapshot.
 
 Example:
   levee volume accept-loss vm1")]

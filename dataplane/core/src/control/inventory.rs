@@ -2,22 +2,24 @@
 
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
-use levee_proto::api::{HeldFence, HeldReplica, Inventory, MAX_INVENTORY};
+use levee_proto::api::{HeldFence, HeldHistory, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY};
 use levee_proto::{DiskId, Fence, VolumeId};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Replicas, and the highest fence of each volume.
+/// Replicas, and the highest fence and the newest history of each volume.
 #[derive(Debug, Default)]
 pub struct Holdings {
     replicas: Vec<HeldReplica>,
     fences: BTreeMap<VolumeId, Fence>,
+    histories: BTreeMap<VolumeId, HeldHistory>,
 }
 
 impl Holdings {
-    /// Adds the fences that a shard holds.
-    pub fn add_fences<D: Disk, R: Runtime>(&mut self, shard: &Shard<D, R>) {
+    /// Adds the fences and histories that a shard holds.
+    pub fn add_volumes<D: Disk, R: Runtime>(&mut self, shard: &Shard<D, R>) {
         shard.fences().into_iter().for_each(|(volume, fence)| self.add_fence(volume, fence));
+        shard.histories().into_iter().for_each(|history| self.add_history(history));
     }
 
     /// Adds some of a shard's replicas. Each costs a look at thousands of entries.
@@ -41,6 +43,16 @@ impl Holdings {
     pub fn join(&mut self, other: Holdings) {
         self.replicas.extend(other.replicas);
         other.fences.into_iter().for_each(|(volume, fence)| self.add_fence(volume, fence));
+        other.histories.into_values().for_each(|history| self.add_history(history));
+    }
+
+    fn add_history(&mut self, history: HeldHistory) {
+        if crate::mutant!("recovery ignores deleted snapshots") && history.head.hidden.is_empty() {
+            return;
+        }
+        if self.histories.get(&history.volume).is_none_or(|known| history.is_newer_than(known)) {
+            self.histories.insert(history.volume, history);
+        }
     }
 
     fn add_fence(&mut self, volume: VolumeId, fence: Fence) {
@@ -63,10 +75,15 @@ impl Holdings {
             generation,
             replicas: replicas.to_vec(),
             fences: fences.to_vec(),
+            histories: vec![],
             complete,
         };
         let of_fences = fences.chunks(MAX_INVENTORY).map(|some| report(&[], some, false));
         let of_replicas = self.replicas.chunks(MAX_INVENTORY).map(|some| report(some, &[], false));
-        of_fences.chain(of_replicas).chain([report(&[], &[], true)]).collect()
+        let histories: Vec<HeldHistory> = self.histories.values().cloned().collect();
+        let of_histories = histories
+            .chunks(MAX_HISTORIES)
+            .map(|some| Inventory { histories: some.to_vec(), ..report(&[], &[], false) });
+        of_fences.chain(of_histories).chain(of_replicas).chain([report(&[], &[], true)]).collect()
     }
 }

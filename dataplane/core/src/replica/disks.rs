@@ -65,7 +65,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     /// each of them: until then they may still be writing.
     pub fn replace_disk(&self, id: DiskId, shards: DiskShards<D, R>) -> Option<DiskShards<D, R>> {
         self.raise_fences(&shards);
-        let old = self.0.disks.borrow_mut().insert(id, ServedDisk::new(shards));
+        let disk = ServedDisk::new(shards);
+        let old = self.0.disks.borrow_mut().insert(id, disk.clone());
+        self.store_histories(id, &disk);
         old.map(|d| d.shards.clone())
     }
 

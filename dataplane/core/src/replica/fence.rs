@@ -32,6 +32,8 @@ const MAX_FENCE_WAIT: Duration = Duration::from_secs(35);
 pub const MAX_EPOCH_GAP: u32 = 1 << 20;
 /// Volumes with a fence on one core: the cluster has fewer, and each is remembered for ever.
 const MAX_FENCED_VOLUMES: usize = 1 << 21;
+// Enough for a new volume every hour of a century.
+const _: () = assert!(MAX_FENCED_VOLUMES > 100 * 8766);
 
 type Fenced<D, R> = Vec<(DiskId, Rc<ServedDisk<D, R>>)>;
 

@@ -17,6 +17,7 @@ mod admit;
 mod adopt;
 mod disks;
 mod fence;
+mod history;
 mod scan;
 mod tally;
 mod versions;
@@ -30,7 +31,7 @@ use disks::ServedDisk;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, MAX_LIST, Reply, Request, Spent, Status, Target};
 use levee_proto::{ChunkId, DiskId, Epoch, Era, Fence, ReplicaId, Seq, Version, View, VolumeId};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
@@ -51,6 +52,8 @@ struct Inner<D: Disk, R: Runtime> {
     fences: RefCell<BTreeMap<VolumeId, Fence>>,
     /// Those of which the meta server says that they are not in their first.
     eras: RefCell<BTreeMap<VolumeId, Era>>,
+    /// Disk format 2 is enabled.
+    stores_histories: Cell<bool>,
 }
 
 impl<D: Disk, R: Runtime> Clone for ReplicaService<D, R> {
@@ -67,6 +70,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             disks: RefCell::default(),
             fences: RefCell::default(),
             eras: RefCell::default(),
+            stores_histories: Cell::new(false),
         }));
         for (id, shards) in disks {
             service.replace_disk(id, shards);

@@ -36,16 +36,21 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         if keep.is_empty() {
             return refuse(reply, Status::Invalid, "pruning that keeps no view, not even the head's");
         }
+        self.record_history(volume, epoch, keep);
         let (keep, this) = (Keep::new(keep), self.clone());
         self.0.rt.spawn(async move {
-            let mut dropped = 0;
+            let (mut dropped, mut are_whole) = (0, true);
             for (shard, replicas) in by_shard.into_values() {
                 for named in replicas {
                     match this.prune_one(&shard, volume, epoch, &keep, named).await {
                         Ok(n) => dropped += n,
                         Err(refusal) => return reply(refusal, Bytes::new()),
                     }
+                    are_whole &= shard.replica(named.1).is_some_and(|r| r.adopted == epoch && !r.damaged);
                 }
+            }
+            if !are_whole {
+                return refuse(reply, Status::Unavailable, "a replica that may lack entries was not pruned");
             }
             reply(Reply::Pruned { dropped }, Bytes::new());
         });

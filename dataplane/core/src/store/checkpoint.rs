@@ -87,8 +87,15 @@ async fn write_pieces<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &mut Writer) 
         let directory = s.index.replicas().map(|r| raw_replica(r, 0, 0));
         let seals = s.index.replicas().filter(|r| r.sealed > Version(0)).map(raw_seal);
         let segments = s.segments.with_live_blocks().map(raw_segment);
-        [slices(FENCES, fences), slices(DIRECTORY, directory), slices(SEALS, seals), slices(SEGMENTS, segments)]
-            .concat()
+        let histories = payloads(HISTORIES, s.index.histories.to_store(), Vec::as_slice);
+        [
+            slices(FENCES, fences),
+            slices(DIRECTORY, directory),
+            slices(SEALS, seals),
+            slices(SEGMENTS, segments),
+            histories,
+        ]
+        .concat()
     };
     for (kind, payload) in small {
         if w.piece(inner, kind, &payload).await? == Outcome::NoRoom {
@@ -112,11 +119,15 @@ async fn write_pieces<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &mut Writer) 
 
 /// Packs records of fixed size into payloads.
 fn slices<T: IntoBytes + Immutable>(kind: u16, items: impl Iterator<Item = T>) -> Vec<(u16, Vec<u8>)> {
+    payloads(kind, items, T::as_bytes)
+}
+
+fn payloads<T>(kind: u16, items: impl Iterator<Item = T>, bytes: impl Fn(&T) -> &[u8]) -> Vec<(u16, Vec<u8>)> {
     let mut out: Vec<(u16, Vec<u8>)> = Vec::new();
     for item in items {
         match out.last_mut() {
-            Some((_, p)) if p.len() < PIECE_TARGET => p.extend_from_slice(item.as_bytes()),
-            _ => out.push((kind, item.as_bytes().to_vec())),
+            Some((_, p)) if p.len() < PIECE_TARGET => p.extend_from_slice(bytes(&item)),
+            _ => out.push((kind, bytes(&item).to_vec())),
         }
     }
     out

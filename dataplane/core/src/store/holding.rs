@@ -1,7 +1,12 @@
 //! What a shard holds, as its daemon tells the meta servers: they must never give it out again.
 
+use super::error::StoreError;
+use super::queue::Item;
+use super::record::Record;
 use super::shard::Shard;
+use super::superblock;
 use crate::ports::{Disk, Runtime};
+use levee_proto::api::HeldHistory;
 use levee_proto::{ChunkId, ReplicaId, Version, VolumeId};
 
 /// The largest ids that a shard has come across; 0: none.
@@ -39,5 +44,42 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         let written = replica.chains.newest_version();
         let after_sealed = Some(replica.sealed).filter(|v| *v > Version(0)).and_then(Version::next);
         written.max(after_sealed).unwrap_or_default()
+    }
+
+    /// The newest history of each volume, durable or not.
+    pub fn histories(&self) -> Vec<HeldHistory> {
+        self.inner().state.borrow().index.histories.all().cloned().collect()
+    }
+
+    /// Records a history unless a newer one is known. It is durable when any later request is.
+    pub fn set_history(&self, history: &HeldHistory) {
+        let must_store = {
+            let histories = &mut self.inner().state.borrow_mut().index.histories;
+            histories.merge(history) && histories.are_stored
+        };
+        if must_store {
+            drop(self.enqueue([Item::of(Record::History(Box::new(history.clone())))]));
+        }
+    }
+
+    /// Converts the disk to format version 2, and stores histories from then on. Release 0.2.0 refuses such a disk.
+    pub async fn store_histories(&self) -> Result<(), StoreError> {
+        let inner = self.inner();
+        if inner.state.borrow().index.histories.are_stored {
+            return Ok(());
+        }
+        if let Some(e) = self.failed() {
+            return Err(e);
+        }
+        let failed = |e: &dyn std::fmt::Display| StoreError::Failed(format!("converting the disk: {e}").into());
+        let outdated = superblock::outdated(&inner.disk).await.map_err(|e| failed(&e))?;
+        if let Err(e) = superblock::upgrade(&inner.disk, outdated).await {
+            // A failed sync may have consumed the error of one of the log's writes.
+            inner.fail("converting the disk", &e);
+            return Err(failed(&e));
+        }
+        inner.state.borrow_mut().index.histories.are_stored = true;
+        let items: Vec<Item> = self.histories().into_iter().map(|h| Item::of(Record::History(Box::new(h)))).collect();
+        if items.is_empty() { Ok(()) } else { self.enqueue(items).await }
     }
 }

@@ -10,6 +10,7 @@
 
 use super::chains::Listed;
 use super::counts::Counts;
+use super::history::Histories;
 use super::image::{Image, StoredPage};
 use super::limits::*;
 use super::packed::Packed;
@@ -30,6 +31,7 @@ pub struct Index {
     /// Replicas that have adopted no epoch: they are still being filled.
     newcomers: BTreeSet<ChunkId>,
     fences: BTreeMap<VolumeId, Fence>,
+    pub histories: Histories,
     counts: Counts,
     /// Replicas with open pages.
     with_open_pages: BTreeSet<ChunkId>,
@@ -199,6 +201,7 @@ impl Index {
             }
             Record::Adopt { epoch, chunks } => chunks.iter().for_each(|c| self.adopt(*c, *epoch, number)),
             Record::Fence { volume, fence } => self.set_fence(*volume, *fence),
+            Record::History(history) => self.histories.apply(history),
             Record::Config { chunk, config } => {
                 self.with(*chunk, number, |r| r.config = r.config.max(*config));
             }

@@ -113,6 +113,7 @@ impl Loader {
     fn take(&mut self, piece: &Piece, g: &ShardGeometry, ledger: &mut impl Ledger) -> Option<()> {
         match piece.kind {
             FENCES => decode_fences(&piece.payload)?.into_iter().for_each(|(v, f)| self.index.set_fence(v, f)),
+            HISTORIES => self.index.histories.load(&piece.payload)?,
             SEALS => self.seals.extend(decode_seals(&piece.payload)?),
             SEGMENTS => self.segments.extend(decode_segments(&piece.payload)?),
             DIRECTORY => {

@@ -13,6 +13,7 @@
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
+//! - `history`: the snapshots and rollbacks of volumes, for the recovery of the meta servers.
 //! - `compact`, `background`: space is made while requests go on. `pacing`: how the two share the log.
 //! - `unreadable`: what the disk could not read is a bad block like any other, and not asked for again at once.
 //!
@@ -28,6 +29,7 @@ mod convert;
 mod counts;
 mod error;
 mod gather;
+mod history;
 mod holding;
 mod image;
 mod index;

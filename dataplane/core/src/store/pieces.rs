@@ -16,6 +16,7 @@ pub const DIRECTORY: u16 = 2;
 pub const ENTRIES: u16 = 3;
 pub const SEALS: u16 = 4;
 pub const SEGMENTS: u16 = 5;
+pub const HISTORIES: u16 = 6;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]

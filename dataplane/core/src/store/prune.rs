@@ -4,6 +4,9 @@
 //! are looked at: all members hold exactly these, and no takeover voids one. What is written later, or was and is not
 //! committed yet, may hide an entry of these from a view, and never brings one into view. So members may prune at
 //! different times, and differ then in what nobody reads.
+//!
+//! An entry that every view hides is dropped even above the commit point, which may never reach it if other members
+//! lack it. The meta servers rely on that: they stop hiding versions that were pruned.
 
 use super::error::StoreError;
 use super::limits::*;
@@ -89,7 +92,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 /// As long as nobody was rolled back, all heads are read: then only blocks with other entries are looked at, and those
 /// that were not overwritten since a snapshot cost nothing.
 pub fn prunable(r: &Replica, keep: &Keep, from: u32) -> (Vec<Dropped>, Option<u32>) {
-    let all_heads = keep.reads_all_heads();
+    let all_heads =
+        keep.reads_all_heads() || crate::mutant!("blocks that were only written before a rollback are not pruned");
     let (mut looked_at, mut next) = (0, None);
     let mut drops = Vec::new();
     let mut committed: Vec<Dropped> = Vec::new();
@@ -105,7 +109,8 @@ pub fn prunable(r: &Replica, keep: &Keep, from: u32) -> (Vec<Dropped>, Option<u3
         looked_at += 1;
         committed.clear();
         let dropped = |(_, s): &(u32, Slot)| Dropped { block, version: s.version, seq: s.seq() };
-        committed.extend(chain.iter().map(dropped).filter(|d| d.seq <= r.commit));
+        let is_hidden = |d: &Dropped| !keep.reads(&[d.version], 0);
+        committed.extend(chain.iter().map(dropped).filter(|d| d.seq <= r.commit || is_hidden(d)));
         versions.clear();
         versions.extend(committed.iter().map(|d| d.version));
         let unread = committed.iter().enumerate().filter(|(at, _)| !keep.reads(&versions, *at));

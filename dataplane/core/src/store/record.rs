@@ -7,7 +7,9 @@ mod parts;
 
 pub use parts::{CommitPoint, Dropped, Moved, NewReplica, Seal};
 
+use super::history;
 use super::limits::{BLOCK, PAGE_SLOTS};
+use levee_proto::api::HeldHistory;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use parts::*;
@@ -89,6 +91,8 @@ pub enum Record {
         /// Of the blocks.
         crcs: Crcs,
     },
+    /// Only on disks of format version 2.
+    History(Box<HeldHistory>),
 }
 
 mod kind {
@@ -107,6 +111,7 @@ mod kind {
     pub const SEAL: u8 = 13;
     pub const GONE: u8 = 14;
     pub const PAGE: u8 = 15;
+    pub const HISTORY: u8 = 16;
 }
 
 /// `sub` of a Create record.
@@ -157,6 +162,7 @@ impl Record {
                 Record::Prune { drops, .. } => size_of::<RawPrune>() + drops.len() * size_of::<RawDropped>(),
                 Record::Seal { seals } => seals.len() * size_of::<RawSeal>(),
                 Record::Page { crcs, .. } => size_of::<RawPage>() + crcs.as_le_bytes().len(),
+                Record::History(history) => history::encoded_len(history),
             }
     }
 
@@ -177,6 +183,7 @@ impl Record {
             Record::Prune { .. } => (kind::PRUNE, 0),
             Record::Seal { .. } => (kind::SEAL, 0),
             Record::Page { .. } => (kind::PAGE, 0),
+            Record::History(_) => (kind::HISTORY, 0),
         }
     }
 
@@ -229,6 +236,7 @@ impl Record {
                 o.put(&RawPrune { chunk: chunk.0.into(), count, reserved: 0.into() });
                 drops.iter().for_each(|d| o.put(&RawDropped::from(d)));
             }
+            Record::History(history) => o.bytes(&history::encode(history)),
             Record::Seal { seals } => seals.iter().for_each(|s| o.put(&RawSeal::from(s))),
             Record::Page { chunk, first, len, crc, crcs } => {
                 let (chunk, first) = (chunk.0.into(), (*first).into());
@@ -326,6 +334,7 @@ impl Record {
                 Record::Config { chunk: ChunkId(c.chunk.get()), config: ConfigNo(c.config.get()) }
             }
             kind::CLEAR_DAMAGED => Record::ClearDamaged { chunk: ChunkId(U64::ref_from_bytes(body).ok()?.get()) },
+            kind::HISTORY => Record::History(Box::new(history::decode(body).filter(|(_, rest)| rest.is_empty())?.0)),
             _ => return None,
         })
     }

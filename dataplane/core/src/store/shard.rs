@@ -85,6 +85,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         rewrite::make_durable(&disk, &geometry, &recovered).await?;
         let (mut state, report) = (recovered.state, RecoveryReport { converted_roots, ..recovered.report });
         state.thin = disk.is_thin();
+        state.index.histories.are_stored |= superblock.has_histories();
         if !disk.needs_allocation() {
             state.segments.use_as_they_are();
         }

@@ -114,6 +114,7 @@ impl State {
         let (data, zero) = self.index.entry_counts();
         let len = data * BYTES_PER_ENTRY
             + zero * BYTES_PER_ZERO
+            + self.index.histories.encoded_len()
             + self.index.replica_count() as u64 * BYTES_PER_REPLICA
             + self.index.fence_count() as u64 * BYTES_PER_FENCE;
         let len = (len + len / 8).max(self.checkpoint.len);

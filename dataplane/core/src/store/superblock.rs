@@ -12,8 +12,10 @@ use std::io;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Version of the on-disk format that this build writes, and the newest that it reads.
-pub const FORMAT_VERSION: u32 = 1;
+/// The newest version of the on-disk format. Version 2 adds the histories of volumes.
+pub const FORMAT_VERSION: u32 = 2;
+/// New disks have this version, which every release reads, until their cluster enables the newest one.
+const INITIAL_VERSION: u32 = 1;
 const MAGIC: [u8; 8] = *b"LEVEEDSK";
 /// Set in `flags`; others are for later versions.
 const POWER_SAFE_CACHE: u16 = 1;
@@ -43,6 +45,8 @@ const _: () = assert!(size_of::<Raw>() == 84);
 /// The geometry and identity of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superblock {
+    /// The version of the on-disk format.
+    pub version: u32,
     /// Made when the disk was formatted; in every header of the log, so that bytes from an earlier
     /// life of the disk are never taken for its own.
     pub disk_uuid: [u8; 16],
@@ -92,6 +96,7 @@ impl Superblock {
     /// A layout of the caller's choice, which may be smaller than [`Superblock::plan`] would make it: for tests.
     pub fn with_layout(size: u64, shards: u16, disk_uuid: [u8; 16], segment_size: u32, segments: u32) -> Superblock {
         Superblock {
+            version: INITIAL_VERSION,
             disk_uuid,
             cluster_uuid: [0; 16],
             disk_id: DiskId(0),
@@ -117,6 +122,10 @@ impl Superblock {
         })
     }
 
+    pub(super) fn has_histories(&self) -> bool {
+        self.version > INITIAL_VERSION
+    }
+
     /// Whether a cluster has adopted the disk.
     pub fn is_claimed(&self) -> bool {
         self.cluster_uuid != [0; 16]
@@ -125,7 +134,7 @@ impl Superblock {
     fn encode(&self) -> [u8; size_of::<Raw>()] {
         let mut raw = Raw {
             magic: MAGIC,
-            version: FORMAT_VERSION.into(),
+            version: self.version.into(),
             segment_size: self.segment_size.into(),
             disk_uuid: self.disk_uuid,
             cluster_uuid: self.cluster_uuid,
@@ -164,6 +173,7 @@ impl Superblock {
             return Err(Flaw { error: FormatError::NewerFlags(unknown_flags), sealed });
         }
         let sb = Superblock {
+            version: raw.version.get(),
             disk_uuid: raw.disk_uuid,
             cluster_uuid: raw.cluster_uuid,
             disk_id: DiskId(raw.disk_id.get()),
@@ -275,6 +285,23 @@ pub async fn read_superblock<D: Disk>(disk: &D) -> Result<Superblock, FormatErro
     choose(&read_copies(disk).await)
 }
 
+/// The superblock, unless both copies have the newest format version.
+pub(super) async fn outdated<D: Disk>(disk: &D) -> Result<Option<Superblock>, FormatError> {
+    let copies = read_copies(disk).await;
+    let is_current = copies.iter().all(|copy| copy.as_ref().is_ok_and(|sb| sb.version == FORMAT_VERSION));
+    if is_current { Ok(None) } else { choose(&copies).map(Some) }
+}
+
+/// Durably raises the format version of an [`outdated`] superblock.
+///
+/// The shards of a disk may do this concurrently. The sequence number stays, so they all write the same bytes.
+pub(super) async fn upgrade<D: Disk>(disk: &D, outdated: Option<Superblock>) -> io::Result<()> {
+    // Another shard may have written both copies, and not synced yet.
+    let Some(sb) = outdated else { return disk.sync().await };
+    tracing::info!(disk = %sb.disk_id, "converting the disk to format version {FORMAT_VERSION}");
+    write_both(disk, &Superblock { version: FORMAT_VERSION, ..sb }).await
+}
+
 /// A copy of the superblock that was unhealthy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadCopy {
@@ -314,10 +341,12 @@ pub async fn claim<D: Disk>(
     if sb.is_claimed() && sb.cluster_uuid != cluster_uuid {
         return Err(FormatError::OtherCluster);
     }
-    let claimed = Superblock { cluster_uuid, disk_id, node_id, sequence: sb.sequence + 1, ..sb.clone() };
     if (sb.cluster_uuid, sb.disk_id, sb.node_id) == (cluster_uuid, disk_id, node_id) {
         return Ok(sb.clone());
     }
+    // Shards may have raised the version since `sb` was read.
+    let version = read_superblock(disk).await.map_or(sb.version, |current| current.version);
+    let claimed = Superblock { version, cluster_uuid, disk_id, node_id, sequence: sb.sequence + 1, ..sb.clone() };
     write_both(disk, &claimed).await.map_err(io_error("claiming the disk"))?;
     Ok(claimed)
 }

@@ -404,7 +404,10 @@ fn a_member_that_was_away_while_others_pruned_is_neither_copied_to_nor_takes_any
         kill(&world, &first);
         world.kill(N3);
         // It does not prune at once, and what was copied can be seen.
-        world.rule(|_, _, r| if matches!(r, Request::Prune { .. }) { Fate::Hold } else { Fate::Deliver });
+        world.rule(|_, _, r| match r {
+            Request::Prune { replicas, .. } if !replicas.is_empty() => Fate::Hold,
+            _ => Fate::Deliver,
+        });
         let (gateway, _) = world.attach();
         within(&world, "the open", gateway.ready()).await.unwrap();
         put(&world, &gateway, 60, 3).await;

@@ -5,15 +5,19 @@
 //! opened before all have.
 
 use crate::ids::*;
+use crate::view::View;
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 /// Most items of one [`Inventory`].
 pub const MAX_INVENTORY: usize = 1000;
+/// Most histories of one [`Inventory`]. Each lists the snapshots of a volume.
+pub const MAX_HISTORIES: usize = 64;
 /// No larger id can have been come across: what is left above it is for ids that are yet to be given out.
-pub const MAX_SEEN_ID: u64 = MAX_ID / 2;
+pub const MAX_SEEN_ID: u64 = MAX_ID / 4 * 3;
 /// The same of nodes and disks.
 pub const MAX_SEEN_SMALL_ID: u32 = u32::MAX / 2;
 
@@ -63,6 +67,9 @@ pub struct Inventory {
     pub replicas: Vec<HeldReplica>,
     /// At most [`MAX_INVENTORY`].
     pub fences: Vec<HeldFence>,
+    /// At most [`MAX_HISTORIES`]; absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub histories: Vec<HeldHistory>,
     /// Everything has been reported.
     pub complete: bool,
 }
@@ -89,6 +96,42 @@ pub struct HeldFence {
     pub epoch: Epoch,
 }
 
+/// The live versions of a volume, as a gateway last sent them to a disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldHistory {
+    pub volume: VolumeId,
+    /// The view of the head, which shows the rollbacks.
+    pub head: View,
+    /// The versions of the live snapshots, in ascending order. All other snapshots below the head were deleted.
+    pub snapshots: Vec<Version>,
+}
+
+impl HeldHistory {
+    /// From the views of the head and of all live snapshots, in any order; `None` if there is no view.
+    pub fn of_views(volume: VolumeId, views: &[View]) -> Option<HeldHistory> {
+        let head = views.iter().max_by_key(|view| view.version)?.clone();
+        let mut snapshots: Vec<Version> = views.iter().map(|view| view.version).filter(|v| *v < head.version).collect();
+        snapshots.sort_unstable();
+        snapshots.dedup();
+        Some(HeldHistory { volume, head, snapshots })
+    }
+
+    pub fn is_valid(&self) -> bool {
+        let is_ordered = self.snapshots.iter().chain([&self.head.version]).is_sorted_by(|a, b| a < b);
+        self.head.is_valid() && is_ordered && self.snapshots.len() < crate::wire::MAX_KEEP
+    }
+
+    /// Snapshots and rollbacks raise the head's version. While it stays the same, snapshots can only be deleted.
+    pub fn is_newer_than(&self, other: &HeldHistory) -> bool {
+        (self.head.version, Reverse(self.snapshots.len())) > (other.head.version, Reverse(other.snapshots.len()))
+    }
+
+    /// Whether the snapshot of this version had been deleted, so that its data may be pruned.
+    pub fn has_deleted(&self, snapshot: Version) -> bool {
+        snapshot < self.head.version && self.snapshots.binary_search(&snapshot).is_err()
+    }
+}
+
 /// Progress of the recovery after the meta servers continued from a state that may be outdated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecoveryInfo {
@@ -97,18 +140,64 @@ pub struct RecoveryInfo {
     /// Nodes that have not reported their disks yet. Volumes stay offline until they do, or their disks are declared
     /// dead.
     pub awaited: Vec<String>,
-    /// Volumes that are blocked because the positions of some chunks were lost.
+    /// Volumes that are blocked because their data may be incomplete.
     pub held: Vec<HeldVolume>,
     /// Copies that belong to no known volume. They are kept.
     pub unknown_replicas: u64,
 }
 
-/// A volume with chunks on disks that the meta servers do not know.
+/// A volume that is blocked until an operator accepts the loss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldVolume {
     pub volume: VolumeId,
     /// Absent for internal volumes.
     #[serde(default)]
     pub name: Option<String>,
+    /// Chunks on disks whose positions in the volume are unknown.
     pub lost_chunks: u64,
+    /// Present if it is blocked for another reason, too, or instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<HoldReason>,
+}
+
+/// What the disks show of a change that the meta servers have lost and cannot repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum HoldReason {
+    /// It was rolled back, and a disk reported that only after volumes were opened again.
+    RolledBack,
+    /// The snapshot that it was cloned from was deleted.
+    ParentDeleted,
+    /// Its copies are missing from their disks, as after its deletion.
+    CopiesDeleted,
+}
+
+impl HeldVolume {
+    /// Why it is blocked, and what an operator can do.
+    pub fn explain(&self) -> (String, String) {
+        let name = self.name.clone().unwrap_or_else(|| self.volume.to_string());
+        let lost = format!(
+            "{} of its chunks are on disks, but their positions were lost with the meta servers",
+            self.lost_chunks
+        );
+        let (why, effect) = match self.reason {
+            None => (lost.as_str(), "without them: they read as zeros"),
+            Some(HoldReason::RolledBack) => (
+                "a disk that returned late shows a rollback that was lost with the meta servers",
+                "with blocks from before and after the rollback; rolling it back again first avoids that",
+            ),
+            Some(HoldReason::ParentDeleted) => (
+                "the deletion of its parent snapshot was lost with the meta servers",
+                "although blocks that it has not written or flattened may be wrong",
+            ),
+            Some(HoldReason::CopiesDeleted) => (
+                "its copies are missing from their disks, so its deletion was probably lost with the meta servers",
+                "without them: they read as zeros",
+            ),
+        };
+        let also = if self.reason.is_some() && self.lost_chunks > 0 { format!("; {lost}") } else { String::new() };
+        let advice =
+            format!("restore it from a backup, delete it, or run `levee volume accept-loss {name}` to use it {effect}");
+        (format!("volume '{name}' is blocked: {why}{also}"), advice)
+    }
 }

@@ -11,8 +11,10 @@ use utoipa::ToSchema;
 
 /// Version 2 of the link protocol, which release 0.1.0 lacks.
 pub const FEATURE_LINK_2: &str = "link-2";
+/// Version 2 of the disk format, which records the histories of volumes. Release 0.2.0 lacks it.
+pub const FEATURE_DISK_2: &str = "disk-2";
 /// The features of this build.
-pub const FEATURES: &[&str] = &[FEATURE_LINK_2];
+pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2];
 
 /// The subject of the condition about mixed versions.
 pub const VERSIONS: &str = "versions";

@@ -34,6 +34,10 @@ pub enum SnapshotState {
 pub struct SnapshotInfo {
     pub volume: String,
     pub name: String,
+    /// Identifies its content across renames, clusters and recoveries of the meta servers. Absent until all meta
+    /// servers run release 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uuid: Option<Uuid>,
     pub version: Version,
     /// The volume's size when it was taken, bytes.
     pub size: u64,

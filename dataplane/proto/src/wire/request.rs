@@ -76,6 +76,7 @@ pub enum Request {
     /// Up to these seqs all members hold exactly the same entries. Durable some time later.
     Commit { volume: VolumeId, epoch: Epoch, points: Vec<(DiskId, ChunkId, ReplicaId, Seq)> },
     /// Drop the entries that no view of `keep` reads, as far as the commit point tells that this stays so.
+    /// `keep` is also recorded as the volume's history, so the request is useful without replicas.
     Prune { volume: VolumeId, epoch: Epoch, keep: Vec<View>, replicas: Vec<(DiskId, ChunkId, ReplicaId)> },
     /// These replicas hold everything that was ever written at versions up to `version`. Durable when answered.
     Seal { volume: VolumeId, epoch: Epoch, version: Version, replicas: Vec<(DiskId, ChunkId, ReplicaId)> },

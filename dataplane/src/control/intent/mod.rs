@@ -12,7 +12,7 @@ use crate::error::NotTheNode;
 use crate::meta_requests::Attached;
 use levee_core::control::{Action, Outcome, fulfil};
 use levee_proto::VolumeId;
-use levee_proto::api::{AttachIntent, AttachmentId, Principal};
+use levee_proto::api::{AttachIntent, AttachmentId, FEATURE_DISK_2, Principal};
 use levee_vhost::Access;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -64,6 +64,9 @@ impl Follower {
                 Ok(intent) => {
                     for feature in intent.features.difference(&features) {
                         info!("the feature {feature} is enabled");
+                        if feature == FEATURE_DISK_2 {
+                            self.node.cores.tell_all(|| Command::EnableHistories).await;
+                        }
                     }
                     features.clone_from(&intent.features);
                     controller.borrow_mut().follow(intent);

@@ -13,6 +13,7 @@
 //! - A chunk that was allocated in the lost part is nowhere in the state: which part of the volume it was is not known
 //!   any more. Its volume is held: not opened, before an operator has accepted the loss. *Else that part would read as
 //!   zeros.*
+//! - Rollbacks and deletions of snapshots are repeated from what disks have recorded: [`crate::cluster::histories`].
 //! - Replicas that the state does not know are kept. Only what it knows, and has dropped, is ever on a list of
 //!   deletions.
 //!
@@ -22,7 +23,7 @@ use crate::limits::*;
 use crate::machine::{CALLERS, Change, LastIds, State, conflict, invalid};
 use crate::placement::moves::CancelRebalance;
 use levee_proto::api::*;
-use levee_proto::{ChunkId, Epoch, NodeId, VolumeId};
+use levee_proto::{Epoch, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -127,7 +128,8 @@ impl State {
         recovery.gaps.push((before + 1, self.tables.last.chunk));
         recovery.newer.clear();
         recovery.held.clear();
-        recovery.waiting = true;
+        recovery.accepted.clear();
+        (recovery.waiting, recovery.second_round) = (true, false);
         recovery.awaited = self.tables.nodes.keys().copied().collect();
         for node in self.tables.nodes.values_mut() {
             // A daemon that has seen this number with something else must not take it for the same.
@@ -163,15 +165,12 @@ impl State {
     /// What is left to do since a generation began.
     pub fn recovery_info(&self) -> RecoveryInfo {
         let recovery = &self.tables.recovery;
-        let held = |(id, chunks): (&VolumeId, &BTreeSet<ChunkId>)| {
-            let name = self.tables.volumes.get(id).map(|volume| volume.name.clone());
-            HeldVolume { volume: *id, name, lost_chunks: chunks.len() as u64 }
-        };
+        let held: BTreeSet<VolumeId> = recovery.lost.keys().chain(recovery.blocked.keys()).copied().collect();
         let awaited = recovery.awaited.iter().filter(|node| self.is_awaited(**node));
         RecoveryInfo {
             generation: recovery.generation,
             awaited: awaited.map(|node| self.node_name(*node)).collect(),
-            held: recovery.lost.iter().map(held).collect(),
+            held: held.into_iter().filter_map(|id| self.held_volume(id)).collect(),
             unknown_replicas: recovery.unknown.len() as u64,
         }
     }

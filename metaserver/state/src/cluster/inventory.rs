@@ -1,7 +1,8 @@
 //! What daemons hold, after a generation has begun: see [`crate::cluster::generations`].
 
+use crate::cluster::histories::has_user_head;
 use crate::limits::{MAX_ERAS, MAX_OPENS_LOST};
-use crate::machine::{CALLERS, Change, Chunk, Newer, OnNode, State, fenced, invalid, no_node};
+use crate::machine::{CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, fenced, invalid, no_node};
 use levee_proto::api::*;
 use levee_proto::{ChunkId, Epoch, Fence, NodeId, Version, VolumeId};
 use std::collections::BTreeMap;
@@ -12,11 +13,20 @@ impl Change for OnNode<Inventory> {
     const LEVEL: u32 = CALLERS;
     const TAKES_KEY: bool = false;
 
+    fn level(&self) -> u32 {
+        if self.request.histories.is_empty() { Self::LEVEL } else { HISTORIES }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         let request = &self.request;
         if request.replicas.len() > MAX_INVENTORY || request.fences.len() > MAX_INVENTORY {
             return Err(invalid(format!(
                 "an inventory has at most {MAX_INVENTORY} replicas, and as many fences, at a time"
+            )));
+        }
+        if request.histories.len() > MAX_HISTORIES || !request.histories.iter().all(HeldHistory::is_valid) {
+            return Err(invalid(format!(
+                "an inventory has at most {MAX_HISTORIES} histories, all of them well-formed"
             )));
         }
         let mut replicas = request.replicas.iter();
@@ -29,7 +39,8 @@ impl Change for OnNode<Inventory> {
     }
 
     fn weight(&self) -> usize {
-        self.request.replicas.len() * 96 + self.request.fences.len() * 40
+        let histories = self.request.histories.iter().map(|h| 80 + h.head.hidden.len() * 24 + h.snapshots.len() * 11);
+        self.request.replicas.len() * 96 + self.request.fences.len() * 40 + histories.sum::<usize>()
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
@@ -46,6 +57,11 @@ impl Change for OnNode<Inventory> {
         for fence in &request.fences {
             if state.believes(node, fence.volume) {
                 state.raise_fence(fence);
+            }
+        }
+        for history in &request.histories {
+            if state.generation() > 0 && state.believes(node, history.volume) {
+                state.apply_history(history);
             }
         }
         let mut by_volume: BTreeMap<VolumeId, Vec<HeldReplica>> = BTreeMap::new();
@@ -122,8 +138,14 @@ impl State {
 
     /// Everything that was written is at this version or below, and the head sees it.
     fn raise_version(&mut self, id: VolumeId, version: Version) {
+        let will_leap = self.level() >= HISTORIES && self.tables.recovery.waiting;
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         if volume.version >= version || volume.read_only {
+            return;
+        }
+        if will_leap && has_user_head(volume) {
+            let written = self.tables.recovery.written.entry(id).or_default();
+            *written = version.max(*written);
             return;
         }
         volume.version = version;
@@ -139,15 +161,35 @@ impl State {
         if !recovery.waiting || recovery.awaited.iter().any(|node| self.is_awaited(*node)) {
             return;
         }
+        if self.level() >= HISTORIES && !recovery.second_round {
+            self.begin_second_round();
+            return self.go_on_recovering();
+        }
         let recovery = &mut self.tables.recovery;
-        recovery.waiting = false;
+        (recovery.waiting, recovery.second_round) = (false, false);
         recovery.awaited.clear();
         let mut newer = std::mem::take(&mut recovery.newer);
+        if self.level() >= HISTORIES {
+            self.hold_deleted_volumes(&newer.iter().map(|r| (r.volume, r.index)).collect());
+            self.leap_versions();
+        }
         newer.sort_unstable();
         newer.dedup();
         newer.chunk_by(|a, b| (a.volume, a.index) == (b.volume, b.index)).for_each(|replicas| self.adopt_set(replicas));
         self.tables.recovery.held.clear();
         self.tell(EventKind::Cluster, "cluster", "all nodes have reported their disks: volumes are opened again");
+        self.touch_all();
+    }
+
+    /// A gateway of the lost part runs until its own node reports, and may have changed disks that had reported before.
+    /// All have stopped now, so the second reports are final. Daemons report once for each generation.
+    fn begin_second_round(&mut self) {
+        let recovery = &mut self.tables.recovery;
+        recovery.second_round = true;
+        recovery.generation += 1;
+        recovery.held.clear();
+        recovery.newer.clear();
+        recovery.awaited = self.tables.nodes.keys().copied().collect();
         self.touch_all();
     }
 

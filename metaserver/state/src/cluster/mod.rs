@@ -4,6 +4,7 @@ pub mod conditions;
 pub mod features;
 pub mod founding;
 pub mod generations;
+pub mod histories;
 pub mod intents;
 pub mod inventory;
 pub mod maintenance;

@@ -85,10 +85,11 @@ impl State {
     }
 
     fn check_recovery(&self) -> Result<(), Error> {
-        let Recovery { gaps, lost, .. } = &self.tables.recovery;
+        let Recovery { gaps, lost, blocked, .. } = &self.tables.recovery;
         let within = |(first, last): &(u64, u64)| *first >= 1 && *last <= self.tables.last.chunk;
         ensure!(gaps.iter().all(within), "chunks can have been lost that are yet to be given out");
-        ensure!(lost.keys().all(|id| self.tables.volumes.get(id).is_some()), "a volume is held that is not there");
+        let mut held = lost.keys().chain(blocked.keys());
+        ensure!(held.all(|id| self.tables.volumes.get(id).is_some()), "a volume is held that is not there");
         Ok(())
     }
 

@@ -56,6 +56,9 @@ pub const OVERCOMMIT: u32 = 13;
 /// From this one on volumes can be salvaged from too few copies.
 pub const SALVAGE: u32 = 13;
 
+/// From this one on a recovery uses the histories on disks, snapshots have UUIDs, and views drop pruned ranges.
+pub const HISTORIES: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

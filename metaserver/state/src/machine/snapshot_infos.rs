@@ -1,12 +1,14 @@
 //! Snapshots by their names, and in the API's terms.
 
 use crate::limits::MAX_ANCESTORS;
+use crate::machine::level::HISTORIES;
 use crate::machine::records::history::{Parent, Snapshot};
 use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::{conflict, not_found};
 use crate::machine::state::State;
 use levee_proto::api::{Problem, Scope, SnapshotInfo, SnapshotName, SnapshotState, shown_name};
 use levee_proto::{Version, View, VolumeId};
+use uuid::Uuid;
 
 impl State {
     pub(crate) fn snapshot(&self, id: VolumeId, name: &SnapshotName) -> Result<(Version, &Snapshot), Problem> {
@@ -25,16 +27,15 @@ impl State {
     }
 
     pub(crate) fn find_snapshot(&self, id: VolumeId, name: &str) -> Option<SnapshotInfo> {
-        let volume = self.tables.volumes.get(&id)?;
-        let (version, snapshot) = volume.history().named(name)?;
-        Some(self.snapshot_info(volume, version, snapshot))
+        let (version, snapshot) = self.tables.volumes.get(&id)?.history().named(name)?;
+        Some(self.snapshot_info(id, version, snapshot))
     }
 
     /// One snapshot, by its name.
     pub fn snapshot_named(&self, name: &SnapshotName) -> Result<SnapshotInfo, Problem> {
         let id = self.user_volume_id(&name.volume)?;
         let (version, snapshot) = self.snapshot(id, name)?;
-        Ok(self.snapshot_info(&self.tables.volumes[&id], version, snapshot))
+        Ok(self.snapshot_info(id, version, snapshot))
     }
 
     /// At most `limit` snapshots, of one volume or of all, in order of the volumes' ids and of versions.
@@ -61,16 +62,20 @@ impl State {
         let volumes = ids.filter_map(|id| Some((*id, self.tables.volumes.get(id)?))).filter(|(_, v)| !v.is_hidden());
         let all = volumes.filter(|(_, v)| scope.covers(&v.name)).flat_map(|(id, v)| {
             let rest = v.history().snapshots.iter().filter(move |(version, _)| (id, **version) > after);
-            rest.map(move |(version, s)| (id, self.snapshot_info(v, *version, s)))
+            rest.map(move |(version, s)| (id, self.snapshot_info(id, *version, s)))
         });
         Ok(all.take(limit).collect())
     }
 
-    pub(crate) fn snapshot_info(&self, of: &Volume, version: Version, snapshot: &Snapshot) -> SnapshotInfo {
+    fn snapshot_info(&self, id: VolumeId, version: Version, snapshot: &Snapshot) -> SnapshotInfo {
+        let of = &self.tables.volumes[&id];
+        // Answers are stored with idempotency keys, so all members must produce the same one.
+        let cluster = self.cluster().filter(|_| self.level() >= HISTORIES);
         let mirrors = snapshot.mirrors.iter().filter(|id| self.ready_mirror(**id).is_some()).count();
         SnapshotInfo {
             volume: of.name.clone(),
             name: snapshot.name.clone(),
+            uuid: cluster.map(|cluster| snapshot_uuid(cluster, id, version, snapshot.created_ms)),
             version,
             size: snapshot.size,
             state: snapshot.state,
@@ -121,6 +126,17 @@ impl State {
             volume.name
         )))
     }
+}
+
+/// Derived rather than stored, so that snapshots of every release have one. Backups refer to it: never change this.
+///
+/// The time distinguishes snapshots to which a recovery by release 0.2.0 gave the same version.
+fn snapshot_uuid(cluster: Uuid, volume: VolumeId, version: Version, created_ms: u64) -> Uuid {
+    const ODD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+    let round = |x: u128| (x ^ (x >> 64)).wrapping_mul(ODD);
+    let parts = [volume.0, version.0.into(), created_ms, 0];
+    let hash = parts.into_iter().fold(cluster.as_u128(), |hash, part| round(round(round(hash)) ^ u128::from(part)));
+    uuid::Builder::from_custom_bytes(hash.to_be_bytes()).into_uuid()
 }
 
 pub(crate) fn clones(count: u64) -> String {

@@ -89,7 +89,7 @@ impl State {
         self.index.provisioned -= volume.promised();
         self.index.forget_history(id);
         self.set_claim(volume.owner(), id, Claim::default());
-        self.tables.recovery.lost.remove(&id);
+        self.tables.recovery.forget(id);
         self.release(volume.chunks.values());
         volume.parent
     }

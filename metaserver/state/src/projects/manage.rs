@@ -1,7 +1,7 @@
 //! Creating and deleting projects, and setting their quotas.
 
-use crate::limits::MAX_PROJECTS;
-use crate::machine::{Change, Project, State, TENANTS, conflict, exists, invalid};
+use crate::limits::{MAX_PROJECTS, MAX_PROJECTS_BEFORE_13};
+use crate::machine::{Change, HISTORIES, Project, State, TENANTS, conflict, exists, invalid};
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +29,9 @@ impl Change for CreateProject {
         if state.tables.projects.get(name).is_some() {
             return Err(exists(format!("project '{name}' was deleted, and names are not reused: choose another one")));
         }
-        if state.tables.projects.len() >= MAX_PROJECTS {
-            return Err(conflict(format!("the cluster has reached its limit of {MAX_PROJECTS} projects")));
+        let limit = if state.level() >= HISTORIES { MAX_PROJECTS } else { MAX_PROJECTS_BEFORE_13 };
+        if state.tables.projects.len() >= limit {
+            return Err(conflict(format!("the cluster has reached its limit of {limit} projects")));
         }
         state.begin_metering();
         state

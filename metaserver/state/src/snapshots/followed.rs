@@ -3,7 +3,8 @@
 //! Each change moves the number that is part of the node's intent, so that the gateway asks for the whole, which is
 //! small. What it has done it reports under its epoch: a deposed one changes nothing any more.
 
-use crate::machine::{Stage, State, Volume};
+use crate::machine::{HISTORIES, Stage, State, Volume};
+use crate::snapshots::hidden::empty_ranges;
 use levee_proto::VolumeId;
 use levee_proto::api::{AttachmentId, Problem, VolumeVersions};
 
@@ -45,9 +46,13 @@ impl State {
 
     /// Something that the volume's gateway follows has changed.
     pub(crate) fn versions_moved(&mut self, id: VolumeId) {
+        let level = self.level();
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         volume.history_mut().number += 1;
         settle(volume);
+        if level >= HISTORIES && volume.history().prune.is_none() {
+            volume.history_mut().empty = empty_ranges(volume);
+        }
         let node = volume.attachment.as_ref().map(|a| a.node);
         let migrating = volume.migration.as_ref().map(|pending| [pending.source.node, pending.target.node]);
         self.index.note_history(id, volume);

@@ -9,6 +9,7 @@
 pub mod delete;
 pub mod followed;
 pub mod groups;
+pub mod hidden;
 pub mod mirrors;
 pub mod reports;
 pub mod rollback;

@@ -33,13 +33,7 @@ impl Change for Rollback {
                 name.volume
             )));
         }
-        let view = snapshot.view(version).rolled_back(volume.version).ok_or_else(|| {
-            conflict(format!(
-                "volume '{}' was rolled back too often: clone the snapshot with `levee volume create NAME --from \
-                 {name}`",
-                name.volume
-            ))
-        })?;
+        let view = state.view_after_rollback(volume, name, snapshot.view(version))?;
         let count = volume.geometry.chunk_count(size);
         state.check_beyond(id, name, count)?;
         if size > volume.size {

@@ -1,7 +1,7 @@
 //! Volumes that are not opened because something of them may be missing: see [`crate::cluster::generations`].
 
-use crate::machine::{CALLERS, Change, RECOVERED_FIRST, State, conflict};
-use levee_proto::api::{EventKind, Problem, Severity, VolumeInfo};
+use crate::machine::{CALLERS, Change, HISTORIES, RECOVERED_FIRST, State, conflict};
+use levee_proto::api::{EventKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,14 @@ impl Change for AcceptLoss {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let name = &self.name;
         let id = state.volume_id(name)?;
+        // While nodes report, there may be more to lose than the operator has seen.
+        if state.level() >= HISTORIES && !state.tables.recovery.waiting && state.held_volume(id).is_some() {
+            state.tables.recovery.accepted.insert(id);
+        }
+        if state.tables.recovery.blocked.remove(&id).is_some() {
+            let text = "is back in use, although its data may be wrong after the loss of the meta servers";
+            state.note(EventKind::Volume, Severity::Warning, name, text);
+        }
         if let Some(chunks) = state.tables.recovery.lost.remove(&id) {
             let lost = counted(chunks.len() as u64, "chunk", "chunks");
             let text = format!("is back in use without {lost} lost with the meta servers");
@@ -53,22 +61,28 @@ impl State {
         if self.level() >= RECOVERED_FIRST { self.check_all_told() } else { Ok(()) }
     }
 
+    pub(crate) fn held_volume(&self, id: VolumeId) -> Option<HeldVolume> {
+        let recovery = &self.tables.recovery;
+        let (lost, reason) = (recovery.lost.get(&id), recovery.blocked.get(&id).copied());
+        (lost.is_some() || reason.is_some()).then(|| HeldVolume {
+            volume: id,
+            name: self.tables.volumes.get(&id).map(|volume| volume.name.clone()),
+            lost_chunks: lost.map_or(0, |chunks| chunks.len() as u64),
+            reason,
+        })
+    }
+
     /// Refuses to open a volume of which something may be missing.
     pub(crate) fn check_recovered(&self, id: VolumeId) -> Result<(), Problem> {
         self.check_all_told()?;
-        let recovery = &self.tables.recovery;
-        let mut next = Some(id);
-        while let Some(id) = next {
-            let Some(volume) = self.tables.volumes.get(&id) else { break };
-            if let Some(chunks) = recovery.lost.get(&id) {
-                let (name, count) = (&volume.name, chunks.len());
-                return Err(conflict(format!(
-                    "volume '{name}' is blocked: {count} of its chunks are on disks, but their positions were lost \
-                     with the meta servers; run `levee volume accept-loss {name}` to use it without them"
-                )));
-            }
-            next = volume.parent.map(|parent| parent.volume);
+        let lineage = std::iter::successors(Some(id), |id| Some(self.tables.volumes.get(id)?.parent?.volume));
+        // A rollback does not change the snapshots that clones read.
+        let applies = |held: &HeldVolume| {
+            held.volume == id || held.lost_chunks > 0 || held.reason != Some(HoldReason::RolledBack)
+        };
+        match lineage.filter_map(|id| self.held_volume(id)).find(applies).map(|held| held.explain()) {
+            Some((why, advice)) => Err(conflict(format!("{why}; {advice}"))),
+            None => Ok(()),
         }
-        Ok(())
     }
 }

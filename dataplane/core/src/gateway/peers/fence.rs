@@ -6,6 +6,7 @@
 use super::{Peers, Session, Waits};
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::{Cluster, LinkDown};
+use crate::gateway::volume::has_deletions;
 use crate::ports::Runtime;
 use crate::replica::MAX_EPOCH_GAP;
 use crate::sync::join_all;
@@ -40,6 +41,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let members = self.replicas_on(session);
         let held = join_all((0..cores).map(|core| self.held_on(session, core, &members))).await;
         let held = held.into_iter().collect::<Result<Vec<Held>, _>>()?;
+        self.record_history(session).await?;
         if session.generation.get() != generation {
             return Err(NotFenced::because("the link broke meanwhile"));
         }
@@ -62,6 +64,24 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             Ok((Reply::Error { status, detail }, _)) => Err(self.refused(status, detail)),
             Ok(_) => Err(NotFenced::because("it gave a wrong answer")),
             Err(LinkDown(why)) => Err(NotFenced(why)),
+        }
+    }
+
+    /// Repeats if a snapshot was deleted meanwhile: the broadcast of that deletion has left this disk out.
+    async fn record_history(self: &Rc<Self>, session: &Rc<Session>) -> Result<(), NotFenced> {
+        loop {
+            let sent = self.volume.versions.told();
+            for answer in self.send_history(session).await {
+                match answer {
+                    Ok((Reply::Pruned { .. }, _)) => {}
+                    Ok((Reply::Error { status, detail }, _)) => return Err(self.refused(status, detail)),
+                    Ok(_) => return Err(NotFenced::because("it gave a wrong answer")),
+                    Err(LinkDown(why)) => return Err(NotFenced(why)),
+                }
+            }
+            if !has_deletions(&sent, &self.volume.versions.told()) {
+                return Ok(());
+            }
         }
     }
 

@@ -9,6 +9,7 @@ mod disks;
 mod evictions;
 mod fence;
 mod hedge;
+mod history;
 mod members;
 mod meta;
 mod session;

@@ -14,7 +14,7 @@ pub use usage::NotCounted;
 use super::clones::Ancestors;
 use super::cluster::{Accomplished, Cluster};
 use super::peers::Peers;
-use super::volume::{Invalid, Volume, check_versions};
+use super::volume::{Invalid, Volume, check_versions, has_deletions};
 use crate::ports::Runtime;
 use hold::Hold;
 use levee_proto::api::VolumeVersions;
@@ -54,8 +54,11 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         if versions.version > known.head() {
             info!(volume = %self.volume.name(), "writes at version {} from now on", versions.version);
         }
-        let hold = versions.hold;
+        let (hold, is_deletion) = (versions.hold, has_deletions(&known.told(), &versions));
         known.follow(versions);
+        if is_deletion {
+            self.peers.broadcast_history();
+        }
         self.follow_hold(hold);
         self.volume.changed.notify();
         Ok(())

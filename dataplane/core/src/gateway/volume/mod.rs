@@ -15,7 +15,7 @@ pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
 pub use trace::Trace;
-pub use versions::{Versions, check_versions, live_views};
+pub use versions::{Versions, check_versions, has_deletions, live_views};
 
 use super::chunk::{Chunk, ChunkTable, Leaving, Sampled};
 use crate::ports::Runtime;

@@ -95,6 +95,11 @@ pub fn live_views(versions: &VolumeVersions) -> Vec<View> {
     views
 }
 
+/// Whether a snapshot that was live `before` is gone `now`.
+pub fn has_deletions(before: &VolumeVersions, now: &VolumeVersions) -> bool {
+    now.snapshots.iter().filter(|view| view.version < before.version).count() < before.snapshots.len()
+}
+
 /// Whether versions, as the meta server described them, can be followed.
 pub fn check_versions(versions: &VolumeVersions) -> Result<(), Invalid> {
     let views = || versions.snapshots.iter().chain([&versions.view]);

@@ -130,7 +130,11 @@ fn about_versions(shard: &TestShard, op: &Op, g: &mut Generator) -> Option<Op> {
                     .find(|x| x.block == e.block && view.sees(x.version))
                     .is_some_and(|x| x.version == e.version)
             };
-            let unread = committed.iter().filter(|e| !keep.iter().any(|v| reads(v, e)));
+            let is_needed = |view: &View, e: &BlockEntry| match e.seq <= r.commit {
+                true => reads(view, e),
+                false => view.sees(e.version),
+            };
+            let unread = here.iter().filter(|e| !keep.iter().any(|v| is_needed(v, e)));
             let drops = unread.map(|e| ((e.block, e.version.0), e.seq)).collect();
             Some(Op::Prune { chunk, replica: r.replica, epoch, keep, drops })
         }

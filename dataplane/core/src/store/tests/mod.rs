@@ -7,6 +7,7 @@ mod crash;
 mod damage;
 mod full;
 mod golden;
+mod history;
 mod pacing;
 mod pages;
 mod space;

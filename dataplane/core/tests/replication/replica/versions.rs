@@ -156,7 +156,18 @@ fn what_no_view_reads_is_pruned_up_to_the_commit_point() {
         ask(&rt, &service, fence(2)).await;
         let stale = prune(1, vec![view(4, &[])]).await;
         assert_eq!(status(&stale), Status::Fenced);
-        assert_eq!(prune(2, vec![view(4, &[])]).await, Reply::Pruned { dropped: 0 }, "not adopted");
+        assert_eq!(status(&prune(2, vec![view(4, &[])]).await), Status::Unavailable, "not adopted");
+    });
+}
+
+#[test]
+fn what_was_rolled_back_is_pruned_above_the_commit_point_too() {
+    test(1, async |rt, disk| {
+        let service = with_versions(&rt, &disk).await;
+        let keep = vec![view(4, &[(2, 3)])];
+        let prune = Request::Prune { volume: VOLUME, epoch: Epoch(1), keep, replicas: vec![named()] };
+        assert_eq!(ask(&rt, &service, (prune, Bytes::new())).await, Reply::Pruned { dropped: 3 });
+        assert_eq!(listed(&rt, &service).await, [(5, 1), (6, 1)]);
     });
 }
 

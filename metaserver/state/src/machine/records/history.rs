@@ -4,7 +4,7 @@
 use levee_proto::api::{ImageInfo, RestoreSource, SnapshotState};
 use levee_proto::{Epoch, Version, View, VolumeId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What became of a volume's versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,6 +14,9 @@ pub struct History {
     pub number: u64,
     /// What the head does not see, as in [`View::hidden`].
     pub hidden: Vec<(Version, Version)>,
+    /// Hidden ranges of which no copy has entries: see [`crate::snapshots::hidden`].
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub empty: BTreeSet<(Version, Version)>,
     /// By the version that each freezes.
     pub snapshots: BTreeMap<Version, Snapshot>,
     /// Every chunk has enough replicas that hold all up to here for ever.
@@ -47,6 +50,7 @@ pub struct Grouped {
 pub(crate) static NO_HISTORY: History = History {
     number: 0,
     hidden: Vec::new(),
+    empty: BTreeSet::new(),
     snapshots: BTreeMap::new(),
     sealed: Version(0),
     prune: None,

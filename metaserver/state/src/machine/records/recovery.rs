@@ -1,7 +1,8 @@
 //! What is left to do since the state was gone on with as one that may be too old: see [`crate::cluster::generations`].
 
 use crate::limits::MAX_NOTED_REPLICAS;
-use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, VolumeId};
+use levee_proto::api::HoldReason;
+use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,18 @@ pub(crate) struct Recovery {
     pub lost: BTreeMap<VolumeId, BTreeSet<ChunkId>>,
     /// Other replicas that nobody knows.
     pub unknown: BTreeSet<ReplicaId>,
+    /// All nodes have reported once, and are reporting again.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub second_round: bool,
+    /// The highest version on disks, where it is above the volume's, until all have reported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub written: BTreeMap<VolumeId, Version>,
+    /// Volumes that are held for another reason than lost chunks.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub blocked: BTreeMap<VolumeId, HoldReason>,
+    /// Volumes whose loss an operator has accepted. Daemons repeat their reports at each start.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub accepted: BTreeSet<VolumeId>,
 }
 
 /// A replica in a set of a chunk that is newer than the state's.
@@ -49,12 +62,23 @@ impl Recovery {
     }
 
     pub fn note_lost(&mut self, volume: VolumeId, chunk: ChunkId) {
+        if self.accepted.contains(&volume) {
+            return;
+        }
         let noted: usize = self.lost.values().map(BTreeSet::len).sum();
         let chunks = self.lost.entry(volume).or_default();
         // That there are some is what counts.
         if chunks.is_empty() || noted < MAX_NOTED_REPLICAS {
             chunks.insert(chunk);
         }
+    }
+
+    /// The volume no longer exists.
+    pub fn forget(&mut self, volume: VolumeId) {
+        self.lost.remove(&volume);
+        self.written.remove(&volume);
+        self.blocked.remove(&volume);
+        self.accepted.remove(&volume);
     }
 
     pub fn note_unknown(&mut self, replica: ReplicaId) {

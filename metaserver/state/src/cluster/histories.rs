@@ -1,0 +1,134 @@
+//! Snapshots, rollbacks and deletions in the lost part of the state: see [`crate::cluster::generations`].
+//!
+//! Disks record the live views of a volume before they hold anything that depends on them ([`HeldHistory`]). A recovery
+//! repeats what these show, and holds a volume where it cannot. Reports may come in any order, and repeatedly.
+//!
+//! Invariants:
+//! - While nodes report, a volume's version is that of the state or of a reported history. So a history with a higher
+//!   version is from the lost part, and its head is what guests last saw.
+//! - Afterwards versions leap beyond the lost part. So no later snapshot has the version of a lost one, and no history
+//!   of the lost part applies to a later snapshot.
+
+use crate::limits::{RECOVERY_VERSION_MS, RECOVERY_VERSIONS};
+use crate::machine::{Chunk, Parent, State, Volume};
+use levee_proto::api::{EventKind, HeldHistory, HoldReason, ReplicaPlace, Severity, SnapshotState};
+use levee_proto::{Version, VolumeId};
+use std::collections::BTreeSet;
+
+/// A clock that is far ahead must leave enough versions.
+const MAX_VERSION_BY_TIME: u64 = 1 << 31;
+
+/// Whether users can write to it, take snapshots of it and roll it back, now or after it has left the trash.
+pub(crate) fn has_user_head(volume: &Volume) -> bool {
+    !volume.read_only && !volume.history().deleted && volume.history().mirror.is_none()
+}
+
+impl State {
+    pub(crate) fn apply_history(&mut self, history: &HeldHistory) {
+        let Some(volume) = self.tables.volumes.get(&history.volume) else { return };
+        let recovery = &self.tables.recovery;
+        // Outside of a recovery, a node has no say about snapshots that were taken after it.
+        let deleted = volume.history().snapshots.iter().filter(|(version, snapshot)| {
+            history.has_deleted(**version) && (recovery.waiting || snapshot.created_ms < recovery.generation)
+        });
+        let deleted: Vec<Version> = deleted.map(|(version, _)| *version).collect();
+        if has_user_head(volume) {
+            self.apply_head(history);
+        }
+        deleted.into_iter().for_each(|version| self.repeat_deletion(Parent { volume: history.volume, version }));
+    }
+
+    fn apply_head(&mut self, HeldHistory { volume: id, head, .. }: &HeldHistory) {
+        let Some(volume) = self.tables.volumes.get_mut(id) else { return };
+        let is_rollback = head.last_hidden() > volume.view().last_hidden();
+        if self.tables.recovery.waiting && head.version > volume.version && head.version < Version::MAX {
+            volume.version = head.version;
+            volume.history_mut().hidden = head.hidden.to_vec();
+            let name = volume.name.clone();
+            self.prune_due(*id);
+            if is_rollback {
+                let text = "was rolled back before the meta servers were lost: the rollback is restored from its disks";
+                self.note(EventKind::Volume, Severity::Warning, &name, text);
+            }
+        } else if is_rollback {
+            // Guests may have used the volume without the rollback since.
+            self.hold(*id, HoldReason::RolledBack);
+        }
+    }
+
+    /// The snapshot's data may be pruned, so nothing may read it.
+    fn repeat_deletion(&mut self, parent: Parent) {
+        let Some(snapshot) = self.snapshot_mut(parent) else { return };
+        let (reader, has_clones) = (snapshot.reader.take(), snapshot.children > 0);
+        let is_news = std::mem::replace(&mut snapshot.state, SnapshotState::Deleting) != SnapshotState::Deleting;
+        snapshot.protected = false;
+        let name = snapshot.name.clone();
+        if let Some(reader) = reader {
+            self.remove_volume(reader);
+        }
+        if has_clones {
+            self.drop_mirrors(parent);
+            let clones = self.tables.volumes.iter().filter(|(_, volume)| volume.parent == Some(parent));
+            let clones: Vec<VolumeId> = clones.map(|(id, _)| *id).collect();
+            clones.into_iter().for_each(|clone| self.hold(clone, HoldReason::ParentDeleted));
+            self.versions_moved(parent.volume);
+        } else {
+            self.drop_snapshot(parent.volume, parent.version);
+        }
+        if is_news {
+            let subject = format!("{}@{name}", self.tables.volumes[&parent.volume].name);
+            let text = "was deleted before the meta servers were lost, as its disks show: it is deleted again";
+            self.note(EventKind::Snapshot, Severity::Warning, &subject, text);
+        }
+    }
+
+    fn hold(&mut self, id: VolumeId, reason: HoldReason) {
+        let recovery = &mut self.tables.recovery;
+        if recovery.accepted.contains(&id) || recovery.blocked.contains_key(&id) {
+            return;
+        }
+        recovery.blocked.insert(id, reason);
+        if self.tables.volumes[&id].attachment.as_ref().is_some_and(|a| a.opened_by.is_some()) {
+            self.reattach(id);
+        }
+    }
+
+    /// Holds volumes that were deleted in the lost part, since they would read as zeros. `changed` has the chunks with
+    /// a newer replica set.
+    ///
+    /// A single chunk without copies proves nothing: it may have been freed, or never written.
+    pub(crate) fn hold_deleted_volumes(&mut self, changed: &BTreeSet<(VolumeId, u32)>) {
+        let is_reported = |place: &ReplicaPlace| self.tables.recovery.held.contains(&place.replica);
+        let is_dead = |place: &ReplicaPlace| self.tables.disks.get(&place.disk).is_none_or(|d| d.death.is_some());
+        let is_gone = |chunk: &Chunk| chunk.replicas.iter().all(|place| !is_reported(place) && !is_dead(place));
+        let is_whole = |chunk: &Chunk| {
+            chunk.replicas.iter().any(is_reported) && chunk.replicas.iter().all(|p| is_reported(p) || is_dead(p))
+        };
+        let deleted = self.tables.volumes.iter().filter(|(id, volume)| {
+            let is_in_use = volume.chunks.iter().any(|(index, c)| is_whole(c) || changed.contains(&(**id, *index)));
+            !is_in_use && volume.chunks.values().any(is_gone)
+        });
+        let deleted: Vec<_> = deleted.map(|(id, volume)| (*id, volume.history().mirror)).collect();
+        for (id, mirrored) in deleted {
+            match mirrored {
+                Some(snapshot) => self.drop_mirrors(snapshot),
+                None => self.hold(id, HoldReason::CopiesDeleted),
+            }
+        }
+    }
+
+    /// Moves each head beyond every version of the lost part, also those that never reached a disk.
+    pub(crate) fn leap_versions(&mut self) {
+        let written = std::mem::take(&mut self.tables.recovery.written);
+        let by_time = (self.generation() / RECOVERY_VERSION_MS).min(MAX_VERSION_BY_TIME) as u32;
+        let ids = self.tables.volumes.iter().filter(|(_, volume)| has_user_head(volume));
+        for id in ids.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let Some(volume) = self.tables.volumes.get_mut(&id) else { continue };
+            let highest = written.get(&id).map_or(volume.version, |version| volume.version.max(*version));
+            volume.version = Version(highest.0.saturating_add(RECOVERY_VERSIONS).clamp(by_time, Version::MAX.0 - 1));
+            if written.contains_key(&id) {
+                self.prune_due(id);
+            }
+        }
+    }
+}
