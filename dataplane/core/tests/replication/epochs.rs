@@ -51,3 +51,17 @@ fn a_volume_whose_epochs_were_spent_is_opened_in_another_era_with_all_that_was_w
         assert_heals(&world, &gateway).await;
     });
 }
+
+#[test]
+fn a_gateway_that_runs_out_of_seqs_stops_and_the_next_goes_on() {
+    scenario(2, |world| async move {
+        let options = levee_core::gateway::Options { writes_per_chunk: 2, ..Default::default() };
+        let (first, _) = world.attach_with(world.opened(VOLUME), options);
+        put(&world, &first, 1, 1).await;
+        put(&world, &first, 1, 2).await;
+        assert!(first.write(0, crate::cases::content(3).into()).await.is_err() && first.stopped().is_some());
+        let (second, _) = world.attach();
+        put(&world, &second, 0, 3).await;
+        assert_eq!((get(&world, &second, 0).await, get(&world, &second, 1).await), (3, 2));
+    });
+}

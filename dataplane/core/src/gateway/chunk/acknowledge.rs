@@ -15,6 +15,11 @@ impl Chunk {
         seq
     }
 
+    /// How many seqs it has given out in this epoch.
+    pub fn seqs_used(&self) -> u64 {
+        self.state.borrow().next - 1
+    }
+
     /// Begins a write: every live member owes it, the others miss it. Returns the former. The `bypassed` miss
     /// it, too, unless it cannot be acknowledged without them.
     pub fn begin(&self, op: &Rc<WriteOp>, bypassed: Slots, min_copies: usize) -> Slots {

@@ -32,6 +32,9 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     ) -> Result<Option<RoundTrip>, Stopped> {
         self.volume.until_served(chunk).await?;
         let (bypassed, permit) = self.peers.wait_for_window(chunk, payload.bytes()).await;
+        if chunk.seqs_used() >= self.volume.options.writes_per_chunk {
+            self.peers.depose("a chunk has used up the sequence numbers of this epoch");
+        }
         self.volume.check_stopped()?;
         if !self.ancestors.is_empty() {
             chunk.presence.write(blocks.clone());

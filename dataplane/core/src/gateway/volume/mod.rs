@@ -24,7 +24,7 @@ use ciphers::Ciphers;
 use levee_proto::api::OpenedVolume;
 use levee_proto::units::Extent;
 use levee_proto::wire::MAX_SUMMARIES;
-use levee_proto::{Epoch, NodeId, VolumeId};
+use levee_proto::{Epoch, NodeId, Seq, VolumeId};
 use pace::Pace;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -41,6 +41,8 @@ pub struct Options {
     pub answer_timeout: Duration,
     /// Bytes of writes in flight to one disk that works at a normal rate; further writes wait.
     pub write_window: u64,
+    /// After so many writes to one chunk the gateway stops, to be opened again with a new epoch and new seqs.
+    pub writes_per_chunk: u64,
     /// In about this time every block of every copy is read back once; none: never.
     pub scrub_period: Option<Duration>,
     /// The first scrub is made without pauses: nobody uses the volume, which is open for its copies' sake.
@@ -58,6 +60,7 @@ impl Default for Options {
         Options {
             answer_timeout: Duration::from_secs(1),
             write_window: 8 << 20,
+            writes_per_chunk: Seq::MAX_COUNTER - 1,
             scrub_period: Some(Duration::from_secs(7 * 24 * 3600)),
             scrub_at_once: false,
             commit_period: Duration::from_secs(2),
