@@ -79,6 +79,9 @@ pub const MUTANTS: &[&str] = &[
     "replica answered before it is made",
     "requests of older links are handled",
     "retry reads the guest's pages again",
+    "salvage covers later damage",
+    "salvaged copies adopt all at once",
+    "salvaged without a copy that is away",
     "sealed while it owes writes",
     "served before enough have adopted",
     "served without its keys",
@@ -120,6 +123,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "attested copies not waited for",
         "changes::a_write_while_the_set_changes_is_answered_only_when_all_that_stay_have_it",
+    ),
+    (
+        "blocks that were only written before a rollback are not pruned",
+        "replica::versions::what_no_view_reads_is_pruned_up_to_the_commit_point",
     ),
     ("checkpoint published before it is durable", "store::tests::crash::what_was_recovered_after_a_failed_sync_stays"),
     ("clones of a backup are sent plaintext", "encryption::a_backup_is_read_while_it_is_restored"),

@@ -50,6 +50,21 @@ fn a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy() {
 }
 
 #[test]
+fn a_busy_copy_misses_nothing_of_a_new_chunk() {
+    scenario(2, |world| async move {
+        world.enlarge(1 << 30);
+        let gateway = gateway_with_paces(&world, 20).await;
+        stream(&world, &gateway, 40).await;
+        let copied = gateway.report().copied_bytes;
+        for block in 0..8 {
+            put(&world, &gateway, (3 << 16) + block, 1).await;
+        }
+        healthy(&world, &gateway).await;
+        assert_eq!(gateway.report().copied_bytes, copied);
+    });
+}
+
+#[test]
 fn an_abnormally_slow_copy_is_evicted_from_under_a_stream() {
     scenario(2, |world| async move {
         let gateway = gateway_with_paces(&world, 300).await;

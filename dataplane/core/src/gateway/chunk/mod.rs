@@ -73,6 +73,8 @@ pub struct Chunk {
     pub unreadable: RefCell<BTreeMap<(u32, Version), Slots>>,
     /// When it was last forgotten who could not read what.
     pub retried: Cell<Duration>,
+    /// When a write first found that some replica of a new chunk did not exist yet.
+    pub creation_awaited_since: Cell<Option<Duration>>,
     /// Blocks were zeroed since it was last looked at whether it still holds data.
     pub zeroed: Cell<bool>,
     /// It is being freed: its members are not changed, and writes wait.
@@ -106,6 +108,7 @@ impl Chunk {
             touched: Cell::new(false),
             unreadable: RefCell::default(),
             retried: Cell::default(),
+            creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
             closing: Cell::new(false),
             commit: CommitPoint::default(),
@@ -170,6 +173,11 @@ impl Chunk {
     /// The members that can be written to.
     pub fn live_slots(&self) -> Slots {
         self.state.borrow().present().filter(|(_, m)| m.live).map(|(slot, _)| slot).collect()
+    }
+
+    /// The members of a new chunk whose replicas do not exist yet.
+    pub fn uncreated(&self) -> Slots {
+        self.state.borrow().present().filter(|(_, m)| self.is_new && !m.made).map(|(slot, _)| slot).collect()
     }
 
     /// Number of members that are up to date.

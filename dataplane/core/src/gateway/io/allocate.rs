@@ -34,8 +34,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         }
     }
 
-    /// Begins to allocate what is not there of a group, unless that is going on. Writes go on as soon as enough
-    /// replicas have been created: nobody waits for the slowest.
+    /// Begins to allocate what is not there of a group, unless that is going on.
     fn allocate_group(self: &Rc<Self>, first: u32) {
         let group = self.volume.opened.geometry.group_of(first);
         let missing: Vec<u32> = group.filter(|index| self.volume.chunks.get(*index).is_none()).collect();

@@ -6,6 +6,7 @@ use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::{PeerError, SentWrite, Session, WriteAnswers};
 use crate::gateway::volume::{Stopped, count};
 use crate::ports::Runtime;
+use crate::sync::timeout;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::ops::Range;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// Before a write is sent again to a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
+/// How long writes to a new chunk wait for a replica on a disk that does not show that it works.
+const CREATION_GRACE: Duration = Duration::from_millis(100);
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     /// What replicas store for whole blocks, from the block `first` of the chunk at `index` on.
@@ -31,6 +34,9 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         held: Held,
     ) -> Result<Option<RoundTrip>, Stopped> {
         self.volume.until_served(chunk).await?;
+        if !chunk.uncreated().is_empty() {
+            Box::pin(self.wait_for_creation(chunk)).await;
+        }
         let (bypassed, permit) = self.peers.wait_for_window(chunk, payload.bytes()).await;
         if chunk.seqs_used() >= self.volume.options.writes_per_chunk {
             self.peers.depose("a chunk has used up the sequence numbers of this epoch");
@@ -50,6 +56,22 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         let decided_by = answered.await.map(|()| op.decided_by.get());
         self.recycle(op);
         decided_by.ok_or_else(|| self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into())))
+    }
+
+    /// A new chunk is served once `min_copies` replicas exist. The creation of another may be queued behind the writes
+    /// of a busy disk, which would then miss all that is written meanwhile.
+    async fn wait_for_creation(&self, chunk: &Chunk) {
+        let (rt, limit) = (&self.volume.rt, self.volume.options.answer_timeout);
+        let since = chunk.creation_awaited_since.get().unwrap_or_else(|| rt.now());
+        chunk.creation_awaited_since.set(Some(since));
+        let is_expected = |slot: Slot| {
+            let (session, now) = (self.peers.session_of(chunk, slot), rt.now());
+            let patience = if session.window.silent_for(now).is_zero() { limit } else { CREATION_GRACE };
+            (session.is_up() || session.generation.get() == 0) && !session.is_bypassed() && now < since + patience
+        };
+        while chunk.uncreated().iter().any(is_expected) {
+            timeout(rt, CREATION_GRACE / 4, chunk.changed.listen()).await;
+        }
     }
 
     /// Sends again what a member that is live again has not acknowledged.
