@@ -106,7 +106,7 @@ pub fn run(options: &SoakOptions) -> Result<Figures> {
     say("soaking");
     let (begun, stop) = (Instant::now(), Stop::default());
     let (loads, probes) = std::thread::scope(|scope| {
-        let probes = scope.spawn(|| probe(&cluster.dir().join("probe"), &stop));
+        let probes = scope.spawn(|| probe(&options.place.dir.join("soak-probe"), &stop));
         let loads = random.beside(|| stream.beside(|| take_snapshots(&cluster, capacity, begun + options.time)));
         stop.tell();
         (loads, probes.join().unwrap_or_else(|_| bail!("the probe's thread panicked")))
@@ -151,6 +151,7 @@ fn take_snapshots(cluster: &Cluster, capacity: f64, end: Instant) -> Result<(u32
 /// Returns when each of its writes was in flight.
 fn probe(path: &Path, stop: &Stop) -> Result<Vec<Range<Instant>>> {
     let file = OpenOptions::new().write(true).create(true).truncate(true).open(path).context("the probe's file")?;
+    std::fs::remove_file(path).context("unlinking the probe's file")?;
     let mut all = Vec::new();
     while !stop.is_told() {
         let begun = Instant::now();
