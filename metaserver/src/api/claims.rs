@@ -76,6 +76,7 @@ fn verdict(view: &View<'_>, name: &str, node: Option<&str>, asked: Instant) -> R
     }
     let (holder, silence) = (view.name(user.node), view.observed.silence(user.node, view.now));
     let left = view.policy.down_after.saturating_sub(silence);
+    let is_heard = view.observed.is_heard_after(user.node, asked);
     let is_down = left.is_zero() && !view.is_reached(user.node);
     match node {
         // A guest may be waiting for its daemon, so a request that could be a mere repetition takes nothing.
@@ -83,7 +84,7 @@ fn verdict(view: &View<'_>, name: &str, node: Option<&str>, asked: Instant) -> R
             "volume '{name}' is attached to node '{holder}', which is down: start its daemon, or name another node"
         ))),
         Some(node) if node != holder && is_down => take(target(view, user, node)?, Reassignment::Seize),
-        Some(node) if node != holder && silence >= view.now - asked && left < VERDICT_WAIT => Ok(Verdict::Wait),
+        Some(node) if node != holder && !is_heard && left < VERDICT_WAIT => Ok(Verdict::Wait),
         Some(_) if user.resumed && connected.is_none() => Ok(Verdict::Wait),
         _ => Ok(Verdict::Leave),
     }

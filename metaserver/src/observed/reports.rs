@@ -296,6 +296,11 @@ impl Observed {
         now.saturating_duration_since(last)
     }
 
+    /// Whether the node has sent a heartbeat after that moment, which may lie before this term.
+    pub fn is_heard_after(&self, node: NodeId, moment: Instant) -> bool {
+        self.nodes.get(&node).is_some_and(|heard| heard.at > moment)
+    }
+
     /// How many nodes that are up have copies to make.
     pub fn repairing_nodes(&self, now: Instant) -> usize {
         let repairs = |v: &VolumeReport| v.degraded_chunks > 0 || v.leaving_replicas > 0;
@@ -384,6 +389,16 @@ mod tests {
         assert_eq!(hear(&[8], true, &[]), (true, vec![2, 5, 8]));
         assert_eq!(hear(&[], true, &[5]), (true, vec![2, 8]));
         assert_eq!(hear(&[1], false, &[]), (true, vec![1]), "of all");
+    }
+
+    #[test]
+    fn the_start_of_a_term_is_no_heartbeat() {
+        let (asked, node) = (Instant::now(), NodeId(1));
+        let term = asked + Duration::from_millis(1);
+        let mut observed = Observed::new(1, term, Duration::from_secs(3));
+        assert!(!observed.is_heard_after(node, asked));
+        observed.heartbeat(node, Heartbeat::default(), term);
+        assert!(observed.is_heard_after(node, asked) && !observed.is_heard_after(node, term));
     }
 
     #[test]
