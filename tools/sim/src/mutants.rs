@@ -85,6 +85,7 @@ pub const MUTANTS: &[&str] = &[
     "sealed while it owes writes",
     "served before enough have adopted",
     "served without its keys",
+    "slow disks are not compared",
     "space is freed without an absent adopter",
     "stored checksums ignored",
     "takeover with one answer too few",

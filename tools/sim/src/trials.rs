@@ -109,6 +109,14 @@ impl Load {
         for node in world.nodes() {
             world.net().set_service_time(node.id, Duration::from_micros(500 + world.below(4000)));
         }
+        if world.one_in(3) {
+            // Like hard disks under load: all are slow, and some take twice as long as others.
+            let fastest = Duration::from_millis(60 + world.below(80));
+            for disk in world.nodes().iter().flat_map(|node| &node.disks) {
+                let latency = fastest * (1 + world.below(2) as u32);
+                disk.disk.set_pace(world.rt(), latency, latency);
+            }
+        }
         let depth = 4 + world.below(28);
         let worker = async |block: u64| {
             for _ in 0..600 / depth {
@@ -118,6 +126,7 @@ impl Load {
         join_all((0..depth).map(worker)).await;
         world.rt().sleep(Duration::from_secs(3)).await;
         world.nodes().iter().for_each(|node| world.net().set_service_time(node.id, Duration::ZERO));
+        faults::end_slowness(world);
         if self.report().evictions > 0 { Err("a copy was evicted without a fault".into()) } else { Ok(()) }
     }
 

@@ -13,7 +13,7 @@ mod history;
 mod members;
 mod meta;
 mod session;
-mod window;
+pub mod window;
 
 pub use disks::{ByCore, Named};
 pub use hedge::hedged;

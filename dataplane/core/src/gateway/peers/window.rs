@@ -18,6 +18,10 @@ const WIDENING: u64 = 8;
 const REQUEST_COST: u64 = 4096;
 /// A disk works at a normal rate if one operation, and the gap between two responses, take at most this long.
 const NORMAL_LATENCY: Duration = Duration::from_millis(100);
+/// Or at most so many times as long as the median of the volume's other disks.
+const NORMAL_SPREAD: u32 = 3;
+/// For so long a disk's slowest operation stands for its latency.
+const PEAK_LIFETIME: Duration = Duration::from_secs(2);
 /// The longest gap between two responses that a queue at the disk can explain.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(5);
 /// And one that a queue in the link can. It is short, because a faulty link looks the same.
@@ -28,6 +32,23 @@ pub fn cost(bytes: usize) -> u64 {
     bytes as u64 + REQUEST_COST
 }
 
+/// Tells each of a volume's windows which latency is normal among their disks, up to `most`.
+pub fn compare<'a>(windows: impl Iterator<Item = &'a Window> + Clone, now: Duration, most: Duration) {
+    let mut latencies: Vec<Duration> = windows.clone().filter_map(|window| window.latency(now)).collect();
+    latencies.sort_unstable();
+    for window in windows.filter(|_| !crate::mutant!("slow disks are not compared")) {
+        let median = median_without(&latencies, window.latency(now)).unwrap_or_default();
+        window.normal_latency.set((median * NORMAL_SPREAD).min(most).max(NORMAL_LATENCY));
+    }
+}
+
+/// The upper median of sorted values, leaving out one of them.
+fn median_without(sorted: &[Duration], own: Option<Duration>) -> Option<Duration> {
+    let middle = (sorted.len() - usize::from(own.is_some())) / 2;
+    let is_own_below = own.is_some_and(|own| own <= sorted[middle]);
+    sorted.get(middle + usize::from(is_own_below)).copied()
+}
+
 pub struct Window {
     normal: u64,
     limit: Cell<u64>,
@@ -35,6 +56,9 @@ pub struct Window {
     used: Cell<u64>,
     /// Until then the last response shows that the disk works at a normal rate.
     working_until: Cell<Duration>,
+    normal_latency: Cell<Duration>,
+    /// The slowest recent operation, and when it completed.
+    peak: Cell<Option<(Duration, Duration)>>,
     /// Writes that wait for room, in order of arrival, and their costs.
     waiting: RefCell<VecDeque<(u64, Sender<Permit>)>>,
     is_waking: Cell<bool>,
@@ -60,6 +84,8 @@ impl Window {
             limit: Cell::new(normal),
             used: Cell::new(0),
             working_until: Cell::default(),
+            normal_latency: Cell::new(NORMAL_LATENCY),
+            peak: Cell::new(None),
             waiting: RefCell::default(),
             is_waking: Cell::new(false),
         })
@@ -89,16 +115,25 @@ impl Window {
 
     /// A write has completed. `spent`: as its replica reports, if it succeeded.
     pub fn complete(self: &Rc<Self>, cost: u64, spent: Option<Spent>, sent: Duration, now: Duration) {
-        if let Some(spent) = spent.filter(|spent| spent.disk() <= NORMAL_LATENCY) {
+        if let Some(spent) = spent.filter(|spent| Some(spent.disk()) >= self.latency(now)) {
+            self.peak.set(Some((spent.disk(), now)));
+        }
+        let normal_latency = self.normal_latency.get();
+        if let Some(spent) = spent.filter(|spent| spent.disk() <= normal_latency) {
             // Behind the writes of other volumes, responses to this one are far apart.
             let in_link = now.saturating_sub(sent + spent.waiting() + spent.disk());
             let queues = (spent.waiting() * 2).min(MAX_QUEUE_TIME) + (in_link * 2).min(MAX_LINK_TIME);
-            self.working_until.set(now + NORMAL_LATENCY + queues);
+            self.working_until.set(now + normal_latency + queues);
             // Guests get half of the disk's rate while a backlog is worked off.
             let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
             self.limit.set(shrunk.max(self.normal));
         }
         self.release(cost);
+    }
+
+    /// `None`: the disk has completed no write recently.
+    fn latency(&self, now: Duration) -> Option<Duration> {
+        self.peak.get().filter(|(_, at)| now < *at + PEAK_LIFETIME).map(|(latency, _)| latency)
     }
 
     /// For how long the disk has not shown that it works at a normal rate.
@@ -150,6 +185,17 @@ mod tests {
 
     fn poll<T>(future: &mut (impl Future<Output = T> + Unpin)) -> Poll<T> {
         std::pin::Pin::new(future).poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn a_disk_is_compared_with_the_others_only() {
+        let median = |sorted: &[u64], own: Option<u64>| {
+            let sorted: Vec<_> = sorted.iter().copied().map(Duration::from_secs).collect();
+            median_without(&sorted, own.map(Duration::from_secs)).map(|median| median.as_secs())
+        };
+        assert_eq!([median(&[], None), median(&[5], Some(5)), median(&[1, 5], None)], [None, None, Some(5)]);
+        assert_eq!([1, 2, 9].map(|own| median(&[1, 2, 9], Some(own))), [Some(9), Some(9), Some(2)]);
+        assert_eq!(median(&[1, 1, 1, 9, 9], Some(9)), Some(1));
     }
 
     #[test]

@@ -10,7 +10,7 @@
 use crate::gateway::chunk::{Chunk, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
-use crate::gateway::peers::{Peers, Session};
+use crate::gateway::peers::{Peers, Session, window};
 use crate::gateway::takeover::Takeover;
 use crate::gateway::volume::Volume;
 use crate::ports::Runtime;
@@ -63,6 +63,7 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
             }
             let now = rt.now();
             sessions.iter().for_each(|s| s.tell_late(now));
+            window::compare(sessions.iter().map(|s| &*s.window), now, self.volume.options.answer_timeout);
             sessions.iter().for_each(|s| s.window.widen_if_silent(now));
             sessions.iter().filter(|s| self.is_too_late(s, now)).for_each(|s| self.peers.evict(s));
         }
