@@ -206,6 +206,16 @@ fn a_disk_is_drained_where_every_node_has_a_copy() {
 }
 
 #[test]
+fn a_newcomer_may_join_on_the_node_of_a_dead_member_that_still_stays() {
+    let (mut state, epoch) = two_disks_each(3);
+    let chunk = one_chunk(&mut state, epoch);
+    let dead = chunk.replicas[1];
+    set_disk(&mut state, dead.disk.0, DiskState::Dead, Decider::Operator);
+    let wider = change(&mut state, "v", epoch, &[(&chunk, &[], 1)]).unwrap().chunks.remove(0);
+    assert_eq!((wider.replicas.len(), wider.replicas[3].node), (4, dead.node));
+}
+
+#[test]
 fn the_strongest_word_about_a_disk_stands() {
     use Decider::*;
     use DiskState::*;

@@ -14,14 +14,14 @@ impl World {
         match gateway.change {
             Change::None if gateway.stage == Stage::Served && self.left.changes > 0 => self.wishes(g, setup, out),
             Change::None => {}
-            Change::Attesting if self.is_attested(g, setup) => out.push(Step::Ask { g }),
+            Change::Attesting if self.only_adds(g) || self.is_attested(g, setup) => out.push(Step::Ask { g }),
             Change::Attesting => {}
             Change::Sent => out.push(Step::Answer { g }),
             Change::Made | Change::Refused => out.push(Step::Learn { g }),
         }
     }
 
-    /// Every change of which the members that are kept are current.
+    /// Every change that only adds, or of which the members that are kept are current.
     fn wishes(&self, g: usize, setup: &Setup, out: &mut Vec<Step>) {
         let mask = |is: &dyn Fn(&Node) -> bool| {
             let chosen = self.nodes.iter().enumerate().filter(|(_, n)| is(n));
@@ -38,7 +38,7 @@ impl World {
             let asked = drop & !members == 0 && add & !free == 0 && drop | add != 0 && kept != 0;
             let sized = (setup.bounds.copies..=setup.bounds.copies + 1).contains(&size);
             let few = drop.count_ones() <= MAX_REPLACED && add.count_ones() <= MAX_REPLACED;
-            let usable = kept & !current == 0 || !setup.rules.on(Rule::KeptAreCurrent);
+            let usable = drop == 0 || kept & !current == 0 || !setup.rules.on(Rule::KeptAreCurrent);
             if asked && sized && few && usable {
                 out.push(Step::Attest { g, drop, add });
             }
@@ -55,6 +55,11 @@ impl World {
 
     fn kept(&self, g: usize) -> impl Iterator<Item = &Node> {
         self.members(g).filter(move |n| n.views[g].wanted)
+    }
+
+    /// Such a change needs no attestation: every quorum of the new set contains one of the old.
+    pub fn only_adds(&self, g: usize) -> bool {
+        self.members(g).all(|n| n.views[g].wanted)
     }
 
     /// Every acknowledged write is on every member that is kept, and every later one will be.

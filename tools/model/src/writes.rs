@@ -130,7 +130,7 @@ impl World {
             _ => !setup.rules.on(Rule::KeptAcknowledge) || !setup.rules.on(Rule::AskForOutcome),
         };
         let kept = || self.members(g).filter(|n| n.views[g].wanted).all(|n| n.views[g].acked.has(op));
-        acked >= needed.max(1) && (attested || kept())
+        acked >= needed.max(1) && (attested || self.only_adds(g) || kept())
     }
 
     /// The guest has its answer.

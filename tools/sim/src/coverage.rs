@@ -41,6 +41,7 @@ pub const PLACES: &[&str] = &[
     "migration: a borrowed volume was read",
     "migration: a standby got the volume",
     "newcomer joined a chunk",
+    "newcomer wanted beside a stuck member",
     "node lost for ever",
     "open write sent again",
     "pruned versions are not hidden any more",

@@ -155,6 +155,12 @@ fn set_disk(world: &World, disk: &SimDisk, state: DiskState) {
     }
 }
 
+pub async fn drain_briefly(world: &World, node: &Node) {
+    node.disks.iter().for_each(|disk| set_disk(world, disk, DiskState::Draining));
+    world.rt().sleep(Duration::from_secs(1) + world.some_time(5000)).await;
+    node.disks.iter().for_each(|disk| set_disk(world, disk, DiskState::InService));
+}
+
 /// A disk is drained or declared dead, or back in service; and often something else happens while replicas are being
 /// moved.
 async fn evacuate(world: &World, node: &Rc<Node>) {

@@ -30,6 +30,7 @@ pub const MUTANTS: &[&str] = &[
     "a replica hides that it lost entries",
     "a root is converted without a backup",
     "a snapshot is written to",
+    "a stuck copy leaves before its successor is filled",
     "a torn tail is taken for whole",
     "acknowledged by one copy too few",
     "adoptions forgotten at a restart",
@@ -119,6 +120,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
         "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",
     ),
     ("a snapshot is written to", "readers::a_snapshot_is_read_while_its_volume_is_written"),
+    (
+        "a stuck copy leaves before its successor is filled",
+        "full_disks::two_copies_on_full_disks_do_not_block_each_other",
+    ),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),
     ("an ancestor's answer is not checked", "shared::an_answer_that_is_not_what_its_checksum_says_is_not_remembered"),
     (

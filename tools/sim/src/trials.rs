@@ -160,7 +160,8 @@ impl Load {
         Ok(())
     }
 
-    /// Snapshots fill some disks, perhaps while a node is down or the volume is moved. Then they are deleted.
+    /// Snapshots fill some disks, perhaps while a node is down, the volume is moved or a node is drained. Then they are
+    /// deleted.
     async fn fill_with_snapshots(self: &Rc<Self>) -> Verdict {
         let world = &self.world;
         for node in world.nodes().iter().filter(|_| !world.one_in(3)) {
@@ -177,11 +178,19 @@ impl Load {
             faults::attach(world, self.guest.name());
             world.rt().sleep(world.some_time(3000)).await;
         }
+        let is_drained = world.one_in(3);
+        if is_drained {
+            faults::drain_briefly(world, &world.some_node()).await;
+        }
         for name in names {
             world.meta().apply(&DeleteSnapshot(name)).map_err(|problem| problem.detail)?;
         }
         self.until("the stalled writes", SPACE_BOUND, is_done).await?;
         down.iter().for_each(|node| world.start(node));
+        if is_drained {
+            // The simulator places copies without regard to bytes, so a newcomer's disk may be too small for it.
+            ballast::remove_all(world).await;
+        }
         let is_pruned = || world.meta().state().volume_versions(self.guest.name()).is_ok_and(|v| !v.prune);
         self.until("redundancy and free space", SPACE_BOUND, || self.is_whole() && is_pruned()).await?;
         ballast::remove_all(world).await;

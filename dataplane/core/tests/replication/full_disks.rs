@@ -6,7 +6,7 @@ use crate::snapshots::{shown, snapshot_of, until};
 use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_proto::api::DiskState;
 use levee_proto::wire::{BlockKind, Request, Status};
-use levee_proto::{BLOCK_SIZE, View};
+use levee_proto::{BLOCK_SIZE, NodeId, View};
 use std::ops::Range;
 
 const BLOCKS: u64 = 40;
@@ -134,16 +134,86 @@ fn a_full_copy_gets_the_discards_that_it_missed_before_the_new_data() {
 #[test]
 fn a_full_disk_can_be_drained() {
     told(5, 5, 2, |world| async move {
-        let (gateway, _) = world.attach();
-        fill(&world, &gateway, BLOCKS).await;
-        world.fill_disk(N3, 0).await;
-        overwrite(&world, &gateway, BLOCKS..2 * BLOCKS).await;
-        pass(&world, 1000).await;
-        assert_eq!((world.members(0), gateway.health().degraded), (vec![N2, N3, N4], 1));
+        let gateway = with_full_copy(&world).await;
         gateway.evacuate(world.set_disk(N3, DiskState::Draining));
         until(&world, "the move", || !world.members(0).contains(&N3)).await;
         healthy(&world, &gateway).await;
         assert_eq!(world.used_blocks(N1) + world.used_blocks(N5), 2 * BLOCKS);
+        assert_heals(&world, &gateway).await;
+    });
+}
+
+/// Chunk 0 is on nodes 2, 3 and 4, and node 3 is behind because its disk is full.
+async fn with_full_copy(world: &World) -> TestGateway {
+    let (gateway, _) = world.attach();
+    fill(world, &gateway, BLOCKS).await;
+    world.fill_disk(N3, 0).await;
+    overwrite(world, &gateway, BLOCKS..2 * BLOCKS).await;
+    pass(world, 1000).await;
+    assert_eq!((world.members(0), gateway.health().degraded), (vec![N2, N3, N4], 1));
+    gateway
+}
+
+/// Waits until chunk 0 is whole on these nodes. Meanwhile, two of its members hold all of the old data at any time.
+async fn assert_ends_on(world: &World, gateway: &TestGateway, nodes: [NodeId; 3]) {
+    until(world, "the change", || {
+        let members = world.members(0);
+        let filled = members.iter().filter(|node| world.is_up(**node) && world.used_blocks(**node) >= BLOCKS);
+        assert!(filled.count() >= 2, "{members:?}");
+        members.len() == 3 && nodes.iter().all(|node| members.contains(node))
+    })
+    .await;
+    healthy(world, gateway).await;
+    for block in 0..2 * BLOCKS {
+        assert_eq!(get(world, gateway, block).await, if block < BLOCKS { 100 } else { 200 } + block);
+    }
+}
+
+#[test]
+fn a_dead_copy_is_replaced_although_another_is_behind_on_a_full_disk() {
+    told(5, 5, 2, |world| async move {
+        let gateway = with_full_copy(&world).await;
+        world.kill(N2);
+        let stalled = put_later(&world, &gateway, 100, content(7));
+        gateway.evacuate(world.set_disk(N2, DiskState::Dead));
+        assert_ends_on(&world, &gateway, [N1, N4, N5]).await;
+        assert!(stalled.get());
+    });
+}
+
+#[test]
+fn two_copies_on_full_disks_do_not_block_each_other() {
+    told(5, 5, 2, |world| async move {
+        let gateway = with_full_copy(&world).await;
+        world.rule(|_, node, r| match r {
+            Request::Write { .. } | Request::Repair { .. } if node == N2 => Fate::Refuse(Status::Full),
+            _ => Fate::Deliver,
+        });
+        put(&world, &gateway, 0, 100).await;
+        pass(&world, 1000).await;
+        let stalled = put_later(&world, &gateway, 100, content(7));
+        world.set_disk(N2, DiskState::Draining);
+        gateway.evacuate(world.set_disk(N3, DiskState::Draining));
+        assert_ends_on(&world, &gateway, [N1, N4, N5]).await;
+        assert!(stalled.get());
+    });
+}
+
+#[test]
+fn a_degraded_volume_frees_hidden_data_although_its_own_writes_have_room() {
+    scenario(2, |world| async move {
+        let (gateway, view) = with_snapshot(&world).await;
+        gateway.set_versions(world.delete_snapshot(VOLUME, &view)).unwrap();
+        until(&world, "pruning", || !world.versions(VOLUME).prune).await;
+        world.kill(N3);
+        for written in [BLOCKS / 2, BLOCKS] {
+            overwrite(&world, &gateway, 0..written).await;
+            assert_eq!(world.used_blocks(N1), BLOCKS + BLOCKS / 2);
+            pass(&world, 62_000).await;
+            assert_eq!((world.used_blocks(N1), world.used_blocks(N2)), (BLOCKS, BLOCKS));
+        }
+        world.start(N3).await;
+        assert_holds(&world, &gateway, BLOCKS).await;
         assert_heals(&world, &gateway).await;
     });
 }

@@ -7,8 +7,8 @@
 //!
 //! A chunk has `copies` members, fewer if it began so (`placement`), or one more while a member is moved: first the
 //! newcomer joins, and when it is whole the other leaves. A newcomer goes to a live node without a member that stays.
-//! Where there is none, it may go to another disk of a node all of whose members are on disks being drained, so that a
-//! disk can be drained in a cluster with no more nodes than copies.
+//! Where there is none, it may go to another disk of a node all of whose members are on dead or draining disks, so that
+//! a disk can be replaced in a cluster with no more nodes than copies.
 //!
 //! A change in which all members leave and none comes frees the chunk: its gateway says that it holds no data, and
 //! writes nothing to it any more. A chunk that is gone is not mentioned in the answer; asking again is no error. Chunks
@@ -17,7 +17,7 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_CHANGES, MAX_COPIES};
-use crate::machine::{Change, Chunk, Placing, State, invalid, not_found};
+use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, State, invalid, not_found};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, VolumeId};
@@ -166,9 +166,13 @@ impl State {
 
     fn taken(&self, chunk: &Chunk, keep: &[ReplicaPlace]) -> Taken {
         let nodes: BTreeSet<NodeId> = keep.iter().map(|r| r.node).collect();
-        let drained = |node: &NodeId| {
-            keep.iter().filter(|r| r.node == *node).all(|r| self.disk_state(r.disk) == DiskState::Draining)
+        let is_leaving = |r: &ReplicaPlace| match self.disk_state(r.disk) {
+            DiskState::Draining => true,
+            // It stays until a newcomer is filled, if another member is behind on a full disk.
+            DiskState::Dead => self.level() >= OVERCOMMIT,
+            DiskState::InService => false,
         };
+        let drained = |node: &NodeId| keep.iter().filter(|r| r.node == *node).all(is_leaving);
         let last_resort = nodes.iter().copied().filter(drained).collect();
         Taken { nodes, last_resort, disks: chunk.replicas.iter().map(|r| r.disk).collect(), chunk: chunk.id }
     }

@@ -27,6 +27,7 @@ mod sources;
 mod state;
 mod table;
 mod traffic;
+mod wish;
 mod write_op;
 mod writes;
 

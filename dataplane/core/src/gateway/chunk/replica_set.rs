@@ -5,6 +5,7 @@ use super::member::Member;
 use super::missing::Missing;
 use super::slots::{Slot, Slots};
 use super::state::State;
+use super::wish::{Wish, wish};
 use super::write_op::WriteOp;
 use super::{Chunk, Stage};
 use levee_proto::api::{ChunkInfo, ReplicaChange, ReplicaPlace};
@@ -19,7 +20,8 @@ const SLOT_REST: Duration = Duration::from_secs(300);
 pub struct Plan {
     pub chunk: Rc<Chunk>,
     pub config: ConfigNo,
-    pub stay: Slots,
+    /// The members to attest: all that stay, unless none leaves.
+    pub attest: Slots,
     pub remove: Vec<ReplicaId>,
     pub add: u8,
 }
@@ -40,14 +42,12 @@ impl Chunk {
         if !is_decided || !state.attested.is_empty() || self.closing.get() {
             return None;
         }
-        let (go, add) = to_change(&state, copies, leaving, full)?;
-        let stays = || state.present().filter(|(slot, _)| !go.contains(*slot));
-        if stays().next().is_none() || !stays().all(|(_, m)| m.is_good()) {
+        let Wish { go, add, attest } = wish(&state, copies, leaving, full)?;
+        if attest.is_empty() || !attest.iter().all(|slot| state[slot].is_good()) {
             return None;
         }
-        let stay = stays().map(|(slot, _)| slot).collect();
         let remove = go.iter().map(|slot| state[slot].place.replica).collect();
-        Some(Plan { chunk: self.clone(), config: state.config, stay, remove, add })
+        Some(Plan { chunk: self.clone(), config: state.config, attest, remove, add })
     }
 
     /// That all members leave.
@@ -159,36 +159,6 @@ impl State {
     }
 }
 
-/// The members that should go, and how many should come.
-fn to_change(state: &State, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<(Slots, u8)> {
-    let of = |wanted: &dyn Fn(&Member) -> bool| -> Slots {
-        state.present().filter(|(_, m)| wanted(m)).map(|(slot, _)| slot).collect()
-    };
-    let present = state.present().count();
-    let dead = of(&|m| leaving.is_dead(&m.place));
-    if !dead.is_empty() {
-        let missing = copies.saturating_sub(present - dead.len());
-        return Some((dead, missing as u8));
-    }
-    let moving = of(&|m| leaving.contains(&m.place));
-    if present > copies {
-        // The copy is there: the old one may go. Or nobody goes any more, and there is one too many: of two on one
-        // node, if there are; one that is behind; the newest.
-        let on_node = |m: &Member| state.present().filter(|(_, o)| o.place.node == m.place.node).count();
-        let rank = |m: &Member| (on_node(m) > 1, !m.is_good(), m.place.replica);
-        let spare = || state.present().max_by_key(|(_, m)| rank(m)).map(|(slot, _)| slot);
-        let goes = moving.iter().next().or_else(spare)?;
-        return Some((Slots::NONE.with(goes), 0));
-    }
-    // A member that is behind on a full disk cannot catch up, as a move requires. It is replaced instead, unless that
-    // would leave a single copy.
-    let is_stuck = |slot: &Slot| !state[*slot].is_good() && full.contains(&state[*slot].place.disk);
-    if let Some(slot) = moving.iter().find(is_stuck).filter(|_| present > 2) {
-        return Some((Slots::NONE.with(slot), (copies + 1 - present) as u8));
-    }
-    (!moving.is_empty() || present < copies).then_some((Slots::NONE, 1))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -216,16 +186,6 @@ mod tests {
         chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
         assert!(chunk.owe_open(Slot::new(2)).is_empty() && !op.is_owed_by(Slot::new(2)));
         assert!(!chunk.owe_open(Slot::new(1)).is_empty(), "the others are");
-    }
-
-    #[test]
-    fn a_member_that_is_behind_on_a_full_disk_is_replaced_only_if_two_others_stay() {
-        let mut leaving = Leaving::default();
-        leaving.set_replicas([ReplicaId(0)].into());
-        let (chunk, full) = (chunk(), [DiskId(0)]);
-        assert_eq!(to_change(&chunk.state_mut(), 3, &leaving, &full), Some((Slots::NONE.with(Slot::new(0)), 1)));
-        chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
-        assert_eq!(to_change(&chunk.state_mut(), 2, &leaving, &full), Some((Slots::NONE, 1)));
     }
 
     #[test]

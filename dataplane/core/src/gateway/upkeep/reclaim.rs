@@ -28,6 +28,8 @@ struct Inputs {
     versions: u64,
     members: Slots,
     full: Slots,
+    /// Somebody waits for the space, as far as this gateway knows.
+    is_urgent: bool,
 }
 
 /// The last pass over a chunk.
@@ -35,6 +37,8 @@ struct Pass {
     inputs: Inputs,
     ended: Duration,
     pause: Duration,
+    /// How many writes the chunk had received; `None` while the first pass is put off.
+    writes: Option<u64>,
 }
 
 pub struct Reclaiming<R: Runtime, C: Cluster> {
@@ -43,18 +47,23 @@ pub struct Reclaiming<R: Runtime, C: Cluster> {
 }
 
 impl<R: Runtime, C: Cluster> Reclaiming<R, C> {
-    /// Runs for as long as the gateway does. It is idle unless a disk is full, or the meta server waits for pruning.
+    /// Runs for as long as the gateway does. It is idle unless a disk is full, the meta server waits for pruning, or a
+    /// chunk with several versions is degraded.
     pub async fn run(&self) {
         let (volume, mut passes) = (&self.volume, BTreeMap::new());
         while !volume.is_stopped() && !crate::mutant!("only healthy chunks are pruned") {
             let (changed, now) = (volume.changed.listen(), volume.rt.now());
-            if !volume.versions.told().prune && !self.peers.sessions().iter().any(|s| s.is_full(now)) {
+            let told = volume.versions.told();
+            let is_urgent = told.prune || self.peers.sessions().iter().any(|s| s.is_full(now));
+            let is_degraded = || volume.needing_attention().iter().any(|chunk| !chunk.is_healthy());
+            let is_wanted = is_urgent || (told.version > Version::FIRST && is_degraded());
+            if !is_wanted {
                 passes.clear();
                 changed.await;
                 continue;
             }
             volume.pause(POLL).await;
-            for chunk in volume.chunks.all() {
+            for chunk in if is_urgent { volume.chunks.all() } else { volume.needing_attention() } {
                 self.reclaim_if_due(&chunk, &mut passes).await;
             }
         }
@@ -63,7 +72,13 @@ impl<R: Runtime, C: Cluster> Reclaiming<R, C> {
     async fn reclaim_if_due(&self, chunk: &Chunk, passes: &mut BTreeMap<ChunkId, Pass>) {
         let Some(inputs) = self.inputs(chunk) else { return };
         let last = passes.get(&chunk.id).filter(|last| last.inputs == inputs);
-        if last.is_some_and(|last| self.volume.rt.now() < last.ended + last.pause) {
+        let (now, writes) = (self.volume.rt.now(), Some(chunk.seqs_used()));
+        if last.is_some_and(|last| now < last.ended + last.pause || (!inputs.is_urgent && last.writes == writes)) {
+            return;
+        }
+        if last.is_none() && !inputs.is_urgent {
+            // Most chunks are healthy again by then.
+            passes.insert(chunk.id, Pass { inputs, ended: now, pause: MAX_PAUSE, writes: None });
             return;
         }
         let paced = self.volume.pace.begin().await;
@@ -74,7 +89,7 @@ impl<R: Runtime, C: Cluster> Reclaiming<R, C> {
             (None | Some(0), Some(last)) => (last.pause * 2).min(MAX_PAUSE),
             _ => MIN_PAUSE,
         };
-        passes.insert(chunk.id, Pass { inputs, ended: self.volume.rt.now(), pause });
+        passes.insert(chunk.id, Pass { inputs, ended: self.volume.rt.now(), pause, writes: dropped.and(writes) });
     }
 
     /// `None`: there is nothing to free in the chunk, or ordinary pruning does it.
@@ -87,8 +102,10 @@ impl<R: Runtime, C: Cluster> Reclaiming<R, C> {
         let session = |slot: &Slot| self.peers.session_of(chunk, *slot);
         let members: Slots = chunk.live_slots().iter().filter(|s| !session(s).evictions.is_quarantined()).collect();
         let full: Slots = members.iter().filter(|slot| session(slot).is_full(now)).collect();
-        let is_wanted = !full.is_empty() || (told.prune && !chunk.is_healthy());
-        is_wanted.then_some(Inputs { versions: told.number, members, full })
+        let is_urgent = !full.is_empty() || (told.prune && !chunk.is_healthy());
+        // Other volumes may wait for the space.
+        let is_wanted = is_urgent || (has_versions && !chunk.is_healthy());
+        is_wanted.then_some(Inputs { versions: told.number, members, full, is_urgent })
     }
 
     /// Returns how many entries were dropped; `None` if a member failed.

@@ -12,8 +12,8 @@
 //! while there is one member too many, one that is behind leaves, else the newest.
 //!
 //! Invariants:
-//! - Between asking for a change and knowing its outcome, the members that stay remain attested.
-//! - A replica set in which a member is neither attested nor new never comes into being.
+//! - Between asking for a change and knowing its outcome, the attested members remain so.
+//! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
 
 use crate::gateway::chunk::{Chunk, Plan};
 use crate::gateway::cluster::Cluster;
@@ -84,14 +84,15 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let mut plans = vec![];
         for chunk in &chunks {
             let Some(plan) = chunk.plan(copies, &leaving, &full) else { continue };
-            let is_move = plan.remove.is_empty();
+            // A newcomer beside a stuck or dead member is a repair.
+            let is_move = plan.remove.is_empty() && plan.attest.len() == chunk.copies();
             if (is_move && moves == 0) || !chunk.has_slots(usize::from(plan.add), now) {
                 continue;
             }
             moves -= usize::from(is_move);
             plans.push(plan);
         }
-        plans.sort_by_key(|p| p.stay.len());
+        plans.sort_by_key(|p| p.attest.len());
         plans.truncate(BATCH);
         plans
     }
@@ -99,7 +100,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     /// Has changes made; whether anything came of it.
     async fn carry_out(&self, plans: Vec<Plan>) -> bool {
         let begun = self.volume.rt.now();
-        plans.iter().for_each(|p| p.chunk.attest(p.stay));
+        plans.iter().for_each(|p| p.chunk.attest(p.attest));
         let plans = self.until_attested(plans).await;
         if plans.is_empty() {
             self.volume.rt.sleep(RETRY).await;

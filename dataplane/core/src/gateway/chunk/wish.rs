@@ -1,0 +1,119 @@
+//! Which members should leave a chunk, and how many should join it.
+//!
+//! A member that is behind on a full disk is *stuck*: it cannot be attested, so it has to leave with the next change
+//! that removes anyone. A newcomer is added and filled first, so that such a change never leaves a single copy.
+
+use super::leaving::Leaving;
+use super::member::Member;
+use super::slots::{Slot, Slots};
+use super::state::State;
+use levee_proto::DiskId;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Wish {
+    pub go: Slots,
+    pub add: u8,
+    /// The change is possible only if all of these are up to date.
+    pub attest: Slots,
+}
+
+/// `full`: disks that refuse data for lack of space.
+pub(super) fn wish(state: &State, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<Wish> {
+    let replacing = |go: Slots| {
+        let attest = state.present().map(|(slot, _)| slot).filter(|slot| !go.contains(*slot)).collect::<Slots>();
+        Wish { go, add: copies.saturating_sub(attest.len()) as u8, attest }
+    };
+    let present = state.present().count();
+    let dead = members(state, |m| leaving.is_dead(&m.place));
+    let moving = members(state, |m| leaving.contains(&m.place));
+    if moving.is_empty() && present == copies {
+        return None;
+    }
+    let stuck = members(state, |m| !m.is_good() && full.contains(&m.place.disk) && !leaving.is_dead(&m.place));
+    if !dead.is_empty() && stuck.is_empty() {
+        return Some(replacing(dead));
+    }
+    let unfit: Slots = dead.iter().chain(stuck.iter()).collect();
+    if present <= copies {
+        if !stuck.is_empty() {
+            crate::reached!("newcomer wanted beside a stuck member");
+            if crate::mutant!("a stuck copy leaves before its successor is filled") {
+                return Some(replacing(unfit));
+            }
+        }
+        return Some(Wish { go: Slots::NONE, add: 1, ..replacing(unfit) });
+    }
+    let surplus = moving.iter().next().or_else(|| spare(state))?;
+    let (newest, _) = state.present().max_by_key(|(_, m)| m.place.replica)?;
+    // A move waits for a newcomer that is stuck itself: its replacement might be put on the same disk.
+    if stuck.is_empty() || (dead.is_empty() && stuck.contains(newest)) {
+        return Some(replacing(Slots::NONE.with(surplus)));
+    }
+    let with_surplus = dead.is_empty().then(|| unfit.with(surplus));
+    with_surplus.into_iter().chain([unfit]).map(replacing).find(|wish| state.nodes_of(wish.attest) >= copies.min(2))
+}
+
+fn members(state: &State, is_wanted: impl Fn(&Member) -> bool) -> Slots {
+    state.present().filter(|(_, m)| is_wanted(m)).map(|(slot, _)| slot).collect()
+}
+
+/// The member that leaves when a move is cancelled: one of two on a node, else one that is behind, else the newest.
+fn spare(state: &State) -> Option<Slot> {
+    let on_node = |m: &Member| state.present().filter(|(_, o)| o.place.node == m.place.node).count();
+    let rank = |m: &Member| (on_node(m) > 1, !m.is_good(), m.place.replica);
+    state.present().max_by_key(|(_, m)| rank(m)).map(|(slot, _)| slot)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gateway::chunk::Chunk;
+    use crate::gateway::chunk::missing::Sync;
+    use levee_proto::api::{ChunkInfo, DiskState, ReplicaPlace};
+    use levee_proto::{ChunkId, ConfigNo, NodeId, ReplicaId};
+    use std::rc::Rc;
+
+    /// A letter for each member, oldest first: good, moving, stuck, moving and stuck (`x`), or dead.
+    /// Returns the letters of those that go, how many join, and the letters of those that are attested.
+    fn wish_for(copies: usize, letters: &str) -> Option<(String, u8, String)> {
+        let place = |n: u32| ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) };
+        let replicas = (0..letters.len() as u32).map(place).collect();
+        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas };
+        let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
+        let mut state = chunk.state_mut();
+        let all = |of: &'static str| (0..).zip(letters.chars()).filter(move |(_, c)| of.contains(*c)).map(|(n, _)| n);
+        for n in all("gm") {
+            let member = &mut state[Slot::new(n as usize)];
+            (member.live, member.sync) = (true, Sync::Current);
+        }
+        let mut leaving = Leaving::default();
+        leaving.set_replicas(all("mx").map(|n| place(n).replica).collect());
+        leaving.set_disks(all("d").map(|n| (DiskId(n), DiskState::Dead)).collect());
+        let wish = wish(&state, copies, &leaving, &all("sx").map(DiskId).collect::<Vec<_>>())?;
+        let spell = |slots: Slots| slots.iter().map(|slot| letters.as_bytes()[slot.index()] as char).collect();
+        Some((spell(wish.go), wish.add, spell(wish.attest)))
+    }
+
+    #[test]
+    fn stuck_members_leave_after_a_newcomer_is_filled_and_only_if_two_others_stay() {
+        let cases = [
+            (3, "gsg", None),
+            (3, "gsd", Some(("", 1, "g"))),
+            (3, "gsdg", Some(("sd", 1, "gg"))),
+            (3, "gsds", None),
+            (3, "xsg", Some(("", 1, "g"))),
+            (3, "xsgg", Some(("xs", 1, "gg"))),
+            (3, "msgg", Some(("ms", 1, "gg"))),
+            (3, "mssg", Some(("ss", 1, "mg"))),
+            (3, "mggs", Some(("m", 0, "ggs"))),
+            (3, "ggds", Some(("ds", 1, "gg"))),
+            (3, "xssg", None),
+            (2, "xg", Some(("", 1, "g"))),
+            (2, "xgg", Some(("x", 0, "gg"))),
+        ];
+        for (copies, letters, expected) in cases {
+            let expected = expected.map(|(go, add, attest)| (go.to_string(), add, attest.to_string()));
+            assert_eq!(wish_for(copies, letters), expected, "{letters}");
+        }
+    }
+}
