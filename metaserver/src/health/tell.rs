@@ -121,7 +121,8 @@ fn began(condition: &Condition) -> Option<Note> {
 fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
     let ConditionKey { kind, subject, word } = key;
     let is_there = match kind {
-        EventKind::Node => view.state.node_named(subject).is_some(),
+        // A node that has gone down is not stable, fast or reachable again.
+        EventKind::Node => view.state.node_named(subject).is_some_and(|id| !view.is_down(id)),
         EventKind::Disk => subject.parse().is_ok_and(|id| view.state.disk(DiskId(id)).is_some()),
         EventKind::Volume => view.state.volume_named(subject).is_ok(),
         _ => true,
