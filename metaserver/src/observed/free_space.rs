@@ -5,21 +5,22 @@
 
 use super::reports::{Demand, Observed};
 use levee_meta_state::{Disk, FreeSpace, OVERCOMMIT, State};
-use levee_proto::api::DiskState;
+use levee_proto::api::{DiskState, NodeState};
 use levee_proto::{CHUNK_SIZE, DiskId};
+use std::time::Instant;
 
 /// A disk with room for this many more copies is left out of commands, which keeps them small in large clusters.
 /// Commands that are in flight together place far fewer on one disk.
 const AMPLE_SLOTS: u64 = 1024;
 
 /// What goes into a command that places copies; `None` while some meta server could not apply that.
-pub fn for_placement(state: &State, observed: &Observed, demand: Demand) -> Option<FreeSpace> {
+pub fn for_placement(state: &State, observed: &Observed, demand: Demand, now: Instant) -> Option<FreeSpace> {
     if state.level() < OVERCOMMIT {
         return None;
     }
     let mut space = FreeSpace::default();
     for (id, disk) in state.disks().filter(|(_, disk)| disk.state() == DiskState::InService) {
-        let limit = slot_limit(state, observed, id, disk, demand);
+        let limit = slot_limit(state, observed, id, disk, demand, now);
         if limit < disk.placed + AMPLE_SLOTS {
             space.limits.push((id, limit));
         }
@@ -31,8 +32,13 @@ pub fn for_placement(state: &State, observed: &Observed, demand: Demand) -> Opti
 }
 
 /// How many copies the disk may hold now.
-pub fn slot_limit(state: &State, observed: &Observed, id: DiskId, disk: &Disk, demand: Demand) -> u64 {
-    let by_bytes = reported(state, observed, id, disk, demand).map_or(0, |(complete, free)| complete + free);
+fn slot_limit(state: &State, observed: &Observed, id: DiskId, disk: &Disk, demand: Demand, now: Instant) -> u64 {
+    let is_older_daemon = observed.usage(disk.node, id).is_some_and(|usage| usage.fill.is_none());
+    let by_bytes = match observed.node_state(disk.node, now) {
+        // It gets a copy only if no live node can take it, and guests would stall until it reports again.
+        NodeState::Down if !is_older_daemon => u64::MAX,
+        _ => reported(state, observed, id, disk, demand).map_or(0, |(complete, free)| complete + free),
+    };
     state.slot_limit(disk, by_bytes, demand == Demand::Repair)
 }
 

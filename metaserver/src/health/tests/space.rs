@@ -18,7 +18,7 @@ impl Scene {
         for index in 0..count {
             let request = AllocateChunks { epoch: self.report().epoch, indexes: vec![index] };
             let (alive, full) = (self.state.node_ids().collect(), self.observed.full_disks(&self.state));
-            let space = for_placement(&self.state, &self.observed, Demand::NewChunks);
+            let space = for_placement(&self.state, &self.observed, Demand::NewChunks, self.now);
             if self.state.apply(&Placing { name: "v".into(), request, alive, full, space }).is_err() {
                 return index.into();
             }
@@ -68,6 +68,23 @@ fn copies_count_as_whole_chunks_until_they_are_reported_complete() {
 }
 
 #[test]
+fn a_node_that_is_down_does_not_stop_new_chunks_on_overcommitted_disks() {
+    for has_new_leader in [false, true] {
+        let mut scene = Scene::well();
+        scene.allocate_empty(20);
+        scene.beats.remove(&3);
+        if has_new_leader {
+            scene.observed.enter(u64::MAX, scene.now);
+        }
+        scene.pass(DOWN * 2);
+        for complete in (20..60).step_by(4) {
+            (1..=2).for_each(|node| scene.fill(node, 0, complete, 0));
+            assert_eq!(scene.allocate(complete as u32 + 4), complete + 4);
+        }
+    }
+}
+
+#[test]
 fn disks_of_older_daemons_are_not_overcommitted_and_warn_too() {
     let mut scene = Scene::well();
     assert_eq!(scene.allocate(1000), CHUNKS);
@@ -81,7 +98,7 @@ fn one_disk_or_shard_that_fills_up_is_reported_in_an_empty_cluster() {
     assert_eq!(scene.capacity(), []);
     scene.fill(2, CHUNK_SIZE, 1, 80);
     assert_eq!(scene.capacity(), [("disks".into(), W::Filling, Severity::Info)]);
-    let space = for_placement(&scene.state, &scene.observed, Demand::NewChunks).unwrap();
+    let space = for_placement(&scene.state, &scene.observed, Demand::NewChunks, scene.now).unwrap();
     assert_eq!(space.filling, BTreeSet::from([DiskId(2)]));
     scene.fill(2, CHUNK_SIZE, 1, 95);
     assert_eq!(scene.capacity(), [("disks".into(), W::Full, Severity::Warning)]);
