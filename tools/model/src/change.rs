@@ -102,9 +102,12 @@ impl World {
     pub fn learn(&mut self, g: usize, setup: &Setup) {
         if self.gateways[g].change == Change::Made {
             self.gateways[g].config += 1;
+            let mut newcomer = View::of_member(true).unknown();
+            let open = self.gateways[g].ops.iter().filter(|op| op.answered);
+            open.filter(|_| setup.rules.on(Rule::NewcomerMissesOpen)).for_each(|op| newcomer.dirty.add(op.block));
             for view in self.nodes.iter_mut().map(|n| &mut n.views[g]) {
                 match (view.member, view.wanted) {
-                    (false, true) => *view = View::of_member(true).unknown(),
+                    (false, true) => *view = newcomer,
                     (true, false) => *view = View::default(),
                     _ => {}
                 }

@@ -68,6 +68,7 @@ rules! {
         "the rule for acknowledgements goes back only when the change's outcome is known"
     QuorumKnows "quorum-knows" "H7" "a takeover in a later config hears at least one member that has adopted"
     NewcomerKnowsNothing "newcomer-knows-nothing" "H7" "a newcomer has adopted nothing until it was filled"
+    NewcomerMissesOpen "newcomer-misses-open" "H6" "a newcomer misses the blocks of writes that others still owe"
     CommitNeedsAll "commit-needs-all" "H5" "a commit point moves only when every member of the config is complete"
     CommitAfterCopies "commit-after-copies" "H13"
         "a commit point does not move while a copy is on its way to the member"

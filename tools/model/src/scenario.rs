@@ -168,6 +168,7 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::AskForOutcome, "replace"),
     off(Rule::QuorumKnows, "replace-two"),
     off(Rule::NewcomerKnowsNothing, "replace"),
+    off(Rule::NewcomerMissesOpen, "replace"),
     off(Rule::CommitNeedsAll, "discard"),
     off(Rule::CommitAfterCopies, "discard"),
     off(Rule::WriteAboveCommit, "discard"),

@@ -24,6 +24,7 @@ pub const MUTANTS: &[&str] = &[
     "a new gateway forgets the writer",
     "a new writer does not wait for its record",
     "a newcomer counts as filled",
+    "a newcomer trusts old writes",
     "a quarantine ignores recovery",
     "a removed copy is still read",
     "a repair clears later damage",
@@ -107,6 +108,7 @@ pub const MUTANTS: &[&str] = &[
 /// Those that need executions which random faults do not bring about, and the rule that the model checker then finds
 /// broken: `levee-model mutants`, which `make mutants` runs first, fails if it does not.
 const FOUND_BY_MODEL: &[(&str, &str)] = &[
+    ("a newcomer trusts old writes", "newcomer-misses-open"),
     ("requests of older links are handled", "old-links-are-dead"),
     ("the source of a comparison is whole", "owed-is-doubtful"),
 ];

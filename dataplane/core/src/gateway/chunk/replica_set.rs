@@ -144,7 +144,11 @@ impl State {
         let slot = self.free_slots(now).next().expect("looked at before the change was asked for");
         crate::reached!("newcomer joined a chunk");
         let is_filled = crate::mutant!("a newcomer counts as filled");
-        let newcomer = Member::new(place, if is_filled { Missing::creation() } else { Missing::newcomer() });
+        let mut newcomer = Member::new(place, if is_filled { Missing::creation() } else { Missing::newcomer() });
+        // It is sent these writes, but not newer ones to their blocks that nobody owes any more.
+        let outdated =
+            self.open.iter().filter(|op| op.is_answered() && !crate::mutant!("a newcomer trusts old writes"));
+        outdated.for_each(|op| newcomer.miss(op.blocks(), op.version));
         match self.members.get_mut(slot.index()) {
             Some(former) => *former = newcomer,
             None => self.members.push(newcomer),
@@ -186,6 +190,22 @@ mod tests {
         chunk.state_mut().remove_member(Slot::new(2), Duration::ZERO);
         assert!(chunk.owe_open(Slot::new(2)).is_empty() && !op.is_owed_by(Slot::new(2)));
         assert!(!chunk.owe_open(Slot::new(1)).is_empty(), "the others are");
+    }
+
+    /// The write may have been overwritten since, and the member that the newcomer is compared with may owe it, too.
+    #[test]
+    fn a_newcomer_still_misses_the_block_of_an_old_write_that_it_is_sent() {
+        let (chunk, newcomer) = (chunk(), Slot::new(3));
+        let op = Rc::new(WriteOp::new(chunk.next_seq(Epoch(1)), Version::FIRST, 0..1, Payload::zeros(), None));
+        chunk.state_mut().open.insert(&op);
+        (0..3).for_each(|n| chunk.state_mut().owe(Slot::new(n), &op));
+        assert_eq!([0, 1].map(|n| chunk.acknowledge(&op, Slot::new(n), 2)), [false, true]);
+        chunk.state_mut().add_member(place(3), Duration::ZERO);
+        chunk.created(newcomer, false);
+        assert_eq!(chunk.owe_open(newcomer).len(), 1);
+        chunk.acknowledge(&op, newcomer, 2);
+        let doubtful = chunk.look(newcomer, |m| m.missing().unwrap().doubtful());
+        assert!(doubtful.contains(0, Version::FIRST));
     }
 
     #[test]
