@@ -346,7 +346,9 @@ impl SegmentTable {
     }
 
     fn make_ready(&mut self, segment: u32) {
-        assert_ne!(self.state(segment), State::Checkpoint(self.checkpoint), "the newest root names segment {segment}");
+        let mut usable_roots = self.retained.iter().map(|older| older.checkpoint).chain([self.checkpoint]);
+        let is_named = usable_roots.any(|root| self.state(segment) == State::Checkpoint(root));
+        assert!(!is_named, "a usable root names segment {segment}");
         self.set_state(segment, State::Ready);
         self.ready.push_back(segment);
     }
