@@ -46,6 +46,8 @@ pub const MAX_BACKLOG: u64 = 64 << 20;
 pub const BACKLOG_POLL: Duration = Duration::from_millis(10);
 /// How long a client may pause within a request, or leave its replies unread, before newer connections go ahead.
 pub const STUCK_CLIENT: Duration = Duration::from_secs(2);
+/// How long a slow client may delay the first write of a newer connection in all. Linux gives up after 30 s.
+pub const SLOW_CLIENT: Duration = Duration::from_secs(15);
 /// How long an export stays open without clients, at most. Tools often connect several times in a row.
 pub const LINGER: Duration = Duration::from_millis(500);
 /// Silence after which a TCP client is probed, and the pause between probes. A dead one must not keep its volume.

@@ -127,6 +127,22 @@ fn an_old_connection_does_not_overtake_a_new_one() {
     assert_eq!(third.read(0), 7);
     old.write(0, 8);
     assert_eq!(third.read(0), 8);
+
+    // A slow client is always within a request, and never stuck.
+    let (slow, is_done) = (write_of(8, 9), AtomicBool::new(false));
+    old.send(&slow[..100]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                old.send(&[&slow[100..], &slow[..100]].concat());
+                old.expect_success();
+                std::thread::sleep(Duration::from_millis(100));
+            }
+        });
+        let read = catch_unwind(AssertUnwindSafe(|| server.connect(&cluster).read(0)));
+        is_done.store(true, Ordering::Relaxed);
+        assert_eq!(read.unwrap(), 8);
+    });
 }
 
 #[test]

@@ -6,12 +6,13 @@
 //! one has been submitted. A backlog ends when its connection has run dry for [`BACKLOG_SETTLE`], or has delivered more
 //! than buffers hold.
 //!
-//! A backlog that depends on a stuck client is not waited for. If the new connection writes before that backlog has
-//! ended, the old connection is closed at its next write.
+//! A backlog that depends on a stuck client is not waited for, and one of a slow client only for a limited time. If the
+//! new connection writes before that backlog has ended, the old connection is closed at its next write. So the first
+//! write waits longer than a read.
 
 use super::handshake::Stream;
 use crate::disk::Disk;
-use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, STUCK_CLIENT};
+use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, SLOW_CLIENT, STUCK_CLIENT};
 use crate::pump::{Command, Outcome};
 use anyhow::{Result, ensure};
 use std::cell::{Cell, RefCell};
@@ -19,7 +20,7 @@ use std::io;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::has_budget_remaining;
 
@@ -47,6 +48,8 @@ struct Backlog {
     /// When the connection first had no more input.
     dry_since: Cell<Option<Instant>>,
     has_ended: Cell<bool>,
+    /// How long the newer connection has waited while this one was blocked on its client.
+    waited: Cell<Duration>,
 }
 
 #[derive(Default)]
@@ -86,10 +89,9 @@ impl Flow {
         self.backlogs.retain(|backlog| backlog.upgrade().is_some_and(|backlog| !backlog.has_ended.get()));
     }
 
-    /// Whether the client has stopped within a request, or does not read its replies.
-    fn is_stuck(&self) -> bool {
-        let waits = [self.read_blocked.filter(|_| self.is_in_request), self.write_blocked];
-        waits.into_iter().flatten().any(|since| since.elapsed() >= STUCK_CLIENT)
+    /// Since when it has waited for the rest of a request, or for the client to read replies.
+    fn blocked_since(&self) -> Option<Instant> {
+        [self.read_blocked.filter(|_| self.is_in_request), self.write_blocked].into_iter().flatten().min()
     }
 }
 
@@ -109,12 +111,12 @@ impl Connection {
         backlog
     }
 
-    /// Older connections whose backlogs have not ended.
-    fn unfinished(&self) -> Vec<Rc<Connection>> {
+    /// Older connections whose backlogs have not ended, and these.
+    fn unfinished(&self) -> Vec<(Rc<Connection>, Rc<Backlog>)> {
         let unfinished = |(older, backlog): &(Weak<Connection>, Rc<Backlog>)| {
             let older = older.upgrade()?;
             older.flow.borrow_mut().settle();
-            (!backlog.has_ended.get()).then_some(older)
+            (!backlog.has_ended.get()).then(|| (older, backlog.clone()))
         };
         self.ahead.borrow().iter().filter_map(unfinished).collect()
     }
@@ -124,15 +126,31 @@ impl Connection {
         self.flow.borrow_mut().is_in_request = true;
     }
 
-    /// Holds back the connection's first request.
-    pub async fn wait_for_older(&self) {
-        if self.flow.borrow().has_requests {
+    /// Holds back the connection's first request, and its first write.
+    pub async fn wait_for_older(&self, is_write: bool) {
+        if self.flow.borrow().has_requests && (!is_write || self.ahead.borrow().is_empty()) {
             return;
         }
-        while self.unfinished().iter().any(|older| !older.flow.borrow().is_stuck()) {
+        let (limit, mut passed) = (if is_write { SLOW_CLIENT } else { STUCK_CLIENT }, Duration::ZERO);
+        while self.must_wait(passed, limit) {
+            let began = Instant::now();
             tokio::time::sleep(BACKLOG_POLL).await;
+            passed = began.elapsed();
         }
         self.disk.barrier();
+    }
+
+    /// Charges the time that has passed to the clients that block their backlogs. Each may use up to `limit`.
+    fn must_wait(&self, passed: Duration, limit: Duration) -> bool {
+        let mut must_wait = false;
+        for (older, backlog) in self.unfinished() {
+            let blocked = older.flow.borrow().blocked_since();
+            if blocked.is_some() {
+                backlog.waited.update(|waited| waited + passed);
+            }
+            must_wait |= backlog.waited.get() < limit && blocked.is_none_or(|since| since.elapsed() < STUCK_CLIENT);
+        }
+        must_wait
     }
 
     /// Submits a command, unless it could destroy a newer connection's write.
@@ -150,7 +168,7 @@ impl Connection {
         if self.ahead.borrow().is_empty() {
             return;
         }
-        for older in self.unfinished() {
+        for (older, _) in self.unfinished() {
             let backlog = older.begin_backlog();
             older.flow.borrow_mut().overtaken = Some(backlog);
         }

@@ -191,7 +191,7 @@ async fn receive(
         if request.command == CMD_DISCONNECT {
             return Ok(());
         }
-        connection.wait_for_older().await;
+        connection.wait_for_older(matches!(request.command, CMD_WRITE | CMD_TRIM | CMD_WRITE_ZEROES)).await;
         budget.acquire_many(request.charge()).await?.forget();
         let mut data = Vec::new();
         if request.command == CMD_WRITE {
