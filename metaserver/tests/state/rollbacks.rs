@@ -67,7 +67,7 @@ fn versions_stay_hidden_until_they_are_pruned() {
     for round in 1..=MAX_HIDDEN {
         assert_eq!(cycle(&mut state).unwrap().hidden.len(), round);
     }
-    assert!(cycle(&mut state).unwrap_err().detail.contains("still being pruned"));
+    assert!(cycle(&mut state).unwrap_err().detail.contains("still being pruned, which needs all copies"));
     prune(&mut state);
     assert_eq!(cycle(&mut state).unwrap().hidden.len(), KEPT_HIDDEN);
 }

@@ -46,7 +46,8 @@ impl State {
                 () if view.hidden.len() < MAX_HIDDEN => "it has used up its versions".into(),
                 () if self.level() < HISTORIES => "it was rolled back too often for meta servers before 0.3.0".into(),
                 () if volume.history().prune.is_some() => format!(
-                    "the data of {MAX_HIDDEN} earlier rollbacks is still being pruned; try again when that is done"
+                    "the data of {MAX_HIDDEN} earlier rollbacks is still being pruned, which needs all copies; bring \
+                     back or replace those that `levee doctor` reports missing, and try again when pruning is done"
                 ),
                 () => format!("other snapshots keep data of {MAX_HIDDEN} earlier rollbacks; delete some of them"),
             };
