@@ -109,8 +109,8 @@ pub fn render(header: &[&str], rows: Vec<Vec<String>>, coloured: bool) -> String
 
 /// Green is what is healthy, red what stops something, yellow what lies between.
 fn colour(state: &str) -> Option<&'static str> {
-    const STOPPED: [&str; 9] =
-        ["down", "dead", "failed", "unreachable", "missing", "stalled", "wait", "full", "unfinished"];
+    const STOPPED: [&str; 10] =
+        ["down", "dead", "failed", "unreachable", "missing", "stalled", "wait", "full", "unfinished", "blocked"];
     match state {
         "-" | "" => None,
         _ if STOPPED.iter().any(|word| state.contains(word)) => Some("31"),

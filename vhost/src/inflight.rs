@@ -194,13 +194,13 @@ impl InflightRegion {
             return Err(InflightError::Geometry);
         }
         let identity = match first.load::<u64>(at, Acquire)? {
-            // Nothing tells which writers the front end of an older daemon has seen.
-            0 => new_identity(0),
+            0 => new_identity(last.seen_without_identity()),
             id => FrontEndId { id: u64::from_le(id), seen: u64::from_le(first.load(at + SEEN_AT, Acquire)?) },
         };
         if !last.admits(identity) {
             return Err(InflightError::OtherWriter);
         }
+        first.store(at + SEEN_AT, identity.seen.to_le(), Release)?;
         first.store(at, identity.id.to_le(), Release)?;
         Ok(identity)
     }

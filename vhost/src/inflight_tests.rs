@@ -22,8 +22,11 @@ impl Kept {
     }
 
     fn admit(&self, front_end: u64, epoch: u32, turn: u32) -> Result<FrontEndId, InflightError> {
-        let region = InflightRegion::map(&self.area, &self.file, &Breakage::default(), CONTENT).unwrap();
-        region.admit(Writer { front_end, epoch: Epoch(epoch), turn })
+        self.admit_after(Writer { front_end, epoch: Epoch(epoch), turn, is_uncertain: false })
+    }
+
+    fn admit_after(&self, last: Writer) -> Result<FrontEndId, InflightError> {
+        InflightRegion::map(&self.area, &self.file, &Breakage::default(), CONTENT).unwrap().admit(last)
     }
 
     fn queue(&self) -> InflightQueue {
@@ -212,4 +215,15 @@ fn a_region_of_an_older_daemon_gets_an_identity_and_keeps_its_requests() {
         assert!(matches!(kept.admit(identity.id + 1, 3, 1), Err(InflightError::OtherWriter)));
         assert_eq!(kept.queue().resume(entries, 0).unwrap(), Some(vec![entries - 1]));
     }
+}
+
+#[test]
+fn after_an_older_daemon_its_regions_are_admitted_but_no_former_user() {
+    let last = Writer { front_end: 9, epoch: Epoch(6), turn: 1, is_uncertain: true };
+    assert!(matches!(Kept::new().admit_after(last), Err(InflightError::OtherWriter)));
+    let (len, file) = region_file(2, SIZE, CONTENT).unwrap();
+    let old = Kept { area: VhostUserInflight::new(len, 0, 2, SIZE), file };
+    let identity = old.admit_after(last).unwrap();
+    assert_eq!(old.admit_after(last).unwrap(), identity);
+    assert!(matches!(old.admit(8, 7, 1), Err(InflightError::OtherWriter)));
 }

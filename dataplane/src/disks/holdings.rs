@@ -10,8 +10,9 @@ const SLICE: usize = 64;
 
 /// Adds what a disk holds, bit by bit; nothing is known of one that was never recovered.
 pub async fn add_holdings(all: &mut Holdings, disk: DiskId, shards: Option<ServedShards>) {
-    for shard in shards.iter().flat_map(|shards| shards.mine.values()) {
-        all.add_volumes(shard);
+    let Some(shards) = shards else { return all.skip_disk(disk) };
+    for shard in shards.mine.values() {
+        all.add_volumes(disk, shard);
         for some in shard.all_replicas().chunks(SLICE) {
             all.add_replicas(disk, shard, some);
             levee_reactor::sleep(Duration::from_micros(1)).await;

@@ -188,6 +188,11 @@ async fn check_incarnation(call: &Call, node: NodeId, speaker: Uuid) -> Result<(
     match registered() {
         None => Err(no_node(node)),
         Some(incarnation) if incarnation == speaker => Ok(()),
+        // Daemons of every release register again after this kind.
+        Some(_) if call.replicated.read(|state| state.may_have_lost_process(node, speaker)) => Err(Error::new(
+            ProblemKind::NotFound,
+            format!("the recovered meta servers do not know this process of node {node}: register it again"),
+        )),
         Some(_) => Err(Error::new(
             ProblemKind::Fenced,
             format!("another daemon has registered as node {node} since: this one must stop"),

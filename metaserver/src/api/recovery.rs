@@ -7,7 +7,7 @@ use crate::clock::now_ms;
 use crate::error::Error;
 use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, CALLERS, HISTORIES, Note, OnNode, Recover};
+use levee_meta_state::{AcceptLoss, CALLERS, Note, OnNode, Recover};
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
@@ -68,13 +68,10 @@ async fn corroborate(call: &Call, seen: &Seen) -> Result<(), Error> {
 pub async fn inventory(
     call: Call,
     Path(node): Path<NodeId>,
-    Body(mut request): Body<Inventory>,
+    Body(request): Body<Inventory>,
 ) -> Result<StatusCode, Error> {
     call.check_node(node).await?;
-    if call.replicated.read(|state| state.level()) < HISTORIES {
-        // Some member could not apply them.
-        request.histories.clear();
-    }
+    let request = call.replicated.read(|state| state.fit_inventory(request))?;
     call.propose(OnNode { node, request }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

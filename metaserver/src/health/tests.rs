@@ -211,7 +211,8 @@ impl Scene {
             let (generation, fences) = (self.state.generation(), vec![]);
             let replicas = if node == 1 { vec![replica] } else { vec![] };
             let incarnation = Uuid::from_u128(u128::from(node));
-            let request = Inventory { incarnation, generation, replicas, fences, histories: vec![], complete: true };
+            let request =
+                Inventory { incarnation, generation, replicas, fences, complete: true, ..Inventory::default() };
             self.apply(Command::Inventory(OnNode { node: NodeId(node), request }));
         }
     }

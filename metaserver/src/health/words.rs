@@ -73,6 +73,9 @@ pub fn is_serving(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
 /// `serving, 3 degraded`, `its node is down`
 pub fn volume(view: &View<'_>, volume: &VolumeInfo) -> String {
     let mut status = stage(view, volume);
+    if view.state.is_blocked(volume.id) {
+        status.push_str(", blocked");
+    }
     if volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import) {
         status.push_str(", import unfinished");
     }

@@ -1,8 +1,11 @@
 //! Recovery from a state that lacks snapshots, rollbacks or deletions.
 
 use crate::common::*;
-use crate::recovery::{World, apply, recover, with_volume};
-use levee_meta_state::{AcceptLoss, Decider, DeleteSnapshot, Detach, OnSnapshot, Recover, Rollback, State};
+use crate::recovery::{World, apply, recover, recovered, with_volume};
+use levee_meta_state::{
+    AcceptLoss, Command, Decider, DeleteSnapshot, Detach, HISTORIES, OnNode, OnSnapshot, Recover, Rollback, SetLevel,
+    State,
+};
 use levee_proto::api::*;
 use levee_proto::*;
 
@@ -25,12 +28,12 @@ fn record(world: &mut World, state: &State, node: NodeId) {
     world.histories.insert(node, vec![history]);
 }
 
-fn attach_and_open(state: &mut State, name: &str) -> Result<OpenedVolume, Problem> {
+pub fn attach_and_open(state: &mut State, name: &str) -> Result<OpenedVolume, Problem> {
     attach(state, name, Some("n1"))?;
     open(state, name, 101)
 }
 
-fn held(state: &State) -> Vec<(String, Option<HoldReason>)> {
+pub fn held(state: &State) -> Vec<(String, Option<HoldReason>)> {
     state.recovery_info().held.into_iter().map(|held| (held.name.unwrap(), held.reason)).collect()
 }
 
@@ -92,6 +95,7 @@ fn a_rollback_that_a_dead_disk_reports_late_blocks_the_volume_until_it_is_accept
     apply(&mut state, AcceptLoss { name: "v".into() }.into());
     world.all_tell(&mut state);
     assert_eq!(open(&mut state, "v", 101).unwrap().view, before.view);
+    assert_eq!(held(&recovered(&state, &world)), []);
 }
 
 #[test]
@@ -133,6 +137,39 @@ fn clones_of_a_snapshot_that_was_deleted_are_blocked() {
     apply(&mut state, AcceptLoss { name: "c".into() }.into());
     world.all_tell(&mut state);
     open(&mut state, "c", 101).unwrap();
+    assert_eq!(held(&recovered(&state, &world)), []);
+}
+
+#[test]
+fn a_clone_that_has_freed_chunks_is_blocked_once_for_each_lost_flatten() {
+    let (mut old, mut world, nodes) = with_snapshots();
+    clone(&mut old, "v@a", Family::single("c")).unwrap();
+    for _ in 0..2 {
+        let VolumeInfo { id, version, .. } = old.volume_named("c").unwrap();
+        let history = HeldHistory::of_views(id, &[View::of(version), View::of(HeldHistory::FREEING)]).unwrap();
+        world.histories.insert(nodes[0], vec![history]);
+        old = recovered(&old, &world);
+        assert_eq!(held(&old), [("c".into(), Some(HoldReason::Flattened))]);
+        apply(&mut old, AcceptLoss { name: "c".into() }.into());
+        old = recovered(&old, &world);
+        assert_eq!(held(&old), []);
+    }
+}
+
+#[test]
+fn reports_of_disks_with_histories_wait_for_the_level() {
+    let (state, mut world, nodes) = with_snapshots();
+    record(&mut world, &state, nodes[0]);
+    let Command::Inventory(OnNode { request, .. }) = world.told(&state, nodes[0]) else { panic!("no inventory") };
+    let request = Inventory { disks: Some(vec![DiskId(1)]), ..request };
+    let mut old = State::before_the_log();
+    old.raise_level(HISTORIES - 1);
+    let fitted = old.fit_inventory(request.clone()).unwrap();
+    assert_eq!((fitted.histories, fitted.disks), (vec![], None));
+    let stored = Inventory { stores_histories: true, ..request };
+    assert_eq!(kind(old.fit_inventory(stored.clone())), ProblemKind::Unavailable);
+    old.apply(&SetLevel { level: HISTORIES }).unwrap();
+    assert_eq!(old.fit_inventory(stored.clone()).unwrap(), stored);
 }
 
 #[test]
@@ -140,7 +177,8 @@ fn outside_of_a_recovery_a_node_cannot_delete_snapshots() {
     let (mut state, mut world, nodes) = with_snapshots();
     let volume = state.volume_named("v").unwrap().id;
     let honest = World { replicas: world.replicas.clone(), ..World::default() };
-    let history = HeldHistory { volume, head: View::of(Version(u32::MAX - 1)), snapshots: vec![] };
+    let history =
+        HeldHistory { volume, head: View::of(Version(u32::MAX - 1)), snapshots: vec![], freed_at: Version(0) };
     world.histories.insert(nodes[0], vec![history]);
     world.all_tell(&mut state);
     // The test's snapshots are taken at 5 ms, so after this recovery.

@@ -17,6 +17,7 @@ mod keys;
 mod maps;
 mod migration;
 mod mirrors;
+mod missing_copies;
 mod operations;
 mod overcommit;
 mod placement;

@@ -19,6 +19,8 @@ pub struct World {
     pub replicas: BTreeMap<NodeId, Vec<HeldReplica>>,
     pub histories: BTreeMap<NodeId, Vec<HeldHistory>>,
     pub fences: BTreeMap<NodeId, Vec<HeldFence>>,
+    /// Nodes that cannot read their disks.
+    pub unreadable: Vec<NodeId>,
 }
 
 impl World {
@@ -55,7 +57,13 @@ impl World {
             replicas: self.replicas.get(&node).cloned().unwrap_or_default(),
             fences: self.fences.get(&node).cloned().unwrap_or_default(),
             histories: self.histories.get(&node).cloned().unwrap_or_default(),
+            disks: None,
+            stores_histories: false,
             complete: true,
+        };
+        let request = match self.unreadable.contains(&node) {
+            true => Inventory { replicas: vec![], histories: vec![], disks: Some(vec![]), ..request },
+            false => request,
         };
         Command::Inventory(OnNode { node, request })
     }
@@ -90,6 +98,23 @@ pub fn recover(old: &State) -> State {
     let mut state = old.clone();
     apply(&mut state, Command::Recover(Recover { at_ms: 1000 }));
     state
+}
+
+/// The state after a recovery in which all nodes have reported.
+pub fn recovered(old: &State, world: &World) -> State {
+    let mut state = recover(old);
+    world.all_tell(&mut state);
+    state
+}
+
+#[test]
+fn a_process_of_the_lost_part_may_register_again_but_no_retired_one() {
+    let (mut old, world, ..) = with_volume();
+    register(&mut old, &node_named("n1", 201, &[(1001, 100)])).unwrap();
+    let may = |state: &State| [101, 301].map(|process| state.may_have_lost_process(NodeId(1), uuid(process)));
+    assert_eq!(may(&old), [false, false]);
+    assert_eq!(may(&recover(&old)), [false, true]);
+    assert_eq!(may(&recovered(&old, &world)), [false, true], "a node without disks is not waited for");
 }
 
 #[test]
@@ -229,6 +254,12 @@ fn a_volume_whose_chunks_are_unknown_is_held_and_nothing_is_deleted() {
     let opened = open(&mut state, "v", 101).unwrap();
     let anew = allocate(&mut state, "v", opened.epoch, &[1]).unwrap().remove(0);
     assert!(anew.chunk > lost_chunk.chunk);
+
+    // A later recovery holds it only for a new loss.
+    world.hold(first.id, &anew, 1);
+    assert_eq!(recovered(&state, &world).recovery_info().held, []);
+    world.hold(first.id, &allocate(&mut state.clone(), "v", opened.epoch, &[2]).unwrap()[0], 1);
+    assert_eq!(recovered(&state, &world).recovery_info().held[0].lost_chunks, 1);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn written() -> (State, u64, Writer) {
     create(&mut state, "v", 1 << 20, 3).unwrap();
     let (tenure, opened) = serve(&mut state, 1);
     assert_eq!(opened.writer, Some(Writer::default()));
-    let writer = Writer { front_end: 7, epoch: opened.epoch, turn: 2 };
+    let writer = Writer { front_end: 7, epoch: opened.epoch, turn: 2, is_uncertain: false };
     claim(&mut state, 1, tenure, Claim::Writer(writer)).unwrap();
     (state, tenure, writer)
 }
@@ -41,12 +41,16 @@ fn the_record_outlives_attachments_and_late_requests() {
 }
 
 #[test]
-fn a_daemon_that_does_not_report_writers_voids_the_record() {
-    let (mut state, ..) = written();
+fn a_daemon_that_does_not_report_writers_makes_the_record_uncertain() {
+    let (mut state, _, writer) = written();
     let software = Software::release_0_2();
     state.apply(&SetNodeSoftware { node: NodeId(2), incarnation: uuid(102), software }).unwrap();
     serve(&mut state, 2);
-    assert_eq!(serve(&mut state, 1).1.writer, Some(Writer::default()));
+    let (tenure, opened) = serve(&mut state, 1);
+    assert_eq!(opened.writer, Some(Writer { is_uncertain: true, ..writer }));
+    let next = Writer { epoch: opened.epoch, ..writer };
+    claim(&mut state, 1, tenure, Claim::Writer(next)).unwrap();
+    assert_eq!(serve(&mut state, 1).1.writer, Some(next));
 }
 
 #[test]
@@ -56,7 +60,7 @@ fn the_writers_of_a_source_do_not_count_on_its_target() {
     let target = state.apply(&command).unwrap().migration.unwrap().id;
     let awaited = |state: &State, node| state.intent(NodeId(node), 0).unwrap().standby[0].writer;
     assert_eq!(awaited(&state, 2), None);
-    let early = |epoch: Epoch| Claim::Writer(Writer { front_end: 8, epoch, turn: 9 });
+    let early = |epoch: Epoch| Claim::Writer(Writer { front_end: 8, epoch, turn: 9, is_uncertain: false });
     assert_eq!(kind(claim(&mut state, 2, target, early(writer.epoch))), ProblemKind::Fenced);
 
     claim(&mut state, 2, target, Claim::Read).unwrap();

@@ -38,7 +38,7 @@ impl Process {
     fn holdings(&self) -> Holdings {
         let mut held = Holdings::default();
         for ((disk, _), shard) in &*self.shards.borrow() {
-            held.add_volumes(shard);
+            held.add_volumes(*disk, shard);
             held.add_replicas(
                 *disk,
                 shard,

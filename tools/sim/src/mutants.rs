@@ -46,6 +46,7 @@ pub const MUTANTS: &[&str] = &[
     "compaction is not paced",
     "compaction puts old over new",
     "copies attested unseen",
+    "disks do not record freeing",
     "disks do not record rollbacks",
     "epochs are given out again",
     "every process gets the same epoch",
@@ -141,6 +142,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("compaction is not paced", "store::tests::pacing::writes_go_on_while_a_nearly_full_shard_is_compacted"),
     ("compaction puts old over new", "store::index::tests::a_move_needs_the_old_location"),
     ("copies attested unseen", "changes::what_only_a_leaving_member_and_another_hold_reaches_those_that_stay_first"),
+    ("disks do not record freeing", "clones::disks_record_that_a_flattened_clone_has_freed_a_chunk"),
     ("fences left out of checkpoints", "store::tests::basic::what_was_written_is_read_and_survives"),
     (
         "lower fence accepted",

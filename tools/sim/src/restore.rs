@@ -86,11 +86,13 @@ async fn until_reported(world: &World) {
     }
 }
 
-/// A volume whose only chunks were never created on disks looks deleted. The operator knows better.
+/// A volume with chunks that were never created on disks looks deleted or flattened. The operator knows better.
 async fn accept_empty_volumes(world: World) {
     until_reported(&world).await;
     let held = world.meta().state().recovery_info().held;
-    for name in held.into_iter().filter(|h| h.reason == Some(HoldReason::CopiesDeleted)).filter_map(|h| h.name) {
+    let lacks_copies =
+        |reason| matches!(reason, HoldReason::CopiesDeleted | HoldReason::Flattened | HoldReason::DisksAbsent);
+    for name in held.into_iter().filter(|h| h.reason.is_some_and(lacks_copies)).filter_map(|h| h.name) {
         if let Err(problem) = world.meta().apply(&AcceptLoss { name }) {
             world.fail("meta", &format!("a loss cannot be accepted: {}", problem.detail));
         }

@@ -4,7 +4,7 @@ use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use levee_proto::api::{HeldFence, HeldHistory, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY};
 use levee_proto::{DiskId, Fence, VolumeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// Replicas, and the highest fence and the newest history of each volume.
@@ -13,11 +13,22 @@ pub struct Holdings {
     replicas: Vec<HeldReplica>,
     fences: BTreeMap<VolumeId, Fence>,
     histories: BTreeMap<VolumeId, HeldHistory>,
+    disks: BTreeSet<DiskId>,
+    /// Disks of which some shard could not be read.
+    unread: BTreeSet<DiskId>,
+    stores_histories: bool,
 }
 
 impl Holdings {
+    /// Notes that the report lacks all or some of a disk's replicas.
+    pub fn skip_disk(&mut self, disk: DiskId) {
+        self.unread.insert(disk);
+    }
+
     /// Adds the fences and histories that a shard holds.
-    pub fn add_volumes<D: Disk, R: Runtime>(&mut self, shard: &Shard<D, R>) {
+    pub fn add_volumes<D: Disk, R: Runtime>(&mut self, disk: DiskId, shard: &Shard<D, R>) {
+        self.disks.insert(disk);
+        self.stores_histories |= shard.stores_histories();
         shard.fences().into_iter().for_each(|(volume, fence)| self.add_fence(volume, fence));
         shard.histories().into_iter().for_each(|history| self.add_history(history));
     }
@@ -42,6 +53,9 @@ impl Holdings {
     /// Adds what another core's disks hold.
     pub fn join(&mut self, other: Holdings) {
         self.replicas.extend(other.replicas);
+        self.disks.extend(other.disks);
+        self.unread.extend(other.unread);
+        self.stores_histories |= other.stores_histories;
         other.fences.into_iter().for_each(|(volume, fence)| self.add_fence(volume, fence));
         other.histories.into_values().for_each(|history| self.add_history(history));
     }
@@ -50,9 +64,7 @@ impl Holdings {
         if crate::mutant!("recovery ignores deleted snapshots") && history.head.hidden.is_empty() {
             return;
         }
-        if self.histories.get(&history.volume).is_none_or(|known| history.is_newer_than(known)) {
-            self.histories.insert(history.volume, history);
-        }
+        self.histories.entry(history.volume).and_modify(|known| _ = known.merge(&history)).or_insert(history);
     }
 
     fn add_fence(&mut self, volume: VolumeId, fence: Fence) {
@@ -70,12 +82,14 @@ impl Holdings {
     pub fn reports(&self, incarnation: Uuid, generation: u64) -> Vec<Inventory> {
         let held = |(volume, f): (&VolumeId, &Fence)| HeldFence { volume: *volume, era: f.era(), epoch: f.epoch() };
         let fences: Vec<HeldFence> = self.fences.iter().map(held).collect();
-        let report = |replicas: &[HeldReplica], fences: &[HeldFence], complete| Inventory {
+        let report = |replicas: &[HeldReplica], fences: &[HeldFence], complete: bool| Inventory {
             incarnation,
             generation,
             replicas: replicas.to_vec(),
             fences: fences.to_vec(),
             histories: vec![],
+            disks: complete.then(|| self.disks.difference(&self.unread).copied().collect()),
+            stores_histories: self.stores_histories,
             complete,
         };
         let of_fences = fences.chunks(MAX_INVENTORY).map(|some| report(&[], some, false));

@@ -126,7 +126,7 @@ impl<R: Runtime> Writers<R> {
             return self.stop("another front end has written to the volume".into());
         }
         let turn = if last.epoch == epoch { last.turn.saturating_add(1) } else { 1 };
-        self.last.set(Writer { front_end: front_end.id, epoch, turn });
+        self.last.set(Writer { front_end: front_end.id, epoch, turn, is_uncertain: false });
         self.stage.set(Stage::Announced);
         if !self.is_settled() && !self.is_recording.replace(true) {
             let this = self.clone();

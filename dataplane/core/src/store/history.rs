@@ -19,6 +19,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 struct RawHistory {
     volume: U64,
     version: U32,
+    freed_at: U32,
     hidden: U16,
     snapshots: U16,
 }
@@ -28,10 +29,11 @@ pub fn encoded_len(history: &HeldHistory) -> usize {
 }
 
 pub fn encode(history: &HeldHistory) -> Vec<u8> {
-    let HeldHistory { volume, head, snapshots } = history;
+    let HeldHistory { volume, head, snapshots, freed_at } = history;
     let raw = RawHistory {
         volume: volume.0.into(),
         version: head.version.0.into(),
+        freed_at: freed_at.0.into(),
         hidden: (head.hidden.len() as u16).into(),
         snapshots: (snapshots.len() as u16).into(),
     };
@@ -50,6 +52,7 @@ pub fn decode(bytes: &[u8]) -> Option<(HeldHistory, &[u8])> {
         volume: VolumeId(raw.volume.get()),
         head: View { version: version(&raw.version), hidden },
         snapshots: snapshots.iter().map(version).collect(),
+        freed_at: version(&raw.freed_at),
     };
     history.is_valid().then_some((history, rest))
 }
@@ -65,14 +68,13 @@ pub struct Histories {
 }
 
 impl Histories {
-    /// Returns whether the history is newer than the one that was known.
+    /// Returns whether the history adds to what was known.
     pub fn merge(&mut self, history: &HeldHistory) -> bool {
-        if self.by_volume.get(&history.volume).is_some_and(|known| !history.is_newer_than(known)) {
-            return false;
-        }
-        let replaced = self.by_volume.insert(history.volume, history.clone());
-        self.len = self.len + encoded_len(history) as u64 - replaced.as_ref().map_or(0, encoded_len) as u64;
-        true
+        let before = self.by_volume.get(&history.volume).map(encoded_len);
+        let known = self.by_volume.entry(history.volume).or_insert_with(|| history.clone());
+        let is_changed = known.merge(history) || before.is_none();
+        self.len = self.len + encoded_len(known) as u64 - before.unwrap_or(0) as u64;
+        is_changed
     }
 
     /// Applies a history from the log or a checkpoint.

@@ -51,7 +51,12 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.inner().state.borrow().index.histories.all().cloned().collect()
     }
 
-    /// Records a history unless a newer one is known. It is durable when any later request is.
+    /// Whether the disk has format version 2.
+    pub fn stores_histories(&self) -> bool {
+        self.inner().state.borrow().index.histories.are_stored
+    }
+
+    /// Records what a history adds to the known one. It is durable when any later request is.
     pub fn set_history(&self, history: &HeldHistory) {
         let must_store = {
             let histories = &mut self.inner().state.borrow_mut().index.histories;
@@ -65,7 +70,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// Converts the disk to format version 2, and stores histories from then on. Release 0.2.0 refuses such a disk.
     pub async fn store_histories(&self) -> Result<(), StoreError> {
         let inner = self.inner();
-        if inner.state.borrow().index.histories.are_stored {
+        if self.stores_histories() {
             return Ok(());
         }
         if let Some(e) = self.failed() {

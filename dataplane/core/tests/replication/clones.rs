@@ -156,6 +156,25 @@ fn a_flattened_clone_needs_its_ancestors_no_more() {
 }
 
 #[test]
+fn disks_record_that_a_flattened_clone_has_freed_a_chunk() {
+    scenario(|world| async move {
+        let id = clone(&world).await;
+        let (gateway, _) = world.attach_volume(id);
+        gateway.discard(BLOCK, BLOCK).await.unwrap();
+        gateway.set_versions(world.flatten(id)).unwrap();
+        until(&world, "flattening", || !world.versions(id).flatten).await;
+        let members = world.members_of(id, 0);
+        let has_freed = |node: &_| world.histories(*node, id).iter().any(|history| history.freed_at.0 > 0);
+        pass(&world, 1000).await;
+        assert!(!members.iter().any(has_freed));
+        gateway.discard(0, 256 * BLOCK).await.unwrap();
+        until(&world, "freeing", || world.freed() > 0).await;
+        assert!(members.iter().all(has_freed));
+        gateway.stop("the test ends");
+    });
+}
+
+#[test]
 fn a_snapshot_can_be_read_from_chunks_that_are_newer_than_it() {
     scenario(|world| async move {
         let (parent, _) = world.attach();

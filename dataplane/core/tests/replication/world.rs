@@ -271,6 +271,12 @@ impl World {
         nodes[&node].shards.iter().map(|s| s.usage().used / levee_proto::BLOCK_SIZE as u64).sum()
     }
 
+    /// The history of a volume on each shard of a node.
+    pub fn histories(&self, node: NodeId, id: VolumeId) -> Vec<levee_proto::api::HeldHistory> {
+        let nodes = self.0.nodes.borrow();
+        nodes[&node].shards.iter().flat_map(|shard| shard.histories()).filter(|it| it.volume == id).collect()
+    }
+
     /// Starts a node that was killed, without its disk.
     pub fn start_without_disk(&self, node: NodeId) {
         let service = || ReplicaService::new(self.0.rt.clone(), BTreeMap::new());

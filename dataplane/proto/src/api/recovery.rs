@@ -57,7 +57,7 @@ pub struct StateMark {
 }
 
 /// `POST /v1/nodes/{id}/inventory`: some of what a daemon's disks hold.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Inventory {
     /// The one that the process registered with.
     pub incarnation: Uuid,
@@ -70,6 +70,12 @@ pub struct Inventory {
     /// At most [`MAX_HISTORIES`]; absent before release 0.3.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub histories: Vec<HeldHistory>,
+    /// The disks that were read, if the report is complete; absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disks: Option<Vec<DiskId>>,
+    /// A disk has format version 2, so the meta servers have been at a level that uses histories.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stores_histories: bool,
     /// Everything has been reported.
     pub complete: bool,
 }
@@ -104,25 +110,45 @@ pub struct HeldHistory {
     pub head: View,
     /// The versions of the live snapshots, in ascending order. All other snapshots below the head were deleted.
     pub snapshots: Vec<Version>,
+    /// The head's version when a chunk was last freed, which shows that the volume had no parent then; 0: never.
+    #[serde(default)]
+    pub freed_at: Version,
 }
 
 impl HeldHistory {
+    /// Among the views of a `Prune` request, a view of this version announces that chunks are about to be freed. It
+    /// sees nothing, so release 0.2.0 ignores it.
+    pub const FREEING: Version = Version(0);
+
     /// From the views of the head and of all live snapshots, in any order; `None` if there is no view.
     pub fn of_views(volume: VolumeId, views: &[View]) -> Option<HeldHistory> {
         let head = views.iter().max_by_key(|view| view.version)?.clone();
         let mut snapshots: Vec<Version> = views.iter().map(|view| view.version).filter(|v| *v < head.version).collect();
         snapshots.sort_unstable();
         snapshots.dedup();
-        Some(HeldHistory { volume, head, snapshots })
+        let freed_at = if snapshots.contains(&Self::FREEING) { head.version } else { Version(0) };
+        snapshots.retain(|version| *version != Self::FREEING);
+        Some(HeldHistory { volume, head, snapshots, freed_at })
     }
 
     pub fn is_valid(&self) -> bool {
         let is_ordered = self.snapshots.iter().chain([&self.head.version]).is_sorted_by(|a, b| a < b);
-        self.head.is_valid() && is_ordered && self.snapshots.len() < crate::wire::MAX_KEEP
+        let is_bounded = self.snapshots.len() < crate::wire::MAX_KEEP && self.freed_at <= self.head.version;
+        self.head.is_valid() && is_ordered && is_bounded
+    }
+
+    /// Takes the newer views and the later freeing; returns whether anything has changed.
+    pub fn merge(&mut self, other: &HeldHistory) -> bool {
+        let (is_newer, before) = (other.is_newer_than(self), self.freed_at);
+        if is_newer {
+            self.clone_from(other);
+        }
+        self.freed_at = before.max(other.freed_at);
+        is_newer || self.freed_at > before
     }
 
     /// Snapshots and rollbacks raise the head's version. While it stays the same, snapshots can only be deleted.
-    pub fn is_newer_than(&self, other: &HeldHistory) -> bool {
+    fn is_newer_than(&self, other: &HeldHistory) -> bool {
         (self.head.version, Reverse(self.snapshots.len())) > (other.head.version, Reverse(other.snapshots.len()))
     }
 
@@ -158,6 +184,27 @@ pub struct HeldVolume {
     /// Present if it is blocked for another reason, too, or instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<HoldReason>,
+    /// What `name` refers to.
+    #[serde(default)]
+    pub kind: HeldKind,
+    /// The name that it had, if it is in the trash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_name: Option<String>,
+    /// Some of the clones that are blocked with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clones: Vec<String>,
+}
+
+/// What a blocked volume is to its users.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum HeldKind {
+    #[default]
+    Volume,
+    Image,
+    Trashed,
+    /// It is kept only for its clones.
+    Internal,
 }
 
 /// What the disks show of a change that the meta servers have lost and cannot repeat.
@@ -168,36 +215,92 @@ pub enum HoldReason {
     RolledBack,
     /// The snapshot that it was cloned from was deleted.
     ParentDeleted,
-    /// Its copies are missing from their disks, as after its deletion.
+    /// Its copies are missing from their disks, as after it was deleted or made smaller.
     CopiesDeleted,
+    /// It is a clone that has freed chunks, as after it was flattened.
+    Flattened,
+    /// Disks with its copies were absent, so its deletion cannot be ruled out. This ends when they are reported.
+    DisksAbsent,
 }
 
 impl HeldVolume {
     /// Why it is blocked, and what an operator can do.
     pub fn explain(&self) -> (String, String) {
-        let name = self.name.clone().unwrap_or_else(|| self.volume.to_string());
         let lost = format!(
             "{} of its chunks are on disks, but their positions were lost with the meta servers",
             self.lost_chunks
         );
         let (why, effect) = match self.reason {
+            Some(reason) => reason.explain(),
             None => (lost.as_str(), "without them: they read as zeros"),
-            Some(HoldReason::RolledBack) => (
+        };
+        let also = if self.reason.is_some() && self.lost_chunks > 0 { format!("; {lost}") } else { String::new() };
+        let clones = match self.clones.as_slice() {
+            [] => String::new(),
+            names => format!("; so are its clones, such as '{}'", names.join("', '")),
+        };
+        let (subject, delete, accept) = self.commands();
+        let advice = match self.reason {
+            Some(HoldReason::DisksAbsent) if self.lost_chunks == 0 => format!(
+                "bring back the disks that `levee disk list` shows as missing or failed, and restart their daemons; if \
+                 they are lost for good, {accept} to use it {effect}"
+            ),
+            _ => format!("restore it from a backup, {delete}, or {accept} to use it {effect}"),
+        };
+        (format!("{subject} is blocked: {why}{also}{clones}"), advice)
+    }
+
+    /// What users call it, how they delete it, and how they accept its loss.
+    fn commands(&self) -> (String, String, String) {
+        let id = self.volume;
+        let name = self.former_name.clone().or_else(|| self.name.clone()).unwrap_or_else(|| id.to_string());
+        let accept = format!("run `levee volume accept-loss {name}`");
+        match self.kind {
+            HeldKind::Volume => {
+                (format!("volume '{name}'"), format!("delete it with `levee volume delete {name} --purge`"), accept)
+            }
+            HeldKind::Image => {
+                (format!("image '{name}'"), format!("delete it with `levee image delete {name}`"), accept)
+            }
+            HeldKind::Trashed => (
+                format!("volume '{name}' in the trash"),
+                format!("purge it with `levee volume purge {name} --id {id}`"),
+                format!("undelete it and {accept}"),
+            ),
+            HeldKind::Internal => (
+                format!("the deleted volume or image with id {id}"),
+                "delete and purge all its clones".into(),
+                format!("run `levee volume accept-loss {}`", self.clones.first().map_or("CLONE", String::as_str)),
+            ),
+        }
+    }
+}
+
+impl HoldReason {
+    /// The cause, and the effect of accepting the loss.
+    fn explain(self) -> (&'static str, &'static str) {
+        match self {
+            HoldReason::RolledBack => (
                 "a disk that returned late shows a rollback that was lost with the meta servers",
                 "with blocks from before and after the rollback; rolling it back again first avoids that",
             ),
-            Some(HoldReason::ParentDeleted) => (
+            HoldReason::ParentDeleted => (
                 "the deletion of its parent snapshot was lost with the meta servers",
                 "although blocks that it has not written or flattened may be wrong",
             ),
-            Some(HoldReason::CopiesDeleted) => (
-                "its copies are missing from their disks, so its deletion was probably lost with the meta servers",
-                "without them: they read as zeros",
+            HoldReason::CopiesDeleted => (
+                "copies are missing from their disks, so its deletion or shrinking was probably lost with the meta \
+                 servers",
+                "without them: their blocks read as zeros, or as older data",
             ),
-        };
-        let also = if self.reason.is_some() && self.lost_chunks > 0 { format!("; {lost}") } else { String::new() };
-        let advice =
-            format!("restore it from a backup, delete it, or run `levee volume accept-loss {name}` to use it {effect}");
-        (format!("volume '{name}' is blocked: {why}{also}"), advice)
+            HoldReason::Flattened => (
+                "it has given up chunks, so it was probably flattened, and that was lost with the meta servers",
+                "as a clone: blocks that were zeroed since may read as its parent's data",
+            ),
+            HoldReason::DisksAbsent => (
+                "disks with its copies were absent when the meta servers were recovered, so it is not checked yet",
+                "unchecked",
+            ),
+        }
     }
 }

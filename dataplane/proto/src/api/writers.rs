@@ -13,6 +13,9 @@ pub struct Writer {
     pub epoch: Epoch,
     /// Counts the writers of that gateway, from 1.
     pub turn: u32,
+    /// A daemon that does not report writers has served the volume since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_uncertain: bool,
 }
 
 /// The identity of a front end, which it keeps in its in-flight region across connections.
@@ -27,6 +30,12 @@ impl Writer {
     /// Orders the writers of a volume.
     pub fn position(self) -> u64 {
         u64::from(self.epoch.0) << 32 | u64::from(self.turn)
+    }
+
+    /// What counts as seen by a front end without an identity. It comes from a daemon that does not report writers, so
+    /// it can be the latest user only if such a daemon has served the volume since.
+    pub fn seen_without_identity(self) -> u64 {
+        if self.is_uncertain { self.position() } else { 0 }
     }
 
     /// Whether the front end may reconnect: no other one has written since it first connected.

@@ -26,6 +26,7 @@ use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use uuid::Uuid;
 
 /// The state may be older than what daemons have seen: an operator says so, or a daemon. `at_ms`: the proposer's clock,
 /// milliseconds since 1970; it tells generations apart that begin with the same state.
@@ -126,8 +127,7 @@ impl State {
         let recovery = &mut self.tables.recovery;
         recovery.generation = generation;
         recovery.gaps.push((before + 1, self.tables.last.chunk));
-        recovery.newer.clear();
-        recovery.held.clear();
+        recovery.forget_reports();
         recovery.accepted.clear();
         (recovery.waiting, recovery.second_round) = (true, false);
         recovery.awaited = self.tables.nodes.keys().copied().collect();
@@ -162,15 +162,27 @@ impl State {
         }
     }
 
+    /// Whether a process other than the node's registered one may have started in the lost part. It must then register
+    /// again instead of stopping.
+    pub fn may_have_lost_process(&self, id: NodeId, incarnation: Uuid) -> bool {
+        let Some(node) = self.node(id).filter(|node| !node.retired.contains(&incarnation)) else { return false };
+        // A full list may have dropped it.
+        let knows_all = node.retired.len() < MAX_RETIRED_INCARNATIONS;
+        self.generation() > 0 && (knows_all || self.tables.recovery.awaited.contains(&id))
+    }
+
     /// What is left to do since a generation began.
     pub fn recovery_info(&self) -> RecoveryInfo {
         let recovery = &self.tables.recovery;
         let held: BTreeSet<VolumeId> = recovery.lost.keys().chain(recovery.blocked.keys()).copied().collect();
         let awaited = recovery.awaited.iter().filter(|node| self.is_awaited(**node));
+        let mut clones = self.held_clones();
+        let with_clones =
+            |held: HeldVolume| HeldVolume { clones: clones.remove(&held.volume).unwrap_or_default(), ..held };
         RecoveryInfo {
             generation: recovery.generation,
             awaited: awaited.map(|node| self.node_name(*node)).collect(),
-            held: held.into_iter().filter_map(|id| self.held_volume(id)).collect(),
+            held: held.into_iter().filter_map(|id| self.held_volume(id)).map(with_clones).collect(),
             unknown_replicas: recovery.unknown.len() as u64,
         }
     }

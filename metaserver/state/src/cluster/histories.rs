@@ -1,4 +1,4 @@
-//! Snapshots, rollbacks and deletions in the lost part of the state: see [`crate::cluster::generations`].
+//! Snapshots, rollbacks, flattening and deletions in the lost part of the state: see [`crate::cluster::generations`].
 //!
 //! Disks record the live views of a volume before they hold anything that depends on them ([`HeldHistory`]). A recovery
 //! repeats what these show, and holds a volume where it cannot. Reports may come in any order, and repeatedly.
@@ -10,10 +10,9 @@
 //!   of the lost part applies to a later snapshot.
 
 use crate::limits::{RECOVERY_VERSION_MS, RECOVERY_VERSIONS};
-use crate::machine::{Chunk, Parent, State, Volume};
-use levee_proto::api::{EventKind, HeldHistory, HoldReason, ReplicaPlace, Severity, SnapshotState};
+use crate::machine::{Parent, State, Volume};
+use levee_proto::api::{EventKind, HeldHistory, HoldReason, Severity, SnapshotState};
 use levee_proto::{Version, VolumeId};
-use std::collections::BTreeSet;
 
 /// A clock that is far ahead must leave enough versions.
 const MAX_VERSION_BY_TIME: u64 = 1 << 31;
@@ -32,8 +31,17 @@ impl State {
             history.has_deleted(**version) && (recovery.waiting || snapshot.created_ms < recovery.generation)
         });
         let deleted: Vec<Version> = deleted.map(|(version, _)| *version).collect();
+        let is_flattened =
+            volume.parent.is_some() && history.freed_at >= recovery.settled(history.volume).version.max(Version::FIRST);
         if has_user_head(volume) {
             self.apply_head(history);
+            if is_flattened {
+                self.hold(history.volume, HoldReason::Flattened);
+            }
+        }
+        let recovery = &mut self.tables.recovery;
+        if history.freed_at >= Version::FIRST && (recovery.waiting || recovery.is_unchecked(history.volume)) {
+            recovery.freed.insert(history.volume);
         }
         deleted.into_iter().for_each(|version| self.repeat_deletion(Parent { volume: history.volume, version }));
     }
@@ -50,7 +58,7 @@ impl State {
                 let text = "was rolled back before the meta servers were lost: the rollback is restored from its disks";
                 self.note(EventKind::Volume, Severity::Warning, &name, text);
             }
-        } else if is_rollback {
+        } else if is_rollback && head.version >= self.tables.recovery.settled(*id).version {
             // Guests may have used the volume without the rollback since.
             self.hold(*id, HoldReason::RolledBack);
         }
@@ -69,6 +77,7 @@ impl State {
         if has_clones {
             self.drop_mirrors(parent);
             let clones = self.tables.volumes.iter().filter(|(_, volume)| volume.parent == Some(parent));
+            let clones = clones.filter(|(id, _)| !self.tables.recovery.settled(**id).parent_deleted);
             let clones: Vec<VolumeId> = clones.map(|(id, _)| *id).collect();
             clones.into_iter().for_each(|clone| self.hold(clone, HoldReason::ParentDeleted));
             self.versions_moved(parent.volume);
@@ -82,38 +91,14 @@ impl State {
         }
     }
 
-    fn hold(&mut self, id: VolumeId, reason: HoldReason) {
+    pub(crate) fn hold(&mut self, id: VolumeId, reason: HoldReason) {
         let recovery = &mut self.tables.recovery;
-        if recovery.accepted.contains(&id) || recovery.blocked.contains_key(&id) {
+        if recovery.accepted.contains(&id) || (recovery.blocked.contains_key(&id) && !recovery.is_unchecked(id)) {
             return;
         }
         recovery.blocked.insert(id, reason);
         if self.tables.volumes[&id].attachment.as_ref().is_some_and(|a| a.opened_by.is_some()) {
             self.reattach(id);
-        }
-    }
-
-    /// Holds volumes that were deleted in the lost part, since they would read as zeros. `changed` has the chunks with
-    /// a newer replica set.
-    ///
-    /// A single chunk without copies proves nothing: it may have been freed, or never written.
-    pub(crate) fn hold_deleted_volumes(&mut self, changed: &BTreeSet<(VolumeId, u32)>) {
-        let is_reported = |place: &ReplicaPlace| self.tables.recovery.held.contains(&place.replica);
-        let is_dead = |place: &ReplicaPlace| self.tables.disks.get(&place.disk).is_none_or(|d| d.death.is_some());
-        let is_gone = |chunk: &Chunk| chunk.replicas.iter().all(|place| !is_reported(place) && !is_dead(place));
-        let is_whole = |chunk: &Chunk| {
-            chunk.replicas.iter().any(is_reported) && chunk.replicas.iter().all(|p| is_reported(p) || is_dead(p))
-        };
-        let deleted = self.tables.volumes.iter().filter(|(id, volume)| {
-            let is_in_use = volume.chunks.iter().any(|(index, c)| is_whole(c) || changed.contains(&(**id, *index)));
-            !is_in_use && volume.chunks.values().any(is_gone)
-        });
-        let deleted: Vec<_> = deleted.map(|(id, volume)| (*id, volume.history().mirror)).collect();
-        for (id, mirrored) in deleted {
-            match mirrored {
-                Some(snapshot) => self.drop_mirrors(snapshot),
-                None => self.hold(id, HoldReason::CopiesDeleted),
-            }
         }
     }
 

@@ -1,8 +1,8 @@
 //! What daemons hold, after a generation has begun: see [`crate::cluster::generations`].
 
 use crate::cluster::histories::has_user_head;
-use crate::limits::{MAX_ERAS, MAX_OPENS_LOST};
-use crate::machine::{CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, fenced, invalid, no_node};
+use crate::limits::{MAX_DISKS_PER_NODE, MAX_ERAS, MAX_OPENS_LOST};
+use crate::machine::{CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, fenced, invalid, no_node, unavailable};
 use levee_proto::api::*;
 use levee_proto::{ChunkId, Epoch, Fence, NodeId, Version, VolumeId};
 use std::collections::BTreeMap;
@@ -14,7 +14,8 @@ impl Change for OnNode<Inventory> {
     const TAKES_KEY: bool = false;
 
     fn level(&self) -> u32 {
-        if self.request.histories.is_empty() { Self::LEVEL } else { HISTORIES }
+        let Inventory { histories, disks, stores_histories, .. } = &self.request;
+        if histories.is_empty() && disks.is_none() && !stores_histories { Self::LEVEL } else { HISTORIES }
     }
 
     fn validate(&self) -> Result<(), Problem> {
@@ -29,6 +30,9 @@ impl Change for OnNode<Inventory> {
                 "an inventory has at most {MAX_HISTORIES} histories, all of them well-formed"
             )));
         }
+        if request.disks.as_ref().is_some_and(|disks| disks.len() > MAX_DISKS_PER_NODE) {
+            return Err(invalid(format!("an inventory has at most {MAX_DISKS_PER_NODE} disks")));
+        }
         let mut replicas = request.replicas.iter();
         let sound =
             |r: &HeldReplica| r.version < Version::MAX && r.chunk.0 <= MAX_SEEN_ID && r.replica.0 <= MAX_SEEN_ID;
@@ -39,8 +43,9 @@ impl Change for OnNode<Inventory> {
     }
 
     fn weight(&self) -> usize {
-        let histories = self.request.histories.iter().map(|h| 80 + h.head.hidden.len() * 24 + h.snapshots.len() * 11);
-        self.request.replicas.len() * 96 + self.request.fences.len() * 40 + histories.sum::<usize>()
+        let histories = self.request.histories.iter().map(|h| 104 + h.head.hidden.len() * 24 + h.snapshots.len() * 11);
+        let disks = self.request.disks.as_ref().map_or(0, Vec::len);
+        self.request.replicas.len() * 96 + self.request.fences.len() * 40 + disks * 11 + histories.sum::<usize>()
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
@@ -72,12 +77,28 @@ impl Change for OnNode<Inventory> {
         by_volume.into_iter().for_each(|(volume, held)| state.sort_out(node, volume, &held));
         if request.complete {
             state.tables.recovery.awaited.remove(&node);
+            state.cover_disks(node, request.disks.as_deref());
         }
         Ok(())
     }
 }
 
 impl State {
+    /// Leaves out what some member could not apply. If disks store histories, the state is from before an upgrade, and
+    /// the report must wait for the level: without the histories, lost rollbacks would go unnoticed.
+    pub fn fit_inventory(&self, request: Inventory) -> Result<Inventory, Problem> {
+        if self.level() >= HISTORIES {
+            return Ok(request);
+        }
+        if request.stores_histories {
+            return Err(unavailable(format!(
+                "these disks need meta level {HISTORIES}, which begins once all meta servers are up and run Levee \
+                 0.3.0 or later: see `levee meta list`"
+            )));
+        }
+        Ok(Inventory { histories: vec![], disks: None, ..request })
+    }
+
     /// Outside of a recovery, a node of a secured cluster has a say only about volumes that it stores.
     fn believes(&self, node: NodeId, volume: VolumeId) -> bool {
         !self.is_secured() || self.tables.recovery.waiting || self.holders(volume).contains(&node)
@@ -125,11 +146,15 @@ impl State {
                     recovery.newer.push(Newer { volume: id, index, config, replica, node, disk });
                 }
                 (Some(volume), Some(index)) if is_member(&volume.chunks[index], r) => {
-                    if recovery.waiting {
+                    if recovery.waiting || recovery.is_unchecked(id) {
                         recovery.held.insert(r.replica);
                     }
                 }
-                (Some(_), None) if recovery.is_of_lost_part(r.chunk) => recovery.note_lost(id, r.chunk),
+                (Some(_), None) if recovery.is_of_lost_part(r.chunk) => {
+                    if r.chunk.0 > recovery.settled(id).last_chunk {
+                        recovery.note_lost(id, r.chunk);
+                    }
+                }
                 _ if deleted => {}
                 _ => recovery.note_unknown(r.replica),
             }
@@ -170,13 +195,13 @@ impl State {
         recovery.awaited.clear();
         let mut newer = std::mem::take(&mut recovery.newer);
         if self.level() >= HISTORIES {
-            self.hold_deleted_volumes(&newer.iter().map(|r| (r.volume, r.index)).collect());
+            self.hold_for_missing_copies(&newer.iter().map(|r| (r.volume, r.index)).collect());
             self.leap_versions();
         }
         newer.sort_unstable();
         newer.dedup();
         newer.chunk_by(|a, b| (a.volume, a.index) == (b.volume, b.index)).for_each(|replicas| self.adopt_set(replicas));
-        self.tables.recovery.held.clear();
+        self.trim_reports();
         self.tell(EventKind::Cluster, "cluster", "all nodes have reported their disks: volumes are opened again");
         self.touch_all();
     }
@@ -187,8 +212,7 @@ impl State {
         let recovery = &mut self.tables.recovery;
         recovery.second_round = true;
         recovery.generation += 1;
-        recovery.held.clear();
-        recovery.newer.clear();
+        recovery.forget_reports();
         recovery.awaited = self.tables.nodes.keys().copied().collect();
         self.touch_all();
     }
@@ -205,7 +229,8 @@ impl State {
         let (min_copies, most) = (usize::from(volume.min_copies), usize::from(volume.copies) + 1);
         let newer = replicas.iter().rev().map(|r| ReplicaPlace { replica: r.replica, node: r.node, disk: r.disk });
         let may_stay = |place: &&ReplicaPlace| {
-            let told = self.tables.disks.get(&place.disk).is_some_and(|disk| disk.death.is_none());
+            let is_covered = self.level() < HISTORIES || self.tables.recovery.covered.contains(&place.disk);
+            let told = is_covered && self.tables.disks.get(&place.disk).is_some_and(|disk| disk.death.is_none());
             !told || self.tables.recovery.held.contains(&place.replica)
         };
         let mut set: Vec<ReplicaPlace> = vec![];

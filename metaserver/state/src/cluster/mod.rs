@@ -9,4 +9,5 @@ pub mod intents;
 pub mod inventory;
 pub mod maintenance;
 pub mod meta_servers;
+pub mod missing_copies;
 pub mod registration;

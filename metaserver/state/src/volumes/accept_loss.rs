@@ -1,10 +1,14 @@
 //! Volumes that are not opened because something of them may be missing: see [`crate::cluster::generations`].
 
-use crate::machine::{CALLERS, Change, HISTORIES, RECOVERED_FIRST, State, conflict};
-use levee_proto::api::{EventKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
+use crate::machine::{CALLERS, Change, HISTORIES, RECOVERED_FIRST, Settled, State, conflict};
+use levee_proto::api::{EventKind, HeldKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Clones that the description of a held volume names.
+const MAX_NAMED_CLONES: usize = 3;
 
 /// An operator goes on without what is missing: it reads as zeros, or as what the volume's ancestors have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,26 +21,37 @@ impl Change for AcceptLoss {
     const LEVEL: u32 = CALLERS;
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let name = &self.name;
-        let id = state.volume_id(name)?;
-        // While nodes report, there may be more to lose than the operator has seen.
-        if state.level() >= HISTORIES && !state.tables.recovery.waiting && state.held_volume(id).is_some() {
-            state.tables.recovery.accepted.insert(id);
-        }
-        if state.tables.recovery.blocked.remove(&id).is_some() {
-            let text = "is back in use, although its data may be wrong after the loss of the meta servers";
-            state.note(EventKind::Volume, Severity::Warning, name, text);
-        }
-        if let Some(chunks) = state.tables.recovery.lost.remove(&id) {
-            let lost = counted(chunks.len() as u64, "chunk", "chunks");
-            let text = format!("is back in use without {lost} lost with the meta servers");
-            state.note(EventKind::Volume, Severity::Warning, name, text);
-        }
+        let id = state.volume_id(&self.name)?;
+        // Users cannot name deleted ancestors, so a clone stands for them.
+        let is_deleted = |other: &VolumeId| state.level() >= HISTORIES && state.tables.volumes[other].is_hidden();
+        let ancestors: Vec<VolumeId> = state.lineage(id).skip(1).filter(is_deleted).collect();
+        ancestors.into_iter().chain([id]).for_each(|id| state.accept_loss(id, &self.name));
         state.volume_info(id)
     }
 }
 
 impl State {
+    fn accept_loss(&mut self, id: VolumeId, name: &str) {
+        let Some(held) = self.held_volume(id) else { return };
+        // While nodes report, there may be more to lose than the operator has seen.
+        if self.level() >= HISTORIES && !self.tables.recovery.waiting {
+            let (last_chunk, version) = (self.tables.last.chunk, self.tables.volumes[&id].version);
+            let recovery = &mut self.tables.recovery;
+            let parent_deleted = held.reason == Some(HoldReason::ParentDeleted) || recovery.settled(id).parent_deleted;
+            recovery.accepted.insert(id);
+            recovery.settled.insert(id, Settled { last_chunk, version, parent_deleted });
+        }
+        if self.tables.recovery.blocked.remove(&id).is_some() {
+            let text = "is back in use, although its data may be wrong after the loss of the meta servers";
+            self.note(EventKind::Volume, Severity::Warning, name, text);
+        }
+        if let Some(chunks) = self.tables.recovery.lost.remove(&id) {
+            let lost = counted(chunks.len() as u64, "chunk", "chunks");
+            let text = format!("is back in use without {lost} lost with the meta servers");
+            self.note(EventKind::Volume, Severity::Warning, name, text);
+        }
+    }
+
     /// Whether a node may hold what the state does not know. One without disks, or whose disks are declared dead, is
     /// not waited for.
     pub(crate) fn is_awaited(&self, node: NodeId) -> bool {
@@ -61,28 +76,71 @@ impl State {
         if self.level() >= RECOVERED_FIRST { self.check_all_told() } else { Ok(()) }
     }
 
+    /// Without its clones.
     pub(crate) fn held_volume(&self, id: VolumeId) -> Option<HeldVolume> {
         let recovery = &self.tables.recovery;
         let (lost, reason) = (recovery.lost.get(&id), recovery.blocked.get(&id).copied());
-        (lost.is_some() || reason.is_some()).then(|| HeldVolume {
+        let volume = self.tables.volumes.get(&id).filter(|_| lost.is_some() || reason.is_some())?;
+        let kind = match () {
+            () if volume.trashed.is_some() => HeldKind::Trashed,
+            () if volume.is_hidden() => HeldKind::Internal,
+            () if volume.is_image() => HeldKind::Image,
+            () => HeldKind::Volume,
+        };
+        Some(HeldVolume {
             volume: id,
-            name: self.tables.volumes.get(&id).map(|volume| volume.name.clone()),
+            name: Some(volume.name.clone()),
             lost_chunks: lost.map_or(0, |chunks| chunks.len() as u64),
             reason,
+            kind,
+            former_name: volume.trashed.as_ref().map(|trashed| trashed.name.clone()),
+            clones: vec![],
         })
+    }
+
+    /// The volume, then its ancestors.
+    fn lineage(&self, id: VolumeId) -> impl Iterator<Item = VolumeId> {
+        std::iter::successors(Some(id), |id| Some(self.tables.volumes.get(id)?.parent?.volume))
+    }
+
+    /// What keeps the volume from being opened: its own hold, and those of its ancestors.
+    fn holds_of(&self, id: VolumeId) -> impl Iterator<Item = HeldVolume> {
+        // A rollback does not change the snapshots that clones read.
+        let applies = move |held: &HeldVolume| {
+            held.volume == id || held.lost_chunks > 0 || held.reason != Some(HoldReason::RolledBack)
+        };
+        self.lineage(id).filter_map(|id| self.held_volume(id)).filter(applies)
+    }
+
+    /// Whether the volume cannot be opened because it is held, or one of its ancestors.
+    pub fn is_blocked(&self, id: VolumeId) -> bool {
+        self.holds_of(id).next().is_some()
+    }
+
+    /// For each held volume, the names of some clones that are blocked with it.
+    pub(crate) fn held_clones(&self) -> BTreeMap<VolumeId, Vec<String>> {
+        let mut clones = BTreeMap::<_, Vec<_>>::new();
+        if self.tables.recovery.lost.is_empty() && self.tables.recovery.blocked.is_empty() {
+            return clones;
+        }
+        for (id, volume) in self.tables.volumes.iter().filter(|(_, volume)| !volume.is_hidden() && !volume.read_only) {
+            for held in self.holds_of(*id).filter(|held| held.volume != *id) {
+                let names = clones.entry(held.volume).or_default();
+                if names.len() < MAX_NAMED_CLONES {
+                    names.push(volume.name.clone());
+                }
+            }
+        }
+        clones
     }
 
     /// Refuses to open a volume of which something may be missing.
     pub(crate) fn check_recovered(&self, id: VolumeId) -> Result<(), Problem> {
         self.check_all_told()?;
-        let lineage = std::iter::successors(Some(id), |id| Some(self.tables.volumes.get(id)?.parent?.volume));
-        // A rollback does not change the snapshots that clones read.
-        let applies = |held: &HeldVolume| {
-            held.volume == id || held.lost_chunks > 0 || held.reason != Some(HoldReason::RolledBack)
-        };
-        match lineage.filter_map(|id| self.held_volume(id)).find(applies).map(|held| held.explain()) {
-            Some((why, advice)) => Err(conflict(format!("{why}; {advice}"))),
-            None => Ok(()),
-        }
+        let Some(mut held) = self.holds_of(id).next() else { return Ok(()) };
+        let clone = self.tables.volumes.get(&id).filter(|volume| held.volume != id && !volume.is_hidden());
+        held.clones.extend(clone.map(|volume| volume.name.clone()));
+        let (why, advice) = held.explain();
+        Err(conflict(format!("{why}; {advice}")))
     }
 }

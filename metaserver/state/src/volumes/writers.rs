@@ -1,8 +1,8 @@
 //! The front end that wrote to a volume last. Gateways refuse those that were connected before it wrote.
 //!
-//! The record outlives attachments, so it does not matter by which commands a volume changes hands. It is dropped in
-//! two cases: when a migration ends on its target, which refuses the source's front ends in another way
-//! ([`crate::Volume::seizures`]), and when a daemon opens the volume that does not report writers.
+//! The record outlives attachments, so it does not matter by which commands a volume changes hands. It is dropped
+//! only when a migration ends on its target, which refuses the source's front ends in another way
+//! ([`crate::Volume::seizures`]).
 
 use crate::machine::{State, WRITERS, conflict, no_volume};
 use levee_proto::api::{Problem, Writer};
@@ -30,9 +30,9 @@ impl State {
         if volume.is_borrowed() {
             return Some(Writer::default());
         }
-        // An outdated record would lock out the guest of an older daemon when that is upgraded.
+        // The guest of an older daemon must not be locked out when that is upgraded. Former users stay locked out.
         if is_older && volume.user().is_some() {
-            volume.writer = None;
+            volume.writer = volume.writer.map(|writer| Writer { is_uncertain: true, ..writer });
         }
         Some(volume.writer.unwrap_or_default())
     }

@@ -103,6 +103,10 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
 
     /// Keeps writes off a chunk, if it can be done now and the chunk is empty still.
     async fn close(&self, chunk: &Rc<Chunk>) -> Option<Closed> {
+        if !self.peers.announce_freeing(chunk).await {
+            chunk.zeroed.set(true);
+            return None;
+        }
         let lock = chunk.locks.acquire(0..BLOCKS_PER_CHUNK, Mode::Shared).held();
         let held = timeout(&self.volume.rt, MAX_LOCK_WAIT, lock).await;
         let can_be_closed = |held: &Held| !held.has_passed_merges() && !chunk.is_changing() && !chunk.closing.get();

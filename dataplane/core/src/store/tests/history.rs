@@ -10,7 +10,8 @@ use levee_testing::CrashStyle;
 /// A volume that was rolled back to version 1.
 fn history(snapshots: &[u32]) -> HeldHistory {
     let head = View::of(Version(1)).rolled_back(Version(3)).expect("valid");
-    HeldHistory { volume: VolumeId(7), head, snapshots: snapshots.iter().copied().map(Version).collect() }
+    let snapshots = snapshots.iter().copied().map(Version).collect();
+    HeldHistory { volume: VolumeId(7), head, snapshots, freed_at: Version(0) }
 }
 
 fn version(w: &World) -> u32 {
@@ -19,7 +20,7 @@ fn version(w: &World) -> u32 {
 
 #[test]
 fn a_history_has_these_bytes_and_others_are_refused() {
-    let bytes = [7, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0];
+    let bytes = [7, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 1, 0, 1, 0, 2, 0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0];
     assert_eq!(encode(&history(&[1])), bytes);
     assert_eq!(decode(&bytes), Some((history(&[1]), &[][..])));
     assert!((0..bytes.len()).all(|len| decode(&bytes[..len]).is_none()));
@@ -46,6 +47,7 @@ fn the_newest_history_survives_in_the_log_and_in_checkpoints() {
         let shard = w.open();
         shard.set_history(&history(&[1, 2]));
         assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+        shard.set_history(&HeldHistory { freed_at: Version(4), ..history(&[1, 2]) });
         shard.set_history(&history(&[2]));
         shard.set_history(&history(&[1, 2]));
         assert_eq!(w.run(&shard, Op::Create(CHUNK, 1)), Ok(()));
@@ -53,7 +55,8 @@ fn the_newest_history_survives_in_the_log_and_in_checkpoints() {
             assert_eq!(w.rt.block_on(shard.checkpoint()), Ok(()));
         }
         w.crash(CrashStyle::Random);
-        assert_eq!((w.open().histories(), version(&w)), (vec![history(&[2])], FORMAT_VERSION));
+        let merged = HeldHistory { freed_at: Version(4), ..history(&[2]) };
+        assert_eq!((w.open().histories(), version(&w)), (vec![merged], FORMAT_VERSION));
         w.rt.abort_all();
     }
 }

@@ -20,7 +20,7 @@ pub(crate) struct Recovery {
     pub gaps: Vec<(u64, u64)>,
     /// Replicas in sets that are newer than the state's, until all have reported.
     pub newer: Vec<Newer>,
-    /// Replicas of the state's sets that have been reported, until all have.
+    /// Replicas of the state's sets that have been reported, until all have. Those of unchecked volumes stay.
     pub held: BTreeSet<ReplicaId>,
     /// Chunks that were allocated in the lost part, by volume.
     pub lost: BTreeMap<VolumeId, BTreeSet<ChunkId>>,
@@ -38,6 +38,26 @@ pub(crate) struct Recovery {
     /// Volumes whose loss an operator has accepted. Daemons repeat their reports at each start.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<VolumeId>,
+    /// What has been accepted in any generation. Its traces stay on the disks, and are reported in each later one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub settled: BTreeMap<VolumeId, Settled>,
+    /// Disks that complete reports have covered, for as long as `held` is kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub covered: BTreeSet<DiskId>,
+    /// Volumes whose disks have recorded that chunks were freed, for as long as `held` is kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub freed: BTreeSet<VolumeId>,
+}
+
+/// The extent of the losses of a volume that an operator has accepted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settled {
+    /// Lost chunks with ids up to this one.
+    pub last_chunk: u64,
+    /// Rollbacks and flattening below this version.
+    pub version: Version,
+    /// The deletion of its parent snapshot.
+    pub parent_deleted: bool,
 }
 
 /// A replica in a set of a chunk that is newer than the state's.
@@ -61,6 +81,24 @@ impl Recovery {
         self.gaps.iter().any(|(first, last)| (*first..=*last).contains(&chunk.0))
     }
 
+    pub fn settled(&self, volume: VolumeId) -> Settled {
+        self.settled.get(&volume).copied().unwrap_or_default()
+    }
+
+    /// Whether the volume is held until absent disks are reported.
+    pub fn is_unchecked(&self, volume: VolumeId) -> bool {
+        self.blocked.get(&volume) == Some(&HoldReason::DisksAbsent)
+    }
+
+    /// Forgets which copies were reported: all nodes report again.
+    pub fn forget_reports(&mut self) {
+        self.newer.clear();
+        self.held.clear();
+        self.covered.clear();
+        self.freed.clear();
+        self.blocked.retain(|_, reason| *reason != HoldReason::DisksAbsent);
+    }
+
     pub fn note_lost(&mut self, volume: VolumeId, chunk: ChunkId) {
         if self.accepted.contains(&volume) {
             return;
@@ -79,6 +117,8 @@ impl Recovery {
         self.written.remove(&volume);
         self.blocked.remove(&volume);
         self.accepted.remove(&volume);
+        self.settled.remove(&volume);
+        self.freed.remove(&volume);
     }
 
     pub fn note_unknown(&mut self, replica: ReplicaId) {

@@ -1,0 +1,121 @@
+//! Copies that the state has and the disks lack: see [`crate::cluster::generations`].
+//!
+//! They show that a volume was deleted in the lost part, or that a chunk was freed. A copy is missing only if a report
+//! covers its disk. A volume that absent disks leave in doubt is held until they are reported.
+
+use crate::machine::{Chunk, HISTORIES, State, Volume};
+use levee_proto::api::{EventKind, FEATURE_DISK_2, HoldReason};
+use levee_proto::{DiskId, NodeId, VolumeId};
+use std::collections::BTreeSet;
+
+/// The copies of a chunk. Those on dead disks count only if they were reported.
+#[derive(Clone, Copy, Default)]
+struct Copies {
+    reported: u8,
+    missing: u8,
+    /// On disks that no report covers.
+    absent: u8,
+}
+
+impl State {
+    /// A node's report is complete. One of release 0.2.0 names no disks, and covers those that it has registered.
+    pub(crate) fn cover_disks(&mut self, node: NodeId, named: Option<&[DiskId]>) {
+        let unchecked = self.unchecked_volumes();
+        if self.level() < HISTORIES || (!self.tables.recovery.waiting && unchecked.is_empty()) {
+            return;
+        }
+        let registered = self.tables.nodes.get(&node).into_iter().flat_map(|node| &node.disks);
+        self.tables.recovery.covered.extend(registered.filter(|disk| named.is_none_or(|named| named.contains(disk))));
+        if self.tables.recovery.waiting {
+            return;
+        }
+        for id in unchecked {
+            match self.doubt(id, &BTreeSet::new()) {
+                Some(HoldReason::DisksAbsent) => {}
+                Some(reason) => self.hold(id, reason),
+                None => {
+                    self.tables.recovery.blocked.remove(&id);
+                    let name = self.tables.volumes[&id].name.clone();
+                    self.tell(EventKind::Volume, name, "is no longer blocked: its disks have been reported");
+                }
+            }
+        }
+        self.trim_reports();
+    }
+
+    /// Holds the volumes that may read wrong data for lack of copies. `changed` has the chunks with a newer replica
+    /// set.
+    pub(crate) fn hold_for_missing_copies(&mut self, changed: &BTreeSet<(VolumeId, u32)>) {
+        let doubtful =
+            self.tables.volumes.iter().filter_map(|(id, volume)| {
+                self.doubt(*id, changed).map(|reason| (*id, volume.history().mirror, reason))
+            });
+        for (id, mirrored, reason) in doubtful.collect::<Vec<_>>() {
+            match mirrored {
+                Some(snapshot) => self.drop_mirrors(snapshot),
+                None => self.hold(id, reason),
+            }
+        }
+    }
+
+    /// Keeps only what later reports are compared with.
+    pub(crate) fn trim_reports(&mut self) {
+        let unchecked = self.unchecked_volumes();
+        let chunks = unchecked.iter().flat_map(|id| self.tables.volumes[id].chunks.values());
+        let needed: BTreeSet<_> = chunks.flat_map(|chunk| &chunk.replicas).map(|place| place.replica).collect();
+        let recovery = &mut self.tables.recovery;
+        recovery.held.retain(|replica| needed.contains(replica));
+        recovery.freed.retain(|id| unchecked.contains(id));
+        if unchecked.is_empty() {
+            recovery.covered.clear();
+        }
+    }
+
+    fn unchecked_volumes(&self) -> BTreeSet<VolumeId> {
+        let recovery = &self.tables.recovery;
+        recovery.blocked.keys().copied().filter(|id| recovery.is_unchecked(*id)).collect()
+    }
+
+    /// Why the volume must be held, if it must.
+    fn doubt(&self, id: VolumeId, changed: &BTreeSet<(VolumeId, u32)>) -> Option<HoldReason> {
+        let volume = self.tables.volumes.get(&id)?;
+        let unchanged = volume.chunks.iter().filter(|(index, _)| !changed.contains(&(id, **index)));
+        let chunks: Vec<Copies> = unchanged.map(|(_, chunk)| self.count_copies(chunk)).collect();
+        // An acknowledged write may have been on this many copies only.
+        let quorum = volume.min_copies;
+        let is_whole = |c: &Copies| c.reported > 0 && c.missing == 0 && c.absent < quorum;
+        let is_in_use = chunks.len() < volume.chunks.len() || chunks.iter().any(is_whole);
+        let mut gone = chunks.iter().filter(|c| c.missing >= quorum).peekable();
+        if gone.peek().is_some() {
+            // A copy that missed the deletion may have missed writes, too.
+            if !is_in_use || gone.any(|c| c.reported + c.absent > 0) {
+                return Some(HoldReason::CopiesDeleted);
+            }
+            return self.doubt_freeing(id, volume);
+        }
+        let is_open = chunks.iter().any(|c| c.missing + c.absent >= quorum);
+        (is_open && !is_in_use).then_some(HoldReason::DisksAbsent)
+    }
+
+    /// The volume has whole chunks, and others without any copy. That is harmless if these were freed, and it has no
+    /// parent. Otherwise the whole ones may be on a node that missed its deletion.
+    fn doubt_freeing(&self, id: VolumeId, volume: &Volume) -> Option<HoldReason> {
+        let is_recorded = self.features().contains(FEATURE_DISK_2);
+        if is_recorded && !self.tables.recovery.freed.contains(&id) {
+            return Some(HoldReason::CopiesDeleted);
+        }
+        volume.parent.map(|_| HoldReason::Flattened)
+    }
+
+    fn count_copies(&self, chunk: &Chunk) -> Copies {
+        let (recovery, mut copies) = (&self.tables.recovery, Copies::default());
+        for place in &chunk.replicas {
+            if recovery.held.contains(&place.replica) {
+                copies.reported += 1;
+            } else if self.tables.disks.get(&place.disk).is_some_and(|disk| disk.death.is_none()) {
+                *(if recovery.covered.contains(&place.disk) { &mut copies.missing } else { &mut copies.absent }) += 1;
+            }
+        }
+        copies
+    }
+}
