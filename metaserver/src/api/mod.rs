@@ -140,6 +140,7 @@ fn recovery_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(recovery::show))
         .routes(routes!(recovery::accept_loss))
         .routes(routes!(salvage::plan, salvage::salvage))
+        .routes(routes!(salvage::status))
 }
 
 /// Answered by the leader, whichever member is asked.

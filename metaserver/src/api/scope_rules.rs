@@ -70,7 +70,7 @@ impl Rule {
             "create_snapshots" => Rule::Names(&["snapshots/*/volume"]),
             "create_schedule" => Rule::Names(&["name", "volumes/*"]),
             "accept_loss" | "set_volume_qos" | "recover_epochs" => Rule::Reserved,
-            "plan_salvage" | "salvage_volume" => Rule::Reserved,
+            "plan_salvage" | "salvage_volume" | "get_salvage_status" => Rule::Reserved,
             "get_project" | "get_project_qos" | "get_key" => Rule::OwnProject,
             "get_session" | "get_cluster" | "get_security" | "get_health" | "list_nodes" => Rule::Reduced,
             "list_volume_types" | "get_volume_type" => Rule::Reduced,

@@ -13,6 +13,7 @@ mod links;
 mod members;
 mod nodes;
 mod operations;
+pub mod salvage;
 mod space;
 mod tell;
 #[cfg(test)]

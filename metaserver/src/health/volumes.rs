@@ -2,12 +2,14 @@
 
 use super::condition::{Doing, condition};
 use super::view::View;
+use crate::observed::damage::Damage;
 use levee_meta_state::Volume;
 use levee_meta_state::limits::MAX_FAILOVERS_IN_A_ROW;
 use levee_proto::api::*;
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// Reports that are looked at, at most: many more than are shown.
 const MAX_LOOKED_AT: usize = 10_000;
@@ -23,17 +25,24 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     let away = view.state.node_ids().filter(|node| view.is_down(*node));
     let left = away.flat_map(|node| view.state.attached_volumes(node).map(move |id| (node, id)));
     found.extend(left.filter_map(|(node, id)| abandoned(view, node, view.state.volume(id)?)).take(MAX_CONDITIONS));
+    let mut stranded = BTreeSet::new();
     for (id, report) in view.observed.notable(view.state, is_notable).take(MAX_LOOKED_AT) {
         let Some((volume, at)) = view.state.volume(id).and_then(|v| Some((v, v.attachment.as_ref()?))) else {
             continue;
         };
         if !view.is_down(at.node) {
             served(&volume.name, !at.repair, &view.name(at.node), report, &mut found);
-            if is_stranded(view, report) {
-                advise_salvage(&volume.name, &mut found);
-            }
+            stranded.extend(is_stranded(view, report).then_some(id));
         }
     }
+    for (id, damage) in view.observed.damage(view.state, view.now) {
+        if damage.is_blocking {
+            stranded.insert(id);
+        } else if !stranded.contains(&id) {
+            found.extend(view.state.volume(id).map(|volume| damaged(volume, &damage)));
+        }
+    }
+    stranded.into_iter().take(MAX_CONDITIONS).for_each(|id| advise_salvage(view, id, &mut found));
     for (id, at) in view.state.repairs().filter(|(_, at)| !view.is_down(at.node)) {
         let Some(volume) = view.state.volume(id) else { continue };
         let what = format!("detached volume {} is being repaired on {}", volume.name, view.name(at.node));
@@ -49,10 +58,13 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
 /// A volume that has used up its failovers.
 fn crashing(Volume { name, .. }: &Volume) -> Condition {
     let what = format!(
-        "volume {name} does not fail over any more: {MAX_FAILOVERS_IN_A_ROW} nodes in a row went down soon after they \
-         took it over, so it may crash its storage daemon"
+        "volume {name} does not fail over any more: it has done so {MAX_FAILOVERS_IN_A_ROW} times in quick succession, \
+         so either a node is unstable or the volume crashes its storage daemon"
     );
-    let todo = format!("run `levee volume detach {name} --force`, start the daemons, and read their logs");
+    let todo = format!(
+        "read the logs of the daemons that went down; start its node to serve it there again, or run \
+         `levee volume detach {name} --force` and attach it elsewhere"
+    );
     of(name, ConditionWord::Flapping, Severity::Error, what).doing(todo)
 }
 
@@ -66,16 +78,44 @@ fn is_stranded(view: &View<'_>, report: &VolumeReport) -> bool {
     report.state == ServeState::Serving && report.degraded.iter().any(has_no_copy)
 }
 
-/// Adds the remedy to the condition that was just found of the volume, or to a new one.
-fn advise_salvage(name: &str, found: &mut Vec<Condition>) {
-    let blocked = found.pop_if(|last| last.subject == name).unwrap_or_else(|| {
+/// A volume with damaged copies that the others can repair.
+fn damaged(volume: &Volume, damage: &Damage) -> Condition {
+    let (name, disks) = (&volume.name, damage.disks.iter().map(ToString::to_string).collect::<Vec<_>>());
+    let on = if disks.len() == 1 { "disk" } else { "disks" };
+    let what = format!("volume {name} has damaged copies on {on} {}", disks.join(", "));
+    let todo = match volume.user() {
+        Some(_) => format!("they are repaired when they are next used; `levee volume verify {name}` does that now"),
+        None => "they are repaired from the other copies".into(),
+    };
+    of(name, ConditionWord::Degraded, Severity::Warning, what).doing(todo)
+}
+
+/// Adds the remedy to the condition that says that the volume waits, or to a new one.
+fn advise_salvage(view: &View<'_>, id: VolumeId, found: &mut Vec<Condition>) {
+    let Some(volume) = view.state.volume(id).filter(|volume| volume.salvage_consent().is_none()) else { return };
+    let name = &volume.name;
+    let waits = |c: &Condition| c.subject == *name && c.word == ConditionWord::Waiting;
+    let blocked = found.iter().position(waits).map(|at| found.swap_remove(at)).unwrap_or_else(|| {
         let what = format!("volume {name} is blocked: some chunks have no complete copy");
         of(name, ConditionWord::Waiting, Severity::Error, what)
     });
-    found.push(blocked.doing(format!(
-        "its remaining copies are too few or damaged: unless a dead disk can return, detach it and run \
-         `levee volume salvage {name}`"
-    )));
+    let steps = match (&volume.trashed, volume.history().deleted.then(|| clone_of(view, id)).flatten()) {
+        (Some(trashed), _) => format!("undelete it and run `levee volume salvage {}`", trashed.name),
+        (None, Some(clone)) => {
+            format!("detach the clones of this deleted volume, such as {clone}, and run `levee volume salvage {clone}`")
+        }
+        (None, None) => format!("detach it and run `levee volume salvage {name}`"),
+    };
+    let todo = format!("its remaining copies are too few or damaged: unless a dead disk can return, {steps}");
+    found.push(blocked.doing(todo));
+}
+
+/// The name of a descendant that users see.
+fn clone_of<'a>(view: &View<'a>, ancestor: VolumeId) -> Option<&'a str> {
+    let state = view.state;
+    let descendants = state.volume_ids().filter(|id| state.lineage(*id).any(|(other, _)| other == ancestor));
+    let mut volumes = descendants.filter_map(|id| state.volume(id));
+    volumes.find(|volume| !volume.name.starts_with('.') && !volume.read_only).map(|volume| volume.name.as_str())
 }
 
 /// A volume whose node is away.

@@ -137,6 +137,7 @@ mod tests {
             locks,
             stopping: false,
             software: None,
+            damaged: vec![],
         }
     }
 

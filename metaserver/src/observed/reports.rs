@@ -61,6 +61,7 @@ pub(crate) struct Heard {
     pub holds: BTreeSet<DiskId>,
     /// The nodes that it says something of.
     watched: Vec<NodeId>,
+    pub damaged: Vec<DamagedCopy>,
 }
 
 /// A process that was refused, because the node is another.
@@ -107,8 +108,9 @@ impl Observed {
         let locks = locks.into_iter().collect();
         self.forget_cuts(node);
         self.forget_views(node);
-        let (disks, volumes, watched) = (BTreeMap::new(), BTreeMap::new(), vec![]);
-        let heard = Heard { at: now, stopping: false, disks, volumes, knows_volumes: false, locks, holds, watched };
+        let (disks, volumes, watched, damaged) = Default::default();
+        let heard =
+            Heard { at: now, stopping: false, disks, volumes, knows_volumes: false, locks, holds, watched, damaged };
         self.hear(node, heard, now);
     }
 
@@ -135,6 +137,7 @@ impl Observed {
             volumes,
             knows_volumes,
             watched: beat.links.iter().map(|link| link.node).collect(),
+            damaged: beat.damaged.into_iter().take(MAX_DAMAGED_COPIES).collect(),
         };
         self.hear(node, heard, now);
         knows_volumes
@@ -200,6 +203,11 @@ impl Observed {
     /// Whether this leader has heard anything of the node.
     pub fn is_heard(&self, node: NodeId) -> bool {
         self.nodes.contains_key(&node)
+    }
+
+    /// Whether the node's present process has sent a complete heartbeat, and not only registered.
+    pub fn has_reported(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|heard| heard.knows_volumes)
     }
 
     /// Whether the node was shut down gracefully.

@@ -12,11 +12,12 @@ mod background_rate;
 mod features;
 mod lost_disks;
 pub mod planning;
+pub mod salvages;
 mod schedules;
 mod scrubs;
 mod stalled_moves;
 mod trash;
-mod unused_volumes;
+pub mod unused_volumes;
 
 use crate::app::App;
 use crate::clock::now_ms;
@@ -36,6 +37,7 @@ struct Memory {
     term: u64,
     disks: lost_disks::Absences,
     volumes: unused_volumes::Repairs,
+    salvages: salvages::Salvages,
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
     jobs: abandoned_jobs::Jobs,
@@ -81,6 +83,7 @@ fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
             let held = memory.disks.judge(&view, &mut commands);
             memory.trash.tend(&view, &mut commands);
             memory.volumes.tend(&view, &mut commands);
+            memory.salvages.tend(&view, &mut commands);
             memory.rate.share(&view, &mut commands);
             memory.moves.watch(&view, &mut commands);
             memory.jobs.tend(&view, &mut commands);

@@ -5,7 +5,7 @@
 //! have *chores*: snapshots to complete, entries to drop that no snapshot needs, ancestors to copy; the state knows
 //! them. Somebody may wait for a chore, so it waits neither for the search nor for repairs.
 //!
-//! All of them have their turn to be scrubbed (`scrubs.rs`).
+//! Nodes name those that have damaged copies. All of them have their turn to be scrubbed (`scrubs.rs`).
 //!
 //! A repair that gets nowhere makes room for others, and is tried again later.
 
@@ -71,7 +71,9 @@ enum Verdict {
 
 impl Repairs {
     pub fn tend(&mut self, view: &View<'_>, commands: &mut Vec<Command>) {
-        let running: Vec<(VolumeId, VolumeAttachment)> = view.state.repairs().map(|(id, a)| (id, a.clone())).collect();
+        // `salvages.rs` ends salvages.
+        let repairs = view.state.repairs().filter(|(id, _)| !super::salvages::is_running(view, *id));
+        let running: Vec<(VolumeId, VolumeAttachment)> = repairs.map(|(id, a)| (id, a.clone())).collect();
         self.watched.retain(|id, w| running.iter().any(|(other, a)| other == id && a.id == w.attachment));
         self.resting.retain(|_, rest| rest.until > view.now);
         self.scrubs.keep_running(|id| running.iter().any(|(other, _)| *other == id));
@@ -89,9 +91,9 @@ impl Repairs {
             running.iter().filter(|(id, _)| self.scrubs.is_running(*id) && !view.state.has_chores(*id)).count();
         let slots = MAX_REPAIRS.saturating_sub(running.len() - chores - scrubs);
         if !view.state.is_maintained(view.now_ms) {
-            let moving = self.to_move(view, slots);
-            begun.extend(self.search(view, slots.saturating_sub(moving.len())));
-            begun.extend(moving);
+            let named = self.named(view, slots);
+            begun.extend(self.search(view, slots.saturating_sub(named.len())));
+            begun.extend(named);
             let is_free = |id| !view.state.is_attached(id) && !self.resting.contains_key(&id) && !begun.contains(&id);
             let scrubs = self.scrubs.begin(view, is_free);
             begun.extend(scrubs);
@@ -127,10 +129,12 @@ impl Repairs {
         begun.into_iter().collect()
     }
 
-    /// Volumes with copies that a rebalance moves.
-    fn to_move(&self, view: &View<'_>, slots: usize) -> Vec<VolumeId> {
+    /// Volumes with damaged copies that others can repair, then those with copies that a rebalance moves.
+    fn named(&self, view: &View<'_>, slots: usize) -> Vec<VolumeId> {
         let is_free = |id: &VolumeId| !view.state.is_attached(*id) && !self.resting.contains_key(id);
-        view.state.moving_volumes().into_iter().filter(is_free).take(slots).collect()
+        let damage = view.observed.damage(view.state, view.now);
+        let damaged = damage.into_iter().filter(|(_, damage)| !damage.is_blocking).map(|(id, _)| id);
+        damaged.chain(view.state.moving_volumes()).filter(is_free).take(slots).collect()
     }
 
     /// Volumes with copies to put elsewhere.

@@ -16,6 +16,7 @@ use crate::placement::deletions::ConfirmDeleted;
 use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
 use crate::projects::usage::RecordUsage;
 use crate::security::audit::{Audit, Audited};
@@ -175,7 +176,8 @@ commands! {
     Claim(OnVolume<ClaimVolume>),
     SetNodeSoftware(SetNodeSoftware),
     EnableFeature(EnableFeature),
-    Salvage(OnVolume<SalvageVolume>),
+    Salvage(Salvage),
+    EndSalvage(EndSalvage),
     ;
     CancelRebalance,
 }

@@ -68,6 +68,7 @@ pub use placement::deletions::ConfirmDeleted;
 pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+pub use placement::salvage::{EndSalvage, Salvage};
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};
 pub use projects::usage::{Reading, RecordUsage};

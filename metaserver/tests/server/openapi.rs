@@ -99,6 +99,7 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/rollback",
     "get /v1/volumes/{name}/salvage",
     "post /v1/volumes/{name}/salvage",
+    "get /v1/volumes/{name}/salvage/status",
     "post /v1/volumes/{name}/sealed",
     "post /v1/capacity/limits",
     "post /v1/placement",

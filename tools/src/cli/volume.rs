@@ -243,8 +243,9 @@ Example:
     },
     /// Bring a volume back from too few copies, or from damaged ones, accepting the loss of what they lack
     #[command(after_help = "\
-Use it when `levee doctor` advises it. The volume must be detached, and lost disks must have been declared dead. \
-Without --yes it says what would be lost. Afterwards, check the file system in the volume.
+Use it when `levee doctor` advises it. The volume and its clones must be detached, and lost disks must have been \
+declared dead. Without --yes it says what would be lost, and in which volumes. It waits until the volume can be \
+served. Afterwards, check the file systems in those volumes.
 
 Example:
   levee node remove host-1 --force && levee node remove host-2 --force && levee volume salvage vm1")]

@@ -66,6 +66,10 @@ impl MetaClient {
         self.ask(Method::GET, &format!("/v1/volumes/{volume}/salvage")).await
     }
 
+    pub async fn salvage_status(&self, volume: &str) -> Result<SalvageStatus> {
+        self.ask(Method::GET, &format!("/v1/volumes/{volume}/salvage/status")).await
+    }
+
     pub async fn salvage(&self, volume: &str, request: &SalvageVolume) -> Result<VolumeInfo> {
         self.call(Method::POST, &format!("/v1/volumes/{volume}/salvage"), Some(request)).await
     }

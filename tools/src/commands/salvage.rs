@@ -6,20 +6,40 @@ use levee_proto::CHUNK_SIZE;
 use levee_proto::api::{SalvagePlan, SalvageVolume};
 use levee_proto::units::{counted, show_size};
 use serde_json::json;
+use std::time::Duration;
+
+const POLL: Duration = Duration::from_millis(200);
 
 pub async fn salvage(meta: &MetaClient, name: &str, out: &Output) -> anyhow::Result<()> {
     let plan = meta.salvage_plan(name).await?;
-    let loss = describe(&plan);
-    out.confirm(async { Ok(format!("This accepts data loss in volume {name} and its snapshots: {loss}")) }).await?;
-    meta.salvage(name, &SalvageVolume { disks: plan.disks.clone() }).await?;
-    let SalvagePlan { disks, stale_chunks, lost_chunks } = plan;
-    let result = json!({ "volume": name, "disks": disks, "stale_chunks": stale_chunks, "lost_chunks": lost_chunks });
-    out.result(&result, || {
-        format!(
-            "Volume {name} is salvaged: {loss}.\nAttach it, and check its file system. It is served once its copies \
-             on dead disks are replaced, which needs as many nodes as it has copies."
-        )
-    })
+    let (loss, names) = (describe(&plan), plan.volumes.join(", "));
+    let affected = match plan.volumes.len() {
+        1 => format!("volume {names} and its snapshots"),
+        _ => format!("volumes {names} and their snapshots"),
+    };
+    out.confirm(async { Ok(format!("This accepts data loss in {affected}: {loss}")) }).await?;
+    let SalvagePlan { disks, volumes, stale_chunks, lost_chunks } = plan;
+    meta.salvage(name, &SalvageVolume { disks: disks.clone(), volumes: volumes.clone() }).await?;
+    out.note("Waiting until the remaining copies are merged and the lost ones are replaced.");
+    wait(meta, name).await?;
+    let result = json!({
+        "volume": name, "volumes": volumes, "disks": disks, "stale_chunks": stale_chunks, "lost_chunks": lost_chunks,
+    });
+    out.result(&result, || format!("Volume {name} is salvaged: {loss}.\nCheck the file systems in {affected}."))
+}
+
+/// The meta server ends a salvage that makes no progress, so this needs no timeout.
+async fn wait(meta: &MetaClient, name: &str) -> anyhow::Result<()> {
+    loop {
+        let status = meta.salvage_status(name).await?;
+        if let Some(blocker) = status.blocker {
+            anyhow::bail!("volume {name} is not salvaged: {blocker}. Correct that, and repeat the command");
+        }
+        if !status.running {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 fn describe(plan: &SalvagePlan) -> String {

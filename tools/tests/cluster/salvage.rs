@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::guest::{BLOCK, Guest};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::process::Stdio;
 
 const MIB: u64 = 1 << 20;
 
@@ -99,9 +100,14 @@ fn the_only_copy_is_used_without_the_page_that_its_index_has_lost() {
     disk.sync_all().unwrap();
 
     cluster.attach("vol", "node-1");
-    cluster.run(&["volume", "verify", "vol", "--timeout", "2s"]);
+    // It finds the damage, and then waits for the chunk.
+    let mut verify = cluster.command(&["volume", "verify", "vol"]).stderr(Stdio::null()).spawn().unwrap();
     until_salvage_is_advised(&cluster);
+    verify.kill().unwrap();
+    verify.wait().unwrap();
     cluster.ok(&["volume", "detach", "vol"]);
+    // Without a gateway, only the node's heartbeats say so.
+    until_salvage_is_advised(&cluster);
     cluster.ok(&["volume", "salvage", "vol"]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.check_zeroes(offsets[0], BLOCK as u64);

@@ -173,7 +173,10 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     /// Admits a read by the volume's gateway.
     fn admit_read(&self, target: &Target, reconcile: bool) -> Result<Shard<D, R>, Reply> {
         let (shard, meta) = self.admit(target)?;
-        if meta.damaged || (!reconcile && meta.adopted != target.epoch && !crate::mutant!("read before adopted")) {
+        let is_adopted = meta.adopted == target.epoch;
+        // A salvage merges what damaged replicas still hold, before they adopt.
+        let is_barred = meta.damaged && (is_adopted || !reconcile);
+        if is_barred || (!reconcile && !is_adopted && !crate::mutant!("read before adopted")) {
             return Err(Reply::error(Status::NotAdopted, "the replica has not adopted this epoch"));
         }
         Ok(shard)
@@ -186,8 +189,11 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         };
         let (rt, arrived) = (self.0.rt.clone(), self.0.rt.recently());
         self.0.rt.spawn(async move {
+            // A damaged replica vouches only for the entries that it has, not for the absence of others.
+            let is_held = |e: &BlockEntry| reconcile && e.kind != BlockKind::Absent && e.version == view.version;
+            let is_damaged = || shard.replica(target.chunk).is_some_and(|r| r.damaged);
             match shard.read(target.chunk, blocks.start, blocks.end - blocks.start, &view).await {
-                Ok(_) if shard.replica(target.chunk).is_some_and(|r| r.damaged) => {
+                Ok((entries, _)) if is_damaged() && !entries.iter().all(is_held) => {
                     refuse(reply, Status::NotAdopted, "the replica lost entries during the read");
                 }
                 Ok((entries, data)) => {

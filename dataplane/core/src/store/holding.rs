@@ -29,6 +29,11 @@ impl LargestIds {
 }
 
 impl<D: Disk, R: Runtime> Shard<D, R> {
+    /// A bounded sample of the damaged replicas.
+    pub fn damaged_replicas(&self) -> Vec<(VolumeId, ChunkId)> {
+        self.inner().state.borrow().index.damaged.sample()
+    }
+
     /// Of replicas, and of fences, which outlive them.
     pub fn largest_ids(&self) -> LargestIds {
         let state = self.inner().state.borrow();

@@ -10,6 +10,7 @@
 
 use super::chains::Listed;
 use super::counts::Counts;
+use super::damaged::DamagedReplicas;
 use super::history::Histories;
 use super::image::{Image, StoredPage};
 use super::limits::*;
@@ -30,6 +31,7 @@ pub struct Index {
     by_volume: BTreeSet<(VolumeId, ChunkId)>,
     /// Replicas that have adopted no epoch: they are still being filled.
     newcomers: BTreeSet<ChunkId>,
+    pub damaged: DamagedReplicas,
     fences: BTreeMap<VolumeId, Fence>,
     pub histories: Histories,
     counts: Counts,
@@ -136,6 +138,7 @@ impl Index {
         replica.chains.declare(ledger);
         self.by_volume.insert((replica.volume, replica.chunk));
         self.newcomers.extend((replica.adopted == Epoch(0)).then_some(replica.chunk));
+        self.damaged.update(&replica);
         self.counts += *replica.chains.counts();
         self.replicas.insert(replica.chunk, replica);
     }
@@ -169,6 +172,7 @@ impl Index {
         if let Some(mut r) = self.replicas.remove(&chunk) {
             self.by_volume.remove(&(r.volume, chunk));
             self.newcomers.remove(&chunk);
+            self.damaged.remove(&r);
             self.counts -= *r.chains.counts();
             self.with_open_pages.remove(&chunk);
             r.chains.clear(ledger);
@@ -177,7 +181,10 @@ impl Index {
 
     /// Marks replicas as possibly incomplete.
     pub fn mark_damaged(&mut self, is_suspect: impl Fn(&Replica) -> bool) {
-        self.replicas.values_mut().filter(|r| is_suspect(r)).for_each(Replica::set_damaged);
+        for replica in self.replicas.values_mut().filter(|r| is_suspect(r)) {
+            replica.set_damaged();
+            self.damaged.update(replica);
+        }
     }
 
     /// Applies record `number` of the log, whose data blocks are at `first`, `first + 1`, ….
@@ -233,8 +240,11 @@ impl Index {
     /// Runs `change` on the replica that record `number` is about, if it is still there.
     fn with(&mut self, chunk: ChunkId, number: u64, change: impl FnOnce(&mut Replica)) {
         let Some(r) = self.replicas.get_mut(&chunk).filter(|r| r.birth < number) else { return };
-        let before = *r.chains.counts();
+        let (before, was_damaged) = (*r.chains.counts(), r.damaged);
         change(r);
+        if r.damaged != was_damaged {
+            self.damaged.update(r);
+        }
         let after = *r.chains.counts();
         if after == before {
             return;

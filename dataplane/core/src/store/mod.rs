@@ -27,6 +27,7 @@ mod checkpoint;
 mod compact;
 mod convert;
 mod counts;
+mod damaged;
 mod error;
 mod gather;
 mod history;

@@ -150,6 +150,8 @@ struct Inner {
     shared: RefCell<Option<SharedBlocks>>,
     /// Replicas of which a fenced disk tells them at a time.
     page: Cell<u32>,
+    /// Further nodes whose index may take no memory.
+    paged: RefCell<BTreeSet<NodeId>>,
     pub backup: RefCell<Backup>,
     /// This volume and all later ones are encrypted.
     encrypted_from: Cell<VolumeId>,
@@ -185,6 +187,7 @@ impl World {
             mirrors: RefCell::default(),
             shared: RefCell::default(),
             page: Cell::new(PAGE),
+            paged: RefCell::default(),
             backup: RefCell::default(),
             encrypted_from: Cell::new(VolumeId(u64::MAX)),
             gateways: RefCell::default(),
@@ -244,7 +247,7 @@ impl World {
         let (mut services, mut all, mut clean) = (vec![], vec![], true);
         for core in 0..CORES {
             // One member leaves all that it knows of blocks to its log.
-            let index_memory = if node.0 % 3 == 2 { 1 } else { u64::MAX };
+            let index_memory = if node.0 % 3 == 2 || self.0.paged.borrow().contains(&node) { 1 } else { u64::MAX };
             let opened = Shard::open(disk.clone(), self.0.rt.clone(), &superblock, core, index_memory).await;
             let (shard, report) = opened.unwrap();
             clean &= report.is_clean();

@@ -41,6 +41,20 @@ pub struct Heartbeat {
     /// Its version and features; absent before release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub software: Option<Software>,
+    /// Copies that have lost entries of their index; at most [`MAX_DAMAGED_COPIES`]. Absent before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damaged: Vec<DamagedCopy>,
+}
+
+/// Most copies named in [`Heartbeat::damaged`]. Others follow when these are repaired.
+pub const MAX_DAMAGED_COPIES: usize = 1024;
+
+/// A copy that counts for no quorum until a gateway has repaired it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DamagedCopy {
+    pub volume: VolumeId,
+    pub chunk: ChunkId,
+    pub disk: DiskId,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -225,9 +225,9 @@ pub struct OpenedVolume {
     /// Absent if the meta servers do not record writers yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<super::Writer>,
-    /// An operator has accepted the loss of what copies lack that were last reconciled in this epoch or earlier.
+    /// Present while the volume is being salvaged: the dead disks that the operator has given up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub salvage: Option<Epoch>,
+    pub salvage: Option<Vec<crate::ids::DiskId>>,
 }
 
 /// What a gateway has to encrypt and decrypt.

@@ -286,6 +286,7 @@ mod tests {
     #[test]
     fn shards_are_told_with_their_disk() {
         let shard = |number, in_service| ShardReport {
+            damaged: Vec::new(),
             number,
             in_service,
             usage: None,

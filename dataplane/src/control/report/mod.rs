@@ -13,7 +13,9 @@ use crate::error::NotTheNode;
 use crate::links::merge;
 use levee_client::heartbeats::{News, Told};
 use levee_proto::NodeId;
-use levee_proto::api::{DaemonStatus, Heartbeat, IoDemand, LinkReport, ReplicaRef, Software, VolumeReport};
+use levee_proto::api::{
+    DaemonStatus, DamagedCopy, Heartbeat, IoDemand, LinkReport, ReplicaRef, Software, VolumeReport,
+};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -57,12 +59,12 @@ impl Reporter {
         loop {
             let deleted = controller.borrow().deletes_to_confirm();
             let cores = self.node.cores.report().await;
-            let links = seen(&cores);
+            let (links, damaged) = (seen(&cores), self.damaged_copies(&cores));
             let demands: Vec<_> = cores.iter().flat_map(|core| &core.volumes).filter_map(|v| v.demand).collect();
             self.follower.notice_stopped(&cores);
             let status = self.status_of(cores);
             self.share_background_rate(&status.volumes).await;
-            let pause = match self.tell(status, &deleted, links, &demands).await {
+            let pause = match self.tell(status, &deleted, links, &demands, &damaged).await {
                 Ok(is_enough) => {
                     controller.borrow_mut().confirmed(&deleted);
                     if is_enough { HEARTBEAT } else { Duration::ZERO }
@@ -98,6 +100,7 @@ impl Reporter {
         deleted: &[ReplicaRef],
         links: Vec<LinkReport>,
         demands: &[IoDemand],
+        damaged: &[DamagedCopy],
     ) -> Result<bool, MetaError> {
         let (incarnation, disks, held) = (self.node.incarnation, status.disks, self.registration.locks());
         let news = self.told.borrow().news(status.volumes, Instant::now());
@@ -115,6 +118,7 @@ impl Reporter {
                 stopping: false,
                 demands: demands.to_vec(),
                 software: Some(Software::current()),
+                damaged: damaged.to_vec(),
             };
             let mut answer = self.node.meta.heartbeat(self.node.id(), &beat).await?;
             if !answer.shares.is_empty() {

@@ -65,6 +65,18 @@ impl Reporter {
         disks.map(usage).collect()
     }
 
+    /// The damaged copies that a heartbeat names.
+    pub(super) fn damaged_copies(&self, cores: &[CoreReport]) -> Vec<DamagedCopy> {
+        let mut copies = Vec::new();
+        for (i, disk) in self.node.joined().iter().flat_map(|joined| &joined.disks) {
+            let shards = cores.iter().filter_map(|core| core.disks.get(i)).flat_map(|share| &share.shards);
+            let damaged = shards.flat_map(|shard| &shard.damaged);
+            copies.extend(damaged.map(|&(volume, chunk)| DamagedCopy { volume, chunk, disk: disk.id }));
+        }
+        copies.truncate(MAX_DAMAGED_COPIES);
+        copies
+    }
+
     /// What the cores report, and what they would not take.
     fn volumes(&self, cores: Vec<CoreReport>) -> Vec<VolumeReport> {
         let controller = self.node.controller.borrow();

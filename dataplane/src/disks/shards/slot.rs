@@ -5,6 +5,7 @@ use crate::disks::watched::Watch;
 use levee_core::load::{Rates, Totals};
 use levee_core::store::Usage;
 use levee_proto::api::Load;
+use levee_proto::{ChunkId, VolumeId};
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
@@ -67,6 +68,8 @@ pub struct ShardReport {
     pub in_service: bool,
     /// As last known.
     pub usage: Option<Usage>,
+    /// A sample of its damaged replicas.
+    pub damaged: Vec<(VolumeId, ChunkId)>,
     pub oldest_io: Duration,
     pub read_errors: u32,
     /// Since the shard was last recovered, and lately.
@@ -137,6 +140,7 @@ impl Slot {
             totals: watch.map(Watch::totals).unwrap_or_default(),
             in_service: standing.out.is_none(),
             usage: standing.shard.as_ref().map(|(shard, _)| shard.usage()),
+            damaged: standing.shard.as_ref().map(|(shard, _)| shard.damaged_replicas()).unwrap_or_default(),
             oldest_io: disk.map(DaemonDisk::oldest).unwrap_or_default(),
             read_errors: watch.map(Watch::read_errors).unwrap_or_default(),
         }

@@ -10,6 +10,7 @@ fn a_volume_that_may_crash_its_daemons_is_named() {
     let found = health(&view, &scene.members);
     let [held] = &found.conditions[..] else { panic!("{found:?}") };
     assert_eq!((found.healthy, held.kind, held.word, &*held.subject), (false, EventKind::Volume, W::Flapping, "v"));
+    assert!(held.text.contains("a node is unstable") && held.doing[0].contains("start its node"), "{held:?}");
     assert!(held.doing[0].contains("`levee volume detach v --force`"), "{held:?}");
 }
 

@@ -43,8 +43,9 @@ impl State {
         old.map(|old| *old)
     }
 
-    /// A pending migration ends with it.
+    /// A pending migration or salvage ends with it.
     pub(crate) fn drop_attachment(&mut self, id: VolumeId) {
+        self.end_salvage(id, Some("the volume was attached or changed before the salvage had finished"));
         self.replace_migration(id, None);
         if let Some(gone) = self.tables.volumes.get_mut(&id).and_then(|v| v.attachment.take()) {
             self.index.detach(gone.node, id);

@@ -15,4 +15,5 @@ pub mod new_chunks;
 pub mod overcommit;
 pub mod replica_changes;
 pub mod salvage;
+mod salvage_plan;
 pub mod what_if;

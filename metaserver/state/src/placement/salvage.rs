@@ -1,40 +1,48 @@
 //! Bringing a volume back when the remaining copies of its chunks cannot prove that they are complete.
 //!
-//! A takeover waits while the members that do not respond are on `min_copies` nodes, because these alone may hold an
-//! acknowledged write. Salvaging removes dead members from such a chunk until an ordinary takeover can decide it, and
-//! an ordinary repair then replaces the rest. A chunk without any remaining copy is dropped.
-//!
-//! Only the gateway can know of damage within a copy, so the volume also records the operator's consent to that. It is
-//! handed to gateways up to and including the first one that serves a user.
+//! The command drops chunks without any remaining copy, and attaches the volume for repair. That gateway gets the
+//! operator's consent: it merges the remaining copies (`gateway/takeover/salvage.rs`) and replaces the dead ones.
 //!
 //! Invariants:
-//! - A chunk keeps at least `min_copies` members, dead ones if necessary: gateways refuse a smaller set.
-//! - The dead members that stay are on fewer than `min_copies` nodes. If they return, they cannot serve the chunk
-//!   without a survivor. Those that left are deleted if they return.
-//! - No copy is given up on a disk that is merely unreachable.
+//! - Only disks of the confirmed plan are given up.
+//! - The consent lives no longer than that attachment, so no user's gateway ever has it.
+//! - Replica sets are not changed here. If a salvage fails, chunks that it has not merged wait for a quorum as before.
 
-use crate::machine::{AcceptedDamage, Change, Chunk, Decider, OnVolume, SALVAGE, State, Volume, conflict, invalid};
-use levee_proto::api::{EventKind, Problem, ReplicaPlace, SalvagePlan, SalvageVolume, Severity, VolumeInfo};
+use crate::machine::{Change, SALVAGE, SalvageState, State, conflict, invalid, not_found, validate_reason};
+use levee_proto::api::{AttachmentId, EventKind, Problem, SalvageStatus, SalvageVolume, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{DiskId, NodeId, VolumeId};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// The most disks that a request names.
-const MAX_DISKS: usize = 10_000;
+/// The most disks, and the most volumes, that a request names.
+const MAX_NAMED: usize = 10_000;
 
-impl Change for OnVolume<SalvageVolume> {
+/// Begins a salvage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Salvage {
+    pub name: String,
+    pub request: SalvageVolume,
+    /// Ancestors that are blocked by damage, as their nodes report.
+    pub damaged: BTreeSet<VolumeId>,
+    /// The nodes that may run the gateways.
+    pub alive: BTreeSet<NodeId>,
+}
+
+impl Change for Salvage {
     type Answer = VolumeInfo;
     const LEVEL: u32 = SALVAGE;
 
     fn validate(&self) -> Result<(), Problem> {
-        match self.request.disks.len() {
-            0..=MAX_DISKS => Ok(()),
-            count => Err(invalid(format!("{count} disks were named: at most {MAX_DISKS} are allowed"))),
+        match self.request.disks.len().max(self.request.volumes.len()) {
+            0..=MAX_NAMED => Ok(()),
+            count => Err(invalid(format!("{count} disks or volumes were named: at most {MAX_NAMED} are allowed"))),
         }
     }
 
     fn weight(&self) -> usize {
-        self.request.disks.len() * 6
+        let names: usize = self.request.volumes.iter().map(|name| name.len() + 3).sum();
+        names + (self.request.disks.len() + self.damaged.len() + self.alive.len()) * 6
     }
 
     fn volume(&self) -> Option<&str> {
@@ -42,105 +50,127 @@ impl Change for OnVolume<SalvageVolume> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let OnVolume { name, request } = self;
+        let Salvage { name, request, damaged, alive } = self;
         let id = state.user_volume_id(name)?;
-        let plan = state.salvage_plan(name)?;
-        if plan.disks != request.disks {
+        let plan = state.salvage_plan(name, damaged)?;
+        if (&plan.disks, &plan.volumes) != (&request.disks, &request.volumes) {
             return Err(conflict(format!(
-                "volume '{name}' would lose its copies on other disks than those confirmed: review the loss again"
+                "salvaging volume '{name}' would affect other disks or volumes than those confirmed: review the loss \
+                 again"
             )));
         }
-        for volume in state.with_deleted_ancestors(id) {
-            state.salvage(volume);
+        let gateway = |id: VolumeId| {
+            // A gateway can read all of a volume, so it is preferably a node that stores some of it anyway.
+            let node = state.repairer(&(alive & &state.holders(id))).or_else(|| state.repairer(alive));
+            Ok((id, node.ok_or_else(|| conflict(format!("no node is up that could salvage volume '{name}'")))?))
+        };
+        let salvaged = state.salvaged_with(name, damaged)?;
+        let gateways = salvaged.into_iter().map(gateway).collect::<Result<Vec<_>, Problem>>()?;
+        state.forget_ended_salvages(id);
+        for (volume, node) in gateways {
+            state.begin_salvage(volume, node, &plan.disks);
         }
         let text = format!(
-            "was salvaged from its remaining copies: {} may lack writes, {} lost; damaged copies are used as they are",
+            "may change, as volume {name} is being salvaged: {} may lack writes, {} lost; damaged copies are merged",
             counted(plan.stale_chunks, "chunk", "chunks"),
             counted(plan.lost_chunks, "chunk is", "chunks are")
         );
-        state.note(EventKind::Volume, Severity::Warning, name, text);
+        for volume in &plan.volumes {
+            state.note(EventKind::Volume, Severity::Warning, volume, text.clone());
+        }
         state.volume_info(id)
     }
 }
 
-impl State {
-    /// What salvaging the volume would give up, or why it is refused.
-    pub fn salvage_plan(&self, name: &str) -> Result<SalvagePlan, Problem> {
-        let id = self.user_volume_id(name)?;
-        self.check_detached(id, "salvaged")?;
-        self.tables.volumes[&id].check_unprotected("salvaged")?;
-        self.check_recovered(id)?;
-        let (mut plan, mut disks) = (SalvagePlan::default(), BTreeSet::new());
-        for volume in self.with_deleted_ancestors(id).iter().map(|id| &self.tables.volumes[id]) {
-            for chunk in volume.chunks.values() {
-                let dead = self.dead_members(chunk);
-                dead.iter().try_for_each(|place| self.check_given_up(name, place.disk))?;
-                if !is_blocked(volume, chunk, &dead) {
-                    continue;
-                }
-                if chunk.config.next().is_none() {
-                    return Err(conflict(format!("chunk {} has used up its config numbers", chunk.id)));
-                }
-                disks.extend(dead.iter().map(|place| place.disk));
-                let is_lost = dead.len() == chunk.replicas.len();
-                plan.lost_chunks += u64::from(is_lost);
-                plan.stale_chunks += u64::from(!is_lost);
-            }
+/// Ends the consent. The attachment goes on as an ordinary repair, unless the salvage has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndSalvage {
+    pub of: AttachmentId,
+    /// Why it has failed.
+    pub blocker: Option<String>,
+}
+
+impl Change for EndSalvage {
+    type Answer = ();
+    const LEVEL: u32 = SALVAGE;
+    const TAKES_KEY: bool = false;
+
+    fn validate(&self) -> Result<(), Problem> {
+        self.blocker.as_deref().map_or(Ok(()), validate_reason)
+    }
+
+    fn weight(&self) -> usize {
+        self.blocker.as_ref().map_or(0, String::len)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        let is_current = state.node_of(self.of).is_some();
+        if is_current && state.end_salvage(self.of.volume, self.blocker.as_deref()) && self.blocker.is_some() {
+            state.drop_attachment(self.of.volume);
         }
-        Ok(SalvagePlan { disks: disks.into_iter().collect(), ..plan })
-    }
-
-    /// Deleted ancestors have no name by which they could be salvaged themselves.
-    fn with_deleted_ancestors(&self, id: VolumeId) -> Vec<VolumeId> {
-        let volumes = &self.tables.volumes;
-        let line = std::iter::successors(Some(id), |id| Some(volumes.get(id)?.parent?.volume));
-        line.filter(|other| *other == id || volumes.get(other).is_some_and(|v| v.history().deleted)).collect()
-    }
-
-    fn dead_members(&self, chunk: &Chunk) -> Vec<ReplicaPlace> {
-        let is_dead = |place: &&ReplicaPlace| self.disk(place.disk).is_some_and(|disk| disk.death.is_some());
-        chunk.replicas.iter().filter(is_dead).copied().collect()
-    }
-
-    fn check_given_up(&self, name: &str, id: DiskId) -> Result<(), Problem> {
-        match self.disk(id).filter(|disk| disk.death.as_ref().is_some_and(|death| death.by == Decider::Silence)) {
-            None => Ok(()),
-            Some(disk) => Err(conflict(format!(
-                "volume '{name}' has copies on disk {id}, which is only unreachable: start node '{}', or, if the disk \
-                 is lost for good, run `levee disk fail {id}`",
-                self.node_name(disk.node)
-            ))),
-        }
-    }
-
-    fn salvage(&mut self, id: VolumeId) {
-        // A gateway that repairs the volume has the old replica sets.
-        self.drop_attachment(id);
-        let volume = &self.tables.volumes[&id];
-        let with_dead = volume.chunks.iter().map(|(index, chunk)| (*index, chunk, self.dead_members(chunk)));
-        let blocked = with_dead.filter(|(_, chunk, dead)| is_blocked(volume, chunk, dead));
-        let blocked: Vec<_> = blocked.map(|(index, _, dead)| (index, dead)).collect();
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        volume.salvage = Some(AcceptedDamage { epoch: volume.epoch, is_used: false });
-        let mut gone = Vec::new();
-        for (index, dead) in blocked {
-            let Some(chunk) = volume.chunks.get_mut(&index) else { continue };
-            let survivors = chunk.replicas.len() - dead.len();
-            let staying = if survivors == 0 { 0 } else { usize::from(volume.min_copies).saturating_sub(survivors) };
-            let leaving = &dead[staying..];
-            gone.extend(leaving.iter().map(|place| (chunk.id, *place)));
-            chunk.replicas.retain(|place| !leaving.contains(place));
-            chunk.config = chunk.config.next().unwrap_or(chunk.config);
-            if survivors == 0 {
-                volume.chunks.remove(&index);
-            }
-        }
-        self.delete_replicas(gone);
+        Ok(())
     }
 }
 
-/// Whether the dead members alone may hold an acknowledged write.
-fn is_blocked(volume: &Volume, chunk: &Chunk, dead: &[ReplicaPlace]) -> bool {
-    let nodes: BTreeSet<NodeId> = dead.iter().map(|place| place.node).collect();
-    nodes.len() >= usize::from(volume.min_copies) || dead.len() == chunk.replicas.len()
+impl State {
+    /// The state of the volume's most recent salvage, including that of its deleted ancestors.
+    pub fn salvage_status(&self, name: &str) -> Result<SalvageStatus, Problem> {
+        let line = self.with_deleted_ancestors(self.user_volume_id(name)?);
+        let states: Vec<_> = line.iter().filter_map(|id| self.tables.volumes[id].salvage.as_deref()).collect();
+        if states.is_empty() {
+            return Err(not_found(format!("volume '{name}' has not been salvaged")));
+        }
+        let running = states.iter().any(|state| matches!(state, SalvageState::Running(_)));
+        let blocker = states.iter().find_map(|state| match state {
+            SalvageState::Failed(why) if !running => Some(why.clone()),
+            _ => None,
+        });
+        Ok(SalvageStatus { running, blocker })
+    }
+
+    /// Returns whether one was running.
+    pub(crate) fn end_salvage(&mut self, id: VolumeId, blocker: Option<&str>) -> bool {
+        if self.volume(id).is_none_or(|volume| volume.salvage_consent().is_none()) {
+            return false;
+        }
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return false };
+        let (outcome, severity, text) = match blocker {
+            None => (SalvageState::Succeeded, Severity::Warning, "was salvaged from its remaining copies".into()),
+            Some(why) => (SalvageState::Failed(why.into()), Severity::Error, format!("was not salvaged: {why}")),
+        };
+        volume.salvage = Some(Box::new(outcome));
+        let name = volume.name.clone();
+        self.note(EventKind::Volume, severity, &name, text);
+        true
+    }
+
+    fn with_deleted_ancestors(&self, id: VolumeId) -> Vec<VolumeId> {
+        let line = self.lineage(id).filter(|(other, volume)| *other == id || volume.history().deleted);
+        line.map(|(id, _)| id).collect()
+    }
+
+    fn forget_ended_salvages(&mut self, id: VolumeId) {
+        for id in self.with_deleted_ancestors(id) {
+            if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|v| v.salvage_consent().is_none()) {
+                volume.salvage = None;
+            }
+        }
+    }
+
+    fn begin_salvage(&mut self, id: VolumeId, node: NodeId, given_up: &[DiskId]) {
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        // A salvage that is running is superseded; it has not failed.
+        volume.salvage = None;
+        let mut gone = Vec::new();
+        volume.chunks.retain(|_, chunk| {
+            let is_lost = chunk.replicas.iter().all(|place| given_up.contains(&place.disk));
+            gone.extend(chunk.replicas.iter().filter(|_| is_lost).map(|place| (chunk.id, *place)));
+            !is_lost
+        });
+        self.delete_replicas(gone);
+        self.set_attachment(id, node, true);
+        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+            volume.salvage = Some(Box::new(SalvageState::Running(given_up.to_vec())));
+        }
+    }
 }

@@ -4,7 +4,7 @@
 //! higher epoch, and replicas refuse the lower.
 
 use crate::limits::REFUSED_EPOCHS;
-use crate::machine::{AcceptedDamage, CALLERS, Change, OnVolume, State, Volume, conflict, fenced, not_found, over};
+use crate::machine::{CALLERS, Change, OnVolume, State, Volume, conflict, fenced, not_found, over};
 use crate::volumes::maps::MapRoom;
 use levee_proto::api::{ChunkPage, EventKind, OpenVolume, OpenedVolume, Problem, Severity, VolumeVersions};
 use levee_proto::{Epoch, Era, NodeId, VolumeId};
@@ -44,8 +44,6 @@ impl Change for OnVolume<OpenVolume> {
                 .next()
                 .ok_or_else(|| conflict(format!("volume '{name}' has used up its epochs: copy it to a new volume")))?;
             attachment.opened_by = Some(request.incarnation);
-            let is_used = !attachment.repair;
-            volume.salvage = volume.salvage.filter(|s| !s.is_used).map(|s| AcceptedDamage { is_used, ..s });
             state.group_reopened(id);
         }
         if let Some(epoch) = refused {
@@ -101,7 +99,7 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         restore: volume.history().restore.clone().filter(|_| volume.history().flatten),
         versions,
         read_only: volume.read_only,
-        salvage: volume.salvage.map(|s| s.epoch),
+        salvage: volume.salvage_consent().map(<[_]>::to_vec),
         seizures: volume.seizures_for(volume.is_borrowed()),
         writer: None,
     }

@@ -1,7 +1,7 @@
 //! Deciding chunks, and having their members adopt this epoch.
 
-use super::Takeover;
 use super::quorum::Taken;
+use super::{AT_A_TIME, Takeover};
 use crate::gateway::chunk::{Chunk, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{ByCore, Named, Waits};
@@ -11,9 +11,6 @@ use levee_proto::wire::MAX_LIST;
 use levee_proto::{ChunkId, DiskId, Version};
 use std::collections::BTreeSet;
 use std::rc::Rc;
-
-/// Chunks reconciled at a time.
-const AT_A_TIME: usize = 16;
 
 /// A member that is to adopt, and how it is named in the request.
 type Adopter = (ChunkId, Slot, Named);
@@ -55,7 +52,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     }
 
     /// Has members adopt this epoch: one request per core and disk for all chunks. Returns those that did.
-    pub(super) async fn adopt_all(&self, agreed: &[(Rc<Chunk>, Vec<Taken>)]) -> BTreeSet<(ChunkId, Slot)> {
+    async fn adopt_all(&self, agreed: &[(Rc<Chunk>, Vec<Taken>)]) -> BTreeSet<(ChunkId, Slot)> {
         let mut by_core = ByCore::<Adopter>::new();
         for (chunk, members) in agreed {
             for (slot, _) in members {

@@ -31,6 +31,8 @@ use tracing::info;
 
 /// How often a chunk without a quorum is looked at, unless something changes earlier.
 const POLL: Duration = Duration::from_millis(50);
+/// Chunks reconciled at a time.
+const AT_A_TIME: usize = 16;
 
 pub struct Takeover<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
@@ -61,13 +63,17 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 break;
             }
             let is_patient = volume.rt.now() < begin + volume.options.takeover_grace;
-            if !is_patient {
-                self.salvage(&ready).await;
+            ready.retain(|c| self.has_quorum(c) || self.is_salvageable(c));
+            ready.retain(|c| !is_patient || self.answered(c).len() == c.copies());
+            // A salvage lists every chunk. It must show progress meanwhile, or it is ended as stalled.
+            let batch = if self.is_salvaging() { AT_A_TIME } else { usize::MAX };
+            let mut decided = 0;
+            for some in ready.chunks(batch) {
+                decided += self.take_over(some).await;
             }
-            ready.retain(|c| self.has_quorum(c) && (!is_patient || self.answered(c).len() == c.copies()));
             if ready.is_empty() {
                 timeout(&volume.rt, POLL, changed).await;
-            } else if self.take_over(&ready).await == 0 {
+            } else if decided == 0 {
                 volume.rt.sleep(POLL).await;
             }
         }

@@ -30,11 +30,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let witnesses: Vec<Taken> =
             answered.iter().filter(|(slot, _)| self.is_witness(chunk, *slot)).copied().collect();
         if !self.has_quorum(chunk) {
-            return None;
+            return self.salvage(chunk).await;
         }
         let needed = self.holders_needed(chunk);
         let nodes = |members: &[Taken]| chunk.nodes_of(members.iter().map(|(slot, _)| *slot));
-        if nodes(&witnesses) >= needed && self.are_equal(chunk, &witnesses) {
+        if !self.lists_everything() && nodes(&witnesses) >= needed && self.are_equal(chunk, &witnesses) {
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");
@@ -64,6 +64,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         Some(holders)
     }
 
+    /// A lost page is found only when it is read, and a salvage must find it while the consent lasts.
+    fn lists_everything(&self) -> bool {
+        self.is_salvaging() && !crate::mutant!("salvage reads no stored pages")
+    }
+
     /// Whether all answers are the same, replicas exist, and no entry of theirs can be void.
     fn are_equal(&self, chunk: &Chunk, witnesses: &[Taken]) -> bool {
         let summary = |slot: Slot| self.peers.summary(chunk, slot).map(|s| (s.adopted, s.digest));
@@ -74,7 +79,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     /// What the members hold above what all of them are known to have in common, and what each has to change.
     async fn plan(&self, chunk: &Rc<Chunk>, answered: &[Taken], unreadable: &Unreadable) -> (Vec<Evidence>, Plan) {
         let keep = self.volume.versions.keep();
-        if !unreadable.is_empty() {
+        if !unreadable.is_empty() || self.lists_everything() {
             let evidence = self.evidence(chunk, answered, Seq::ZERO).await;
             let plan = decide(&evidence, &hopeless(&evidence, unreadable, self.quorum(chunk), chunk.config()), &keep);
             return (evidence, plan);
@@ -109,7 +114,13 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     }
 
     /// Makes changes at a member; whether all are durable there.
-    async fn apply(&self, chunk: &Rc<Chunk>, member: Slot, changes: &[Change], unreadable: &Unreadable) -> bool {
+    pub(super) async fn apply(
+        &self,
+        chunk: &Rc<Chunk>,
+        member: Slot,
+        changes: &[Change],
+        unreadable: &Unreadable,
+    ) -> bool {
         for part in changes.chunks(MAX_BLOCKS as usize) {
             chunk.touched.set(true);
             if !self.apply_part(chunk, member, &part.iter().collect::<Vec<_>>(), unreadable).await {
@@ -142,7 +153,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     fn is_gone(&self, chunk: &Chunk, change: &Change, unreadable: &Unreadable) -> bool {
         let failed = unreadable.get(&(change.entry.block, change.entry.version)).copied().unwrap_or_default();
         let is_nowhere = !change.sources.is_empty() && failed.covers(change.sources);
-        change.entry.kind == BlockKind::Data && is_nowhere && self.answered(chunk).len() == chunk.copies()
+        change.entry.kind == BlockKind::Data && is_nowhere && self.have_all_responded(chunk)
     }
 
     /// Fetches the data of changes from members that hold it.

@@ -1,91 +1,82 @@
-//! Going on with damaged copies, with an operator's consent (`levee volume salvage`).
+//! Deciding a chunk that has no quorum, with an operator's consent (`levee volume salvage`).
 //!
-//! The members of a chunk that has no quorum although all have responded adopt this epoch as they are. That clears
-//! their damage and makes none of their entries void, so the ordinary takeover then merges what they hold.
+//! The entries of all remaining members are merged, including those of damaged ones. Each member is repaired to the
+//! result, and only then do they adopt, which clears their damage.
 //!
 //! Invariants:
-//! - No member is left out that could still respond.
-//! - The consent does not cover a chunk that has been taken over since it was given: that damage is new.
-//! - Members adopt in turns, the most complete first: if the salvage is interrupted, what only the others hold may
-//!   become void.
+//! - Only members on disks that the consent names, and that are still dead, may be left out.
+//! - No member adopts before all hold the result durably. Until then no entry that counts is replaced by an older one
+//!   or removed, so a salvage can be interrupted at any step.
 
 use super::Takeover;
+use super::decide::{Evidence, Void, decide, newest_adopted};
 use super::quorum::Taken;
-use crate::gateway::chunk::{Chunk, Slot};
+use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
-use levee_proto::Epoch;
+use levee_proto::Seq;
 use levee_proto::api::ReplicaPlace;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use tracing::error;
 
-/// The order in which members adopt.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Turn {
-    Undamaged,
-    Damaged,
-    Newcomer,
+impl<R: Runtime, C: Cluster> Takeover<R, C> {
+    pub(super) fn is_salvaging(&self) -> bool {
+        self.volume.opened.salvage.is_some()
+    }
+
+    /// Whether the chunk can be salvaged now, if it has no quorum.
+    pub(super) fn is_salvageable(&self, chunk: &Chunk) -> bool {
+        self.is_salvaging() && !self.answered(chunk).is_empty() && self.have_all_responded(chunk)
+    }
+
+    /// Whether there is no member left to wait for.
+    pub(super) fn have_all_responded(&self, chunk: &Chunk) -> bool {
+        let answered = self.answered(chunk);
+        let mut absent = chunk.members().into_iter().filter(|(slot, _)| answered.iter().all(|(s, _)| s != slot));
+        absent.all(|(_, place)| self.is_given_up(&place))
+    }
+
+    fn is_given_up(&self, place: &ReplicaPlace) -> bool {
+        let Some(disks) = &self.volume.opened.salvage else { return false };
+        let is_named = disks.contains(&place.disk) || crate::mutant!("salvage gives up any dead disk");
+        (is_named && self.volume.leaving.borrow().is_dead(place))
+            || crate::mutant!("salvaged without a copy that is away")
+    }
+
+    /// Brings all remaining members to the union of their entries. Returns them once all hold it durably.
+    pub(super) async fn salvage(&self, chunk: &Rc<Chunk>) -> Option<Vec<Taken>> {
+        if !self.is_salvageable(chunk) {
+            return None;
+        }
+        let members = self.answered(chunk);
+        let unreadable = chunk.unreadable.borrow().clone();
+        let mut evidence = self.evidence(chunk, &members, Seq::ZERO).await;
+        // A new session may have reported damage that a listing does not reflect.
+        let is_complete = evidence.len() == members.len() && self.answered(chunk) == members;
+        if !is_complete && !crate::mutant!("salvaged without a listing") {
+            return None;
+        }
+        count_damaged_members(&mut evidence);
+        for (member, changes) in decide(&evidence, &Void::new(), &self.volume.versions.keep()) {
+            let is_merged = self.apply(chunk, member, &changes, &unreadable).await;
+            if !is_merged && !crate::mutant!("salvaged copies adopt before all are merged") {
+                self.make_room(chunk, &members).await;
+                return None;
+            }
+        }
+        let volume = self.volume.name();
+        error!(%volume, chunk = %chunk.id, index = chunk.index, "salvaged: what no remaining copy held is lost");
+        Some(members)
+    }
 }
 
-impl<R: Runtime, C: Cluster> Takeover<R, C> {
-    /// Gives a quorum to those of the chunks in doubt that the consent covers, if there is one.
-    pub(super) async fn salvage(&self, chunks: &[Rc<Chunk>]) {
-        let Some(consent) = self.volume.opened.salvage else { return };
-        let mut found = vec![];
-        for chunk in chunks.iter().filter(|chunk| self.is_salvageable(chunk, consent)) {
-            let members = self.answered(chunk);
-            if self.create_missing(chunk, &members).await {
-                found.push((chunk, members.into_iter().map(|m| (self.turn(chunk, m.0), m)).collect::<Vec<_>>()));
-            }
+/// Makes every member a witness. A damaged one voids nothing: it may lack an entry because it has lost it.
+fn count_damaged_members(evidence: &mut [Evidence]) {
+    let newest_undamaged = newest_adopted(evidence);
+    for member in evidence {
+        member.witness = true;
+        if !crate::mutant!("salvage lets a damaged copy void entries") {
+            member.adopted = member.adopted.min(newest_undamaged);
         }
-        let mut going_on: Vec<_> = found.iter().collect();
-        for turn in [Turn::Undamaged, Turn::Damaged, Turn::Newcomer] {
-            let due = |all: &[(Turn, Taken)]| all.iter().filter(|m| m.0 == turn).map(|m| m.1).collect::<Vec<_>>();
-            let adopters: Vec<_> = going_on.iter().map(|(chunk, all)| (Rc::clone(chunk), due(all))).collect();
-            let adopted = self.adopt_all(&adopters).await;
-            going_on.retain(|(chunk, all)| due(all).iter().all(|(slot, _)| adopted.contains(&(chunk.id, *slot))));
-        }
-        let mut sessions = BTreeMap::new();
-        for (chunk, _) in &found {
-            let volume = self.volume.name();
-            error!(%volume, chunk = %chunk.id, index = chunk.index, "salvaging: what no copy holds is lost");
-            sessions.extend(self.peers.sessions_of(chunk).into_iter().map(|session| (session.disk, session)));
-        }
-        // Their responses to the fence are outdated, all at once.
-        sessions.values().for_each(|session| self.peers.lose(session, "its copies are being salvaged"));
-    }
-
-    fn turn(&self, chunk: &Chunk, slot: Slot) -> Turn {
-        match self.peers.summary(chunk, slot).filter(|s| s.adopted > Epoch(0)) {
-            Some(s) if !s.damaged || crate::mutant!("salvaged copies adopt all at once") => Turn::Undamaged,
-            Some(_) => Turn::Damaged,
-            None => Turn::Newcomer,
-        }
-    }
-
-    fn is_salvageable(&self, chunk: &Chunk, consent: Epoch) -> bool {
-        let answered = self.answered(chunk);
-        let leaving = self.volume.leaving.borrow();
-        let is_awaited = |(slot, place): &(Slot, ReplicaPlace)| {
-            !leaving.is_dead(place) && answered.iter().all(|(other, _)| other != slot)
-        };
-        let is_reconciled_since = |(slot, _): &Taken| {
-            self.peers.summary(chunk, *slot).is_some_and(|s| s.adopted > consent && s.adopted != self.volume.epoch())
-        };
-        !self.has_quorum(chunk)
-            && self.can_decide(chunk, answered.iter().map(|(slot, _)| *slot).collect())
-            && (!chunk.members().iter().any(is_awaited) || crate::mutant!("salvaged without a copy that is away"))
-            && (!answered.iter().any(is_reconciled_since) || crate::mutant!("salvage covers later damage"))
-    }
-
-    /// Whether all of the members have a replica now.
-    async fn create_missing(&self, chunk: &Chunk, members: &[Taken]) -> bool {
-        for (slot, _) in members {
-            if self.peers.summary(chunk, *slot).is_none() && self.peers.create(chunk, *slot, false).await.is_err() {
-                return false;
-            }
-        }
-        true
     }
 }

@@ -6,6 +6,17 @@ use levee_core::store::survey::{Kind, survey};
 use levee_proto::{BLOCKS_PER_CHUNK, NodeId};
 
 impl World {
+    /// Restarts a node with an index that may take no memory.
+    pub async fn page_index(&self, node: NodeId) {
+        self.0.paged.borrow_mut().insert(node);
+        self.store_index(node).await;
+    }
+
+    /// How many replicas the node would report as damaged.
+    pub fn damaged_replicas(&self, node: NodeId) -> usize {
+        self.0.nodes.borrow()[&node].shards.iter().map(|shard| shard.damaged_replicas().len()).sum()
+    }
+
     /// Restarts a node after a checkpoint. If its index may take no memory, the entries are then only on its disk.
     pub async fn store_index(&self, node: NodeId) {
         let shards = self.0.nodes.borrow()[&node].shards.clone();

@@ -339,14 +339,6 @@ impl World {
         self.0.freed.get()
     }
 
-    /// The node's copies leave their replica sets without a replacement, as in a salvage.
-    pub fn give_up(&self, node: NodeId) {
-        for chunk in self.0.volumes.borrow_mut().get_mut(&VOLUME).unwrap().chunks.values_mut() {
-            chunk.replicas.retain(|place| place.node != node);
-            chunk.config = ConfigNo(chunk.config.0 + 1);
-        }
-    }
-
     /// Where the chunk at this position is.
     pub fn members(&self, index: u32) -> Vec<NodeId> {
         self.members_of(VOLUME, index)

@@ -8,7 +8,7 @@ use levee_proto::api::{
     ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState, Tenure,
     Writer,
 };
-use levee_proto::{ChunkId, ConfigNo, Epoch, Geometry, NodeId, Version, View, VolumeId};
+use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -79,16 +79,18 @@ pub struct Volume {
     pub writer: Option<Writer>,
     /// See [`crate::placement::salvage`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub salvage: Option<AcceptedDamage>,
+    pub salvage: Option<Box<SalvageState>>,
 }
 
-/// An operator's consent to go on with damaged copies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AcceptedDamage {
-    /// The volume's epoch when it was given.
-    pub epoch: Epoch,
-    /// A user's gateway has got it, so the next epoch does not.
-    pub is_used: bool,
+/// A volume's most recent salvage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SalvageState {
+    /// The volume's repair attachment has the operator's consent, and may give up these disks.
+    Running(Vec<DiskId>),
+    Succeeded,
+    /// With the reason.
+    Failed(String),
 }
 
 /// A migration whose target has not taken over yet. One of its parties has the volume's attachment.
@@ -184,6 +186,14 @@ impl Volume {
     /// The attachment that somebody asked for.
     pub fn user(&self) -> Option<&VolumeAttachment> {
         self.attachment.as_ref().filter(|a| !a.repair)
+    }
+
+    /// The disks that are given up, while it is being salvaged.
+    pub fn salvage_consent(&self) -> Option<&[DiskId]> {
+        match self.salvage.as_deref()? {
+            SalvageState::Running(disks) => Some(disks),
+            SalvageState::Succeeded | SalvageState::Failed(_) => None,
+        }
     }
 
     /// Whether the target of a pending migration has the attachment.
