@@ -26,7 +26,7 @@ pub fn command(view: &View<'_>, name: String, request: SalvageVolume) -> Result<
 
 fn damaged_ancestors(view: &View<'_>, name: &str) -> Result<BTreeSet<VolumeId>, Problem> {
     let damage = view.observed.damage(view.state, view.now);
-    let ancestors = view.state.lineage(view.state.volume_named(name)?.id).skip(1).map(|(id, _)| id);
+    let ancestors = view.state.with_ancestors(view.state.volume_named(name)?.id).skip(1).map(|(id, _)| id);
     Ok(ancestors.filter(|id| damage.get(id).is_some_and(|damage| damage.is_blocking)).collect())
 }
 

@@ -113,7 +113,7 @@ fn advise_salvage(view: &View<'_>, id: VolumeId, found: &mut Vec<Condition>) {
 /// The name of a descendant that users see.
 fn clone_of<'a>(view: &View<'a>, ancestor: VolumeId) -> Option<&'a str> {
     let state = view.state;
-    let descendants = state.volume_ids().filter(|id| state.lineage(*id).any(|(other, _)| other == ancestor));
+    let descendants = state.volume_ids().filter(|id| state.with_ancestors(*id).any(|(other, _)| other == ancestor));
     let mut volumes = descendants.filter_map(|id| state.volume(id));
     volumes.find(|volume| !volume.name.starts_with('.') && !volume.read_only).map(|volume| volume.name.as_str())
 }

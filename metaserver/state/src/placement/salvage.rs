@@ -145,7 +145,7 @@ impl State {
     }
 
     fn with_deleted_ancestors(&self, id: VolumeId) -> Vec<VolumeId> {
-        let line = self.lineage(id).filter(|(other, volume)| *other == id || volume.history().deleted);
+        let line = self.with_ancestors(id).filter(|(other, volume)| *other == id || volume.history().deleted);
         line.map(|(id, _)| id).collect()
     }
 

@@ -36,7 +36,7 @@ impl State {
     pub fn salvaged_with(&self, name: &str, damaged: &BTreeSet<VolumeId>) -> Result<Vec<VolumeId>, Problem> {
         let id = self.user_volume_id(name)?;
         let mut salvaged = vec![id];
-        for (id, ancestor) in self.lineage(id).skip(1) {
+        for (id, ancestor) in self.with_ancestors(id).skip(1) {
             if !damaged.contains(&id) && !self.has_lost_quorum(ancestor) {
                 continue;
             }
@@ -63,7 +63,7 @@ impl State {
     }
 
     /// The volume, then its ancestors.
-    pub fn lineage(&self, id: VolumeId) -> impl Iterator<Item = (VolumeId, &Volume)> {
+    pub fn with_ancestors(&self, id: VolumeId) -> impl Iterator<Item = (VolumeId, &Volume)> {
         let find = |id| Some((id, self.volume(id)?));
         std::iter::successors(find(id), move |(_, volume)| find(volume.parent?.volume))
     }
@@ -73,7 +73,7 @@ impl State {
         let mut names = Vec::new();
         for (id, volume) in self.tables.volumes.iter() {
             let is_internal = volume.is_hidden() && volume.trashed.is_none();
-            if is_internal || !self.lineage(*id).any(|(ancestor, _)| salvaged.contains(&ancestor)) {
+            if is_internal || !self.with_ancestors(*id).any(|(ancestor, _)| salvaged.contains(&ancestor)) {
                 continue;
             }
             let checked = self.check_detached(*id, "salvaged").and_then(|()| volume.check_unprotected("salvaged"));
