@@ -6,9 +6,9 @@ use crate::changes::{fill, until};
 use crate::world::{Fate, TestGateway, World};
 use crate::{Load, first_seed, seeds, settle_and_check, spawn_workers, start};
 use levee_core::ports::Runtime;
-use levee_proto::NodeId;
 use levee_proto::api::DiskState;
 use levee_proto::wire::{Request, Status};
+use levee_proto::{CHUNK_SIZE, Epoch, NodeId};
 use levee_testing::TestRuntime;
 use std::rc::Rc;
 use std::time::Duration;
@@ -220,4 +220,21 @@ fn a_guest_that_writes_throughout_finds_every_byte() {
         });
         rt.abort_all();
     }
+}
+
+/// Of every five chunks, the one on nodes 1, 2 and 3 has no place for a new copy, and the one on 2, 3 and 4 has.
+#[test]
+fn changes_that_are_refused_do_not_hold_up_others() {
+    scenario(5, |world| async move {
+        world.enlarge(400 * CHUNK_SIZE);
+        world.attach().0.stop("it only takes the first epoch");
+        world.allocate_all(Epoch(1)).await;
+        let (gateway, _) = world.attach();
+        gateway.ready().await.unwrap();
+        world.set_disk(N4, DiskState::Draining);
+        world.set_disk(N5, DiskState::Draining);
+        gateway.evacuate(world.set_disk(N3, DiskState::Dead));
+        until(&world, "the last possible repair", || !world.members(395).contains(&N3)).await;
+        assert!(world.members(399).contains(&N3));
+    });
 }

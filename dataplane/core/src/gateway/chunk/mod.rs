@@ -78,6 +78,8 @@ pub struct Chunk {
     pub creation_awaited_since: Cell<Option<Duration>>,
     /// Blocks were zeroed since it was last looked at whether it still holds data.
     pub zeroed: Cell<bool>,
+    /// When the meta server refused the last change of its replica set, if it did.
+    pub refused_at: Cell<Option<Duration>>,
     /// It is being freed: its members are not changed, and writes wait.
     pub closing: Cell<bool>,
     commit: CommitPoint,
@@ -111,6 +113,7 @@ impl Chunk {
             retried: Cell::default(),
             creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
+            refused_at: Cell::new(None),
             closing: Cell::new(false),
             commit: CommitPoint::default(),
             pruned: PruneState::default(),

@@ -68,11 +68,11 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         }
     }
 
-    /// What should be changed now: first what has the fewest copies.
+    /// What should be changed now: first what has the fewest copies. Changes that were refused come last, in turns.
     fn plans(&self) -> Vec<Plan> {
         let leaving = self.volume.leaving.borrow();
         let copies = usize::from(self.volume.opened.copies);
-        let chunks = if leaving.is_empty() { self.volume.needing_attention() } else { self.volume.chunks.all() };
+        let mut chunks = if leaving.is_empty() { self.volume.needing_attention() } else { self.volume.chunks.all() };
         let moving = chunks.iter().filter(|c| c.copies() > copies).count();
         let mut moves = MAX_MOVES.saturating_sub(moving);
         let has_short = || chunks.iter().any(|c| c.copies() < copies);
@@ -81,6 +81,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         }
         let now = self.volume.rt.now();
         let full: Vec<_> = self.peers.sessions().iter().filter(|s| s.is_full(now)).map(|s| s.disk).collect();
+        chunks.sort_by_key(|chunk| chunk.refused_at.get());
         let mut plans = vec![];
         for chunk in &chunks {
             let Some(plan) = chunk.plan(copies, &leaving, &full) else { continue };
@@ -92,7 +93,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             moves -= usize::from(is_move);
             plans.push(plan);
         }
-        plans.sort_by_key(|p| p.attest.len());
+        plans.sort_by_key(|p| (p.chunk.refused_at.get(), p.attest.len()));
         plans.truncate(BATCH);
         plans
     }
@@ -109,6 +110,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let Some(infos) = self.ask_for_changes(&plans).await else { return false };
         let mut changed = 0;
         for (plan, info) in plans.iter().zip(&infos) {
+            plan.chunk.refused_at.set((info.config <= plan.config).then_some(begun));
             if info.config > plan.config {
                 self.apply(&plan.chunk, info);
                 changed += 1;
