@@ -36,7 +36,10 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
         }
     }
     for (id, damage) in view.observed.damage(view.state, view.now) {
-        if damage.is_blocking {
+        // A running gateway knows which copy is current, and can repair from that one alone.
+        let report = view.observed.report(view.state, id);
+        let is_served = report.is_some_and(|report| report.state == ServeState::Serving && report.waiting_chunks == 0);
+        if damage.is_blocking && !is_served {
             stranded.insert(id);
         } else if !stranded.contains(&id) {
             found.extend(view.state.volume(id).map(|volume| damaged(volume, &damage)));
@@ -84,6 +87,9 @@ fn damaged(volume: &Volume, damage: &Damage) -> Condition {
     let on = if disks.len() == 1 { "disk" } else { "disks" };
     let what = format!("volume {name} has damaged copies on {on} {}", disks.join(", "));
     let todo = match volume.user() {
+        Some(_) if damage.is_blocking => {
+            format!("run `levee volume verify {name}` before you detach it: otherwise it would have to be salvaged")
+        }
         Some(_) => format!("they are repaired when they are next used; `levee volume verify {name}` does that now"),
         None => "they are repaired from the other copies".into(),
     };

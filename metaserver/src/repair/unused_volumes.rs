@@ -25,6 +25,8 @@ pub struct Repairs {
     cursor: VolumeId,
     /// The volume whose chores were begun last.
     last_chore: VolumeId,
+    /// The same for damaged copies.
+    last_damaged: VolumeId,
     watched: BTreeMap<VolumeId, Watched>,
     resting: BTreeMap<VolumeId, Rest>,
     scrubs: Scrubs,
@@ -122,19 +124,23 @@ impl Repairs {
     /// Volumes with chores, in turn.
     fn next_chores(&mut self, view: &View<'_>, slots: usize) -> BTreeSet<VolumeId> {
         let tried = |id: &VolumeId| self.resting.get(id).is_none_or(|rest| !rest.stalled);
-        let (before, after): (Vec<VolumeId>, Vec<VolumeId>) =
-            view.state.chores().filter(tried).partition(|id| *id <= self.last_chore);
-        let begun: Vec<VolumeId> = after.into_iter().chain(before).take(slots).collect();
-        self.last_chore = begun.last().copied().unwrap_or(self.last_chore);
-        begun.into_iter().collect()
+        in_turn(view.state.chores().filter(tried), &mut self.last_chore, slots).into_iter().collect()
     }
 
     /// Volumes with damaged copies that others can repair, then those with copies that a rebalance moves.
-    fn named(&self, view: &View<'_>, slots: usize) -> Vec<VolumeId> {
+    fn named(&mut self, view: &View<'_>, slots: usize) -> Vec<VolumeId> {
         let is_free = |id: &VolumeId| !view.state.is_attached(*id) && !self.resting.contains_key(id);
         let damage = view.observed.damage(view.state, view.now);
-        let damaged = damage.into_iter().filter(|(_, damage)| !damage.is_blocking).map(|(id, _)| id);
-        damaged.chain(view.state.moving_volumes()).filter(is_free).take(slots).collect()
+        let running = view.state.repairs().filter(|(id, _)| damage.contains_key(id)).count();
+        let repairable = damage.iter().filter(|(_, damage)| !damage.is_blocking).map(|(id, _)| *id);
+        let damaged: Vec<VolumeId> = repairable.filter(is_free).collect();
+        let moving: Vec<VolumeId> = view.state.moving_volumes().into_iter().filter(is_free).collect();
+        self.next_damaged(damaged.into_iter(), running, slots).into_iter().chain(moving).take(slots).collect()
+    }
+
+    /// They get at most half of all slots: if their repairs stall, copies on dead disks must still be replaced.
+    fn next_damaged(&mut self, all: impl Iterator<Item = VolumeId>, running: usize, slots: usize) -> Vec<VolumeId> {
+        in_turn(all, &mut self.last_damaged, slots.min((MAX_REPAIRS / 2).saturating_sub(running)))
     }
 
     /// Volumes with copies to put elsewhere.
@@ -152,6 +158,14 @@ impl Repairs {
         };
         begun
     }
+}
+
+/// The next of these volumes, which are in ascending order, after the one that had the last turn.
+fn in_turn(volumes: impl Iterator<Item = VolumeId>, last: &mut VolumeId, count: usize) -> Vec<VolumeId> {
+    let (before, after): (Vec<VolumeId>, Vec<VolumeId>) = volumes.partition(|id| id <= last);
+    let chosen: Vec<VolumeId> = after.into_iter().chain(before).take(count).collect();
+    *last = chosen.last().copied().unwrap_or(*last);
+    chosen
 }
 
 fn begin(view: &View<'_>, volumes: &BTreeSet<VolumeId>, commands: &mut Vec<Command>) {
@@ -294,6 +308,14 @@ mod tests {
             // Not carried out: it is as if somebody used it meanwhile.
         }
         assert!(matches!(&begun[..], [first, second] if second - first == SCRUB_PERIOD_MINUTES), "{begun:?}");
+    }
+
+    #[test]
+    fn damaged_volumes_take_turns_and_leave_slots_to_others() {
+        let (mut repairs, damaged) = (Repairs::default(), || (1..=5).map(VolumeId));
+        let mut turn = |running| repairs.next_damaged(damaged(), running, MAX_REPAIRS).iter().map(|id| id.0).collect();
+        let turns: [Vec<u64>; 4] = [0, 0, 1, 2].map(&mut turn);
+        assert_eq!(turns, [vec![1, 2], vec![3, 4], vec![5], vec![]]);
     }
 
     #[test]

@@ -290,7 +290,7 @@ impl HoldReason {
             ),
             HoldReason::CopiesDeleted => (
                 "copies are missing from their disks, so its deletion or shrinking was probably lost with the meta \
-                 servers",
+                 servers, unless they were never created because their node was down",
                 "without them: their blocks read as zeros, or as older data",
             ),
             HoldReason::Flattened => (

@@ -83,6 +83,15 @@ impl Software {
 
     /// Whether a storage daemon reports the [`Writer`](super::Writer)s of its volumes.
     pub fn reports_writers(&self) -> bool {
+        self.is_after_0_2()
+    }
+
+    /// Whether it merges damaged copies as a gateway, and lets them be read for that as a replica.
+    pub fn can_salvage(&self) -> bool {
+        self.is_after_0_2()
+    }
+
+    fn is_after_0_2(&self) -> bool {
         ![RELEASE_0_1, RELEASE_0_2].contains(&self.version.as_str())
     }
 

@@ -83,3 +83,19 @@ fn a_salvage_succeeds_only_when_no_chunk_waits_and_fails_with_its_blocker() {
     scene.beats.remove(&1);
     assert!(scene.salvage_after(&mut salvages, DOWN * 2).flatten().unwrap().contains("n1"));
 }
+
+#[test]
+fn a_volume_that_is_served_despite_its_damage_is_not_advised_to_be_detached() {
+    let mut scene = Scene::well();
+    scene.damage(2, 1);
+    scene.damage(3, 1);
+    assert_eq!(scene.found(), [(EventKind::Volume, W::Degraded, Severity::Warning)]);
+    assert!(derive(&scene.view(), &scene.members)[0].doing[0].contains("`levee volume verify v` before you detach"));
+}
+
+#[test]
+fn salvage_is_refused_while_a_copy_is_on_a_daemon_of_0_2_0() {
+    let mut scene = Scene::detached();
+    scene.observed.software.insert(NodeId(2), (Uuid::from_u128(2), Software::release_0_2()));
+    assert!(salvage::plan(&scene.view(), "v").unwrap_err().detail.contains("upgrade node 'n2'"));
+}
