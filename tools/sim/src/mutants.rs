@@ -132,6 +132,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),
     ("an ancestor's answer is not checked", "shared::an_answer_that_is_not_what_its_checksum_says_is_not_remembered"),
+    ("answers before its group has moved", "groups::nobody_waits_for_long_and_that_is_confessed_before_it_is_sealed"),
     (
         "attested copies not waited for",
         "changes::a_write_while_the_set_changes_is_answered_only_when_all_that_stay_have_it",
@@ -156,6 +157,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("newcomers alone decide", "changes::an_unfilled_newcomer_does_not_speak_for_what_was_before"),
     ("one holder is enough to adopt", "cases::fewer_nodes_than_copies_wanted_do_not_keep_an_open_waiting"),
     ("read before adopted", "replica::guests_read_only_what_was_adopted"),
+    (
+        "recovery ignores deleted snapshots",
+        "control::inventory::tests::a_deletion_that_one_shard_has_recorded_is_reported",
+    ),
     ("replica answered before it is made", "replica::a_replica_that_was_made_outlives_a_crash"),
     ("salvage gives up any dead disk", "salvage::a_dead_disk_that_the_consent_does_not_name_is_waited_for"),
     (

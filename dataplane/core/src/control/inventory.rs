@@ -101,3 +101,24 @@ impl Holdings {
         of_fences.chain(of_histories).chain(of_replicas).chain([report(&[], &[], true)]).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levee_proto::{Version, View};
+
+    #[test]
+    fn a_deletion_that_one_shard_has_recorded_is_reported() {
+        let history = |views: &[u32]| {
+            let views: Vec<View> = views.iter().map(|version| View::of(Version(*version))).collect();
+            HeldHistory::of_views(VolumeId(1), &views).unwrap()
+        };
+        let mut holdings = Holdings::default();
+        for views in [&[1, 2, 3][..], &[2, 3], &[1, 2, 3]] {
+            holdings.add_history(history(views));
+        }
+        let reported: Vec<_> = holdings.reports(Uuid::nil(), 1).into_iter().flat_map(|r| r.histories).collect();
+        assert_eq!(reported, [history(&[2, 3])]);
+        assert!(reported[0].has_deleted(Version(1)));
+    }
+}
