@@ -108,7 +108,9 @@ impl Scene {
         let is_dead = self.heard.get(&victim.id).is_none_or(|at| world.rt().now() > *at + DOWN_AFTER);
         let is_alone = trouble == Trouble::Dead && is_dead && self.failed.keys().eq([&victim.id]);
         let may_go = self.allowed.get(&volume).is_some_and(|nodes| nodes.iter().any(|node| *node != victim.id));
-        if is_alone && may_go && self.moves == 0 && world.meta().state().serves(victim.id, volume) {
+        // A volume does not fail over during a migration, which an earlier fault may have left pending.
+        let is_migrating = world.meta().state().volume(volume).is_some_and(|it| it.migration.is_some());
+        if is_alone && may_go && !is_migrating && self.moves == 0 && world.meta().state().serves(victim.id, volume) {
             world.fail("failover", &format!("volume {volume} stays on a dead node"));
         }
         self.is_acute = false;

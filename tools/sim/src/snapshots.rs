@@ -3,14 +3,12 @@
 //! A snapshot shows what there was when the volume's version moved: the moment in which its gateway was told, or, if
 //! that one died first, in which the next one was opened. What may be there is kept from then on; what gateways that
 //! were replaced still do may have been made before.
-//!
-//! Snapshots of several volumes that are taken together are of one moment: what a guest begins to write after another
-//! write was answered is in none of them if the answered one is not.
 
 use crate::backups;
 use crate::encryption;
 use crate::faults;
 use crate::guest::Guest;
+use crate::moments::Member;
 use crate::process::{Process, core_of_shard};
 use crate::world::World;
 use levee_buffer::Bytes;
@@ -47,26 +45,11 @@ struct Shown {
     at: Duration,
 }
 
-/// What is known of the order of writes to all volumes of which snapshots were taken together.
-#[derive(Default)]
-struct Order {
-    /// When the first write that none of the snapshots has was answered.
-    after: Cell<Option<Duration>>,
-    /// When the last write that one of them has was begun.
-    before: Cell<Duration>,
-}
-
-impl Order {
-    fn is_broken(&self) -> bool {
-        self.after.get().is_some_and(|after| after < self.before.get())
-    }
-}
-
 struct Taken {
     name: String,
     version: Version,
     shown: Option<Shown>,
-    together: Option<Rc<Order>>,
+    together: Option<Member>,
 }
 
 impl Taken {
@@ -95,14 +78,14 @@ impl Snapshots {
     /// A write that a gateway was asked for at `begun` has been answered.
     pub fn answered(&self, epoch: Epoch, begun: Duration, now: Duration) {
         for taken in &*self.taken.borrow() {
-            let Some(order) = &taken.together else { continue };
+            let Some(member) = &taken.together else { continue };
             match &taken.shown {
                 Some(shown) if epoch >= shown.epoch => {
                     if begun > shown.at {
-                        order.after.set(order.after.get().or(Some(now)));
+                        member.lacks_write_answered_at(now);
                     }
                 }
-                _ => order.before.set(order.before.get().max(begun)),
+                _ => member.has_write_begun_at(begun),
             }
         }
     }
@@ -176,7 +159,7 @@ impl Snapshots {
         format!("s{}", self.named.replace(self.named.get() + 1))
     }
 
-    fn push(&self, name: String, version: Version, together: Option<Rc<Order>>) {
+    fn push(&self, name: String, version: Version, together: Option<Member>) {
         self.taken.borrow_mut().push(Taken { name, version, shown: None, together });
     }
 }
@@ -228,9 +211,8 @@ fn take_together(world: &World, guests: &[Guest]) {
     match begin(world, wanted) {
         Ok(made) => {
             reached!("snapshots taken together");
-            let order = Rc::new(Order::default());
-            for ((guest, name), made) in some.iter().zip(names).zip(made) {
-                guest.snapshots().push(name, made.version, Some(order.clone()));
+            for (((guest, name), made), member) in some.iter().zip(names).zip(made).zip(Member::group(some.len())) {
+                guest.snapshots().push(name, made.version, Some(member));
             }
         }
         // One is flattened, or is in such a group already.
@@ -245,6 +227,10 @@ fn delete(world: &World, guest: &Guest) {
 
 pub fn delete_named(world: &World, guest: &Guest, name: &str) {
     let name = name_of(guest.name(), name);
+    if world.meta().state().snapshot_named(&name).is_ok_and(|s| s.state == SnapshotState::Pending) {
+        let taken = guest.snapshots().taken.borrow();
+        taken.iter().filter(|t| t.name == name.snapshot).flat_map(|t| &t.together).for_each(Member::leave);
+    }
     world.log(|| format!("{name} is deleted"));
     reached!("snapshot deleted");
     if let Err(problem) = world.meta().apply(&DeleteSnapshot(name)) {
@@ -410,18 +396,13 @@ pub async fn compare(world: &World, guest: &Guest) {
 /// Those of a group are of one moment.
 fn check_order(world: &World, guest: &Guest) {
     for taken in &*guest.snapshots().taken.borrow() {
-        let Some(order) = taken.together.as_ref() else { continue };
+        let Some(member) = taken.together.as_ref() else { continue };
         let name = name_of(guest.name(), &taken.name);
         let state = world.meta().state();
         if state.snapshot_named(&name).is_ok_and(|s| s.state == SnapshotState::Done) {
             reached!("group of snapshots complete");
-            if order.is_broken() {
-                let (after, before) = (order.after.get(), order.before.get());
-                let why = format!(
-                    "{name}: a write that no snapshot has was answered at {after:?}, one that is in a snapshot begun \
-                     at {before:?}"
-                );
-                return world.fail("one moment", &why);
+            if let Err(why) = member.check_group() {
+                return world.fail("one moment", &format!("{name}: {why}"));
             }
         }
     }
