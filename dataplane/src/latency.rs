@@ -129,7 +129,7 @@ impl Ledger {
 
 /// Leaves out those beyond the bound.
 fn longest_first(requests: &mut Vec<SlowRequest>) {
-    requests.sort_by_key(|request| std::cmp::Reverse(request.parts.total_ns()));
+    requests.sort_unstable_by_key(|request| std::cmp::Reverse(request.parts.total_ns()));
     requests.truncate(MAX_SLOWEST);
 }
 

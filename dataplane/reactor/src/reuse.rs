@@ -10,6 +10,10 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
 
+/// Bytes of idle boxes that a thread keeps for each type of future. A request can need many: a read of a fragmented
+/// range makes one disk read for each block.
+const BOX_MEMORY: usize = 2 << 20;
+
 /// Memory for one future after the other.
 type Place<F> = Pin<Box<Option<F>>>;
 
@@ -28,7 +32,7 @@ pub fn boxed<F: Future + 'static>(future: F) -> impl Future<Output = F::Output> 
     let mut place = Some(place);
     poll_fn(move |cx| {
         let output = ready!(poll_in(place.as_mut().expect("a future is not polled after it was ready"), cx));
-        place.take().map(spare::keep);
+        place.take().map(|place| spare::keep_up_to(BOX_MEMORY / size_of::<Option<F>>().max(64), place));
         Poll::Ready(output)
     })
 }
@@ -65,6 +69,16 @@ fn spawn_new<F: Future<Output = ()> + 'static>(future: F) {
 mod tests {
     use super::*;
     use crate::turn::turn;
+
+    #[test]
+    fn the_boxes_of_many_fragmented_reads_are_all_kept() {
+        type Read = std::future::Ready<[u8; 512]>;
+        let reads: Vec<_> = (0..128 * 16).map(|_| boxed::<Read>(std::future::ready([0; 512]))).collect();
+        for mut read in reads {
+            assert!(Pin::new(&mut read).poll(&mut Context::from_waker(Waker::noop())).is_ready());
+        }
+        assert_eq!(std::iter::from_fn(spare::take::<Place<Read>>).count(), 128 * 16);
+    }
 
     #[test]
     fn tasks_begin_at_once_and_drop_their_futures_whether_new_or_reused() {
