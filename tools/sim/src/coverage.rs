@@ -60,6 +60,7 @@ pub const PLACES: &[&str] = &[
     "rollback lost with the meta servers",
     "root converted",
     "segment compacted",
+    "segment continued after a start",
     "shard failed",
     "shard filled",
     "slow disk waited for",

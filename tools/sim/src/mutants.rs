@@ -48,6 +48,7 @@ pub const MUTANTS: &[&str] = &[
     "copies attested unseen",
     "disks do not record freeing",
     "disks do not record rollbacks",
+    "each start takes a segment from the reserve",
     "epochs are given out again",
     "every process gets the same epoch",
     "failback from under a new user",
@@ -119,6 +120,7 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    ("each start takes a segment from the reserve", "store::tests::full::a_crash_loop_does_not_use_up_the_reserve"),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     (

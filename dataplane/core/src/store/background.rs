@@ -141,6 +141,8 @@ fn make_space(s: &State) -> Action {
         // The open segment may be filled by others, so compaction needs one of its own.
         Some(segment) if s.moves_may_open() => Action::Compact(segment),
         _ if dead > 0 => Action::Checkpoint,
+        // A crash has interrupted the compaction that took the last segment.
+        Some(segment) if s.moves.is_empty() && s.fits_in_open(segment) => Action::Compact(segment),
         _ if s.is_stuck()
             && let Some(segment) = s.segments.least_unmovable() =>
         {

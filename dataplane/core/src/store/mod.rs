@@ -11,6 +11,7 @@
 //! - `segments`: which piece of the disk is what, and when it may be reused.
 //! - `checkpoint`, `root`: the index on disk, so that replay is bounded. `convert`: roots of an earlier release.
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
+//!   `resume`: a start does not cost compaction its reserve.
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
 //! - `history`: the snapshots and rollbacks of volumes, for the recovery of the meta servers.
@@ -51,12 +52,14 @@ mod read;
 mod record;
 mod recovery;
 mod replica;
+mod resume;
 mod rewrite;
 mod root;
 mod scan;
 mod segments;
 mod shard;
 mod slot;
+mod start;
 mod state;
 mod superblock;
 pub mod survey;

@@ -18,6 +18,7 @@ use super::pacing::Pacer;
 use super::pages;
 use super::queue::Queue;
 use super::record::Record;
+use super::resume::LogEnd;
 use super::root::{self, Root};
 use super::scan::{self, Found};
 use super::segments::{SegmentTable, State as Use};
@@ -130,6 +131,7 @@ struct Attempt<'a> {
     has_gap: bool,
     /// The last batch.
     tail: Option<Tail>,
+    end: Option<LogEnd>,
     /// Segments that had live blocks at the checkpoint.
     with_live_blocks: Vec<u32>,
     has_lost_pages: bool,
@@ -150,6 +152,8 @@ pub struct Recovered {
     pub tail: Option<Tail>,
     /// Likewise; it counts this start.
     pub root: Root,
+    /// Where the log could be continued.
+    pub end: Option<LogEnd>,
 }
 
 /// Recovers the state of a shard, whose entries may take `index_memory` bytes. Changes nothing on the disk.
@@ -177,11 +181,13 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) ->
     let starts = roots.iter().map(|r| r.starts).max().unwrap_or(0).saturating_add(1);
     let (tail, root) = (best.tail.take(), Root { starts, ..best.root.clone() });
     let has_lost_pages = best.has_lost_pages;
+    // A segment without a whole batch is freed by the next checkpoint, and its header may not be durable.
+    let end = best.end.filter(|end| end.offset as usize > BLOCK && best.report.is_clean());
     let (mut state, report) = finish(g, best, &roots, &found, starts);
     if has_lost_pages {
         state.recover_from_lost_page();
     }
-    Ok(Recovered { state, report, tail, root })
+    Ok(Recovered { state, report, tail, root, end })
 }
 
 async fn attempt<'a, D: Disk>(
@@ -209,6 +215,7 @@ async fn attempt<'a, D: Disk>(
         log_bytes,
         has_gap,
         tail,
+        end: None,
         with_live_blocks,
         has_lost_pages,
     };
@@ -286,14 +293,15 @@ impl Attempt<'_> {
                 self.next_record = batch.next_record();
                 last = Some(batch);
             }
+            self.end = Some(LogEnd { segment: link.segment, generation: link.generation, offset });
         }
         if let Some(batch) = last {
-            self.end(disk, g, batch).await;
+            self.apply_if_whole(disk, g, batch).await;
         }
     }
 
     /// The last batch may be torn: it counts only if all its data is there.
-    async fn end<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: FoundBatch) {
+    async fn apply_if_whole<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: FoundBatch) {
         let is_whole = Window::new(disk, g, batch.segment).verify(&batch).await;
         if (is_whole || crate::mutant!("a torn tail is taken for whole"))
             && !crate::mutant!("the last batch is dropped")
@@ -304,6 +312,8 @@ impl Attempt<'_> {
             self.tail = Some(Tail { segment: batch.segment, bytes: start..batch.end() });
         } else {
             self.report.tail_cut = true;
+            let end = self.end.filter(|end| end.segment == batch.segment);
+            self.end = end.map(|end| LogEnd { offset: batch.offset, ..end });
             self.next_batch = batch.number;
             self.next_record = batch.first_record;
         }
@@ -375,7 +385,6 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         }
         segments.retain(older.checkpoint, older.segments.clone(), older.replay.generation);
     }
-    // A segment is never continued after a restart: what is behind its end is unknown.
     // What was lost may have had higher numbers than what was found: each start has numbers of its own.
     let first = u64::from(starts) << 32;
     let next_generation = first.max(generation + 1);

@@ -1,7 +1,6 @@
 //! The shard: what callers see of the store.
 
 use super::background;
-use super::convert;
 use super::error::StoreError;
 use super::image::StoredPage;
 use super::index::Index;
@@ -10,10 +9,10 @@ use super::limits::*;
 use super::log;
 use super::queue::Item;
 use super::record::{CommitPoint, NewReplica, Record};
-use super::recovery::{self, RecoveryReport};
+use super::recovery::RecoveryReport;
 use super::replica::{Replica, ReplicaMeta};
-use super::rewrite;
 use super::slot::Slot;
+use super::start;
 use super::state::State;
 use super::superblock::Superblock;
 use super::tickets::{Earlier, Ticket, Write};
@@ -80,15 +79,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         index_memory: u64,
     ) -> Result<(Shard<D, R>, RecoveryReport), StoreError> {
         let geometry = superblock.shard(shard_no).ok_or(StoreError::NoSuchShard(shard_no))?;
-        let converted_roots = convert::convert_roots(&disk, &geometry).await?;
-        let recovered = recovery::recover(&disk, &geometry, index_memory).await?;
-        rewrite::make_durable(&disk, &geometry, &recovered).await?;
-        let (mut state, report) = (recovered.state, RecoveryReport { converted_roots, ..recovered.report });
-        state.thin = disk.is_thin();
+        let (mut state, report) = start::prepare(&disk, &geometry, index_memory).await?;
         state.index.histories.are_stored |= superblock.has_histories();
-        if !disk.needs_allocation() {
-            state.segments.use_as_they_are();
-        }
         let state = RefCell::new(state);
         let (work, background, checkpoints) = (Event::new(), Event::new(), Event::new());
         let (power_safe_cache, tasks) = (superblock.power_safe_cache, Cell::new(0));

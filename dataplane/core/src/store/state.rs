@@ -193,6 +193,11 @@ impl State {
         self.segments.free() > self.checkpoint_reserve()
     }
 
+    /// Whether the open segment has room for the live blocks of another.
+    pub fn fits_in_open(&self, segment: u32) -> bool {
+        self.open.is_some_and(|o| o.room(&self.geometry) > self.segments.live(segment) as usize * BLOCK)
+    }
+
     /// Compaction waits for room that only a checkpoint can make.
     pub fn moves_are_stuck(&self) -> bool {
         !self.moves_may_open() && !self.moves.next_fits(self.open.map_or(0, |o| o.room(&self.geometry)))

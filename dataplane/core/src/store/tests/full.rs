@@ -4,6 +4,7 @@
 use super::crash::{Generator, one_life};
 use super::world::*;
 use crate::ports::Runtime;
+use crate::store::survey::{Kind, kind_by_magic};
 use crate::store::*;
 use levee_proto::{ChunkId, Fence, ReplicaId, Version};
 use levee_testing::CrashStyle;
@@ -298,4 +299,49 @@ fn the_root_that_recovery_fell_back_to_is_not_overwritten() {
     assert_eq!(now[1].checkpoint, older.checkpoint);
     w.disk.make_unreadable(geometry.root_pos((now[0].sequence % 2) as usize));
     w.assert_state(&w.open(), &model);
+}
+
+/// Each start writes one batch into a new segment, until only the reserve is left. The first checkpoint takes one of
+/// those segments, and crashes interrupt the compaction that gets the last.
+#[test]
+fn a_crash_loop_does_not_use_up_the_reserve() {
+    const RUN: u32 = limits::MAX_MOVE_BLOCKS as u32 + 1;
+    const RUNS: u32 = 10;
+    // A block always gets the same content, so it does not matter which of the writes survive.
+    let write = |counter: u32, run: u32| {
+        let (seq, block) = (seq(1, counter.into()), run % RUNS * RUN);
+        Op::Write { chunk: CHUNK, version: 1, seq, block, count: RUN, n: block.into() }
+    };
+    for seed in 0..4 {
+        let (w, mut model) = (World::sized(seed, 12), Model::default());
+        let shard = w.open();
+        soon(&w, &shard, &mut model, Op::Create(CHUNK, 1));
+        (0..RUNS).for_each(|run| soon(&w, &shard, &mut model, write(1 + run, run)));
+        w.crash(CrashStyle::Random);
+        for life in 0..24 {
+            let is_fatal = move |block: &[u8]| match life {
+                0..6 => kind_by_magic(block) == Kind::Checkpoint,
+                _ => block.starts_with(b"LVBA"),
+            };
+            w.disk.power_off_at_write(if life > 6 { u64::from(life % 3) } else { 0 }, is_fatal);
+            let work = async {
+                let (shard, _) = Shard::open(w.disk.clone(), w.rt.clone(), &w.sb, 0, w.index).await?;
+                if life == 6 {
+                    // Without a request that waits, compaction moves a record at a time.
+                    w.rt.sleep(SOON / 2).await;
+                }
+                shard.load(CHUNK, 0..RUNS * RUN).await?;
+                write(100 + life, life * 3).issue(&shard).await
+            };
+            let end = w.rt.now() + SOON;
+            let done = w.rt.run_until(work, || w.disk.is_off() || w.rt.now() > end);
+            assert!(done == Some(Ok(())) || w.disk.is_off(), "seed {seed}, life {life}: the shard is stuck");
+            w.crash(if life == 6 { CrashStyle::LoseAll } else { CrashStyle::Random });
+            w.disk.clear_faults();
+        }
+        let shard = w.open();
+        soon(&w, &shard, &mut model, Op::Fence(9));
+        let contents = |model: Model| model.chunks.into_values().flat_map(|c| c.2).map(|(key, (_, n))| (key, n));
+        assert!(contents(w.state(&shard).expect("readable")).eq(contents(model)), "seed {seed}");
+    }
 }
