@@ -111,7 +111,9 @@ impl Load {
         }
         if world.one_in(3) {
             // Like hard disks under load: all are slow, and some take twice as long as others.
-            let fastest = Duration::from_millis(60 + world.below(80));
+            // With a paged index a write takes several disk reads more, and has to stay below the answer timeout.
+            let is_paged = world.setup().index_memory != u64::MAX;
+            let fastest = Duration::from_millis((60 + world.below(80)) / (1 + u64::from(is_paged)));
             for disk in world.nodes().iter().flat_map(|node| &node.disks) {
                 let latency = fastest * (1 + world.below(2) as u32);
                 disk.disk.set_pace(world.rt(), latency, latency);
@@ -164,6 +166,8 @@ impl Load {
     /// deleted.
     async fn fill_with_snapshots(self: &Rc<Self>) -> Verdict {
         let world = &self.world;
+        // The first write has to reach the slowest copy, or its disk may be left too small for the volume.
+        world.rt().sleep(Duration::from_secs(2)).await;
         for node in world.nodes().iter().filter(|_| !world.one_in(3)) {
             // Until it is pruned, an overwritten block takes space twice.
             ballast::fill(node, BLOCKS / 2 + world.below(BLOCKS)).await;
