@@ -3,16 +3,18 @@
 //! No copy may be evicted, and no request may take much longer than the disk itself does at that time. A probe beside
 //! the daemons' disks shows that: it makes small durable writes to a file.
 
+use std::collections::BTreeMap;
 use std::fs::OpenOptions;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use levee_proto::units::parse_size;
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::cluster::{Cluster, Shape};
 use crate::load::{self, Stop};
@@ -34,6 +36,8 @@ const SNAPSHOT: &str = "stream@soak";
 /// How long a snapshot is kept, and the pause before the next.
 const SNAPSHOT_LIFE: Duration = Duration::from_secs(10);
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
+/// Requests in [`Figures::worst`].
+const WORST: usize = 16;
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, Args)]
@@ -66,6 +70,27 @@ pub struct Figures {
     pub slowest_probe_ms: f64,
     /// The most that a request took beyond the slowest probe of its time.
     pub beyond_probe_ms: f64,
+    /// The requests that took the most beyond it, the worst first.
+    pub worst: Vec<SlowWrite>,
+    /// By volume: the slowest requests as its daemon saw them, with the parts of their latency.
+    pub breakdown: BTreeMap<&'static str, Value>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct SlowWrite {
+    pub volume: &'static str,
+    /// When it completed, milliseconds since 1970, as in the breakdown.
+    pub at_ms: u64,
+    pub ms: f64,
+    /// The slowest of the probes that overlap it, and all of them together.
+    pub longest_probe_ms: f64,
+    pub all_probes_ms: f64,
+}
+
+impl SlowWrite {
+    fn beyond_probe_ms(&self) -> f64 {
+        self.ms - self.longest_probe_ms
+    }
 }
 
 impl Figures {
@@ -116,6 +141,8 @@ pub fn run(options: &SoakOptions) -> Result<Figures> {
     compare(&mut figures, &written, &streamed, &probes?);
     for (name, node) in [RANDOM, STREAM] {
         figures.evictions += cluster.gauge(node, &format!("levee_volume_evictions_total{{volume=\"{name}\"}}"))? as u64;
+        let mut shown = cluster.levee(&["volume", "show", name, "--latency"])?;
+        figures.breakdown.insert(name, shown["latency"]["slowest"].take());
     }
     // After a failure, its logs are of interest.
     if figures.ok() {
@@ -167,11 +194,23 @@ fn compare(figures: &mut Figures, random: &Written, stream: &Written, probes: &[
     (figures.random_bytes, figures.stream_bytes) = (random.bytes, stream.bytes);
     figures.slowest_request_ms = longest(&random.slow).max(longest(&stream.slow));
     figures.slowest_probe_ms = longest(probes);
-    for request in random.slow.iter().chain(&stream.slow) {
-        let first = probes.partition_point(|probe| probe.end < request.start);
-        let during = &probes[first..probes.partition_point(|probe| probe.start <= request.end)];
-        figures.beyond_probe_ms = figures.beyond_probe_ms.max(millis(request.end - request.start) - longest(during));
+    for (volume, written) in [(RANDOM.0, random), (STREAM.0, stream)] {
+        for request in &written.slow {
+            let first = probes.partition_point(|probe| probe.end < request.start);
+            let during = &probes[first..probes.partition_point(|probe| probe.start <= request.end)];
+            let at = (SystemTime::now() - request.end.elapsed()).duration_since(UNIX_EPOCH).unwrap_or_default();
+            figures.worst.push(SlowWrite {
+                volume,
+                at_ms: at.as_millis() as u64,
+                ms: millis(request.end - request.start),
+                longest_probe_ms: longest(during),
+                all_probes_ms: during.iter().map(|probe| millis(probe.end - probe.start)).sum(),
+            });
+        }
     }
+    figures.worst.sort_by(|a, b| b.beyond_probe_ms().total_cmp(&a.beyond_probe_ms()));
+    figures.worst.truncate(WORST);
+    figures.beyond_probe_ms = figures.worst.first().map_or(0.0, SlowWrite::beyond_probe_ms).max(0.0);
 }
 
 #[cfg(test)]
@@ -186,6 +225,7 @@ mod tests {
         let mut figures = Figures::default();
         compare(&mut figures, &random, &Written::default(), &[span(100, 900), span(2100, 2150), span(3000, 5000)]);
         assert_eq!(figures.beyond_probe_ms.round(), 550.0);
+        assert_eq!(figures.worst.iter().map(|write| write.ms.round()).collect::<Vec<_>>(), [600.0, 900.0]);
         assert!(!figures.ok());
     }
 }
