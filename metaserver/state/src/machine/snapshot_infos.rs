@@ -109,6 +109,12 @@ impl State {
         }
     }
 
+    /// The volume, then its ancestors.
+    pub fn with_ancestors(&self, id: VolumeId) -> impl Iterator<Item = (VolumeId, &Volume)> {
+        let find = |id| Some((id, self.volume(id)?));
+        std::iter::successors(find(id), move |(_, volume)| find(volume.parent?.volume))
+    }
+
     /// How many parents, their parents and so on the volume has.
     pub(crate) fn ancestors(&self, volume: &Volume) -> usize {
         let parent = |v: &&Volume| self.tables.volumes.get(&v.parent?.volume);

@@ -62,12 +62,6 @@ impl State {
         self.disk(place.disk).is_some_and(|disk| disk.death.is_some())
     }
 
-    /// The volume, then its ancestors.
-    pub fn with_ancestors(&self, id: VolumeId) -> impl Iterator<Item = (VolumeId, &Volume)> {
-        let find = |id| Some((id, self.volume(id)?));
-        std::iter::successors(find(id), move |(_, volume)| find(volume.parent?.volume))
-    }
-
     /// The names of the volumes that read from any of `salvaged`. None may be in use or protected.
     fn affected_volumes(&self, name: &str, salvaged: &[VolumeId]) -> Result<Vec<String>, Problem> {
         let mut names = Vec::new();

@@ -24,7 +24,7 @@ impl Change for AcceptLoss {
         let id = state.volume_id(&self.name)?;
         // Users cannot name deleted ancestors, so a clone stands for them.
         let is_deleted = |other: &VolumeId| state.level() >= HISTORIES && state.tables.volumes[other].is_hidden();
-        let ancestors: Vec<VolumeId> = state.lineage(id).skip(1).filter(is_deleted).collect();
+        let ancestors: Vec<VolumeId> = state.with_ancestors(id).skip(1).map(|(id, _)| id).filter(is_deleted).collect();
         ancestors.into_iter().chain([id]).for_each(|id| state.accept_loss(id, &self.name));
         state.volume_info(id)
     }
@@ -98,18 +98,13 @@ impl State {
         })
     }
 
-    /// The volume, then its ancestors.
-    fn lineage(&self, id: VolumeId) -> impl Iterator<Item = VolumeId> {
-        std::iter::successors(Some(id), |id| Some(self.tables.volumes.get(id)?.parent?.volume))
-    }
-
     /// What keeps the volume from being opened: its own hold, and those of its ancestors.
     fn holds_of(&self, id: VolumeId) -> impl Iterator<Item = HeldVolume> {
         // A rollback does not change the snapshots that clones read.
         let applies = move |held: &HeldVolume| {
             held.volume == id || held.lost_chunks > 0 || held.reason != Some(HoldReason::RolledBack)
         };
-        self.lineage(id).filter_map(|id| self.held_volume(id)).filter(applies)
+        self.with_ancestors(id).filter_map(|(id, _)| self.held_volume(id)).filter(applies)
     }
 
     /// Whether the volume cannot be opened because it is held, or one of its ancestors.
