@@ -135,7 +135,8 @@ impl Process {
         admission.open(Claimed { attachment: open.want.attachment, borrowed: open.want.borrowed });
         let served = Served { gateway: gateway.clone(), epoch, admission: admission.clone() };
         self.served.borrow_mut().insert(volume, served).iter().for_each(|old| old.admission.close());
-        world.attached(volume, Rc::new(Device { process: self.clone(), gateway, epoch, admission, writers }), head);
+        let device = Device { process: self.clone(), gateway, epoch, admission, writers, users: Default::default() };
+        world.attached(volume, Rc::new(device), head);
         Ok(serving)
     }
 

@@ -8,6 +8,8 @@ use levee_core::reached;
 use levee_proto::api::Claim;
 use levee_proto::{Epoch, VolumeId};
 use levee_testing::TestRuntime;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// What serves the guest.
@@ -17,6 +19,8 @@ pub struct Device {
     pub epoch: Epoch,
     pub admission: SimAdmission,
     pub writers: Rc<Writers<TestRuntime>>,
+    /// The front ends that have been connected to it.
+    pub users: RefCell<BTreeSet<u64>>,
 }
 
 impl Device {

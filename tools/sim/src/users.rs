@@ -11,7 +11,6 @@ use crate::world::World;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::sync::{oneshot, timeout};
-use levee_proto::Epoch;
 use levee_proto::api::FrontEndId;
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,8 +25,6 @@ const POLL: Duration = Duration::from_millis(20);
 
 struct User {
     identity: FrontEndId,
-    /// The gateway that it was last connected to.
-    epoch: Epoch,
     /// Another user has tried to write since this one first connected.
     is_contested: bool,
     /// Another user has written since this one was last connected.
@@ -87,7 +84,7 @@ impl Scene<'_> {
         let is_new = index == self.users.len();
         if is_new {
             let identity = FrontEndId { id: 1 + self.world.below(1 << 52), seen: last.position() };
-            self.users.push(User { identity, epoch: device.epoch, is_contested: false, is_outdated: false });
+            self.users.push(User { identity, is_contested: false, is_outdated: false });
         }
         let user = &mut self.users[index];
         let is_admitted = last.admits(user.identity);
@@ -102,7 +99,7 @@ impl Scene<'_> {
             false => reached!("former user refused"),
         }
         is_admitted.then(|| {
-            user.epoch = device.epoch;
+            device.users.borrow_mut().insert(user.identity.id);
             device.writers.started(user.identity);
             index
         })
@@ -124,10 +121,8 @@ impl Scene<'_> {
         let has_written = timeout(self.world.rt(), TIMEOUT, outcome).await == Some(Some(true));
         // A write without a record is allowed if the recorded writer has been connected to this gateway.
         let recorded = self.world.meta().state().volume(self.guest.volume()).and_then(|volume| volume.writer);
-        let is_excused = recorded.filter(|it| *it != device.writers.last()).is_some_and(|it| {
-            let user = self.users.iter().find(|user| user.identity.id == it.front_end);
-            it.epoch == device.epoch || user.is_some_and(|user| user.epoch == device.epoch)
-        });
+        let is_excused =
+            recorded.is_some_and(|it| it != device.writers.last() && device.users.borrow().contains(&it.front_end));
         self.world.log(|| format!("user {index} has written: {has_written}; recorded: {recorded:?}"));
         if has_written && !is_excused && self.is_newest(device) {
             self.others(index).for_each(|other| other.is_outdated = true);
