@@ -65,20 +65,20 @@ pub fn hopeless(
     let newest = newest_adopted(evidence);
     let mut void = Void::new();
     for ((block, version), failed) in unreadable {
-        let held = |e: &Evidence| {
-            let entry = e.entries.iter().find(|x| (x.block, x.version) == (*block, *version))?;
-            is_evidence(e, entry, newest).then_some((e.member, *entry))
-        };
-        let mut held: Vec<_> = witnesses().filter_map(held).collect();
-        held.sort_by_key(|(_, entry)| Reverse(entry.seq));
-        for same in held.chunk_by(|a, b| a.1.seq == b.1.seq) {
-            let holders: Slots = same.iter().map(|(member, ..)| *member).collect();
-            let lacks = |e: &&Evidence| is_elder(config, e.adopted) && !holders.contains(e.member);
+        let held = |e: &Evidence| e.entries.iter().find(|x| (x.block, x.version) == (*block, *version)).copied();
+        let counted = witnesses().filter_map(|e| held(e).filter(|entry| is_evidence(e, entry, newest)));
+        for seq in counted.map(|entry| entry.seq).collect::<BTreeSet<_>>().into_iter().rev() {
+            // A member that has missed an adoption may have acknowledged the entry all the same, and so may one that
+            // has a newer entry in its place.
+            let is_ignored = |e: &Evidence| e.adopted < newest && crate::mutant!("a copy behind in adoption lacks all");
+            let seq_of = |e: &Evidence| held(e).filter(|_| !is_ignored(e)).map(|entry| entry.seq);
+            let holders: Slots = witnesses().filter(|e| seq_of(e) == Some(seq)).map(|e| e.member).collect();
+            let lacks = |e: &&Evidence| is_elder(config, e.adopted) && seq_of(e) < Some(seq);
             if !failed.covers(holders) || witnesses().filter(lacks).count() < quorum {
                 break;
             }
             crate::reached!("unreadable entry void at a takeover");
-            void.insert((*block, same[0].1.seq));
+            void.insert((*block, seq));
         }
     }
     void
@@ -103,7 +103,8 @@ pub fn decide(evidence: &[Evidence], void: &Void, keep: &Keep) -> Vec<(Slot, Vec
         }
     }
     let mut sources: BTreeMap<Key, Slots> = BTreeMap::new();
-    for answer in witnesses() {
+    // A damaged member decides nothing, but what it holds may be the only readable copy.
+    for answer in evidence {
         for e in answer.entries.iter().filter(|e| decided.get(&key(e)) == Some(e)) {
             sources.entry(key(e)).or_default().insert(answer.member);
         }
@@ -263,12 +264,12 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_member_decides_nothing() {
+    fn a_damaged_member_is_a_source_but_decides_nothing() {
         let mut damaged = answer(2, 3, &[entry(7, 1, 1), entry(9, 2, 5)]);
         damaged.witness = false;
         let plan = decide(&[answer(0, 2, &[]), answer(1, 2, &[entry(7, 1, 1)]), damaged], &Void::new(), &keep(&[1]));
         let expected =
-            [(0, vec![(entry(7, 1, 1), slots(0b10))]), (1, vec![]), (2, vec![(absent(9, Version(1)), Slots::NONE)])];
+            [(0, vec![(entry(7, 1, 1), slots(0b110))]), (1, vec![]), (2, vec![(absent(9, Version(1)), Slots::NONE)])];
         assert_eq!(shape(&plan), expected);
     }
 
@@ -366,5 +367,23 @@ mod tests {
         // Another holder can read it.
         let two = [answer(0, 1, &[bad]), answer(1, 1, &[bad]), answer(2, 1, &[old]), answer(3, 1, &[old])];
         assert!(hopeless(&two, &failed, 2, later).is_empty());
+    }
+
+    #[test]
+    fn a_member_that_missed_an_adoption_does_not_lack_what_it_holds() {
+        let failed = BTreeMap::from([((7, Version(1)), slots(0b100))]);
+        let (new, old) = (entry(7, 1, 9), entry(7, 1, 1));
+        let all = [answer(0, 1, &[new]), answer(1, 1, &[old]), answer(2, 5, &[new])];
+        let void = hopeless(&all, &failed, 2, ConfigNo::FIRST);
+        assert!(void.is_empty());
+        assert_eq!(shape(&decide(&all, &void, &keep(&[1])))[1], (1, vec![(new, slots(0b101))]));
+    }
+
+    #[test]
+    fn an_entry_may_have_been_acknowledged_by_a_member_that_has_a_newer_one() {
+        let failed = BTreeMap::from([((7, Version(1)), slots(0b011))]);
+        let [newest, acknowledged, old] = [9, 6, 1].map(|counter| entry(7, 1, counter));
+        let all = [answer(0, 1, &[newest]), answer(1, 1, &[acknowledged]), answer(2, 1, &[old])];
+        assert_eq!(hopeless(&all, &failed, 2, ConfigNo::FIRST), BTreeSet::from([(7, newest.seq)]));
     }
 }

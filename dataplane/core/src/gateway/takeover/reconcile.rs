@@ -47,6 +47,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         {
             return None;
         }
+        // A member that has come back since the listing may be able to read what the others cannot.
+        let is_complete = self.are_all_but_given_up(chunk, evidence.iter().map(|e| e.member).collect());
+        let unreadable = if is_complete { unreadable } else { Unreadable::new() };
         plan.sort_by_key(|(_, changes)| changes.len());
         let mut holders = vec![];
         for (member, changes) in &plan {
@@ -134,7 +137,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         if let Some(data) = self.gather(chunk, part).await {
             return self.repair(chunk, member, Scope::Named, part, data).await;
         }
-        let (gone, there): (Vec<&Change>, Vec<&Change>) = part.iter().partition(|c| self.is_gone(chunk, c, unreadable));
+        let (gone, there): (Vec<&Change>, Vec<&Change>) = part.iter().partition(|c| is_gone(c, unreadable));
         if gone.is_empty() {
             return false;
         }
@@ -146,14 +149,6 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     async fn repair(&self, chunk: &Chunk, member: Slot, scope: Scope, changes: &[&Change], data: Bytes) -> bool {
         let entries = changes.iter().map(|c| c.entry).collect();
         self.peers.repair(chunk, member, scope, entries, data).await.is_ok()
-    }
-
-    /// Whether all members are there, and those that hold an entry could not read it, as was known when it was found
-    /// not to be void: the chunk goes on without it, for there is nobody to wait for.
-    fn is_gone(&self, chunk: &Chunk, change: &Change, unreadable: &Unreadable) -> bool {
-        let failed = unreadable.get(&(change.entry.block, change.entry.version)).copied().unwrap_or_default();
-        let is_nowhere = !change.sources.is_empty() && failed.covers(change.sources);
-        change.entry.kind == BlockKind::Data && is_nowhere && self.have_all_responded(chunk)
     }
 
     /// Fetches the data of changes from members that hold it.
@@ -168,10 +163,12 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         Some(fetched.into_iter().collect::<Option<Vec<_>>>()?.concat().into())
     }
 
-    /// Fetches one version of consecutive blocks from one of their holders, or each from any.
+    /// Fetches one version of consecutive blocks from one of their holders, or each from any. Damaged ones come last.
     async fn fetch(&self, chunk: &Rc<Chunk>, run: &[&Change]) -> Option<Bytes> {
         let blocks = run.first()?.entry.block..run.last()?.entry.block + 1;
-        let sources = chunk.members().into_iter().map(|(slot, _)| slot).filter(|slot| run[0].sources.contains(*slot));
+        let members = chunk.members().into_iter().map(|(slot, _)| slot);
+        let mut sources: Vec<Slot> = members.filter(|slot| run[0].sources.contains(*slot)).collect();
+        sources.sort_by_key(|slot| !self.is_witness(chunk, *slot));
         for source in sources {
             let read = self.reader.read_version(chunk, source, blocks.clone(), run[0].entry.version, true);
             let Some((entries, data)) = read.await else { continue };
@@ -189,4 +186,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         }
         Some(all.concat().into())
     }
+}
+
+/// Whether none of an entry's holders could read it, as was known when it was found not to be void. The chunk goes on
+/// without it, so `unreadable` has to be empty unless all members were listed.
+fn is_gone(change: &Change, unreadable: &Unreadable) -> bool {
+    let failed = unreadable.get(&(change.entry.block, change.entry.version)).copied().unwrap_or_default();
+    change.entry.kind == BlockKind::Data && !change.sources.is_empty() && failed.covers(change.sources)
 }

@@ -11,7 +11,7 @@
 use super::Takeover;
 use super::decide::{Evidence, Void, decide, newest_adopted};
 use super::quorum::Taken;
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use levee_proto::Seq;
@@ -26,13 +26,13 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
 
     /// Whether the chunk can be salvaged now, if it has no quorum.
     pub(super) fn is_salvageable(&self, chunk: &Chunk) -> bool {
-        self.is_salvaging() && !self.answered(chunk).is_empty() && self.have_all_responded(chunk)
+        let answered: Slots = self.answered(chunk).into_iter().map(|(slot, _)| slot).collect();
+        self.is_salvaging() && !answered.is_empty() && self.are_all_but_given_up(chunk, answered)
     }
 
-    /// Whether there is no member left to wait for.
-    pub(super) fn have_all_responded(&self, chunk: &Chunk) -> bool {
-        let answered = self.answered(chunk);
-        let mut absent = chunk.members().into_iter().filter(|(slot, _)| answered.iter().all(|(s, _)| s != slot));
+    /// Whether there is no member to wait for besides these.
+    pub(super) fn are_all_but_given_up(&self, chunk: &Chunk, members: Slots) -> bool {
+        let mut absent = chunk.members().into_iter().filter(|(slot, _)| !members.contains(*slot));
         absent.all(|(_, place)| self.is_given_up(&place))
     }
 
