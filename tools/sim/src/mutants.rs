@@ -15,6 +15,7 @@ pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
     "a checkpoint releases another one's segment",
     "a chunk with data is freed",
+    "a copy behind in adoption lacks all",
     "a copy that is away counts as bad",
     "a damaged copy is a witness",
     "a disk is left behind though it is needed",
@@ -97,6 +98,7 @@ pub const MUTANTS: &[&str] = &[
     "stored checksums ignored",
     "takeover with one answer too few",
     "the last batch is dropped",
+    "the only source is evicted",
     "the order begins with the chunk",
     "the source of a comparison is whole",
     "unacknowledged writes hide",
@@ -120,6 +122,11 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    ("the only source is evicted", "bad_sectors::a_takeover_waits_for_a_slow_disk_that_alone_can_read_a_block"),
+    (
+        "a copy behind in adoption lacks all",
+        "gateway::takeover::decide::tests::a_member_that_missed_an_adoption_does_not_lack_what_it_holds",
+    ),
     ("each start takes a segment from the reserve", "store::tests::full::a_crash_loop_does_not_use_up_the_reserve"),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),

@@ -236,3 +236,19 @@ fn a_clone_reads_each_block_of_its_ancestor_where_it_is_good() {
         clone.stop("the test ends");
     });
 }
+
+#[test]
+fn a_takeover_waits_for_a_slow_disk_that_alone_can_read_a_block() {
+    scenario(2, |world| async move {
+        let (gateway, _) = filled(&world).await;
+        world.kill(N2);
+        put(&world, &gateway, 3, 9).await;
+        gateway.stop("another takes over");
+        spoil(&world, N1, 9);
+        world.start(N2).await;
+        let latency = Duration::from_secs(3);
+        world.disk(N3).set_pace(world.rt(), latency, latency);
+        let (next, _) = world.attach();
+        assert_eq!(get(&world, &next, 3).await, 9);
+    });
+}

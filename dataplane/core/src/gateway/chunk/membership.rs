@@ -1,6 +1,7 @@
 //! How members of a chunk come up to date, fall behind, and come back.
 
 use super::entry_set::EntrySet;
+use super::member::Member;
 use super::missing::{Missing, Replica, Step, Sync};
 use super::slots::Slot;
 use super::{Chunk, Found, Stage};
@@ -26,7 +27,10 @@ impl Chunk {
     pub fn needs(&self, slot: Slot, min_copies: usize, slow: &[DiskId]) -> bool {
         let state = self.state.borrow();
         let is_served = state.stage == Stage::Served;
-        let others = state.present().filter(|(s, m)| *s != slot && m.live && (m.is_current() || !is_served));
+        // One that still misses entries may have no other source than this member.
+        let is_filled = |m: &Member| m.missing().is_none_or(|missing| missing.doubtful().is_empty());
+        let only_adopts = |m: &Member| !is_served && (is_filled(m) || crate::mutant!("the only source is evicted"));
+        let others = state.present().filter(|(s, m)| *s != slot && m.live && (m.is_current() || only_adopts(m)));
         let others = others.filter(|(_, m)| !slow.contains(&m.place.disk));
         state.nodes_of(others.map(|(s, _)| s).collect()) < min_copies || state.attested.contains(slot)
     }

@@ -123,6 +123,12 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         let needs = move |c: &Rc<Chunk>| {
             let Some(slot) = c.member_on(session.disk) else { return false };
             match c.stage() {
+                // It may be the only member that can read an entry.
+                Stage::InDoubt
+                    if !c.unreadable.borrow().is_empty() && !crate::mutant!("the only source is evicted") =>
+                {
+                    true
+                }
                 Stage::InDoubt => !self.takeover.has_quorum_without(c, Some(slot)),
                 _ => c.needs(slot, self.volume.min_copies(), &slow),
             }
