@@ -124,6 +124,7 @@ fn is_possible(world: &World, old: &State) -> bool {
     let ids = |state: &State| state.volume_ids().collect::<Vec<_>>();
     ids(&now) == ids(old)
         && ids(old).into_iter().all(|id| kept(&now, id) == kept(old, id) && changes(&now, old, id) <= MAX_CHANGES)
+        && ids(old).into_iter().all(|id| dead_members_fit(&now, old, id))
         && being_deleted(world, &now).is_subset(&known(world, old))
         && is_history_certain(world, &now, old)
 }
@@ -143,6 +144,16 @@ fn changes(now: &State, old: &State, id: VolumeId) -> u32 {
     let config = |state: &State, index: &u32| state.volume(id).map_or(0, |v| v.chunks[index].config.0);
     let chunks = now.volume(id).into_iter().flat_map(|volume| volume.chunks.keys());
     chunks.map(|index| config(now, index) - config(old, index)).max().unwrap_or(0)
+}
+
+/// A dead disk cannot report that its replica has left, and a set has room for only one member more than its copies.
+fn dead_members_fit(now: &State, old: &State, id: VolumeId) -> bool {
+    let (Some(volume), Some(before)) = (now.volume(id), old.volume(id)) else { return true };
+    volume.chunks.iter().all(|(index, chunk)| {
+        let left = before.chunks[index].replicas.iter().filter(|place| !chunk.replicas.contains(place));
+        let dead = left.filter(|place| now.disk(place.disk).is_none_or(|disk| disk.state() == DiskState::Dead));
+        chunk.replicas.len() + dead.count() <= usize::from(volume.copies) + 1
+    })
 }
 
 /// Chunks of which replicas are to be deleted.
