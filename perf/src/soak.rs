@@ -79,7 +79,7 @@ pub struct Figures {
 #[derive(Clone, Debug, Serialize)]
 pub struct SlowWrite {
     pub volume: &'static str,
-    /// When it completed, milliseconds since 1970, as in the breakdown.
+    /// When it completed, milliseconds since 1970.
     pub at_ms: u64,
     pub ms: f64,
     /// The slowest of the probes that overlap it, and all of them together.

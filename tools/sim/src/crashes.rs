@@ -3,6 +3,7 @@
 //! Guests write too little to make a log wrap. On nearly full disks the filler is therefore overwritten meanwhile, so
 //! that crashes hit compaction, the checkpoints that come due, and segments that are reused.
 
+use crate::faults;
 use crate::process::{Process, SimShard};
 use crate::world::{FILLED, FILLER, Node, World};
 use levee_buffer::Bytes;
@@ -20,6 +21,8 @@ const RUN: u32 = 125;
 const MAX_RUNS: u64 = 16;
 /// Between two checks whether the chosen write has come.
 const POLL: Duration = Duration::from_millis(5);
+/// Most daemons serve again after this time.
+const RESTART_TIME: Duration = Duration::from_millis(300);
 /// After so many checks the node crashes wherever it is.
 const MAX_POLLS: u32 = 60;
 
@@ -29,6 +32,22 @@ pub async fn strike(world: &World) {
     for _ in 0..2 + world.below(8) {
         crash(world, &node).await;
     }
+}
+
+/// A daemon restarts between its response to a fence and the gateway's next request, which finds the new process.
+pub async fn restart_after_fence(world: &World) {
+    let Some(guest) = world.some_guest() else { return };
+    let cluster = world.clone();
+    world.net().trap_fence(Some(Box::new(move |id| {
+        for node in cluster.nodes().iter().filter(|node| node.id == id) {
+            cluster.kill(node, false);
+            cluster.start(node);
+        }
+        RESTART_TIME
+    })));
+    faults::attach(world, guest.name());
+    world.rt().sleep(RESTART_TIME).await;
+    world.net().trap_fence(None);
 }
 
 async fn crash(world: &World, node: &Rc<Node>) {

@@ -46,7 +46,11 @@ struct Inner {
     links: RefCell<BTreeMap<Ends, Vec<Rc<Link>>>>,
     /// The living process of each node.
     processes: RefCell<BTreeMap<NodeId, Rc<Process>>>,
+    fence_trap: RefCell<Option<FenceTrap>>,
 }
+
+/// Is called with the node whose response to a fence has arrived. Returns how long the caller takes to look at it.
+pub type FenceTrap = Box<dyn FnOnce(NodeId) -> Duration>;
 
 /// One direction of a link: what is under way, and when it arrives.
 struct Pipe<T> {
@@ -123,6 +127,7 @@ impl Net {
             service_times: RefCell::default(),
             links: RefCell::default(),
             processes: RefCell::default(),
+            fence_trap: RefCell::default(),
         }))
     }
 
@@ -156,6 +161,7 @@ impl Net {
     /// Forgets everything: the end of a run.
     pub fn clear(&self) {
         self.0.links.take();
+        self.0.fence_trap.take();
         for process in self.0.processes.take().into_values() {
             process.callers.take();
         }
@@ -184,6 +190,11 @@ impl Net {
     /// From now on each link to the node carries one request in this time.
     pub fn set_service_time(&self, node: NodeId, time: Duration) {
         self.0.service_times.borrow_mut().insert(node, time);
+    }
+
+    /// Sets or removes the trap for the next response to a fence from another process.
+    pub fn trap_fence(&self, trap: Option<FenceTrap>) {
+        self.0.fence_trap.replace(trap);
     }
 
     /// Everything gets through again.
@@ -359,9 +370,13 @@ impl Net {
                 }
                 Heard::Answer(id, reply, data) => {
                     let done = link.pending.borrow_mut().remove(&id);
-                    if let Some(done) = done {
-                        done(Ok((reply, data)));
+                    let Some(done) = done else { continue };
+                    let is_trapped = matches!(reply, Reply::Fenced { .. }) && !Rc::ptr_eq(&link.from, &link.to);
+                    let trap = self.0.fence_trap.borrow_mut().take_if(|_| is_trapped);
+                    if let Some(trap) = trap {
+                        link.from.rt.sleep(trap(link.to.node)).await;
                     }
+                    done(Ok((reply, data)));
                 }
             }
         }
