@@ -154,6 +154,8 @@ pub struct Recovered {
     pub root: Root,
     /// Where the log could be continued.
     pub end: Option<LogEnd>,
+    /// Unused segments whose header is neither valid nor zeros.
+    pub garbled: Vec<u32>,
 }
 
 /// Recovers the state of a shard, whose entries may take `index_memory` bytes. Changes nothing on the disk.
@@ -187,7 +189,9 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) ->
     if has_lost_pages {
         state.recover_from_lost_page();
     }
-    Ok(Recovered { state, report, tail, root, end })
+    let is_garbled = |s: &u32| found[*s as usize] == Found::Garbage && state.segments.state(*s) == Use::Unused;
+    let garbled = (0..g.segments).filter(is_garbled).collect();
+    Ok(Recovered { state, report, tail, root, end, garbled })
 }
 
 async fn attempt<'a, D: Disk>(

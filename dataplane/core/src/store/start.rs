@@ -22,7 +22,7 @@ pub async fn prepare<D: Disk>(
         state.segments.use_as_they_are();
     }
     if let Some(end) = recovered.end {
-        resume::reopen(disk, &mut state, end).await;
+        resume::reopen(disk, &mut state, end, &recovered.garbled).await;
     }
     Ok((state, report))
 }

@@ -193,9 +193,11 @@ impl State {
         self.segments.free() > self.checkpoint_reserve()
     }
 
-    /// Whether the open segment has room for the live blocks of another.
+    /// Whether compaction's own open segment has room for the live blocks of another, and for their headers.
     pub fn fits_in_open(&self, segment: u32) -> bool {
-        self.open.is_some_and(|o| o.room(&self.geometry) > self.segments.live(segment) as usize * BLOCK)
+        let live = self.segments.live(segment) as usize;
+        let len = (live + live.div_ceil(MAX_MOVE_BLOCKS)) * BLOCK;
+        self.open.is_some_and(|o| o.reserved && o.room(&self.geometry) >= len)
     }
 
     /// Compaction waits for room that only a checkpoint can make.

@@ -3,7 +3,7 @@
 
 use super::crash::{Generator, one_life};
 use super::world::*;
-use crate::ports::Runtime;
+use crate::ports::{Disk, Runtime};
 use crate::store::survey::{Kind, kind_by_magic};
 use crate::store::*;
 use levee_proto::{ChunkId, Fence, ReplicaId, Version};
@@ -344,4 +344,27 @@ fn a_crash_loop_does_not_use_up_the_reserve() {
         let contents = |model: Model| model.chunks.into_values().flat_map(|c| c.2).map(|(key, (_, n))| (key, n));
         assert!(contents(w.state(&shard).expect("readable")).eq(contents(model)), "seed {seed}");
     }
+}
+
+#[test]
+fn a_header_that_was_unreadable_does_not_void_a_continued_segment() {
+    let (w, mut model) = (World::sized(0, 12), Model::default());
+    let geometry = w.sb.shard(0).expect("there is one");
+    let shard = w.open();
+    soon(&w, &shard, &mut model, Op::Create(CHUNK, 1));
+    w.crash(CrashStyle::LoseAll);
+    // The next segment's header is written, and its first batch is not.
+    w.run(&w.open(), write(1, 0, 1)).expect("writes");
+    w.crash(CrashStyle::LoseAll);
+    let recover = || w.rt.block_on(recovery::recover(&w.disk, &geometry, w.index)).expect("recovers");
+    let later = geometry.segment_pos(recover().end.expect("the log is whole").segment);
+    w.rt.block_on(w.disk.write(later + 4096, vec![0; 4096])).expect("writes");
+    w.disk.make_unreadable(later);
+
+    let mut found = recover();
+    while found.state.segments.take_free().is_some() {}
+    let end = found.end.expect("the first segment seems to be the last");
+    w.rt.block_on(resume::reopen(&w.disk, &mut found.state, end, &found.garbled));
+    assert!(found.state.open.is_some());
+    assert_eq!(w.rt.block_on(w.disk.read(later, 4096)).expect("it was overwritten")[..], [0; 4096]);
 }
