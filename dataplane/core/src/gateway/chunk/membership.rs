@@ -28,7 +28,7 @@ impl Chunk {
         let state = self.state.borrow();
         let is_served = state.stage == Stage::Served;
         // One that still misses entries may have no other source than this member.
-        let is_filled = |m: &Member| m.missing().is_none_or(|missing| missing.doubtful().is_empty());
+        let is_filled = |m: &Member| m.missing().is_none_or(|it| !it.is_unknown() && it.doubtful().is_empty());
         let only_adopts = |m: &Member| !is_served && (is_filled(m) || crate::mutant!("the only source is evicted"));
         let others = state.present().filter(|(s, m)| *s != slot && m.live && (m.is_current() || only_adopts(m)));
         let others = others.filter(|(_, m)| !slow.contains(&m.place.disk));

@@ -173,6 +173,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             let read = self.reader.read_version(chunk, source, blocks.clone(), run[0].entry.version, true);
             let Some((entries, data)) = read.await else { continue };
             if entries.iter().eq(run.iter().map(|c| &c.entry)) {
+                // Nobody has to be waited for any more on account of these.
+                entries.iter().for_each(|e| _ = chunk.unreadable.borrow_mut().remove(&(e.block, e.version)));
                 return Some(data);
             }
             warn!(chunk = %chunk.id, ?blocks, "a fenced replica changed its mind");
