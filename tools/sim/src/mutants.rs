@@ -30,6 +30,7 @@ pub const MUTANTS: &[&str] = &[
     "a removed copy is still read",
     "a repair clears later damage",
     "a replica hides that it lost entries",
+    "a retry without a response counts as failed",
     "a root is converted without a backup",
     "a snapshot is written to",
     "a stuck copy leaves before its successor is filled",
@@ -130,6 +131,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("each start takes a segment from the reserve", "store::tests::full::a_crash_loop_does_not_use_up_the_reserve"),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
+    (
+        "a retry without a response counts as failed",
+        "bad_sectors::a_retry_without_a_response_is_no_proof_that_a_block_is_lost",
+    ),
     (
         "a root is converted without a backup",
         "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",

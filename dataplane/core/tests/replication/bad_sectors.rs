@@ -7,11 +7,13 @@ use crate::cases::{
 use crate::world::{Fate, TestGateway, World};
 use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
+use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_proto::api::DiskState;
-use levee_proto::wire::Request;
+use levee_proto::wire::{Request, Status};
 use levee_proto::{BLOCK_SIZE, NodeId};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -97,6 +99,33 @@ fn a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source() {
         put(&world, &next, 3, 9).await;
         assert_eq!(get(&world, &next, 3).await, 9);
         assert_heals(&world, &next).await;
+    });
+}
+
+#[test]
+fn a_retry_without_a_response_is_no_proof_that_a_block_is_lost() {
+    scenario(2, |world| async move {
+        let (gateway, _) = filled(&world).await;
+        let is_read = |r: &Request| matches!(r, Request::Read { .. });
+        world.rule(move |_, _, r| if is_read(r) { Fate::Refuse(Status::Corrupt) } else { Fate::Deliver });
+        assert_eq!(read_error(&world, &gateway, 3).await, Failure::Lost);
+        pass(&world, 500).await;
+        // Each copy fails once more, and the gateway stops before it responds to the retry.
+        let failed = RefCell::new(BTreeSet::new());
+        world.rule(move |_, node, r| match is_read(r) {
+            true if failed.borrow_mut().insert(node) => Fate::Refuse(Status::Corrupt),
+            true => Fate::Hold,
+            false => Fate::Deliver,
+        });
+        let (clock, stopping) = (world.clone(), gateway.clone());
+        world.rt().spawn(async move {
+            pass(&clock, 10).await;
+            stopping.stop("the volume moves");
+        });
+        let failure = read_error(&world, &gateway, 3).await;
+        assert!(matches!(failure, Failure::Stopped(_)), "{failure:?}");
+        world.no_rule();
+        assert_eq!(get(&world, &world.attach().0, 3).await, 103);
     });
 }
 

@@ -7,15 +7,14 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, PeerError, Waits, waits_for};
 use crate::gateway::volume::{count, live_views};
 use crate::ports::Runtime;
-use levee_proto::wire::BlockKind;
+use levee_proto::wire::{BlockKind, Status};
 use levee_proto::{BLOCKS_PER_CHUNK, Version, View};
 use std::ops::Range;
 use std::rc::Rc;
 use tracing::warn;
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
-    /// Reads from one member, as `view` sees the blocks. `None` if it cannot be used; what follows from that has been
-    /// done.
+    /// Reads from one member, as `view` sees the blocks. Blocks that it refuses are noted as bad.
     pub(super) async fn read_member(
         &self,
         chunk: &Rc<Chunk>,
@@ -24,20 +23,17 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         view: View,
         as_evidence: bool,
         waits: Waits,
-    ) -> Option<(Blocks, RoundTrip)> {
+    ) -> Result<(Blocks, RoundTrip), PeerError> {
         let at = view.version;
         let is_one_version =
             view.hidden.first().is_some_and(|(first, _)| *first <= Version::FIRST) || at == Version::FIRST;
-        match self.peers.read(chunk, slot, blocks.clone(), view, as_evidence, waits).await {
-            Ok(read) => return Some(read),
-            Err(PeerError::Refused(_, detail)) => {
-                warn!(chunk = %chunk.id, node = %chunk.place(slot).node, "bad copy: {detail}");
-                let version = is_one_version.then_some(at);
-                self.find_bad_blocks(chunk, slot, blocks, version, as_evidence).await;
-            }
-            Err(PeerError::Lost) => {}
-        }
-        None
+        let detail = match self.peers.read(chunk, slot, blocks.clone(), view, as_evidence, waits).await {
+            Err(PeerError::Refused(_, detail)) => detail,
+            other => return other,
+        };
+        warn!(chunk = %chunk.id, node = %chunk.place(slot).node, "bad copy: {detail}");
+        self.find_bad_blocks(chunk, slot, blocks, is_one_version.then_some(at), as_evidence).await;
+        Err(PeerError::Refused(Status::Corrupt, detail))
     }
 
     /// Reads exactly one version of blocks from one member, to copy it.
@@ -50,7 +46,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         as_evidence: bool,
     ) -> Option<Blocks> {
         let read = self.read_member(chunk, slot, blocks, View::only(version), as_evidence, waits_for(chunk));
-        let ((mut entries, data), _) = read.await?;
+        let ((mut entries, data), _) = read.await.ok()?;
         // Nothing at this version, whatever there is at others.
         entries.iter_mut().filter(|e| e.kind == BlockKind::Absent).for_each(|e| e.version = version);
         Some((entries, data))
@@ -75,7 +71,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         let view = version.map_or_else(|| self.volume.versions.head_view(), View::only);
         for block in blocks.filter(|_| chunk.look(slot, |m| m.is_known())) {
             let one = block..block + 1;
-            Box::pin(self.read_member(chunk, slot, one, view.clone(), as_evidence, Waits::Guests)).await;
+            _ = Box::pin(self.read_member(chunk, slot, one, view.clone(), as_evidence, Waits::Guests)).await;
         }
     }
 
@@ -86,7 +82,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         let versions: Vec<Version> = entries.iter().map(|e| e.version).collect();
         for version in &versions {
             let view = View::only(*version);
-            Box::pin(self.read_member(chunk, slot, block..block + 1, view, as_evidence, Waits::Guests)).await;
+            _ = Box::pin(self.read_member(chunk, slot, block..block + 1, view, as_evidence, Waits::Guests)).await;
         }
         let keep = self.volume.versions.keep();
         if !as_evidence && (0..versions.len()).any(|at| !keep.reads(&versions, at)) {

@@ -69,9 +69,9 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         blocks: &Range<u32>,
         tried: &Cell<Slots>,
     ) -> Option<(Blocks, RoundTrip)> {
-        let read = |slot, waits| {
+        let read = async |slot, waits| {
             let view = self.volume.versions.head_view();
-            self.read_member(chunk, slot, blocks.clone(), view, false, waits)
+            self.read_member(chunk, slot, blocks.clone(), view, false, waits).await.ok()
         };
         let (late, is_late) = self.late.make();
         let another = || {

@@ -3,17 +3,28 @@
 use super::Reader;
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
+use crate::gateway::peers::{PeerError, waits_for};
 use crate::ports::Runtime;
-use levee_proto::Version;
+use levee_proto::{Version, View};
 use std::ops::Range;
 use std::rc::Rc;
 use tracing::error;
+
+/// The result of reading an entry again that no member could provide.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Retried {
+    NotLost,
+    /// A member did not respond, so it may still be able to read the entry.
+    NoResponse,
+    Lost,
+}
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Whether something that the head reads of these blocks is lost. They are held by the caller.
     pub(super) async fn is_lost(&self, chunk: &Rc<Chunk>, blocks: &Range<u32>) -> bool {
         for (block, version) in chunk.lost(blocks) {
-            if self.is_read_by_head(chunk, block, version).await && !self.is_read_after_all(chunk, block, version).await
+            if self.is_read_by_head(chunk, block, version).await
+                && self.retry_bad(chunk, block, version).await == Retried::Lost
             {
                 let volume = self.volume.name();
                 error!(%volume, chunk = %chunk.id, block, "unreadable in all copies: the guest gets an I/O error");
@@ -38,16 +49,25 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         view.sees(version)
     }
 
-    /// Has those who could not read an entry try once more; whether it is not lost.
-    pub async fn is_read_after_all(&self, chunk: &Rc<Chunk>, block: u32, version: Version) -> bool {
+    /// Has the members that could not read an entry try once more.
+    pub async fn retry_bad(&self, chunk: &Rc<Chunk>, block: u32, version: Version) -> Retried {
+        let mut all_failed = true;
         for slot in chunk.bad_holders(block, version) {
-            let as_evidence = !chunk.has_adopted(slot);
-            if self.read_version(chunk, slot, block..block + 1, version, as_evidence).await.is_some() {
-                chunk.is_good_again(slot, block, version);
-                self.peers.session_of(chunk, slot).changed.notify();
-                return true;
+            let (view, as_evidence) = (View::only(version), !chunk.has_adopted(slot));
+            match self.read_member(chunk, slot, block..block + 1, view, as_evidence, waits_for(chunk)).await {
+                Ok(_) => {
+                    chunk.is_good_again(slot, block, version);
+                    self.peers.session_of(chunk, slot).changed.notify();
+                    return Retried::NotLost;
+                }
+                Err(PeerError::Refused(..)) => {}
+                Err(PeerError::Lost) => all_failed &= crate::mutant!("a retry without a response counts as failed"),
             }
         }
-        !chunk.lost(&(block..block + 1)).contains(&(block, version))
+        match (chunk.lost(&(block..block + 1)).contains(&(block, version)), all_failed) {
+            (false, _) => Retried::NotLost,
+            (true, false) => Retried::NoResponse,
+            (true, true) => Retried::Lost,
+        }
     }
 }

@@ -25,6 +25,7 @@ use crate::ports::{Runtime, Spares};
 use crate::sync::{Event, Oneshots};
 use confirm_epoch::Confirmations;
 use levee_proto::units::{BLOCK_SIZE, Extent};
+pub use lost::Retried;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;

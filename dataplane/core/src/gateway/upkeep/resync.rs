@@ -9,7 +9,7 @@
 use super::compare::Settled;
 use crate::gateway::chunk::{Chunk, Slot, Step, ToCopy};
 use crate::gateway::cluster::Cluster;
-use crate::gateway::io::{Reader, Writer};
+use crate::gateway::io::{Reader, Retried, Writer};
 use crate::gateway::peers::{Blocks, Peers, Session};
 use crate::gateway::takeover::differences;
 use crate::gateway::volume::{Volume, count};
@@ -204,8 +204,10 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
         let (chunk, slot) = (of.chunk, of.slot);
         let lost = chunk.lost_to(slot, LOST_AT_A_TIME);
         for (block, version) in &lost {
-            if self.reader.is_read_after_all(chunk, *block, *version).await {
-                return true;
+            match self.reader.retry_bad(chunk, *block, *version).await {
+                Retried::NotLost => return true,
+                Retried::NoResponse => return false,
+                Retried::Lost => {}
             }
             if chunk.bad_holders(*block, *version).contains(&slot) {
                 chunk.accept_loss(slot, *block, *version);
