@@ -11,7 +11,7 @@
 //! - `segments`: which piece of the disk is what, and when it may be reused.
 //! - `checkpoint`, `root`: the index on disk, so that replay is bounded. `convert`: roots of an earlier release.
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
-//!   `resume`: a start does not cost compaction its reserve.
+//!   `start`: these steps in their order. `resume`: a start does not cost compaction its reserve.
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
 //! - `history`: the snapshots and rollbacks of volumes, for the recovery of the meta servers.

@@ -26,8 +26,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
 
     /// Whether the chunk can be salvaged now, if it has no quorum.
     pub(super) fn is_salvageable(&self, chunk: &Chunk) -> bool {
+        if !self.is_salvaging() {
+            return false;
+        }
         let answered: Slots = self.answered(chunk).into_iter().map(|(slot, _)| slot).collect();
-        self.is_salvaging() && !answered.is_empty() && self.are_all_but_given_up(chunk, answered)
+        !answered.is_empty() && self.are_all_but_given_up(chunk, answered)
     }
 
     /// Whether there is no member to wait for besides these.
