@@ -1,7 +1,7 @@
 //! Disks that fill up, unevenly: data of no volume takes all but a few blocks.
 
 use crate::process::SimShard;
-use crate::world::{Node, World};
+use crate::world::{FILLED, FILLER, Node, World};
 use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::reached;
@@ -17,6 +17,8 @@ const CHUNK: ChunkId = ChunkId(0);
 const REPLICA: ReplicaId = ReplicaId(1);
 /// Blocks in one write.
 const STEP: u32 = 250;
+/// Blocks in the largest step of a repair: a shard with less room may refuse it.
+const LEAST_ROOM: u64 = 256;
 
 fn shards(node: &Node) -> Vec<SimShard> {
     node.process.borrow().iter().flat_map(|p| p.shards.borrow().values().cloned().collect::<Vec<_>>()).collect()
@@ -73,5 +75,21 @@ pub fn strike(world: &World) {
 pub async fn remove_all(world: &World) {
     while !remove(world) {
         world.rt().sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Halves the filler of shards that guests have filled up, as an operator would make room: the simulator places copies
+/// without regard to bytes. Only blocks that the index refers to count, so a shard that leaks space stays stuck.
+pub async fn shrink_fillers(world: &World) {
+    for shard in world.nodes().iter().flat_map(|node| shards(node)) {
+        let Some(filler) = shard.all_replicas().into_iter().find(|r| r.volume == FILLER) else { continue };
+        let live: u64 = shard.replica_bytes(ChunkId(0), usize::MAX).iter().map(|r| r.bytes).sum();
+        if live + LEAST_ROOM * BLOCK_SIZE as u64 > shard.usage().capacity {
+            world.log(|| format!("a shard is full with {live} bytes: its filler is halved"));
+            let (seq, count) = (Seq(filler.max_seq.0 + 1), FILLED / 2);
+            drop(shard.load(filler.chunk, 0..count).await);
+            let (kind, crcs) = (BlockKind::Zero, Crcs::none());
+            drop(shard.write(filler.chunk, kind, Version::FIRST, seq, 0, count, crcs, Bytes::new()).await);
+        }
     }
 }

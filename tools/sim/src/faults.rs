@@ -91,7 +91,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Fill => crate::ballast::strike(world),
         Fault::Users => crate::users::strike(world, unsettle).await,
-        Fault::Restart if world.setup().seed % 16 == 15 => crate::crashes::restart_after_fence(world).await,
+        Fault::RestartAfterFence => crate::crashes::restart_after_fence(world).await,
         Fault::Restart => restart(world, &node),
         Fault::Checkpoint => {
             let process = node.process.borrow().clone();

@@ -113,6 +113,7 @@ async fn recover(world: &World) {
         while let Some(why) = check::unfinished(world) {
             // A daemon that was still starting shows its ballast only now.
             ballast::remove(world);
+            ballast::shrink_fillers(world).await;
             if world.rt().now() > end {
                 return world.fail("stuck", &why);
             }

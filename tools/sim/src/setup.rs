@@ -54,6 +54,8 @@ pub enum Fault {
     LoseNode,
     /// A daemon is stopped and started gracefully.
     Restart,
+    /// A daemon restarts just after it has responded to a fence.
+    RestartAfterFence,
     /// A store writes a checkpoint.
     Checkpoint,
     /// A snapshot is taken, deleted, cloned or read.
@@ -189,6 +191,9 @@ impl Setup {
         some_bad_sectors(seed, &volumes, &mut faults);
         faults.extend(late_faults(seed));
         some_crash_loops(seed, nearly_full, &mut faults);
+        for (fault, _) in faults.iter_mut().filter(|(fault, _)| *fault == Fault::Restart && seed % 16 == 15) {
+            *fault = Fault::RestartAfterFence;
+        }
         if faults.is_empty() {
             faults.push((Fault::Kill, 1));
         }
