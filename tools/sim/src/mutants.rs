@@ -15,6 +15,7 @@ pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
     "a checkpoint releases another one's segment",
     "a chunk with data is freed",
+    "a clone gives a block up unconfirmed",
     "a copy behind in adoption lacks all",
     "a copy that is away counts as bad",
     "a damaged copy is a witness",
@@ -34,6 +35,7 @@ pub const MUTANTS: &[&str] = &[
     "a root is converted without a backup",
     "a snapshot is written to",
     "a stuck copy leaves before its successor is filled",
+    "a takeover gives a block up unconfirmed",
     "a torn tail is taken for whole",
     "acknowledged by one copy too few",
     "adoptions forgotten at a restart",
@@ -129,6 +131,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
         "gateway::takeover::decide::tests::a_member_that_missed_an_adoption_does_not_lack_what_it_holds",
     ),
     ("each start takes a segment from the reserve", "store::tests::full::a_crash_loop_does_not_use_up_the_reserve"),
+    ("a clone gives a block up unconfirmed", "bad_sectors::a_clone_reads_each_block_of_its_ancestor_where_it_is_good"),
     ("a copy that is away counts as bad", "bad_sectors::a_rebuild_goes_on_beside_a_bad_sector_of_its_only_source"),
     ("a damaged copy is a witness", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     (
@@ -143,6 +146,10 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "a stuck copy leaves before its successor is filled",
         "full_disks::two_copies_on_full_disks_do_not_block_each_other",
+    ),
+    (
+        "a takeover gives a block up unconfirmed",
+        "bad_sectors::a_takeover_gives_up_no_block_whose_holder_did_not_respond_to_the_retry",
     ),
     ("a torn tail is taken for whole", "store::tests::tail::a_tail_cut_anywhere_is_old_or_new"),
     ("an ancestor's answer is not checked", "shared::an_answer_that_is_not_what_its_checksum_says_is_not_remembered"),

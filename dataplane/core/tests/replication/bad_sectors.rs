@@ -10,7 +10,7 @@ use levee_core::gateway::Failure;
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_proto::api::DiskState;
-use levee_proto::wire::{Request, Status};
+use levee_proto::wire::{Request, Scope, Status};
 use levee_proto::{BLOCK_SIZE, NodeId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -214,6 +214,37 @@ fn a_takeover_goes_on_where_all_who_hold_a_block_cannot_read_it() {
 }
 
 #[test]
+fn a_takeover_gives_up_no_block_whose_holder_did_not_respond_to_the_retry() {
+    scenario(2, |world| async move {
+        let (gateway, _) = filled(&world).await;
+        // Only the second copy gets both writes, so the takeover has to repair another.
+        world.rule(|_, node, r| match (node, r) {
+            (N3, Request::Write { block: 3, .. }) | (N1, Request::Write { block: 4, .. }) => Fate::Hold,
+            _ => Fate::Deliver,
+        });
+        put(&world, &gateway, 3, 9).await;
+        put(&world, &gateway, 4, 10).await;
+        gateway.stop("another takes over");
+        spoil(&world, N1, 9);
+        spoil(&world, N3, 10);
+        let reads = Cell::new(0);
+        world.rule(move |_, node, r| match r {
+            Request::Repair { scope: Scope::Gone, .. } => panic!("a readable block is given up"),
+            Request::Read { .. } if node == N2 => match reads.replace(reads.get() + 1) {
+                0 | 1 => Fate::Refuse(Status::Corrupt),
+                2 => Fate::Lose,
+                _ => Fate::Deliver,
+            },
+            _ => Fate::Deliver,
+        });
+        let (next, _) = world.attach();
+        assert_eq!((get(&world, &next, 3).await, get(&world, &next, 4).await), (9, 10));
+        healthy(&world, &next).await;
+        next.stop("the test ends");
+    });
+}
+
+#[test]
 fn a_volume_that_is_open_for_its_copies_sake_is_scrubbed_at_once() {
     scenario(2, |world| async move {
         let (gateway, _) = filled(&world).await;
@@ -257,6 +288,10 @@ fn a_clone_reads_each_block_of_its_ancestor_where_it_is_good() {
         let all = within(&world, "a read", clone.read(0, 8 * BLOCK_SIZE)).await.unwrap().concat();
         assert_eq!(all.chunks(BLOCK_SIZE).map(stamp_of).collect::<Vec<_>>(), (100..108).collect::<Vec<_>>());
         [N2, N3].iter().for_each(|n| spoil(&world, *n, 101));
+        // Only the meta server knows whether there is another replica.
+        world.fail_lookups(true);
+        assert!(timeout(world.rt(), Duration::from_secs(5), clone.read(BLOCK, BLOCK_SIZE)).await.is_none());
+        world.fail_lookups(false);
         assert_eq!(read_error(&world, &clone, 1).await, Failure::Lost);
         assert_eq!(get(&world, &clone, 2).await, 102);
         put(&world, &clone, 1, 9).await;

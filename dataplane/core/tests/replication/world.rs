@@ -139,6 +139,7 @@ struct Inner {
     last_replica: Cell<u64>,
     /// Changes of replica sets that are carried out but whose answer is lost, and how many were made.
     mute_changes: Cell<bool>,
+    fail_lookups: Cell<bool>,
     changes: Cell<u64>,
     /// Chunks that were given back.
     freed: Cell<u64>,
@@ -181,6 +182,7 @@ impl World {
             wanted: RefCell::default(),
             last_replica: Cell::new(1 << 40),
             mute_changes: Cell::new(false),
+            fail_lookups: Cell::new(false),
             changes: Cell::new(0),
             freed: Cell::new(0),
             moves: RefCell::default(),

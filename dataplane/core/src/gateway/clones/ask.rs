@@ -26,7 +26,7 @@ const HEDGE_AFTER: Duration = Duration::from_millis(100);
 /// disks.
 const MAX_HEDGES: usize = 3;
 /// Before those that gave no good answer are asked again.
-const RETRY: Duration = Duration::from_millis(100);
+pub(super) const RETRY: Duration = Duration::from_millis(100);
 /// A question that was not answered for so long is taken for lost, and is put again.
 pub const LOST: Duration = Duration::from_secs(10);
 

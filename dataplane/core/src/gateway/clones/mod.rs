@@ -24,6 +24,7 @@ use super::volume::Volume;
 use crate::ports::Runtime;
 use crate::sync::Oneshots;
 use layers::{Layer, check_complete, layers};
+use levee_proto::api::ParentInfo;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -110,18 +111,22 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     /// Asks the meta server in the background.
     fn look_soon(self: &Rc<Self>) {
         let this = self.clone();
-        self.volume.rt.spawn(async move { this.look_for_replicas().await });
+        self.volume.rt.spawn(async move { _ = this.look_for_replicas().await });
     }
 
-    /// Asks the meta server where the ancestors' replicas are, unless that is going on.
-    async fn look_for_replicas(&self) {
+    /// Asks the meta server where the ancestors' replicas are, unless that is going on. Returns whether it responded.
+    async fn look_for_replicas(&self) -> bool {
         if self.is_asking.replace(true) {
-            return;
+            return false;
         }
         self.asked.set(self.volume.rt.now());
         let parent = self.peers.find_ancestors().await;
         self.is_asking.set(false);
-        let Some(parent) = parent else { return };
+        parent.map(|parent| parent.map(|parent| self.follow(parent))).is_ok()
+    }
+
+    /// Takes over the ancestors' current replicas.
+    fn follow(&self, parent: ParentInfo) {
         let (volume, known) = (self.volume.name(), self.layers());
         if let Err(why) = check_complete(Some(&parent)) {
             return warn!(%volume, "{why}: not followed");

@@ -1,7 +1,7 @@
 //! What replicas of an ancestor are asked: to read blocks, and which blocks there are.
 
 use super::Ancestors;
-use super::ask::{Asked, NoAnswer, Question};
+use super::ask::{Asked, NoAnswer, Question, RETRY};
 use super::layers::{Kind, Layer, SharedReplica};
 use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
@@ -87,24 +87,28 @@ impl Question for Which {
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     /// Reads consecutive blocks of one chunk of an ancestor; `None`: it has nothing of the chunk any more, which held
     /// no data. Asks one replica after the other for as long as it takes, and block by block where no replica can read
-    /// all of them: each may be good somewhere else. What all that are known have and cannot read is lost.
+    /// all of them: each may be good somewhere else. A block is lost when all replicas fail to read it twice,
+    /// and the meta server has named no others in between.
     pub(super) async fn read_blocks(
         self: &Rc<Self>,
         layer: &Layer,
         index: u32,
         blocks: &Range<u32>,
     ) -> Result<Option<Blocks>, Unread> {
-        let mut asked_anew = false;
+        let mut is_last_try = false;
         loop {
             match self.ask(layer, index, &Read(index, blocks)).await? {
                 Asked::Answer(read) => return Ok(Some(read)),
                 Asked::Gone => return Ok(None),
                 Asked::Bad { .. } if blocks.len() > 1 => return self.read_singly(layer, index, blocks).await,
-                Asked::Bad { everywhere: true } if asked_anew => return Err(Unread::Lost),
+                Asked::Bad { everywhere: true } if is_last_try => return Err(Unread::Lost),
                 // There may be others by now.
-                Asked::Bad { .. } => {
-                    asked_anew = true;
-                    self.look_for_replicas().await;
+                Asked::Bad { everywhere } => {
+                    let is_current = self.look_for_replicas().await;
+                    is_last_try = (everywhere && is_current) || crate::mutant!("a clone gives a block up unconfirmed");
+                    if !is_current {
+                        self.volume.pause(RETRY).await;
+                    }
                 }
             }
         }

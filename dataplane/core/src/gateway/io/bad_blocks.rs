@@ -44,12 +44,12 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         blocks: Range<u32>,
         version: Version,
         as_evidence: bool,
-    ) -> Option<Blocks> {
+    ) -> Result<Blocks, PeerError> {
         let read = self.read_member(chunk, slot, blocks, View::only(version), as_evidence, waits_for(chunk));
-        let ((mut entries, data), _) = read.await.ok()?;
+        let ((mut entries, data), _) = read.await?;
         // Nothing at this version, whatever there is at others.
         entries.iter_mut().filter(|e| e.kind == BlockKind::Absent).for_each(|e| e.version = version);
-        Some((entries, data))
+        Ok((entries, data))
     }
 
     /// A member could not read something of a range: notes what. The others can still be had from it. `version`: the

@@ -42,16 +42,16 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     }
 
     /// Asks once where the volume's ancestors are. `None`: there is no answer, or it has none any more.
-    pub async fn find_ancestors(&self) -> Option<ParentInfo> {
-        let volume = self.volume.name();
-        match self.cluster.parent().await {
-            Ok(Some(parent)) => return Some(parent),
+    pub async fn find_ancestors(&self) -> Result<Option<ParentInfo>, NotDone> {
+        let (volume, parent) = (self.volume.name(), self.cluster.parent().await);
+        match &parent {
+            Ok(Some(_)) => {}
             // It was flattened; whoever did it holds everything.
             Ok(None) => debug!(%volume, "the meta server knows of no ancestors"),
-            Err(NotDone::Fenced(why)) => self.depose(&why),
+            Err(NotDone::Fenced(why)) => self.depose(why),
             Err(NotDone::Retry(why)) => debug!(%volume, "the ancestors were not found: {why}"),
         }
-        None
+        parent
     }
 
     /// Asks until there is an answer that `check` accepts. The same trouble is told once.

@@ -5,6 +5,7 @@ use super::decide::{Change, Evidence, Void, decide, hopeless};
 use super::quorum::{Taken, has_elder};
 use crate::gateway::chunk::{Chunk, Slot, Slots};
 use crate::gateway::cluster::Cluster;
+use crate::gateway::peers::PeerError;
 use crate::ports::Runtime;
 use crate::sync::join_all;
 use levee_buffer::Bytes;
@@ -137,7 +138,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         if let Some(data) = self.gather(chunk, part).await {
             return self.repair(chunk, member, Scope::Named, part, data).await;
         }
-        let (gone, there): (Vec<&Change>, Vec<&Change>) = part.iter().partition(|c| is_gone(c, unreadable));
+        let is_still_gone = |c: &&Change| is_gone(c, unreadable) && is_gone(c, &chunk.unreadable.borrow());
+        let (gone, there): (Vec<&Change>, Vec<&Change>) = part.iter().copied().partition(is_still_gone);
         if gone.is_empty() {
             return false;
         }
@@ -171,7 +173,14 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         sources.sort_by_key(|slot| !self.is_witness(chunk, *slot));
         for source in sources {
             let read = self.reader.read_version(chunk, source, blocks.clone(), run[0].entry.version, true);
-            let Some((entries, data)) = read.await else { continue };
+            let (entries, data) = match read.await {
+                Ok(read) => read,
+                Err(PeerError::Lost) if !crate::mutant!("a takeover gives a block up unconfirmed") => {
+                    forget_failures(chunk, source, run);
+                    continue;
+                }
+                Err(_) => continue,
+            };
             if entries.iter().eq(run.iter().map(|c| &c.entry)) {
                 // Nobody has to be waited for any more on account of these.
                 entries.iter().for_each(|e| _ = chunk.unreadable.borrow_mut().remove(&(e.block, e.version)));
@@ -187,6 +196,15 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             all.push(Box::pin(self.fetch(chunk, one)).await?);
         }
         Some(all.concat().into())
+    }
+}
+
+/// A source did not respond, so its earlier failures are unconfirmed: it has to fail again before an entry is given up.
+fn forget_failures(chunk: &Chunk, source: Slot, run: &[&Change]) {
+    let mut unreadable = chunk.unreadable.borrow_mut();
+    for change in run {
+        let key = (change.entry.block, change.entry.version);
+        unreadable.entry(key).and_modify(|failed| *failed = failed.without(source));
     }
 }
 

@@ -188,7 +188,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     /// Reads one version of a run from a member, or of it what can be read.
     async fn read(&self, chunk: &Rc<Chunk>, source: Slot, run: Range<u32>, version: Version) -> Vec<Blocks> {
         let as_evidence = !chunk.has_adopted(source);
-        if let Some(all) = self.reader.read_version(chunk, source, run.clone(), version, as_evidence).await {
+        if let Ok(all) = self.reader.read_version(chunk, source, run.clone(), version, as_evidence).await {
             return vec![all];
         }
         let mut pieces = vec![];

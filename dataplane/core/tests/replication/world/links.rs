@@ -165,7 +165,7 @@ impl Cluster for TestLinks {
         let (world, id) = (self.world.clone(), self.volume);
         async move {
             world.0.rt.sleep(Duration::from_millis(1)).await;
-            Ok(world.parent(id))
+            if world.0.fail_lookups.get() { Err(NotDone::Retry("no leader".into())) } else { Ok(world.parent(id)) }
         }
     }
 }

@@ -324,6 +324,11 @@ impl World {
         BTreeSet::new()
     }
 
+    /// Whether requests for a clone's ancestors fail.
+    pub fn fail_lookups(&self, fail: bool) {
+        self.0.fail_lookups.set(fail);
+    }
+
     /// Whether the answers to changes of replica sets are lost.
     pub fn mute_changes(&self, mute: bool) {
         self.0.mute_changes.set(mute);
