@@ -79,8 +79,12 @@ pub async fn remove_all(world: &World) {
 }
 
 /// Halves the filler of shards that guests have filled up, as an operator would make room: the simulator places copies
-/// without regard to bytes. Only blocks that the index refers to count, so a shard that leaks space stays stuck.
+/// without regard to bytes. Only blocks that the index refers to count, and nothing is freed while a volume has
+/// yet to be pruned, so that neither leaked space nor stuck pruning is hidden.
 pub async fn shrink_fillers(world: &World) {
+    if world.guests().iter().any(|guest| world.meta().state().volume_versions(guest.name()).is_ok_and(|v| v.prune)) {
+        return;
+    }
     for shard in world.nodes().iter().flat_map(|node| shards(node)) {
         let Some(filler) = shard.all_replicas().into_iter().find(|r| r.volume == FILLER) else { continue };
         let live: u64 = shard.replica_bytes(ChunkId(0), usize::MAX).iter().map(|r| r.bytes).sum();

@@ -113,7 +113,9 @@ async fn recover(world: &World) {
         while let Some(why) = check::unfinished(world) {
             // A daemon that was still starting shows its ballast only now.
             ballast::remove(world);
-            ballast::shrink_fillers(world).await;
+            if world.rt().now() + RECOVERY / 2 > end {
+                ballast::shrink_fillers(world).await;
+            }
             if world.rt().now() > end {
                 return world.fail("stuck", &why);
             }
