@@ -62,7 +62,7 @@ def request(method, path, operation):
 
 
 print("# API reference\n")
-print("Generated from `/v1/openapi.json` of a meta server. Begin with the [tutorial](api-tutorial.md).")
+print("Generated from `/v1/openapi.json` of a meta server. Begin with the [tutorial](../start/api-tutorial.md).")
 print("All requests take the header `X-Request-Id`, and changes `Idempotency-Key`. An error is a [Problem](#problem).\n")
 for tag in api["tags"]:
     print(f"## {tag['name'].capitalize()}\n\n{tag['description']}.\n")

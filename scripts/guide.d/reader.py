@@ -10,7 +10,7 @@ from hosts import Failed
 from machines import wait_until
 
 OPERATIONS = ("install", "expand", "security", "encryption", "projects", "replace-a-disk", "lose-a-node", "upgrade")
-PAGES = ("quick-start", *(f"operations/{name}" for name in OPERATIONS))
+PAGES = ("start/quick-start", *(f"operations/{name}" for name in OPERATIONS))
 # The configuration file that each kind of host has.
 DAEMONS = {"node": "levee-stored.toml", "meta server": "levee-metad.toml"}
 # A check is repeated for this long.

@@ -1,4 +1,4 @@
-"""Alert rules of docs/operations/alerts.yml against a running cluster: the simple ones, which compare a metric with a number."""
+"""Alert rules of packaging/monitoring/alerts.yml against a running cluster: the simple ones, which compare a metric with a number."""
 
 import re
 import time
@@ -7,7 +7,7 @@ from pathlib import Path
 from hosts import Failed
 from outputs import LABEL, parse
 
-RULES = Path(__file__).resolve().parent.parent.parent / "docs/operations/alerts.yml"
+RULES = Path(__file__).resolve().parent.parent.parent / "packaging/monitoring/alerts.yml"
 EXPRESSION = re.compile(r"(?:max by \(\w+\) )?\(?(\w+)(?:\{([^}]*)\})?\)? (>|==) (\d+)$")
 
 

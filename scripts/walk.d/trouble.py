@@ -7,7 +7,7 @@ from hosts import REPAIR_AFTER_S, Failed, wait_for
 from shared import DATA, DATA_HOST, GUEST_HOST, VM
 from truth import ANY, COPIED, COPYING, DEGRADED, Happened, Word, down, silent
 
-# Of docs/operations/alerts.yml.
+# Of packaging/monitoring/alerts.yml.
 STALLED = "LeveeVolumeStalled"
 
 

@@ -6,12 +6,16 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
 fn guide(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations").join(name)
+    root().join("docs/operations").join(name)
 }
 
 fn read(name: &str) -> String {
-    std::fs::read_to_string(guide(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
+    std::fs::read_to_string(root().join("packaging/monitoring").join(name)).unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 
 /// Names of metrics in a text.
@@ -22,12 +26,12 @@ fn metrics(text: &str) -> BTreeSet<String> {
 
 #[track_caller]
 fn assert_exist(named: &BTreeSet<String>, place: &str) {
-    let known = metrics(&read("metrics.md"));
+    let known = metrics(&std::fs::read_to_string(root().join("docs/reference/metrics.md")).expect("a page"));
     let parts = ["_bucket", "_sum", "_count"];
     let base =
         |name: &str| parts.iter().find_map(|part| name.strip_suffix(part)).is_some_and(|name| known.contains(name));
     let unknown: Vec<_> = named.iter().filter(|name| !known.contains(*name) && !base(name)).collect();
-    assert!(unknown.is_empty(), "{place} names metrics that docs/operations/metrics.md does not: {unknown:?}");
+    assert!(unknown.is_empty(), "{place} names metrics that docs/reference/metrics.md does not: {unknown:?}");
 }
 
 /// Every expression of the dashboard, wherever it is.

@@ -1,4 +1,4 @@
-//! Version checks for stored data. `docs/formats.md` lists the formats.
+//! Version checks for stored data. `docs/internals/formats.md` lists the formats.
 //!
 //! A JSON document states its version in the top-level field `format`. Without that field it has version 1. Later
 //! versions remain JSON, so only a syntax error proves damage. Data that fails in any other way may be valid for a

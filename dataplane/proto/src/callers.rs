@@ -1,9 +1,9 @@
 //! Which of a caller's links counts: the newest, and no other is heard any more.
 //!
 //! A link that breaks may hold requests that its caller has abandoned. Once a later link of the same caller is served
-//! none of them may be carried out: the replication protocol counts on it (`docs/protocol.md`, "Links"). The caller
-//! cannot be relied upon to have told the order by a number of its own: its process may have been restarted, with
-//! its clock set back, and a number that anybody could choose would shut out the right one for ever. So the server
+//! none of them may be carried out: the replication protocol counts on it (`docs/internals/protocol.md`, "Links"). The
+//! caller cannot be relied upon to have told the order by a number of its own: its process may have been restarted,
+//! with its clock set back, and a number that anybody could choose would shut out the right one for ever. So the server
 //! numbers the links:
 //!
 //! 1. A hello names the caller, and is answered with a *ticket*, larger than any before.

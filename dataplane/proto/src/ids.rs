@@ -45,7 +45,7 @@ newtype!(
     DiskId, u32
 );
 newtype!(
-    /// Attachment generation of a volume: the fencing token. See `docs/protocol.md`.
+    /// Attachment generation of a volume: the fencing token. See `docs/internals/protocol.md`.
     Epoch, u32
 );
 newtype!(

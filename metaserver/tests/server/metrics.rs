@@ -6,8 +6,8 @@ use std::path::Path;
 
 /// Metrics named in the first column of the guide's tables between a heading and the next of its rank.
 fn documented(heading: &str) -> BTreeSet<String> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/metrics.md");
-    let page = std::fs::read_to_string(path).expect("docs/operations/metrics.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
+    let page = std::fs::read_to_string(path).expect("docs/reference/metrics.md");
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).expect("the heading");
     let section = section.split("\n## ").next().unwrap_or_default();
     let name = |line: &str| Some(line.strip_prefix("| `")?.split('`').next()?.to_string());
@@ -26,8 +26,8 @@ async fn every_metric_is_in_the_guide() {
     let (exported, documented) = (exported(&text), documented("Meta server"));
     let missing: Vec<_> = exported.difference(&documented).collect();
     let gone: Vec<_> = documented.difference(&exported).collect();
-    assert!(missing.is_empty(), "add to \"Meta server\" in docs/operations/metrics.md: {missing:?}");
-    assert!(gone.is_empty(), "docs/operations/metrics.md names what the meta server does not export: {gone:?}");
+    assert!(missing.is_empty(), "add to \"Meta server\" in docs/reference/metrics.md: {missing:?}");
+    assert!(gone.is_empty(), "docs/reference/metrics.md names what the meta server does not export: {gone:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Counters that only grow last for a century of hourly use: see `docs/limits.md`.
+//! Counters that only grow last for a century of hourly use: see `docs/reference/limits.md`.
 
 use levee_meta_state::limits::*;
 use levee_proto::api::{MAX_SEEN_ID, MAX_SEEN_SMALL_ID};

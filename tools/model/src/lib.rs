@@ -1,8 +1,8 @@
 //! A model of levee's replication protocol, explored exhaustively within bounds.
 //!
-//! It has the rules of `docs/protocol.md`, not the code of `dataplane/core`: each rule can be switched off, and
-//! the checker must then find an execution that breaks an invariant. A rule of which it does not is not needed, or the
-//! model is too coarse to show why.
+//! It has the rules of `docs/internals/protocol.md`, not the code of `dataplane/core`: each rule can be switched off,
+//! and the checker must then find an execution that breaks an invariant. A rule of which it does not is not needed, or
+//! the model is too coarse to show why.
 
 #![forbid(unsafe_code)]
 

@@ -5,7 +5,7 @@ use clap::{Parser, Subcommand};
 use comfy_table::{Table, presets};
 use levee_model::{Broken, MUTANTS, Mutant, Outcome, Rule, Rules, SCENARIOS, Scenario, explore, scenario};
 
-/// Model checker of levee's replication protocol (docs/protocol.md).
+/// Model checker of levee's replication protocol (docs/internals/protocol.md).
 #[derive(Parser)]
 #[command(version, max_term_width = 100)]
 struct Cli {

@@ -14,7 +14,7 @@ macro_rules! rules {
                 match self { $(Rule::$variant => $name,)* }
             }
 
-            /// The hazard that it closes, as `docs/protocol.md` numbers them; `-`: one without a number.
+            /// The hazard that it closes, as `docs/internals/protocol.md` numbers them; `-`: one without a number.
             pub fn closes(self) -> &'static str {
                 match self { $(Rule::$variant => $cause,)* }
             }

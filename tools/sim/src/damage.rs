@@ -2,7 +2,7 @@
 //! place; and sectors that cannot be read until they are written.
 //!
 //! What a disk lied about in the past is the same as what it holds otherwise now, so all of it is done to data at rest.
-//! Bounds, each a known limit of the protocol (`docs/protocol.md`):
+//! Bounds, each a known limit of the protocol (`docs/internals/protocol.md`):
 //! - one node of a run is struck, as often as one likes, and only where every volume has two copies of every write;
 //! - not the last batches of a log: without them it looks as after a crash, and nobody can tell;
 //! - not the batch that a replica was made with, as a whole: that it was ever there would be forgotten;

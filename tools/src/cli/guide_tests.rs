@@ -1,4 +1,4 @@
-//! The commands that the pages of `docs/operations` name are there.
+//! The commands that the pages of `docs/operations`, `docs/reference` and `docs/start` name are there.
 
 use super::Cli;
 use clap::{Command, CommandFactory};
@@ -43,9 +43,9 @@ fn unknown(root: &Command, line: &str) -> Option<String> {
 #[test]
 fn commands_of_the_guide_exist() {
     let root = Cli::command();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations");
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
     let mut complaints = Vec::new();
-    for entry in std::fs::read_dir(folder).expect("docs/operations") {
+    for entry in ["operations", "reference", "start"].iter().flat_map(|d| std::fs::read_dir(docs.join(d)).expect(d)) {
         let path = entry.expect("an entry").path();
         if path.extension().is_none_or(|extension| extension != "md") {
             continue;

@@ -21,7 +21,7 @@ fn until_salvage_is_advised(cluster: &Cluster) {
         .until("salvage is advised", |c| c.run(&["doctor"]).stdout.contains("levee volume salvage vol").then_some(()));
 }
 
-/// The position of the first index page that the newest checkpoint names; see `docs/disk-format.md`.
+/// The position of the first index page that the newest checkpoint names; see `docs/internals/disk-format.md`.
 fn first_index_page(disk: &File) -> u64 {
     let number = |at: u64, len: usize| {
         let mut bytes = [0; 8];

@@ -3,7 +3,7 @@
 //! Lives on one executor and belongs to one epoch, which belongs to one process incarnation. It
 //! orders the writes of each chunk, sends each to all copies at once, answers the guest when
 //! `min_copies` have it durably, and reads from copies that are known to hold every acknowledged
-//! write. Rules and reasons: `docs/protocol.md`.
+//! write. Rules and reasons: `docs/internals/protocol.md`.
 //!
 //! Invariants:
 //! - A chunk is served only after `min_copies` members have durably adopted this epoch.

@@ -3,7 +3,7 @@
 //! The number of the replica set that a request names decides nothing. Within an epoch there is one gateway, which has
 //! one set at a time; its requests arrive in their order, or not at all. Between epochs the fence decides. A number
 //! that anybody can raise would only be one more way to shut out the right one. (The model never had it:
-//! `docs/decisions/0010-what-the-model-showed.md`.)
+//! `docs/internals/decisions/0010-what-the-model-showed.md`.)
 
 use super::{ReplicaService, store_refusal};
 use crate::ports::{Disk, Runtime};

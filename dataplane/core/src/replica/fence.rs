@@ -9,7 +9,7 @@
 //! What a disk holds is told page by page, as a volume may have any number of replicas there. Each page is what is true
 //! at its moment. That is enough: what is said of a replica is said at once, nothing is concluded from two of them
 //! together, and between the fence and a page only requests of this very epoch can have changed a replica
-//! (`docs/protocol.md`).
+//! (`docs/internals/protocol.md`).
 
 use super::admit::not_served;
 use super::disks::ServedDisk;

@@ -1,7 +1,7 @@
 //! The replica's side of the protocol: what one core of a daemon answers to gateways.
 //!
 //! Owns the shards of this core. Every request is admitted or refused at once, in the order of
-//! arrival; an admitted one is answered when it is durable. The rules (`docs/protocol.md`):
+//! arrival; an admitted one is answered when it is durable. The rules (`docs/internals/protocol.md`):
 //!
 //! - A request below the volume's fence is refused for ever, one above it until the fence is durable.
 //! - A fence holds from the moment it arrives, and is answered for a disk only when it is durable on every shard of

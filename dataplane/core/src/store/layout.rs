@@ -1,4 +1,4 @@
-//! Headers on the disk, and where a shard's parts are. See `docs/disk-format.md`.
+//! Headers on the disk, and where a shard's parts are. See `docs/internals/disk-format.md`.
 //!
 //! Every header names the disk and the shard and ends in a CRC-32C of the bytes before it.
 

@@ -20,7 +20,7 @@
 //!
 //! Invariants: what was acknowledged is found after any crash. What is damaged is reported, and the replicas concerned
 //! are flagged; wrong data is never returned. A sector that cannot be read costs its block, not the disk. A shard that
-//! is full can always be emptied. The format is described in `docs/disk-format.md`.
+//! is full can always be emptied. The format is described in `docs/internals/disk-format.md`.
 
 mod background;
 mod chains;

@@ -1,4 +1,4 @@
-//! What the pieces of a checkpoint say, in bytes. See `docs/disk-format.md`.
+//! What the pieces of a checkpoint say, in bytes. See `docs/internals/disk-format.md`.
 
 use super::chains::Listed;
 use super::image::{Image, Summary};

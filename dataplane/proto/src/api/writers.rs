@@ -1,4 +1,4 @@
-//! Which front end wrote to a volume last. See `docs/decisions/0036-failover.md`.
+//! Which front end wrote to a volume last. See `docs/internals/decisions/0036-failover.md`.
 
 use crate::ids::Epoch;
 use serde::{Deserialize, Serialize};

@@ -265,8 +265,8 @@ mod tests {
 
     #[test]
     fn every_metric_is_in_the_guide() {
-        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/metrics.md");
-        let page = std::fs::read_to_string(path).expect("docs/operations/metrics.md");
+        let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md");
+        let page = std::fs::read_to_string(path).expect("docs/reference/metrics.md");
         let (_, section) = page.split_once("\n## Storage daemon\n").expect("the heading");
         let section = section.split("\n## ").next().unwrap_or_default();
         let name = |line: &str| Some(line.strip_prefix("| `")?.split('`').next()?.to_string());
@@ -274,8 +274,8 @@ mod tests {
         let exported = names();
         let missing: Vec<_> = exported.difference(&documented).collect();
         let gone: Vec<_> = documented.difference(&exported).collect();
-        assert!(missing.is_empty(), "add to \"Storage daemon\" in docs/operations/metrics.md: {missing:?}");
-        assert!(gone.is_empty(), "docs/operations/metrics.md names what the daemon does not export: {gone:?}");
+        assert!(missing.is_empty(), "add to \"Storage daemon\" in docs/reference/metrics.md: {missing:?}");
+        assert!(gone.is_empty(), "docs/reference/metrics.md names what the daemon does not export: {gone:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Live migration: which of two nodes serves a volume. Reasons: `docs/decisions/0037-live-migration.md`.
+//! Live migration: which of two nodes serves a volume. Reasons: `docs/internals/decisions/0037-live-migration.md`.
 //!
 //! The volume has one attachment at any time, so epochs fence as always. Only the source writes while a migration is
 //! pending: the target's first write ends it, and after that the source cannot claim the volume back.

@@ -10,7 +10,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-/// How a Levee disk begins, and where it says for how many cores: see docs/disk-format.md.
+/// How a Levee disk begins, and where it says for how many cores: see docs/internals/disk-format.md.
 const MAGIC: &[u8] = b"LEVEEDSK";
 const SHARES_AT: std::ops::Range<usize> = 76..78;
 /// Copies of that, a block each.

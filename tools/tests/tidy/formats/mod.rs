@@ -1,6 +1,6 @@
 //! The definition of every stored or transmitted format must equal the listing recorded for its version.
 //!
-//! Samples cannot show a new optional field, so this compares source code. See `docs/formats.md`.
+//! Samples cannot show a new optional field, so this compares source code. See `docs/internals/formats.md`.
 
 mod items;
 mod table;
@@ -107,7 +107,7 @@ impl Format {
             false => format!(
                 "Give it a new version (meta: a new level) and a migration, then run this test with LEVEE_BLESS=1.\n\
                  Only if all releases of this version and this build read each other's data correctly, run it with\n\
-                 LEVEE_COMPATIBLE=\"{name}: REASON\" instead. See docs/formats.md."
+                 LEVEE_COMPATIBLE=\"{name}: REASON\" instead. See docs/internals/formats.md."
             ),
         };
         Err(format!("The format {name} differs from its version {version} ({path}):\n{changes}{remedy}\n"))

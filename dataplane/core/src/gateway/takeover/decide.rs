@@ -1,6 +1,6 @@
 //! What a chunk's state is when its writer died: decided from the answers of its members.
 //!
-//! Pure. Rule (`docs/protocol.md`, takeover): let E* be the largest `adopted` among the answers.
+//! Pure. Rule (`docs/internals/protocol.md`, takeover): let E* be the largest `adopted` among the answers.
 //! Members at E* contribute every entry, members below it only entries written in E* or later: their
 //! older ones may have been voided by a takeover that they were not part of. Per block and version the largest
 //! seq wins. The answers contain every acknowledged write, if all other members are on fewer than `min_copies` nodes.

@@ -2,7 +2,7 @@
 //!
 //! What lies at or below it can never be in doubt, so a takeover, and a member that comes back, need only be asked for
 //! what lies above. It is told only while every member is up to date: the absent ones, too, have to hold everything
-//! (hazard H5 in `docs/protocol.md`), and a newcomer begins at zero.
+//! (hazard H5 in `docs/internals/protocol.md`), and a newcomer begins at zero.
 
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;

@@ -1,9 +1,9 @@
 //! Chunks without data are given back, so that their room is there for others.
 //!
-//! Invariant (hazard H14 in `docs/protocol.md`): no write is acknowledged in a chunk that is freed. A chunk is *closed*
-//! before the meta server is asked: writes wait, and go to a new chunk, with a new id, once it is known to be freed.
-//! Reads go on meanwhile: what they return is zeros either way, at every version. A chunk that was asked to be freed
-//! stays closed until the outcome is known.
+//! Invariant (hazard H14 in `docs/internals/protocol.md`): no write is acknowledged in a chunk that is freed. A chunk
+//! is *closed* before the meta server is asked: writes wait, and go to a new chunk, with a new id, once it is known to
+//! be freed. Reads go on meanwhile: what they return is zeros either way, at every version. A chunk that was asked to
+//! be freed stays closed until the outcome is known.
 
 use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;

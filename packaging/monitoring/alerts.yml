@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. The jobs must be called levee-meta and levee-stored, as in prometheus.yml beside this file.
-# `page` names the page of this guide with the remedy. Severities: critical, guests wait or soon will; warning,
+# `page` names the page of the operations guide with the remedy. Severities: critical, guests wait or soon will; warning,
 # redundancy or speed is reduced.
 groups:
   - name: levee-guests
