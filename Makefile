@@ -77,6 +77,7 @@ format:
 
 lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
 	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh scripts/upgrade.d/*.sh tools/cinder/tests/host .ci/run
+	@scripts/lint-python
 	@scripts/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
@@ -208,7 +209,8 @@ guide-test: build deps ## Run every command of the quick start and the operation
 	scripts/guide-test
 
 # Only the programs that it runs, but as `build` would make them: what is built here is not built again there.
-demo: deps ## Kill daemons under a guest that writes; check every byte it was promised (1-2 minutes)
+demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
+	@scripts/deps demo
 	$(CARGO) build --release --workspace --exclude levee-sim --bin levee --bin levee-metad --bin levee-stored $(FEATURES)
 	scripts/demo
 
