@@ -1,8 +1,8 @@
 //! Asking the meta server whether this gateway's epoch is still the newest.
 //!
-//! A gateway that was replaced, and has not heard of it, must never complete a write. What it writes is refused by the
-//! replicas; what needs no replica, zeroes where it knows of no chunk, has to be confirmed: its successor may have
-//! written there.
+//! A gateway that was replaced, and has not heard of it, must not complete a write that its successor lacks. Fenced
+//! replicas refuse its writes. Zeroes where it knows of no chunk need no replica, so the meta server has to confirm
+//! them: the successor may have written there.
 
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::Peers;
