@@ -126,7 +126,7 @@ migrate-faults: build deps ## Migrate a verifying guest ROUNDS times (50) while 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
 	scripts/migrate-test --bench $(or $(ROUNDS),20)
 
-libvirt-short: build deps
+libvirt-short: build deps ## Follow the page on libvirt, with two libvirt daemons
 	scripts/libvirt-test
 
 libvirt-test: build deps ## Migrate a busy guest between two libvirt daemons, there and back ROUNDS times (10), then with faults
@@ -147,10 +147,10 @@ ansible-test: build deps ## Test the Ansible collection against a real cluster
 terraform-test: build deps ## Test the Terraform provider with OpenTofu against a real cluster
 	scripts/terraform-test
 
-csi-short: build deps
+csi-short: build deps ## Test the CSI driver against a real cluster
 	scripts/csi-test
 
-csi-page: build deps
+csi-page: build deps ## Follow the page on Kubernetes, with Helm and a real API server
 	scripts/csi-test page
 
 csi-faults: build deps ## Kill the CSI driver in the middle of its calls, and the daemons, ROUNDS times (20)
