@@ -27,7 +27,7 @@ use crate::{faults, figures};
 const ASKED_MS: f64 = 500.0;
 /// Shares of a disk's capacity: what both volumes hold, and the streamed one. That one is stored up to three times:
 /// for a snapshot, and for the one before, whose data is not pruned where it was overwritten a moment ago.
-const BASE_USE: f64 = 0.855;
+const BASE_USE: f64 = 0.84;
 const STREAM_USE: f64 = 0.022;
 /// The volumes, and the nodes that serve them.
 const RANDOM: (&str, &str) = ("random", "node-1");
@@ -39,6 +39,8 @@ const LOOK_PAUSE: Duration = Duration::from_millis(500);
 /// Requests in [`Figures::worst`].
 const WORST: usize = 16;
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
+/// A probe that takes longer shows that the raw disk is stalled.
+const STALLED: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Args)]
 #[command(mut_arg("base_port", |port| port.default_value("18900")))]
@@ -70,7 +72,10 @@ pub struct Figures {
     pub slowest_probe_ms: f64,
     /// The most that a request took beyond the slowest probe of its time.
     pub beyond_probe_ms: f64,
-    /// The requests that took the most beyond it, the worst first.
+    /// The most that a request waited while the probe was not stalled. It shows whether the disk or Levee is the cause
+    /// when a request spans several stalled probes, and does not decide the result.
+    pub outside_stalls_ms: f64,
+    /// The requests that took the most beyond the slowest probe, the worst first.
     pub worst: Vec<SlowWrite>,
     /// By volume: the slowest requests as its daemon saw them, with the parts of their latency.
     pub breakdown: BTreeMap<&'static str, Value>,
@@ -108,7 +113,9 @@ impl Figures {
              random writes {random:.1} MiB/s, stream {stream:.1} MiB/s\n\
              evictions: {evictions} (asked: 0)\n\
              slowest request {slowest_request_ms:.0} ms, slowest probe {slowest_probe_ms:.0} ms\n\
-             most beyond the probe: {beyond_probe_ms:.0} ms (asked: {ASKED_MS})\n"
+             most beyond the probe: {beyond_probe_ms:.0} ms (asked: {ASKED_MS})\n\
+             longest wait outside of the probe's stalls: {:.0} ms\n",
+            self.outside_stalls_ms
         )
     }
 }
@@ -198,6 +205,9 @@ fn compare(figures: &mut Figures, random: &Written, stream: &Written, probes: &[
         for request in &written.slow {
             let first = probes.partition_point(|probe| probe.end < request.start);
             let during = &probes[first..probes.partition_point(|probe| probe.start <= request.end)];
+            let stalled = during.iter().filter(|probe| probe.end - probe.start > STALLED);
+            let overlap: Duration = stalled.map(|p| p.end.min(request.end) - p.start.max(request.start)).sum();
+            figures.outside_stalls_ms = figures.outside_stalls_ms.max(millis(request.end - request.start - overlap));
             let at = (SystemTime::now() - request.end.elapsed()).duration_since(UNIX_EPOCH).unwrap_or_default();
             figures.worst.push(SlowWrite {
                 volume,
@@ -226,6 +236,17 @@ mod tests {
         compare(&mut figures, &random, &Written::default(), &[span(100, 900), span(2100, 2150), span(3000, 5000)]);
         assert_eq!(figures.beyond_probe_ms.round(), 550.0);
         assert_eq!(figures.worst.iter().map(|write| write.ms.round()).collect::<Vec<_>>(), [600.0, 900.0]);
+        assert!(!figures.ok());
+    }
+
+    #[test]
+    fn several_stalled_probes_explain_a_request_but_do_not_excuse_it() {
+        let start = Instant::now();
+        let span = |from, to| start + Duration::from_millis(from)..start + Duration::from_millis(to);
+        let stream = Written { bytes: 0, slow: vec![span(100, 1500)] };
+        let mut figures = Figures::default();
+        compare(&mut figures, &Written::default(), &stream, &[span(0, 600), span(610, 640), span(700, 1400)]);
+        assert_eq!((figures.beyond_probe_ms.round(), figures.outside_stalls_ms.round()), (700.0, 200.0));
         assert!(!figures.ok());
     }
 }
