@@ -122,7 +122,11 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         self.asked.set(self.volume.rt.now());
         let parent = self.peers.find_ancestors().await;
         self.is_asking.set(false);
-        parent.map(|parent| parent.map(|parent| self.follow(parent))).is_ok()
+        let Ok(parent) = parent else { return false };
+        if let Some(parent) = parent {
+            self.follow(parent);
+        }
+        true
     }
 
     /// Takes over the ancestors' current replicas.

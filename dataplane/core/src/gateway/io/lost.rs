@@ -3,9 +3,9 @@
 use super::Reader;
 use crate::gateway::chunk::Chunk;
 use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{PeerError, waits_for};
+use crate::gateway::peers::PeerError;
 use crate::ports::Runtime;
-use levee_proto::{Version, View};
+use levee_proto::Version;
 use std::ops::Range;
 use std::rc::Rc;
 use tracing::error;
@@ -53,8 +53,8 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     pub async fn retry_bad(&self, chunk: &Rc<Chunk>, block: u32, version: Version) -> Retried {
         let mut all_failed = true;
         for slot in chunk.bad_holders(block, version) {
-            let (view, as_evidence) = (View::only(version), !chunk.has_adopted(slot));
-            match self.read_member(chunk, slot, block..block + 1, view, as_evidence, waits_for(chunk)).await {
+            let as_evidence = !chunk.has_adopted(slot);
+            match self.read_version(chunk, slot, block..block + 1, version, as_evidence).await {
                 Ok(_) => {
                     chunk.is_good_again(slot, block, version);
                     self.peers.session_of(chunk, slot).changed.notify();

@@ -41,7 +41,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         self.insist(&waiting, RETRY, || self.cluster.accomplished(what), check).await
     }
 
-    /// Asks once where the volume's ancestors are. `None`: there is no answer, or it has none any more.
+    /// Asks once where the volume's ancestors are. `None`: it has none any more.
     pub async fn find_ancestors(&self) -> Result<Option<ParentInfo>, NotDone> {
         let (volume, parent) = (self.volume.name(), self.cluster.parent().await);
         match &parent {
