@@ -33,3 +33,13 @@ fn a_volume_that_is_refused_is_reported_and_tried_again() {
     until("it is served", || told(ServeState::Serving));
     daemon.stop();
 }
+
+/// A daemon that slept between retries would keep guests waiting after the meta servers allow their volumes again.
+#[test]
+fn a_daemon_watches_its_intent_between_retries() {
+    let (node, meta) = (Node::new(1), FakeMeta::start());
+    meta.say(|told| told.volume = Some(volume(9)));
+    let daemon = node.start(&meta.url);
+    until("it waits for a newer intent", || meta.told(|t| (t.opens > 1 && t.waits_after == Some(1)).then_some(())));
+    daemon.stop();
+}

@@ -5,6 +5,7 @@ mod deletes;
 mod open;
 
 use super::complaint::{Complaint, RETRY};
+use super::meta::MetaError;
 use super::node::Node;
 use super::registration::Registration;
 use crate::core::{Command, CoreReport};
@@ -51,12 +52,19 @@ impl Follower {
     pub async fn follow(&self) -> NotTheNode {
         let mut complaint = Complaint::default();
         let mut pause = RETRY;
+        // The revision of the intent that could not be fulfilled.
+        let mut failed = None;
         let mut features = BTreeSet::new();
         let Node { controller, meta, incarnation, .. } = &*self.node;
         loop {
-            let (revision, peers) = (controller.borrow().revision(), controller.borrow().peers_mark());
+            // The pause before a retry is a long poll, so that a new intent ends it: guests may be waiting.
+            let (revision, wait) = match failed.take() {
+                Some(revision) => (revision, pause),
+                None => (controller.borrow().revision(), INTENT_WAIT),
+            };
+            let peers = controller.borrow().peers_mark();
             let asked = tokio::select! {
-                asked = meta.intent(self.node.id(), *incarnation, revision, peers, INTENT_WAIT) => asked,
+                asked = meta.intent(self.node.id(), *incarnation, revision, peers, wait) => asked,
                 // What was done about this intent is not any more.
                 () = self.stopped.notified() => continue,
             };
@@ -69,12 +77,15 @@ impl Follower {
                         }
                     }
                     features.clone_from(&intent.features);
+                    let received = intent.revision;
+                    pause = if received == revision { MAX_PAUSE.min(2 * pause) } else { RETRY };
                     controller.borrow_mut().follow(intent);
                     fulfil(controller, async |action| self.carry_out(action).await).await;
                     self.deletes.notify_one();
                     if controller.borrow().is_fulfilled() {
                         pause = RETRY;
-                        continue;
+                    } else {
+                        failed = Some(received);
                     }
                 }
                 Err(e) => match e.replaced() {
@@ -82,11 +93,12 @@ impl Follower {
                     None => {
                         complaint.say(&format!("intent: {e}"));
                         self.registration.renew_if_unknown(&e).await;
+                        // No backoff while they are unreachable: after a recovery, guests wait for every node's report.
+                        pause = if matches!(e, MetaError::Refused(_)) { MAX_PAUSE.min(2 * pause) } else { RETRY };
+                        tokio::time::sleep(pause).await;
                     }
                 },
             }
-            tokio::time::sleep(pause).await;
-            pause = MAX_PAUSE.min(2 * pause);
         }
     }
 

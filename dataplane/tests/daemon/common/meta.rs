@@ -1,6 +1,6 @@
 //! A meta server that takes any node and remembers what it is told.
 
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, Query, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use axum::routing::{get, post};
@@ -36,6 +36,8 @@ pub struct Told {
     pub volume: Option<OpenedVolume>,
     /// How often it was.
     pub opens: u64,
+    /// The revision after which the last request for the intent waits for a change.
+    pub waits_after: Option<u64>,
     /// Disks by uuid: the position is the id, less one.
     disks: Vec<Uuid>,
     /// The position is the id, less one.
@@ -167,7 +169,8 @@ async fn heartbeat(
     Ok(Json(HeartbeatAck { revision: 1, tell_all: false, shares: vec![] }))
 }
 
-async fn intent(State(told): State<Shared>) -> Json<Intent> {
+async fn intent(State(told): State<Shared>, Query(query): Query<BTreeMap<String, String>>) -> Json<Intent> {
+    told.lock().unwrap().waits_after = query["after"].parse().ok();
     // Nothing else ever changes than who is there: a long poll.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let told = told.lock().unwrap();
@@ -207,10 +210,7 @@ fn info(told: &Told, id: DiskId) -> Option<DiskInfo> {
     Some(serde_json::from_value(json).unwrap())
 }
 
-async fn disks(
-    State(told): State<Shared>,
-    axum::extract::Query(query): axum::extract::Query<BTreeMap<String, u32>>,
-) -> Json<Page<DiskInfo>> {
+async fn disks(State(told): State<Shared>, Query(query): Query<BTreeMap<String, u32>>) -> Json<Page<DiskInfo>> {
     let told = told.lock().unwrap();
     Json(Page { items: info(&told, DiskId(query["after"] + 1)).into_iter().collect(), next: None })
 }
