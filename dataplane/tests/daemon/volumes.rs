@@ -40,6 +40,9 @@ fn a_daemon_watches_its_intent_between_retries() {
     let (node, meta) = (Node::new(1), FakeMeta::start());
     meta.say(|told| told.volume = Some(volume(9)));
     let daemon = node.start(&meta.url);
-    until("it waits for a newer intent", || meta.told(|t| (t.opens > 1 && t.waits_after == Some(1)).then_some(())));
+    let backoff = [(1, 200), (1, 400), (1, 800), (1, 1000)];
+    until("its pauses are long polls", || {
+        meta.told(|t| t.polls.windows(4).any(|polls| polls == backoff).then_some(()))
+    });
     daemon.stop();
 }

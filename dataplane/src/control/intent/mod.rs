@@ -18,7 +18,7 @@ use levee_vhost::Access;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
@@ -30,6 +30,8 @@ const INTENT_WAIT: Duration = Duration::from_secs(10);
 /// The longest pause before what failed is tried again: a volume that cannot be opened costs the meta servers a commit
 /// each time.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// The longest pause while the meta servers are unavailable: after a recovery, guests wait for every node's report.
+const MAX_UNAVAILABLE_PAUSE: Duration = Duration::from_millis(400);
 
 /// Follows the intent.
 pub struct Follower {
@@ -80,12 +82,15 @@ impl Follower {
                     let received = intent.revision;
                     pause = if received == revision { MAX_PAUSE.min(2 * pause) } else { RETRY };
                     controller.borrow_mut().follow(intent);
+                    let begun = Instant::now();
                     fulfil(controller, async |action| self.carry_out(action).await).await;
                     self.deletes.notify_one();
                     if controller.borrow().is_fulfilled() {
                         pause = RETRY;
                     } else {
                         failed = Some(received);
+                        // Leaves the meta servers time for others when the intent keeps changing.
+                        tokio::time::sleep(MAX_PAUSE.min(begun.elapsed())).await;
                     }
                 }
                 Err(e) => match e.replaced() {
@@ -93,9 +98,9 @@ impl Follower {
                     None => {
                         complaint.say(&format!("intent: {e}"));
                         self.registration.renew_if_unknown(&e).await;
-                        // No backoff while they are unreachable: after a recovery, guests wait for every node's report.
-                        pause = if matches!(e, MetaError::Refused(_)) { MAX_PAUSE.min(2 * pause) } else { RETRY };
-                        tokio::time::sleep(pause).await;
+                        let limit = if matches!(e, MetaError::Refused(_)) { MAX_PAUSE } else { MAX_UNAVAILABLE_PAUSE };
+                        tokio::time::sleep(limit.min(pause)).await;
+                        pause = limit.min(2 * pause);
                     }
                 },
             }

@@ -36,8 +36,8 @@ pub struct Told {
     pub volume: Option<OpenedVolume>,
     /// How often it was.
     pub opens: u64,
-    /// The revision after which the last request for the intent waits for a change.
-    pub waits_after: Option<u64>,
+    /// The requests for the intent: the revision that each already has, and how many milliseconds it may wait.
+    pub polls: Vec<(u64, u64)>,
     /// Disks by uuid: the position is the id, less one.
     disks: Vec<Uuid>,
     /// The position is the id, less one.
@@ -170,7 +170,7 @@ async fn heartbeat(
 }
 
 async fn intent(State(told): State<Shared>, Query(query): Query<BTreeMap<String, String>>) -> Json<Intent> {
-    told.lock().unwrap().waits_after = query["after"].parse().ok();
+    told.lock().unwrap().polls.push((query["after"].parse().unwrap(), query["wait_ms"].parse().unwrap()));
     // Nothing else ever changes than who is there: a long poll.
     tokio::time::sleep(Duration::from_millis(500)).await;
     let told = told.lock().unwrap();
