@@ -175,6 +175,21 @@ fn start_with_clones() -> State {
     state
 }
 
+/// Volumes that may fail over to any node.
+fn start_with_failover() -> State {
+    let mut state = start();
+    for name in (0..3).map(|i| format!("v{i}")) {
+        let request = UpdateVolume { failover: Some("any".into()), ..UpdateVolume::default() };
+        state.apply(&OnVolume { name, request }).expect("updated");
+    }
+    state
+}
+
+/// In the general mix, a volume rarely moves twice in a row.
+fn mostly_moves() -> impl Strategy<Value = Command> {
+    prop_oneof![3 => failover_command(), 2 => migration_command(), 2 => command()]
+}
+
 /// Applies the commands, and checks everything that can be checked after each.
 fn run(start: fn() -> State, raw: Vec<Command>) -> Result<(), TestCaseError> {
     let mut state = start();
@@ -230,5 +245,10 @@ proptest! {
     #[test]
     fn so_they_do_when_all_is_about_versions(raw in proptest::collection::vec(versions_only(), 1..120)) {
         run(start_with_clones, raw)?;
+    }
+
+    #[test]
+    fn so_they_do_when_volumes_move_often(raw in proptest::collection::vec(mostly_moves(), 1..60)) {
+        run(start_with_failover, raw)?;
     }
 }

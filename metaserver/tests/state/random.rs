@@ -7,6 +7,7 @@ use levee_meta_state::{
     EvictTrash, Eviction, Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, Reassign, Reassignment,
     RecordUsage, RemoveDisk, RemoveNode, Rollback, RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight,
     SetProjectQos, SetQuotas, SkipMoves, StartRebalance, State, TrashVolume, TrashVolumes, UpdateVolumeType,
+    VolumeAttachment,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -105,7 +106,7 @@ fn trash_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn failover_command() -> impl Strategy<Value = Command> {
+pub fn failover_command() -> impl Strategy<Value = Command> {
     use Reassignment::*;
     let policy = proptest::sample::select(vec!["any", "none", "n1,n2"])
         .prop_map(|policy| UpdateVolume { failover: Some(policy.into()), ..UpdateVolume::default() });
@@ -133,7 +134,7 @@ fn create_command() -> impl Strategy<Value = Command> {
     })
 }
 
-fn migration_command() -> impl Strategy<Value = Command> {
+pub fn migration_command() -> impl Strategy<Value = Command> {
     (0..9u64, volume_name(), 0..5u8, alive()).prop_map(|(kind, name, node, alive)| match kind {
         0..4 => {
             let claim = if kind < 2 { Claim::Read } else { Claim::Write };
@@ -357,7 +358,12 @@ pub fn aim(command: Command, state: &State) -> Command {
         }
         Command::Reassign(drawn @ Reassign { from, to, why, .. }) => {
             let user = state.volume(from.volume).and_then(|volume| volume.user());
-            user.map_or(drawn, |user| Reassign::new(from.volume, user, to, why)).into()
+            let aimed = |user: &VolumeAttachment| match why {
+                Reassignment::Keep => Reassign::new(from.volume, user, user.node, why),
+                Reassignment::Failback => Reassign::new(from.volume, user, user.home.unwrap_or(to), why),
+                _ => Reassign::new(from.volume, user, to, why),
+            };
+            user.map_or(drawn, aimed).into()
         }
         Command::ConfirmDeleted(ConfirmDeleted { node, .. }) => {
             let mut replicas = state.intent(node, 0).map(|i| i.deletes).unwrap_or_default();

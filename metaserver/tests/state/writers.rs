@@ -1,9 +1,9 @@
 //! The record of the front end that wrote last.
 
 use crate::common::*;
-use levee_meta_state::{BeginMigration, Detach, OnVolume, SetNodeSoftware, State};
+use levee_meta_state::{BeginMigration, Detach, OnVolume, Reassign, Reassignment, SetNodeSoftware, State};
 use levee_proto::api::*;
-use levee_proto::{Epoch, NodeId};
+use levee_proto::{Epoch, NodeId, VolumeId};
 
 fn claim(state: &mut State, node: u32, tenure: u64, claim: Claim) -> Result<Claimed, Problem> {
     let request = ClaimVolume { node: NodeId(node), incarnation: uuid(100 + u64::from(node)), tenure, claim };
@@ -72,4 +72,51 @@ fn the_writers_of_a_source_do_not_count_on_its_target() {
 
     claim(&mut state, 2, target, Claim::Write).unwrap();
     assert_eq!(open(&mut state, "v", 102).unwrap().writer, Some(Writer::default()));
+}
+
+fn reassign(state: &mut State, node: u32, why: Reassignment) {
+    let user = state.volume(VolumeId(1)).unwrap().user().unwrap();
+    state.apply(&Reassign::new(VolumeId(1), user, NodeId(node), why)).unwrap();
+}
+
+fn fail_over(state: &mut State, node: u32) {
+    let request = UpdateVolume { failover: Some("any".into()), ..UpdateVolume::default() };
+    state.apply(&OnVolume { name: "v".into(), request }).unwrap();
+    reassign(state, node, Reassignment::Failover);
+}
+
+/// The gateway is not reopened for the new user, so it still sends the former user's tenure.
+#[test]
+fn a_user_who_connects_after_a_failover_is_recorded() {
+    let (mut state, tenure, former) = written();
+    fail_over(&mut state, 2);
+    let writer = Writer { front_end: 8, epoch: open(&mut state, "v", 102).unwrap().epoch, ..former };
+    reassign(&mut state, 2, Reassignment::Keep);
+    assert_eq!(kind(claim(&mut state, 1, tenure, Claim::Writer(writer))), ProblemKind::Fenced, "another node");
+    assert_eq!(kind(claim(&mut state, 2, tenure, Claim::Writer(former))), ProblemKind::Fenced, "another epoch");
+    assert_eq!(kind(claim(&mut state, 2, tenure - 1, Claim::Writer(writer))), ProblemKind::Fenced, "another tenure");
+    assert_eq!(kind(claim(&mut state, 2, tenure, Claim::Write)), ProblemKind::Fenced, "another claim");
+    claim(&mut state, 2, tenure, Claim::Writer(writer)).unwrap();
+
+    let command = BeginMigration { name: "v".into(), node: "n3".into(), alive: everyone(&state) };
+    state.apply(&command).unwrap();
+    let next = Writer { front_end: 9, turn: writer.turn + 1, ..writer };
+    claim(&mut state, 2, tenure, Claim::Writer(next)).unwrap();
+    assert_eq!(serve(&mut state, 1).1.writer, Some(next));
+}
+
+/// A restarted daemon opens the socket that its intent names, and the guest reconnects to the one that it knows.
+#[test]
+fn a_user_who_connects_after_a_failover_keeps_its_socket() {
+    let (mut state, ..) = written();
+    let command = BeginMigration { name: "v".into(), node: "n2".into(), alive: everyone(&state) };
+    let target = state.apply(&command).unwrap().migration.unwrap().id;
+    claim(&mut state, 2, target, Claim::Write).unwrap();
+    fail_over(&mut state, 3);
+    let before = state.intent(NodeId(3), 0).unwrap();
+    assert_eq!(before.attach[0].tenure, Tenure { id: target, second_socket: true });
+    reassign(&mut state, 3, Reassignment::Keep);
+    let after = state.intent(NodeId(3), 0).unwrap();
+    assert_eq!(after.attach[0].tenure, Tenure { id: before.attach[0].attachment, second_socket: true });
+    assert!(after.revision > before.revision);
 }

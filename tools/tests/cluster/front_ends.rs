@@ -158,6 +158,31 @@ fn a_guest_is_refused_once_another_has_written() {
     third.close();
 }
 
+/// As a guest does that boots there: its first write comes after the leader has noticed it.
+#[test]
+fn a_guest_that_connects_after_a_failover_writes_undisturbed() {
+    let cluster = Cluster::start(&["--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "64M", "--failover", "any"]);
+    let socket = cluster.attach("vol", "node-1");
+    let mut former = Guest::connect(&socket);
+    former.fill(0..MIB, 1);
+    former.close();
+    cluster.kill("node-1");
+    let attachment = |cluster: &Cluster| cluster.volume("vol")["attachment"].clone();
+    cluster.until("the volume has failed over", |cluster| {
+        let now = attachment(cluster);
+        (now["home"] == "node-1" && now["report"]["socket"].is_string()).then_some(())
+    });
+    let mut guest = Guest::connect(&socket);
+    assert_eq!(guest.read(0, 4096), [1; 4096]);
+    cluster.until("the volume stays with its new user", |cluster| attachment(cluster)["home"].is_null().then_some(()));
+    let epoch = cluster.volume("vol")["epoch"].as_u64().unwrap();
+    guest.fill(0..MIB, 2);
+    assert!(guest.contents(MIB).iter().all(|byte| *byte == 2));
+    assert_eq!(cluster.volume("vol")["epoch"], epoch, "the volume was opened again");
+    guest.close();
+}
+
 /// The arguments that the README gives, for a guest with more processors than most have.
 #[test]
 fn qemu_starts_as_the_readme_says() {

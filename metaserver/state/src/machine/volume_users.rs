@@ -23,6 +23,7 @@ impl State {
             continues: None,
             home: None,
             resumed: false,
+            former_tenure: None,
         };
         if let Some(volume) = self.tables.volumes.get_mut(&id) {
             volume.attachment = Some(attachment);

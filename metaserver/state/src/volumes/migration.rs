@@ -101,7 +101,8 @@ impl Change for OnVolume<ClaimVolume> {
 
     fn apply(&self, state: &mut State) -> Result<Claimed, Problem> {
         let OnVolume { name, request } = self;
-        let (id, asking) = (state.volume_id(name)?, Party { node: request.node, tenure: request.tenure });
+        let id = state.volume_id(name)?;
+        let asking = state.claimant(id, request);
         state.check_opener(request.node, request.incarnation)?;
         match state.migration(id).filter(|pending| [pending.source, pending.target].contains(&asking)) {
             Some(pending) => match (&request.claim, asking == pending.target) {
@@ -134,6 +135,15 @@ impl State {
     /// The address of a node without the port.
     fn host(&self, node: NodeId) -> Option<&str> {
         Some(self.tables.nodes.get(&node)?.cores.first()?.rsplit_once(':')?.0)
+    }
+
+    /// A gateway sends the tenure with which it was opened, and [`crate::Reassignment::Keep`] begins a new one without
+    /// reopening it. Such a gateway has not borrowed the volume, so it only records writers.
+    fn claimant(&self, id: VolumeId, request: &ClaimVolume) -> Party {
+        let records_writer = matches!(request.claim, Claim::Writer(_));
+        let user = self.tables.volumes[&id].user();
+        let kept = user.filter(|user| records_writer && user.former_tenure == Some(request.tenure));
+        Party { node: request.node, tenure: kept.map_or(request.tenure, |user| user.tenure()) }
     }
 
     fn is_held_by(&self, id: VolumeId, party: Party) -> bool {

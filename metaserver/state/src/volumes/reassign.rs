@@ -6,7 +6,7 @@
 //! All attachments of one user form a *tenure*. A user may follow the volume only while its tenure lasts: after that,
 //! its caches and its unfinished writes are older than what the next user has written.
 
-use crate::machine::{Answer, Change, MOBILITY, State, Thing, VolumeAttachment, conflict, volume_thing};
+use crate::machine::{Answer, Change, MOBILITY, State, Thing, VolumeAttachment, WRITERS, conflict, volume_thing};
 use levee_proto::api::{AttachmentId, EventKind, Problem, Severity, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ impl Change for Reassign {
         match why {
             Reassignment::Failover => state.set_tenure(id, tenure, old.home.or(Some(old.node))),
             Reassignment::Failback | Reassignment::Resume => state.set_tenure(id, tenure, None),
-            Reassignment::Keep => state.set_tenure(id, None, None),
+            Reassignment::Keep => state.begin_tenure_in_place(id, &old),
             Reassignment::Seize => {
                 if let Some(volume) = state.tables.volumes.get_mut(&id) {
                     volume.seizures = Some(volume.seizures.unwrap_or(0).wrapping_add(1));
@@ -89,6 +89,25 @@ impl Change for Reassign {
 
     fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
         state.volume(self.from.volume).map(|volume| volume_thing(&volume.name, state)).into_iter().collect()
+    }
+}
+
+impl State {
+    /// Gives an attachment to a new user. Its gateway stays open, so the path of its socket must not change.
+    fn begin_tenure_in_place(&mut self, id: VolumeId, old: &VolumeAttachment) {
+        self.set_tenure(id, None, None);
+        // Members of an earlier release must compute the same state.
+        if self.level() < WRITERS {
+            return;
+        }
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        if volume.second_socket == Some(old.tenure()) {
+            volume.second_socket = Some(old.id);
+        }
+        if let Some(attachment) = &mut volume.attachment {
+            attachment.former_tenure = Some(old.tenure());
+        }
+        self.touch(old.node);
     }
 }
 

@@ -307,6 +307,9 @@ pub struct VolumeAttachment {
     /// Its user has followed it, perhaps from another host, and may come back at any time unless it is fenced.
     #[serde(default, skip_serializing_if = "is_false")]
     pub resumed: bool,
+    /// The tenure in which it began, if a new user has taken it over in place. Its gateway may still send that one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_tenure: Option<u64>,
 }
 
 impl VolumeAttachment {
