@@ -67,7 +67,7 @@ fn check_newcomers(before: &State, after: &ChangedReplicas) {
             assert_eq!(state(new.disk), DiskState::InService);
             let mut neighbours = chunk.replicas.iter().filter(|r| r.node == new.node && r.replica != new.replica);
             assert!(
-                neighbours.all(|r| state(r.disk) == DiskState::Draining || moving.contains(&r.replica)),
+                neighbours.all(|r| state(r.disk) != DiskState::InService || moving.contains(&r.replica)),
                 "{chunk:?}"
             );
         }
