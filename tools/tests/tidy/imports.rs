@@ -6,16 +6,16 @@ use crate::{report, root, source};
 
 /// Folders in which no files use each other in a circle.
 const WITHOUT_CIRCLES: &[&str] = &[
-    "dataplane/buffer/src",
-    "dataplane/core/ports/src",
+    "common/buffer/src",
+    "common/ports/src",
     "dataplane/core/src/gateway",
     "dataplane/core/src/store",
-    "dataplane/core/testing/src",
-    "dataplane/reactor/src",
+    "common/testing/src",
+    "common/reactor/src",
     "dataplane/src",
     "metaserver/src",
     "metaserver/state/src",
-    "options/src",
+    "common/options/src",
     "vhost/frontend/src",
 ];
 

@@ -154,8 +154,8 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 
 /// Files that may contain `unsafe`, and what for.
 const UNSAFE_FILES: &[(&str, &str)] = &[
-    ("dataplane/reactor/src/ring.rs", "buffers that the kernel writes to"),
-    ("dataplane/reactor/src/driver.rs", "an eventfd is handed to glommio"),
+    ("common/reactor/src/ring.rs", "buffers that the kernel writes to"),
+    ("common/reactor/src/driver.rs", "an eventfd is handed to glommio"),
     ("dataplane/src/allocator.rs", "calls of the allocator are counted and passed on"),
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
