@@ -76,7 +76,7 @@ format:
 	$(CARGO) fmt --all --check
 
 lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
-	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh scripts/upgrade.d/*.sh tools/cinder/tests/host .ci/run
+	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh scripts/upgrade.d/*.sh tools/integrations/cinder/tests/host .ci/run
 	@scripts/lint-python
 	@scripts/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
@@ -239,7 +239,7 @@ mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the 
 
 bench: build deps ## Compare with the raw disk and qemu-storage-daemon: ROUNDS rounds, TIME seconds per run; makes a report
 	$(if $(RELEASE),LEVEE_PROGRAMS=$$(scripts/build-release $(RELEASE)) && export LEVEE_PROGRAMS \
-		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tools/tests/releases/$(RELEASE)/commit) &&) \
+		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tests/compatibility/releases/$(RELEASE)/commit) &&) \
 	$(BIN)/levee-bench suite --time $(TIME) --rounds $(or $(ROUNDS),3) $(if $(SWEEP),--sweep) \
 		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)levee$(comma)$(PEERS)) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-
-use crate::load::{self, LoadOptions, LoadReport, Pattern, Stop, Until};
+use levee_harness::load::{self, LoadOptions, LoadReport, Pattern, Stop, Until};
 
 const BLOCK: usize = 4 << 10;
 /// What the volume can do is measured with so many requests in flight, for so long.

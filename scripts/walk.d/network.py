@@ -1,7 +1,7 @@
 """A network namespace for each host, all on one bridge; what passes between two of them can be cut.
 
 A cut drops silently at the receiver, as a dead switch does: a routing rule before the one for local addresses swallows what arrives
-from the other's address (perf/src/faults/network.rs does the same). The bridge has no other port: nothing gets out. Names carry this
+from the other's address (tests/harness/src/network.rs does the same). The bridge has no other port: nothing gets out. Names carry this
 process's id, so that what a killed run left is known by it, and removed by the next one.
 """
 

@@ -5,7 +5,7 @@
 
 use super::*;
 
-const RELEASES: [&str; 1] = [include_str!("../../../tools/tests/releases/0.2.0/frames.txt")];
+const RELEASES: [&str; 1] = [include_str!("../../../tests/compatibility/releases/0.2.0/frames.txt")];
 
 fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

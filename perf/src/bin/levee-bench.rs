@@ -5,21 +5,21 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
-use levee_perf::api::{self, ApiOptions};
-use levee_perf::failover::{self, FailoverOptions};
-use levee_perf::index::{self, IndexOptions};
-use levee_perf::load::{self, LoadOptions};
-use levee_perf::many::{self, ManyOptions};
-use levee_perf::moves::{self, MoveOptions};
-use levee_perf::qos::{self, QosOptions};
-use levee_perf::repair::{self, RepairOptions};
+use levee_harness::load::{self, LoadOptions};
+use levee_perf::benchmarks::api::{self, ApiOptions};
+use levee_perf::benchmarks::background::{self, UpkeepOptions};
+use levee_perf::benchmarks::failover::{self, FailoverOptions};
+use levee_perf::benchmarks::index::{self, IndexOptions};
+use levee_perf::benchmarks::moves::{self, MoveOptions};
+use levee_perf::benchmarks::qos::{self, QosOptions};
+use levee_perf::benchmarks::repair::{self, RepairOptions};
+use levee_perf::benchmarks::scale::{self, ManyOptions};
+use levee_perf::benchmarks::security::{self, SecurityOptions};
+use levee_perf::benchmarks::snapshots::{self, SnapshotOptions};
+use levee_perf::benchmarks::soak::{self, SoakOptions};
+use levee_perf::benchmarks::suite::{self, SuiteOptions};
 use levee_perf::results::compare::{self, CompareOptions};
 use levee_perf::results::page::{self, ReportOptions};
-use levee_perf::security::{self, SecurityOptions};
-use levee_perf::snapshots::{self, SnapshotOptions};
-use levee_perf::soak::{self, SoakOptions};
-use levee_perf::suite::{self, SuiteOptions};
-use levee_perf::upkeep::{self, UpkeepOptions};
 
 /// Measure a vhost-user-blk device
 #[derive(Parser)]
@@ -111,7 +111,7 @@ fn bench(args: Args) -> Result<()> {
         Some(Command::Repair(options)) => (repair::run(&options)?, options.out),
         Some(Command::Snapshots(options)) => (snapshots::run(&options)?, options.out),
         Some(Command::Api(options)) => (api::run(&options)?.table(), options.out),
-        Some(Command::Many(options)) => (many::run(&options)?, options.out),
+        Some(Command::Many(options)) => (scale::run(&options)?, options.out),
         Some(Command::Failover(options)) => {
             let report = failover::run(&options)?;
             show(&report.table(), &options.out);
@@ -124,7 +124,7 @@ fn bench(args: Args) -> Result<()> {
             ensure!(figures.ok(), "a copy was evicted, or a request stalled");
             return Ok(());
         }
-        Some(Command::Upkeep(options)) => (upkeep::run(&options)?, options.out),
+        Some(Command::Upkeep(options)) => (background::run(&options)?, options.out),
         Some(Command::Index(options)) => (index::run(&options)?, options.out),
         Some(Command::Security(options)) => (security::run(&options)?, options.out),
         Some(Command::Qos(options)) => (qos::run(&options)?, options.out),

@@ -2,7 +2,7 @@
 
 use super::colour;
 use super::svg::Svg;
-use crate::spread::Spread;
+use levee_harness::spread::Spread;
 
 const WIDTH: f64 = 560.0;
 /// Where bars begin, and how long the longest of a group is.

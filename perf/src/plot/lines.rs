@@ -3,7 +3,7 @@
 use super::colour;
 use super::scale::Scale;
 use super::svg::{Place, Svg};
-use crate::spread::Spread;
+use levee_harness::spread::Spread;
 
 const WIDTH: f64 = 560.0;
 const HEIGHT: f64 = 330.0;

@@ -1,11 +1,11 @@
 //! Which charts a result gives.
 
 use super::{Measured, Record, SUBJECT, Timeline, Workload, pattern_title, place_of, units};
-use crate::load::Pattern;
 use crate::plot::bars::{Bar, Bars, Group};
 use crate::plot::lines::{Line, Lines};
 use crate::plot::svg::Svg;
-use crate::spread::Spread;
+use levee_harness::load::Pattern;
+use levee_harness::spread::Spread;
 
 /// A percentile is shown when at least so many requests of each round were slower: fewer are chance.
 const SLOWER: f64 = 5.0;

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use levee_harness::spread::Spread;
 
 use super::{Measured, Record, SUBJECT, units};
-use crate::spread::Spread;
 
 /// A median may be off by the distance of the farthest rounds times this, over the number of rounds but one. In a
 /// simulation whose rounds had a standard deviation of 8 %, a comparison of the same code then found something worse in

@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use levee_harness::spread::Spread;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::Record;
 use crate::figures;
-use crate::spread::Spread;
 
 /// What all rounds gave together. It is there for other programs: whoever reads a record makes it again.
 #[derive(Serialize)]

@@ -12,11 +12,11 @@ mod units;
 
 use std::time::Duration;
 
+use levee_harness::load::Pattern;
+use levee_harness::load::latency::Percentiles;
+use levee_harness::spread::Spread;
 use serde::{Deserialize, Serialize};
 
-use crate::load::Pattern;
-use crate::load::latency::Percentiles;
-use crate::spread::Spread;
 pub use origin::Origin;
 
 /// Systems in the order of their turns.

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Args;
+use levee_harness::spread::Spread;
 
 use super::charts::{Section, sections};
 use super::{Measured, Record, SUBJECT, Workload, explain, table, units};
 use crate::figures;
 use crate::plot::svg::{STYLE, escape};
-use crate::spread::Spread;
 
 const PAGE_STYLE: &str = include_str!("page.css");
 /// Beside the file of the result.

@@ -3,7 +3,7 @@
 use std::fmt::{Result, Write};
 
 use super::{Measured, Record, SUBJECT, explain};
-use crate::spread::Spread;
+use levee_harness::spread::Spread;
 
 /// Medians with their spread, Levee's ratios to its peers, and latency over its floor.
 pub fn show(record: &Record) -> String {
@@ -108,7 +108,7 @@ fn write_floor(out: &mut String, record: &Record) -> Result {
 mod tests {
     use super::super::example;
     use super::*;
-    use crate::load::latency::Percentiles;
+    use levee_harness::load::latency::Percentiles;
 
     #[test]
     fn medians_ratios_and_floor_are_shown() {

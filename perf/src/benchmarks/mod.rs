@@ -1,0 +1,27 @@
+//! One module for each benchmark.
+//!
+//! - [`api`]: how many changes a second the meta server takes.
+//! - [`background`]: what a steady load notices of scrubbing, snapshots and compaction.
+//! - [`failover`]: how long changes wait when the leader of the meta servers is taken away.
+//! - [`index`]: how much memory a daemon with a full disk takes, and how soon it serves after a crash.
+//! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
+//! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
+//! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
+//! - [`scale`]: what hundreds of nodes and thousands of volumes cost the meta servers.
+//! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
+//! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
+//! - [`soak`]: whether a nearly full cluster under load evicts copies, or stalls.
+//! - [`suite`]: Levee beside raw disks and qemu-storage-daemon, in one run.
+
+pub mod api;
+pub mod background;
+pub mod failover;
+pub mod index;
+pub mod moves;
+pub mod qos;
+pub mod repair;
+pub mod scale;
+pub mod security;
+pub mod snapshots;
+pub mod soak;
+pub mod suite;

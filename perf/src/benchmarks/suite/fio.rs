@@ -1,0 +1,106 @@
+//! The raw disk: fio with io_uring and O_DIRECT on a file that was written before.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use levee_harness::load::Pattern;
+use levee_harness::load::latency::PERCENTILES;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeVal;
+use serde_json::Value;
+
+use super::WORKING_SET;
+use crate::results::{Measured, Workload};
+
+/// A write is done when it is: in the device's cache, or on the medium.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    Cached,
+    Dsync,
+    /// On the medium, with so many writers at once. Each of them writes one copy of everything.
+    Copies(u32),
+}
+
+pub fn check() -> Result<()> {
+    let found = Command::new("fio").arg("--version").stdout(Stdio::null()).status();
+    ensure!(found.is_ok_and(|s| s.success()), "fio does not run: install it, or run `make deps`");
+    Ok(())
+}
+
+/// Measures one point. `startup` is fio's own processor time apart from its requests.
+pub fn measure(
+    file: &Path,
+    workload: &Workload,
+    durability: Durability,
+    time: Duration,
+    startup: Duration,
+) -> Result<Measured> {
+    let runtime = format!("--runtime={}ms", time.as_millis().max(1));
+    let (answer, cpu) = fio(file, workload, durability, &["--time_based=1", &runtime])?;
+    let side = if workload.pattern.is_write() { "write" } else { "read" };
+    let job = answer.pointer(&format!("/jobs/0/{side}")).context("fio reported no job")?;
+    let number = |pointer: &str| {
+        job.pointer(pointer).and_then(Value::as_f64).with_context(|| format!("fio reported no {pointer}"))
+    };
+    let percentile = |p: f64| Ok::<_, anyhow::Error>(number(&format!("/lat_ns/percentile/{p:.6}"))? / 1000.0);
+    let copies = if let Durability::Copies(copies) = durability { f64::from(copies) } else { 1.0 };
+    let ios = number("/total_ios")? / copies;
+    ensure!(ios > 0.0, "fio did nothing");
+    Ok(Measured {
+        ios: ios as u64,
+        iops: number("/iops")? / copies,
+        p50_us: percentile(50.0)?,
+        p99_us: percentile(99.0)?,
+        p999_us: percentile(99.9)?,
+        cpu_us_per_io: cpu.saturating_sub(startup).as_secs_f64() * 1e6 / ios,
+        distribution_us: PERCENTILES.iter().map(|p| Ok((*p, percentile(*p)?))).collect::<Result<_>>()?,
+    })
+}
+
+/// Processor time that fio takes to start, report and end.
+pub fn startup_cost(file: &Path) -> Result<Duration> {
+    let (_, cpu) = fio(file, &Workload::new(Pattern::Randread, 4 << 10, 1), Durability::Cached, &["--number_ios=1"])?;
+    Ok(cpu)
+}
+
+fn fio(file: &Path, workload: &Workload, durability: Durability, more: &[&str]) -> Result<(Value, Duration)> {
+    let before = children_cpu()?;
+    let percentiles = PERCENTILES.map(|p| p.to_string()).join(":");
+    let mut command = Command::new("fio");
+    command
+        .args(["--name=point", "--ioengine=io_uring", "--direct=1", "--invalidate=0", "--norandommap=1"])
+        .args(["--randrepeat=0", "--fallocate=none", "--output-format=json"])
+        .args(["--lat_percentiles=1", "--clat_percentiles=0"])
+        .arg(format!("--percentile_list={percentiles}"))
+        .arg(format!("--filename={}", file.display()))
+        .arg(format!("--size={WORKING_SET}"))
+        .arg(format!("--rw={}", workload.pattern.name()))
+        .arg(format!("--bs={}", workload.block))
+        .arg(format!("--iodepth={}", workload.depth))
+        .args(more)
+        .stdin(Stdio::null());
+    if durability != Durability::Cached {
+        command.arg("--sync=dsync");
+    }
+    if let Durability::Copies(copies) = durability {
+        command.args(["--group_reporting=1", &format!("--numjobs={copies}")]);
+    }
+    let output = command.output().context("cannot run fio")?;
+    if !output.status.success() {
+        bail!("fio failed ({}): {}", output.status, String::from_utf8_lossy(&output.stderr).trim());
+    }
+    let cpu = children_cpu()?.saturating_sub(before);
+    // Notes of fio may stand before the document.
+    let start = output.stdout.iter().position(|b| *b == b'{').context("fio printed no JSON document")?;
+    let answer = serde_json::from_slice(&output.stdout[start..]).context("fio's JSON document is not understood")?;
+    Ok((answer, cpu))
+}
+
+/// Processor time of all children that have ended, with their kernel workers.
+fn children_cpu() -> Result<Duration> {
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN).context("cannot read the children's resource usage")?;
+    let duration = |t: TimeVal| Duration::from_micros((t.tv_sec() as u64) * 1_000_000 + t.tv_usec() as u64);
+    Ok(duration(usage.user_time()) + duration(usage.system_time()))
+}

@@ -1,0 +1,65 @@
+//! A request has no allocation of its own, in any daemon.
+
+use crate::cluster::Cluster;
+use levee_frontend::{Operation, Shape};
+use levee_harness::guest::{BLOCK, Guest, REQUEST};
+use std::time::Instant;
+
+const REQUESTS: u64 = 4096;
+/// What three daemons may allocate in a second for timers, reports and going to sleep, which they do more often on a
+/// crowded machine.
+const EACH_SECOND: f64 = 8000.0;
+const MIB: u64 = 1 << 20;
+/// The part of a volume that has data. After the small writes, neighbouring blocks lie apart on the disks.
+const WRITTEN: u64 = REQUESTS * BLOCK as u64;
+
+/// A kind of request: its name, its length, and the offset of the one with a number.
+type Kind = (&'static str, usize, fn(u64) -> u64);
+
+const SMALL: Kind = ("small", BLOCK, |n| n * 1237 % REQUESTS * BLOCK as u64);
+const PARTIAL: Kind = ("part of a block", 512, |n| SMALL.2(n) + 1024);
+const CROSSING: Kind = ("across stripe units", 2 * BLOCK, |n| (1 + n % 500) * MIB - BLOCK as u64);
+const LARGE: Kind = ("large", REQUEST, |n| n * REQUEST as u64 % WRITTEN);
+/// Each one changes another page of the index, and there are more of these than stay open.
+const SCATTERED: Kind = ("all over", BLOCK, |n| n * 1237 % (2 * REQUESTS) * MIB);
+
+fn allocations(cluster: &Cluster) -> f64 {
+    let of = |node| cluster.metric_values(node)["levee_memory_allocations_total{}"];
+    ["node-1", "node-2", "node-3"].map(of).iter().sum()
+}
+
+/// The first rounds fill pools and caches.
+fn check(cluster: &Cluster, guest: &mut Guest, is_write: bool, (name, len, offset): Kind) {
+    let mut offsets = (0..).map(offset);
+    cluster.until(&format!("a round without allocations for its requests ({name})"), |cluster| {
+        let (begun, before) = (Instant::now(), allocations(cluster));
+        for offset in offsets.by_ref().take(REQUESTS as usize) {
+            let operation = if is_write { Operation::Write { offset, len } } else { Operation::Read { offset, len } };
+            guest.begin(operation, Shape { indirect: true, pieces: len.div_ceil(BLOCK) });
+        }
+        guest.finish();
+        let (made, seconds) = (allocations(cluster) - before, begun.elapsed().as_secs_f64());
+        println!("{name}, write: {is_write}: {made} allocations for {REQUESTS} requests in {seconds:.2} s");
+        (made < EACH_SECOND * seconds).then_some(())
+    });
+}
+
+#[test]
+fn requests_have_no_allocation_of_their_own() {
+    let cluster = Cluster::start(&["--disk-size", "12G", "--cores", "1"]);
+    cluster.create("v", &["--size", "8G"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    for kind in [LARGE, SCATTERED, PARTIAL, CROSSING, SMALL] {
+        [true, false].into_iter().for_each(|is_write| check(&cluster, &mut guest, is_write, kind));
+    }
+    check(&cluster, &mut guest, false, LARGE);
+    guest.close();
+
+    cluster.ok(&["snapshot", "create", "v@s"]);
+    cluster.create("clone", &["--from", "v@s"]);
+    let mut guest = Guest::connect(&cluster.attach("clone", "node-1"));
+    for (is_write, kind) in [(false, SMALL), (true, CROSSING), (false, LARGE), (true, SMALL)] {
+        check(&cluster, &mut guest, is_write, kind);
+    }
+    guest.close();
+}

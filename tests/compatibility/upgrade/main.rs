@@ -1,0 +1,81 @@
+//! Today's programs open what each release has stored. `README.md` in this directory describes the fixtures.
+//!
+//! If one of these tests fails, the change breaks the data of users: convert the old format. Never replace a fixture.
+
+mod checks;
+mod cluster;
+mod contents;
+
+use cluster::Cluster;
+use contents::Contents;
+use levee_harness::command::Ran;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Each fixture, and its SHA-256.
+const FIXTURES: &[(&str, &str)] = &[
+    ("0.1.0/clean.tar.xz", "dc4194698ad61737a7bf9bdf2fe6a4e9c8ac343fbecd77baa52cd6a5d5544dda"),
+    ("0.1.0/killed.tar.xz", "7f87805fe786032ea3bd88a6d60b0a6cfabe96875da70e29f94077df58e24d03"),
+    ("0.2.0/clean.tar.xz", "5f4def9d43ed1aa5b7f381a7606e8d77fcd2c1d2e0267443bc3affd789766265"),
+    ("0.2.0/killed.tar.xz", "8e9afcc375471a8fbd9e8f8b6780db8d61297dfefde33ceee5455102491ea627"),
+];
+
+fn releases() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}
+
+fn opens_with_all_data(fixture: &str) {
+    let cluster = Cluster::unpack(&releases().join(fixture));
+    let contents = Contents::read(&cluster.root);
+    cluster.start();
+
+    checks::attached_volumes(&cluster, &contents);
+    checks::settings_and_tokens(&cluster, &contents);
+    let mut disks = contents.disks.clone();
+    disks.extend(checks::undelete(&cluster, &contents));
+    checks::compare(&cluster, &disks);
+    checks::verify_copies(&cluster, &disks);
+    checks::restore_backups(&cluster, &contents);
+    checks::import_diffs(&cluster, &contents);
+
+    checks::write(&cluster, &disks);
+    cluster.ok(&["down"]);
+    cluster.start();
+    checks::compare(&cluster, &disks);
+    cluster.wait_until_healthy();
+}
+
+#[test]
+fn release_0_1_0_stopped_cleanly() {
+    opens_with_all_data("0.1.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_1_0_killed() {
+    opens_with_all_data("0.1.0/killed.tar.xz");
+}
+
+#[test]
+fn release_0_2_0_stopped_cleanly() {
+    opens_with_all_data("0.2.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_2_0_killed() {
+    opens_with_all_data("0.2.0/killed.tar.xz");
+}
+
+#[test]
+fn every_release_has_its_original_fixtures() {
+    let directories = std::fs::read_dir(releases()).unwrap().map(|entry| entry.unwrap().path());
+    for release in directories.filter(|path| path.join("commit").exists()) {
+        for archive in ["clean.tar.xz", "killed.tar.xz"].map(|name| release.join(name)) {
+            let is_listed = FIXTURES.iter().any(|(name, _)| archive.ends_with(name));
+            assert!(is_listed, "{} needs an entry and a test here: see scripts/make-fixtures", archive.display());
+        }
+    }
+    for (name, sum) in FIXTURES {
+        let found = Ran::of(Command::new("sha256sum").arg(releases().join(name))).expect(0).stdout;
+        assert_eq!(found.split(' ').next(), Some(*sum), "{name} has changed, but fixtures are never regenerated");
+    }
+}

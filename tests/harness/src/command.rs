@@ -1,0 +1,86 @@
+//! Runs `levee` as a user would.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+use std::sync::LazyLock;
+
+/// A `levee` that sees neither the environment's cluster nor one in the current folder, and asks nobody.
+pub fn levee(program: &Path, folder: &Path) -> Command {
+    let mut command = careful(program, folder);
+    command.arg("--yes");
+    command
+}
+
+/// The same, but nothing is deleted unless that is said.
+pub fn careful(program: &Path, folder: &Path) -> Command {
+    let mut command = Command::new(program);
+    for variable in [
+        "LEVEE_YES",
+        "LEVEE_CLUSTER",
+        "LEVEE_FAKE",
+        "LEVEE_PROJECT",
+        "LEVEE_TOKEN",
+        "LEVEE_TOKEN_FILE",
+        "LEVEE_CA_FILE",
+    ] {
+        command.env_remove(variable);
+    }
+    command.env("XDG_CONFIG_HOME", folder.join("config")).current_dir(folder);
+    command
+}
+
+/// The `levee` of this build.
+pub fn built() -> &'static Path {
+    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| program("levee").unwrap());
+    &LEVEE
+}
+
+/// A program in the directory that `LEVEE_PROGRAMS` names, such as that of a release; else one of this build.
+pub fn program(name: &str) -> Result<PathBuf> {
+    let directory = match std::env::var_os("LEVEE_PROGRAMS") {
+        Some(directory) => directory.into(),
+        None => build_directory()?,
+    };
+    let path = directory.join(name);
+    ensure!(path.is_file(), "cannot find {}: run `make build` first", path.display());
+    Ok(path)
+}
+
+fn build_directory() -> Result<PathBuf> {
+    let mut directory = std::env::current_exe().context("cannot find out where this program is")?;
+    directory.pop();
+    // Cargo puts test programs one level below the others.
+    if directory.ends_with("deps") {
+        directory.pop();
+    }
+    Ok(directory)
+}
+
+/// What a command did.
+pub struct Ran {
+    pub status: i32,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl Ran {
+    pub fn of(command: &mut Command) -> Ran {
+        let Output { status, stdout, stderr } = command.output().expect("levee runs");
+        let text = |bytes| String::from_utf8(bytes).expect("output is UTF-8");
+        Ran { status: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
+    }
+
+    #[track_caller]
+    pub fn expect(self, status: i32) -> Ran {
+        assert_eq!(self.status, status, "stdout: {}\nstderr: {}", self.stdout, self.stderr);
+        self
+    }
+
+    /// Standard output as the one JSON document that it must be.
+    #[track_caller]
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e} in: {}", self.stdout))
+    }
+}

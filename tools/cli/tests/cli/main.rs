@@ -1,0 +1,11 @@
+//! Tests of `levee` without real daemons.
+
+mod commands;
+mod images;
+mod init;
+mod login;
+mod monitoring;
+mod repair;
+mod support;
+mod up;
+mod versions;
