@@ -1,9 +1,8 @@
 //! The calling end of a link.
 
 use crate::Answer;
+use crate::config::ClientConfig;
 use crate::errors::LinkError;
-use crate::handshake::Security;
-use crate::limits::ClientLimits;
 use crate::loopback::Loopback;
 use crate::peer::Peer;
 use crate::pending::Done;
@@ -11,24 +10,9 @@ use crate::responder::{Service, dropped};
 use levee_buffer::Bytes;
 use levee_ports::sync::oneshot;
 use levee_proto::wire::{MAX_DATA, Request};
-use levee_proto::{Caller, NodeId, VolumeId};
+use levee_proto::{NodeId, VolumeId};
 use std::rc::Rc;
 use std::time::Duration;
-
-/// Whom a [`Client`] calls, and as whom.
-#[derive(Clone, Debug)]
-pub struct ClientConfig {
-    pub cluster: [u8; 16],
-    /// This node, process and core.
-    pub caller: Caller,
-    /// The node, and which of its cores, that must answer at `address`.
-    pub to: NodeId,
-    pub core: u16,
-    /// `HOST:PORT`.
-    pub address: String,
-    pub limits: ClientLimits,
-    pub security: Security,
-}
 
 /// A link to one core of a node. Clones share the link; it ends with the last of them.
 ///

@@ -36,6 +36,8 @@
 mod backoff;
 mod callers;
 mod client;
+mod config;
+mod conn;
 mod credits;
 mod errors;
 mod frame;
@@ -63,7 +65,8 @@ mod verbs;
 mod verbs;
 
 pub use callers::Callers;
-pub use client::{Client, ClientConfig};
+pub use client::Client;
+pub use config::ClientConfig;
 pub use errors::{LinkError, ServeError};
 pub use handshake::Security;
 pub use limits::{ClientLimits, ServerLimits};

@@ -5,7 +5,7 @@
 //! borrow of `state` is held while a `done` runs.
 
 use crate::backoff::Backoff;
-use crate::client::ClientConfig;
+use crate::config::ClientConfig;
 use crate::credits::{Credits, cost};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
@@ -396,7 +396,9 @@ async fn watch(peer: Rc<Peer>, link: Rc<Link>) {
             return;
         }
         peer.tick(&link);
-        upgrade::tick(&peer, &link);
+        if !link.stream().is_rdma() && !verbs::devices().is_empty() && peer.upgrade.is_due() {
+            levee_reactor::spawn_local(switch_to_rdma(peer.clone(), link.clone())).detach();
+        }
     }
 }
 
@@ -469,5 +471,14 @@ fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticke
         Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),
         Ok(_) => Err("malformed frame: a hello that grants nothing".into()),
         Err(e) => Err(e.to_string().into()),
+    }
+}
+
+async fn switch_to_rdma(peer: Rc<Peer>, link: Rc<Link>) {
+    let Ok(addresses) = peer.addresses().await else { return };
+    let Some(stream) = verbs::Stream::connect(&addresses, upgrade::PATIENCE).await else { return };
+    if !peer.is_owed() && !link.is_closed() {
+        peer.upgrade.put(stream);
+        link.close("it goes on over RDMA".into());
     }
 }

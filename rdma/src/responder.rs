@@ -1,11 +1,11 @@
 //! What answers requests, and with what.
 
 use crate::Answer;
+use crate::conn::Conn;
 use crate::errors::LinkError;
 use crate::later::{Job, Later};
 use crate::limits::MAX_DETAIL;
 use crate::pending::Done;
-use crate::server::Conn;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{Reply, Request, Status};

@@ -5,16 +5,16 @@
 //! granted to it, counted from the arrival of a request to its answer being queued; the answers that it does not take
 //! are bounded by the same grant. Whatever a connection does wrong ends that connection alone.
 
-use crate::callers::{Callers, Seat};
-use crate::credits::{Credits, cost};
+use crate::callers::Callers;
+use crate::conn::Conn;
+use crate::credits::cost;
 use crate::errors::{Reason, ServeError};
 use crate::frame::{Frame, Label};
 use crate::handshake::{Opening, Security};
 use crate::limits::*;
-use crate::link::{Link, receive, receive_one, transmit};
+use crate::link::{receive, receive_one, transmit};
 use crate::recv::RecvBuffer;
 use crate::responder::{Responder, Service};
-use crate::rights::Rights;
 use crate::stream::Stream;
 use crate::{tcp, verbs};
 use futures_lite::future;
@@ -24,7 +24,7 @@ use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{GRANT, HELLO, Hello, PROTO_VERSION, Reply, Request, Status, Versions};
 use levee_reactor::sleep;
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -57,21 +57,6 @@ struct Shared {
     next_conn: Cell<u64>,
     /// Connections that were refused in this tick.
     refusals: Cell<u32>,
-}
-
-/// One accepted connection.
-pub(crate) struct Conn {
-    link: Rc<Link>,
-    /// Its place among the links of its caller, once it has said hello.
-    seat: OnceCell<Seat>,
-    /// Who calls, once it has entered.
-    peer: Cell<Option<NodeId>>,
-    /// It has sent a valid preface, or the beginning of a frame in an open cluster.
-    has_spoken: Cell<bool>,
-    rights: RefCell<Rights>,
-    credits: RefCell<Credits>,
-    /// Most bytes of answers that the peer may leave untaken.
-    max_queued: usize,
 }
 
 impl Server {
@@ -360,23 +345,6 @@ impl Identity {
 }
 
 impl Conn {
-    fn new(stream: Stream, limits: &ServerLimits) -> Conn {
-        Conn {
-            link: Rc::new(Link::new(stream)),
-            seat: OnceCell::new(),
-            peer: Cell::new(None),
-            has_spoken: Cell::new(false),
-            rights: RefCell::default(),
-            credits: RefCell::new(Credits::new(limits.max_requests.max(1), limits.max_bytes)),
-            max_queued: limits.max_bytes as usize + MAX_FRAME + limits.max_requests as usize * 2 * MAX_DETAIL,
-        }
-    }
-
-    /// Whether a newer link of its caller has entered.
-    fn is_superseded(&self) -> bool {
-        self.seat.get().is_some_and(Seat::is_superseded)
-    }
-
     /// Takes one request and hands it to the service.
     fn deliver(self: &Rc<Self>, shared: &Shared, from: NodeId, frame: Frame) -> Result<(), Reason> {
         if self.is_superseded() {
@@ -410,24 +378,6 @@ impl Conn {
             return Err("the peer does not take its answers".into());
         }
         Ok(())
-    }
-
-    /// Answers a request and gives its credits back.
-    pub fn answer(&self, id: u64, kind: u16, cost: usize, reply: &Reply, data: Bytes) {
-        self.credits.borrow_mut().release(cost);
-        if !self.link.is_closed() {
-            self.transmit(id, kind, reply, data);
-        }
-    }
-
-    fn transmit(&self, id: u64, kind: u16, reply: &Reply, data: Bytes) {
-        let label = |reply: &Reply| Label::reply(kind, id, reply);
-        if self.link.send(label(reply), |out| reply.encode(out), data).is_err() {
-            tracing::error!("the answer to a request of kind {kind} exceeds a frame");
-            let reply = Reply::error(Status::Invalid, "the answer is too long: ask for less at a time");
-            // A short error always fits.
-            let _ = self.link.send(label(&reply), |out| reply.encode(out), Bytes::new());
-        }
     }
 
     fn tick(&self, Shared { limits, identity, .. }: &Shared) {

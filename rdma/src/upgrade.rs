@@ -4,16 +4,13 @@
 //! connection over RDMA broke, the next one begins over TCP, too: a network that loses RDMA's frames must not keep a
 //! link from working.
 
-use crate::link::Link;
-use crate::peer::Peer;
 use crate::stream::Stream;
 use crate::verbs;
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
 use std::time::Duration;
 
 /// How long the peer may take.
-const PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 /// Ticks of a link between the first attempts; they double each time.
 const FIRST_PAUSE: u32 = 4;
 const LONGEST_PAUSE: u32 = 1200;
@@ -40,6 +37,11 @@ impl Upgrade {
         self.stream.take()
     }
 
+    /// Keeps a stream for the next connection.
+    pub fn put(&self, stream: verbs::Stream) {
+        self.stream.replace(Some(stream));
+    }
+
     /// Whether a connection may begin over RDMA.
     pub fn is_trusted(&self) -> bool {
         !self.has_failed.get()
@@ -53,7 +55,7 @@ impl Upgrade {
     }
 
     /// A tick of a link went by; whether to try now.
-    fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         let left = self.left.get().saturating_sub(1);
         self.left.set(left);
         if left == 0 {
@@ -61,21 +63,5 @@ impl Upgrade {
             self.left.set(self.pause.get());
         }
         left == 0
-    }
-}
-
-/// Looks at a link once per tick.
-pub(crate) fn tick(peer: &Rc<Peer>, link: &Rc<Link>) {
-    if !link.stream().is_rdma() && !verbs::devices().is_empty() && peer.upgrade.is_due() {
-        levee_reactor::spawn_local(go_over(peer.clone(), link.clone())).detach();
-    }
-}
-
-async fn go_over(peer: Rc<Peer>, link: Rc<Link>) {
-    let Ok(addresses) = peer.addresses().await else { return };
-    let Some(stream) = verbs::Stream::connect(&addresses, PATIENCE).await else { return };
-    if !peer.is_owed() && !link.is_closed() {
-        peer.upgrade.stream.replace(Some(stream));
-        link.close("it goes on over RDMA".into());
     }
 }

@@ -2,22 +2,11 @@
 
 use crate::circles::{circles, upwards};
 use crate::uses::{self, Use};
-use crate::{report, root, source};
+use crate::{crates, report, root, source};
 
-/// Folders in which no files use each other in a circle.
-const WITHOUT_CIRCLES: &[&str] = &[
-    "common/buffer/src",
-    "common/ports/src",
-    "dataplane/core/src/gateway",
-    "dataplane/core/src/store",
-    "common/testing/src",
-    "common/reactor/src",
-    "dataplane/src",
-    "metaserver/src",
-    "metaserver/state/src",
-    "common/options/src",
-    "vhost/frontend/src",
-];
+/// Crates whose files may use each other in a circle. None is a part of the product. In the simulator and the model,
+/// all parts act on one world that holds them. In the others, a program's `mod.rs` has the options that its parts read.
+const WITH_CIRCLES: &[&str] = &["perf", "tests/faults", "tests/harness", "tests/model", "tests/sim"];
 
 /// Folders with an order: what may use everything stands first, and nothing uses what stands before it. An empty name
 /// is everything that no other names.
@@ -43,8 +32,8 @@ fn told(one: &Use) -> String {
 #[test]
 fn files_do_not_use_each_other_in_a_circle() {
     let mut complaints = Vec::new();
-    for folder in WITHOUT_CIRCLES {
-        let uses = uses_in(folder);
+    for (folder, _) in crates().iter().filter(|(folder, _)| !WITH_CIRCLES.contains(&folder.as_str())) {
+        let uses = uses_in(&format!("{folder}/src"));
         let joined = |circle: &Vec<&Use>| circle.iter().map(|one| told(one)).collect::<Vec<_>>().join(",\n    ");
         complaints.extend(circles(&uses).iter().map(joined));
     }

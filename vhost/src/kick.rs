@@ -1,7 +1,7 @@
 //! Waiting for the guest's kick.
 //!
 //! The descriptor is shared with the front end, which may rely on its flags: they are never changed. It may also take
-//! back what anybody writes to it: a queue is told to end by other means ([`crate::queue::Control`]).
+//! back what anybody writes to it: a queue is told to end by other means ([`crate::control::Control`]).
 
 use std::io;
 use std::os::fd::OwnedFd;

@@ -9,7 +9,7 @@
 //!                               │ start / stop, wait
 //!  guest memory ◀──────▶ queue, ring, chain, request   executor: take, check
 //!  in-flight region ◀──▶ inflight       │
-//!   (both through guard)           fair, carry         turns, pieces, copies
+//!   (both through guard)           fair, queue         turns, pieces, copies
 //!                                       │
 //!                                  BlockDevice
 //! ```
@@ -30,9 +30,9 @@
 
 mod call;
 mod cancel;
-mod carry;
 mod chain;
 mod config;
+mod control;
 mod device;
 mod dirty;
 mod eventfd;

@@ -19,120 +19,33 @@
 //! yet.
 
 use std::cell::{Cell, RefCell};
-use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use glommio::timer::sleep;
 use levee_ports::Spares;
+use levee_proto::BLOCK_SIZE;
+use levee_proto::wire::Crcs;
 use levee_reactor::{Signal, spawn_local, turn};
 use virtio_bindings::bindings::virtio_blk::{VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_OK};
 use vm_memory::{Bytes as _, GuestAddress, GuestAddressSpace};
 
 use crate::call::CallError;
 use crate::cancel::Cancel;
-use crate::carry::{Job, Outcome};
-use crate::device::{Arrival, BlockDevice, IoError};
-use crate::fair::Share;
+use crate::control::{Control, Pace, Start};
+use crate::device::{Answered, Arrival, BlockDevice, IoError};
+use crate::fair::{Cost, Share, Work};
 use crate::kick::Kick;
-use crate::limits::DRAIN_PAUSE;
+use crate::limits::{DRAIN_PAUSE, PIECE_LEN};
 use crate::log::limited;
+use crate::memory::GuestRegions;
 use crate::polling::Polling;
-use crate::request::{Refusal, Request};
+use crate::request::{self, Operation, Piece, Refusal, Request};
 use crate::ring::{Batch, Broken, Completion, Ring, Taken};
 use crate::shared::Shared;
-
-/// Whether a queue is to run. Set by the protocol thread; the queue needs nothing of its front end to see it.
-pub(crate) struct Control {
-    state: AtomicU8,
-    /// The guest is to be signalled, whether it has something to see or not.
-    signal: AtomicBool,
-    /// Wakes the queue; closed when it is to end.
-    wakes: (async_channel::Sender<()>, async_channel::Receiver<()>),
-}
-
-impl Default for Control {
-    fn default() -> Self {
-        let (state, signal) = (AtomicU8::new(Self::RUN), AtomicBool::default());
-        Control { state, signal, wakes: async_channel::bounded(1) }
-    }
-}
-
-impl Control {
-    const RUN: u8 = 0;
-    const DRAIN: u8 = 1;
-    const ABANDON: u8 = 2;
-    const LEAVE: u8 = 3;
-
-    /// Take nothing more, and end when everything is completed.
-    pub fn drain(&self) {
-        self.end(Self::DRAIN);
-    }
-
-    /// The same, but wait no longer than the drain time: nobody will see the completions.
-    pub fn abandon(&self) {
-        self.end(Self::ABANDON);
-    }
-
-    /// End at once. What is not completed stays in flight.
-    pub fn leave(&self) {
-        self.end(Self::LEAVE);
-    }
-
-    /// A queue that ends may only be told to end sooner.
-    fn end(&self, how: u8) {
-        self.state.fetch_max(how, Ordering::AcqRel);
-        self.wakes.0.close();
-    }
-
-    /// Signal the guest: it may have missed what was completed before.
-    pub fn signal(&self) {
-        self.signal.store(true, Ordering::Release);
-        // One that is full, or closed, wakes the queue as well.
-        let _ = self.wakes.0.try_send(());
-    }
-
-    fn state(&self) -> u8 {
-        self.state.load(Ordering::Acquire)
-    }
-
-    fn is_running(&self) -> bool {
-        self.state() == Self::RUN
-    }
-
-    /// Returns when there is something to be seen here.
-    async fn changed(&self) {
-        // An error tells that the queue is to end.
-        let _ = self.wakes.1.recv().await;
-    }
-}
-
-/// Everything an executor needs to run a queue.
-pub(crate) struct Start {
-    pub name: String,
-    pub ring: Ring,
-    pub kick: Option<OwnedFd>,
-    pub control: Arc<Control>,
-    pub shared: Arc<Shared>,
-    /// See [`BlockDevice::guest_arrived`].
-    pub has_arrived: bool,
-    /// Told when the queue has ended.
-    pub ended: SyncSender<()>,
-}
-
-/// How queues are run.
-#[derive(Clone, Copy)]
-pub(crate) struct Pace {
-    /// How long a queue without work is looked at before it sleeps.
-    pub poll: Duration,
-    /// How long requests in flight are waited for once the connection is lost.
-    pub drain: Duration,
-}
 
 /// Runs a queue until its control says otherwise or its ring breaks.
 pub(crate) async fn run<D: BlockDevice>(
@@ -162,26 +75,26 @@ pub(crate) async fn run<D: BlockDevice>(
     let _ = ended.send(());
 }
 
-pub(crate) struct Queue<D> {
+struct Queue<D> {
     name: String,
-    pub ring: Ring,
+    ring: Ring,
     reactor: Rc<levee_reactor::Ring>,
     size: usize,
     control: Arc<Control>,
     shared: Arc<Shared>,
-    pub device: Rc<D>,
+    device: Rc<D>,
     read_only: bool,
     /// Requests taken and neither completed nor left to the next daemon.
     outstanding: Cell<usize>,
-    pub share: Rc<Share>,
+    share: Rc<Share>,
     completed: RefCell<Vec<Completion>>,
     publish: Signal,
     polling: Polling,
     /// Guest memory and ring are no longer touched: broken, or left to the next connection.
     detached: Cell<bool>,
     ended: Cell<bool>,
-    pub cancel: Cancel,
-    pub spare_jobs: Spares<Job<D>>,
+    cancel: Cancel,
+    spare_jobs: Spares<Job<D>>,
 }
 
 impl<D: BlockDevice> Queue<D> {
@@ -218,7 +131,7 @@ impl<D: BlockDevice> Queue<D> {
             if let Some(pause) = self.share.pause() {
                 sleep(pause).await;
             }
-            if self.control.signal.swap(false, Ordering::AcqRel) {
+            if self.control.take_signal() {
                 self.ring.signal(&self.reactor)?;
             }
             let (in_flight, seen) = (self.outstanding.get(), self.device.now());
@@ -292,17 +205,17 @@ impl<D: BlockDevice> Queue<D> {
     }
 
     /// Whether guest memory is no longer to be touched.
-    pub fn is_detached(&self) -> bool {
+    fn is_detached(&self) -> bool {
         self.detached.get() || self.ring.breakage.is_broken()
     }
 
     /// Whether nobody will see what is begun now.
-    pub fn is_left(&self) -> bool {
+    fn is_left(&self) -> bool {
         self.control.state() >= Control::ABANDON || self.is_detached()
     }
 
     /// The disk has done with a request.
-    pub fn ended(&self, job: &Job<D>, outcome: Outcome) {
+    fn ended(&self, job: &Job<D>, outcome: Outcome) {
         self.outstanding.set(self.outstanding.get() - 1);
         self.polling.answered();
         let (status, data_len) = match outcome {
@@ -404,5 +317,168 @@ impl<D: BlockDevice> Queue<D> {
         while self.outstanding.get() > 0 {
             sleep(DRAIN_PAUSE).await;
         }
+    }
+}
+
+/// Data and status of a request that was carried out: bytes written to the guest.
+type Outcome = Result<u32, IoError>;
+
+/// A request that was taken from the ring and is neither completed nor left to the next daemon.
+struct Job<D> {
+    queue: Rc<Queue<D>>,
+    head: u16,
+    status_at: GuestAddress,
+    /// As the guest asked for it.
+    operation: Operation,
+    arrival: Arrival,
+    /// What has not begun.
+    rest: RefCell<Option<Piece>>,
+    /// Pieces that the disk has.
+    running: Cell<usize>,
+    has_begun: Cell<bool>,
+    outcome: Cell<Outcome>,
+}
+
+impl<D: BlockDevice> Job<D> {
+    fn new(queue: &Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival) -> Rc<Self> {
+        let Request { piece, status_at } = request;
+        let operation = piece.operation;
+        let (rest, running, outcome) = (RefCell::new(Some(piece)), Cell::new(0), Cell::new(Ok(0)));
+        queue.spare_jobs.make(Job {
+            queue: queue.clone(),
+            head,
+            status_at,
+            operation,
+            arrival,
+            rest,
+            running,
+            has_begun: Cell::new(false),
+            outcome,
+        })
+    }
+
+    /// Notes how a piece, or the wish to begin one, has ended; answers the request if it was the last.
+    fn ended(&self, outcome: Outcome) {
+        let all = match (self.outcome.get(), outcome) {
+            (Ok(before), Ok(more)) => Ok(before + more),
+            // What is not completed goes to the next daemon, whatever else has happened to it.
+            (Err(IoError::Stopped), _) | (_, Err(IoError::Stopped)) => Err(IoError::Stopped),
+            (Err(IoError::Failed), _) | (_, Err(IoError::Failed)) => Err(IoError::Failed),
+        };
+        self.outcome.set(all);
+        if all.is_err() {
+            self.rest.take();
+        }
+        if self.is_over() {
+            self.queue.ended(self, all);
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.running.get() == 0 && self.rest.borrow().is_none()
+    }
+}
+
+impl<D: BlockDevice> Work for Job<D> {
+    fn cost(&self) -> Option<Cost> {
+        self.rest.borrow().as_ref().and_then(|rest| rest.cost(PIECE_LEN))
+    }
+
+    fn has_begun(&self) -> bool {
+        self.has_begun.get()
+    }
+
+    fn begin(self: Rc<Self>) {
+        let Some(mut piece) = self.rest.take() else { return };
+        self.has_begun.set(true);
+        let cost = piece.cost(PIECE_LEN);
+        self.rest.replace(piece.split_off(PIECE_LEN));
+        self.running.set(self.running.get() + 1);
+        levee_reactor::spawn(async move {
+            let queue = self.queue.clone();
+            let outcome = {
+                let work = pin!(queue.carry_out(&piece, self.arrival));
+                queue.cancel.unless_cancelled(work).await
+            };
+            self.running.set(self.running.get() - 1);
+            self.ended(outcome.unwrap_or(Err(IoError::Stopped)));
+            if let Some(cost) = cost {
+                queue.share.release(cost);
+            }
+            // A job that did not have to wait is still in its lane.
+            if self.is_over() {
+                queue.spare_jobs.keep_shared(self);
+            }
+        });
+    }
+
+    fn is_left(&self) -> bool {
+        self.queue.is_left()
+    }
+
+    fn forget(&self) {
+        // One whose last piece has failed is only waiting to be taken out.
+        if self.rest.borrow().is_some() {
+            self.ended(Err(IoError::Stopped));
+        }
+    }
+}
+
+impl<D: BlockDevice> Queue<D> {
+    async fn carry_out(&self, piece: &Piece, arrival: Arrival) -> Outcome {
+        match piece.operation {
+            Operation::Read { len: 0, .. } | Operation::Write { len: 0, .. } => Ok(0),
+            Operation::Discard { len: 0, .. } | Operation::WriteZeroes { len: 0, .. } => Ok(0),
+            Operation::Read { offset, len } => self.read(piece, offset, len, arrival).await,
+            Operation::Write { offset, len } => self.write(piece, offset, len, arrival).await,
+            Operation::Flush => self.device.flush().await.map(|()| 0),
+            Operation::Discard { offset, len } => self.device.discard(offset, len).await.map(|()| 0),
+            Operation::WriteZeroes { offset, len, unmap } => {
+                self.device.write_zeroes(offset, len, unmap).await.map(|()| 0)
+            }
+            Operation::GetId => {
+                self.copy_to_guest(piece, |mem| request::scatter_serial(mem, &piece.data, &self.device.id()))
+            }
+        }
+    }
+
+    async fn read(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
+        let (begun, trace) = (self.device.now(), D::Trace::default());
+        let data = self.device.read(offset, len, &trace).await?;
+        // Reading the clock would add a noticeable share to the copy of a single block.
+        let returned = (len > BLOCK_SIZE).then(|| self.device.now());
+        let copied =
+            self.copy_to_guest(piece, |mem| request::scatter(mem, &piece.data, data.iter().map(|part| &part[..])))?;
+        let done = self.device.now();
+        let returned = returned.unwrap_or(done);
+        self.device.answered(&Answered { is_write: false, offset, len, arrival, begun, returned, done }, &trace);
+        Ok(copied)
+    }
+
+    async fn write(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
+        let (begun, trace) = (self.device.now(), D::Trace::default());
+        let is_whole = offset.is_multiple_of(BLOCK_SIZE as u64) && len.is_multiple_of(BLOCK_SIZE);
+        let mut crcs = (is_whole && self.device.wants_checksums()).then(Crcs::none);
+        let data =
+            request::gather(&self.ring.memory.memory(), &piece.data, len, crcs.as_mut()).ok_or(IoError::Failed)?;
+        if self.ring.breakage.is_broken() {
+            return Err(IoError::Stopped);
+        }
+        self.device.write(offset, data, crcs, &trace).await?;
+        let done = self.device.now();
+        self.device.answered(&Answered { is_write: true, offset, len, arrival, begun, returned: done, done }, &trace);
+        Ok(0)
+    }
+
+    /// Copies into guest memory, unless it belongs to somebody else by now.
+    fn copy_to_guest(&self, piece: &Piece, copy: impl FnOnce(&GuestRegions) -> Option<u32>) -> Outcome {
+        if self.is_detached() {
+            return Err(IoError::Stopped);
+        }
+        let copied = copy(&self.ring.memory.memory());
+        // A buffer may be far larger than the serial number that it is given.
+        let most = copied.map_or(PIECE_LEN, u64::from);
+        piece.data.iter().for_each(|segment| self.ring.dirty.mark(segment.addr, most.min(segment.len.into())));
+        copied.ok_or(IoError::Failed)
     }
 }

@@ -22,6 +22,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use vhost::vhost_user::{BackendReqHandler, Error};
 
+use crate::control::{Pace, Start};
 use crate::device::BlockDevice;
 use crate::fair::{Budget, Share};
 use crate::front_end::{Connected, FrontEnd};
@@ -30,7 +31,7 @@ use crate::limits::{HANGUP_CHECK, MAX_QUEUE_SIZE, MAX_QUEUES, MESSAGE_POLL, MESS
 use crate::log::limited;
 use crate::message;
 use crate::notice::NoticeChannel;
-use crate::queue::{self, Pace, Start};
+use crate::queue;
 use crate::shared::Shared;
 use crate::socket::{Access, ServeError, Socket};
 use crate::throttle::{IoLimits, IoUsage};

@@ -17,6 +17,7 @@ use virtio_queue::{Queue, QueueT};
 use vm_memory::GuestAddressSpace;
 
 use crate::call::Call;
+use crate::control::{Control, Start};
 use crate::dirty::DirtyLog;
 use crate::eventfd::is_eventfd;
 use crate::guard::Breakage;
@@ -24,7 +25,6 @@ use crate::inflight::{InflightQueue, InflightRegion};
 use crate::limits::{HANGUP_CHECK, UNTRACKED_DRAIN};
 use crate::memory::GuestMemory;
 use crate::parking::{check_parked, mark_used_ring, park, unpark};
-use crate::queue::{Control, Start};
 use crate::ring::Ring;
 use crate::shared::Shared;
 

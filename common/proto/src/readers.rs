@@ -67,6 +67,41 @@ impl Readers {
     }
 }
 
+/// A set of views, asked which entries of a chain any of them sees.
+///
+/// An entry that is newer than all of them counts as seen: it was written since they were put together, by a head that
+/// has moved on, and whoever heard of the set late must not drop it.
+#[derive(Clone, Debug, Default)]
+pub struct Keep {
+    readers: Readers,
+    newest: Version,
+}
+
+impl Keep {
+    /// The set of these views.
+    pub fn new(views: &[View]) -> Keep {
+        let newest = views.iter().map(|v| v.version).max().unwrap_or_default();
+        Keep { readers: Readers::new(views), newest }
+    }
+
+    /// Whether one of the views sees everything up to `version`.
+    pub fn sees_all_up_to(&self, version: Version) -> bool {
+        self.readers.see_all_up_to(version)
+    }
+
+    /// Whether the newest entry of every block is read, whatever its version: so it is unless the newest view hides
+    /// something.
+    pub fn reads_all_heads(&self) -> bool {
+        self.sees_all_up_to(self.newest)
+    }
+
+    /// Whether any view reads the entry of version `chain[at]`. `chain`: the versions of a block's entries, newest
+    /// first.
+    pub fn reads(&self, chain: &[Version], at: usize) -> bool {
+        chain[at] > self.newest || self.readers.of(chain, at) != Reader::Nobody
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,8 +7,9 @@
 //!
 //! Invariant of a valid view: the hidden ranges are sorted, disjoint, and below its version.
 
+pub use crate::readers::Keep;
+
 use crate::ids::Version;
-use crate::readers::{Reader, Readers};
 use levee_buffer::List;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
@@ -100,41 +101,6 @@ impl View {
     fn hiding(&self, version: Version) -> Option<(Version, Version)> {
         let at = self.hidden.partition_point(|(_, last)| *last < version);
         self.hidden.get(at).copied().filter(|(first, _)| *first <= version)
-    }
-}
-
-/// A set of views, asked which entries of a chain any of them sees.
-///
-/// An entry that is newer than all of them counts as seen: it was written since they were put together, by a head that
-/// has moved on, and whoever heard of the set late must not drop it.
-#[derive(Clone, Debug, Default)]
-pub struct Keep {
-    readers: Readers,
-    newest: Version,
-}
-
-impl Keep {
-    /// The set of these views.
-    pub fn new(views: &[View]) -> Keep {
-        let newest = views.iter().map(|v| v.version).max().unwrap_or_default();
-        Keep { readers: Readers::new(views), newest }
-    }
-
-    /// Whether one of the views sees everything up to `version`.
-    pub fn sees_all_up_to(&self, version: Version) -> bool {
-        self.readers.see_all_up_to(version)
-    }
-
-    /// Whether the newest entry of every block is read, whatever its version: so it is unless the newest view hides
-    /// something.
-    pub fn reads_all_heads(&self) -> bool {
-        self.sees_all_up_to(self.newest)
-    }
-
-    /// Whether any view reads the entry of version `chain[at]`. `chain`: the versions of a block's entries, newest
-    /// first.
-    pub fn reads(&self, chain: &[Version], at: usize) -> bool {
-        chain[at] > self.newest || self.readers.of(chain, at) != Reader::Nobody
     }
 }
 

@@ -1,6 +1,6 @@
 //! The connection manager: it finds the device that leads to an address, and connects queue pairs.
 
-use super::{check, named};
+use super::errors::{check, named};
 use levee_reactor::Ring;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::socket::{SockaddrLike, SockaddrStorage};

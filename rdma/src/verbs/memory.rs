@@ -1,7 +1,7 @@
 //! Registered memory: slots, which belong either to the device or to the program, and the arena of large buffers, which
 //! the device reads.
 
-use super::check;
+use super::errors::{check, named};
 use levee_buffer::{arena, is_in_arena};
 use rdma_sys::*;
 use std::io;
@@ -36,7 +36,7 @@ impl Domain {
         }
         // SAFETY: as the caller promises.
         let raw = NonNull::new(unsafe { ibv_alloc_pd(context) });
-        let raw = raw.ok_or_else(|| super::named("ibv_alloc_pd", &io::Error::last_os_error()))?;
+        let raw = raw.ok_or_else(|| named("ibv_alloc_pd", &io::Error::last_os_error()))?;
         let (start, len) = arena();
         // SAFETY: the arena is there for good.
         let arena = unsafe { Registration::new(raw, std::ptr::with_exposed_provenance_mut(start), len, READ) };

@@ -12,28 +12,15 @@
 //! Each end sends into buffers that the other has posted. Nobody is given access to anybody's memory.
 
 mod cm;
+mod errors;
 mod memory;
 mod message;
 mod pair;
 mod stream;
 
-use std::io;
 use std::sync::OnceLock;
 
 pub(crate) use stream::{Listener, Stream};
-
-/// What a verb returns: 0, an error's number, or -1 with the number in `errno`.
-fn check(verb: &str, returned: i32) -> io::Result<()> {
-    match returned {
-        0 => Ok(()),
-        1.. => Err(named(verb, &io::Error::from_raw_os_error(returned))),
-        _ => Err(named(verb, &io::Error::last_os_error())),
-    }
-}
-
-fn named(verb: &str, e: &io::Error) -> io::Error {
-    io::Error::new(e.kind(), format!("{verb} failed: {e}"))
-}
 
 /// Environment variable that keeps a daemon from using RDMA, if it is `off`.
 const SWITCH: &str = "LEVEE_RDMA";

@@ -1,9 +1,9 @@
 //! A queue pair: what is posted to it comes back when the device is done with it.
 
 use super::cm::{Events, Id, never_blocks};
+use super::errors::{check, named};
 use super::memory::{Domain, Slot, report};
 use super::message::{self, MAX_PIECES, Message};
-use super::{check, named};
 use levee_reactor::Ring;
 use rdma_sys::*;
 use slab::Slab;

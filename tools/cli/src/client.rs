@@ -21,11 +21,10 @@ mod trash;
 mod versions;
 
 use crate::limits::*;
-use http::{answered, attempt, http_client};
+use http::{answered, attempt, http_client, within};
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
-use projects::within;
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;

@@ -10,6 +10,7 @@ mod client;
 mod cluster;
 mod commands;
 mod errors;
+mod exit;
 mod init;
 mod limits;
 mod local;
@@ -28,15 +29,15 @@ fn main() -> ExitCode {
     levee_options::pages::write_if_asked(cli::Cli::command(), &std::env::args_os().collect::<Vec<_>>());
     let cli = match cli::Cli::try_parse() {
         Ok(cli) => cli,
-        Err(refusal) => return errors::refuse(refusal),
+        Err(refusal) => return exit::refuse(refusal),
     };
     let out = output::Output::new(&cli.global);
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(e) => return errors::report(&anyhow::Error::new(e).context("cannot start"), &out),
+        Err(e) => return exit::report(&anyhow::Error::new(e).context("cannot start"), &out),
     };
     match runtime.block_on(commands::run(cli, &out)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(e) => errors::report(&e, &out),
+        Err(e) => exit::report(&e, &out),
     }
 }

@@ -15,6 +15,7 @@ mod content;
 mod error;
 mod file;
 mod foreign;
+mod format;
 pub mod limits;
 mod qcow2;
 mod raw;
@@ -24,35 +25,11 @@ use std::path::{Path, PathBuf};
 
 pub use content::{Checksum, data_runs, is_zero};
 pub use error::{Error, Result};
+pub use format::Format;
 
 use file::ReadFile;
-use qcow2::{Qcow2Image, Qcow2Writer};
+use qcow2::{Backing, BackingDisk, Qcow2Image, Qcow2Writer};
 use raw::{RawImage, RawWriter};
-
-/// How a disk lies in a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    Raw,
-    Qcow2,
-}
-
-impl Format {
-    pub fn name(self) -> &'static str {
-        match self {
-            Format::Raw => "raw",
-            Format::Qcow2 => "qcow2",
-        }
-    }
-
-    /// What the end of a file's name says. Disks named `.img` come in either.
-    pub fn of_name(path: &Path) -> Option<Format> {
-        match path.extension()?.to_str()?.to_ascii_lowercase().as_str() {
-            "raw" => Some(Format::Raw),
-            "qcow2" | "qcow" => Some(Format::Qcow2),
-            _ => None,
-        }
-    }
-}
 
 /// What may be opened.
 #[derive(Clone, Copy, Debug, Default)]
@@ -101,7 +78,11 @@ impl Image {
         }
         Ok(Image(match format {
             Format::Raw => Kind::Raw(RawImage::open(file)?),
-            Format::Qcow2 => Kind::Qcow2(Box::new(Qcow2Image::open(file, chain)?)),
+            Format::Qcow2 => {
+                let image =
+                    Qcow2Image::open(file, chain.any_expansion, |file, backing| open_backing(file, backing, chain))?;
+                Kind::Qcow2(Box::new(image))
+            }
         }))
     }
 
@@ -140,8 +121,40 @@ impl Image {
     }
 }
 
+impl BackingDisk for Image {
+    fn size(&self) -> u64 {
+        Image::size(self)
+    }
+
+    fn next_data(&mut self, from: u64) -> Result<Option<u64>> {
+        Image::next_data(self, from)
+    }
+
+    fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<()> {
+        Image::read(self, offset, into)
+    }
+}
+
+fn open_backing(file: &ReadFile, backing: &Backing, chain: &mut Chain) -> Result<Box<dyn BackingDisk>> {
+    let name = &backing.name;
+    if !chain.allowed {
+        return file.refused(format!(
+            "it has a backing file, '{name}': `qemu-img convert` makes one file of both, and --allow-backing reads \
+             one that is in the image's own directory"
+        ));
+    }
+    let Some(format) = backing.format else {
+        return file.refused(format!("it does not say of which format its backing file '{name}' is"));
+    };
+    if name.contains(':') {
+        return file.refused(format!("its backing file '{name}' is not the name of a file"));
+    }
+    let folder = file.path.parent().unwrap_or(Path::new("."));
+    Ok(Box::new(Image::open_in(&folder.join(name), Some(format), chain)?))
+}
+
 /// The files that one image is made of, as far as they are open.
-pub(crate) struct Chain {
+struct Chain {
     /// Where backing files may be: the first file's directory.
     folder: Option<PathBuf>,
     allowed: bool,

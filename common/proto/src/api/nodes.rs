@@ -1,13 +1,15 @@
 //! Nodes and their disks, as the meta servers know them.
 
 use super::load::DiskLoad;
-use super::placement::FULL_WEIGHT;
 use super::software::Software;
 use super::topology::DiskClass;
 use crate::ids::{DiskId, NodeId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
+
+/// Weight of a disk that is used as its size says.
+pub const FULL_WEIGHT: u32 = 100;
 
 /// Whether a storage daemon is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

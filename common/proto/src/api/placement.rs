@@ -11,8 +11,6 @@ pub const MAX_RESERVE_PERCENT: u8 = 50;
 pub const DEFAULT_CHUNK_OVERCOMMIT: u8 = 16;
 /// Maximum of [`PlacementPolicy::chunk_overcommit`].
 pub const MAX_CHUNK_OVERCOMMIT: u8 = 128;
-/// Weight of a disk that is used as its size says.
-pub const FULL_WEIGHT: u32 = 100;
 /// Most of a disk's weight.
 pub const MAX_WEIGHT: u32 = 1000;
 

@@ -4,9 +4,7 @@ use super::block::BlockEntry;
 use super::codes::BlockKind;
 use super::frame::{Decoded, Malformed};
 use super::limits::{EXTENSION_OPTIONAL, EXTENSION_VERSIONS, MAX_BLOCKS, MAX_EXTENSIONS};
-use super::request::{Hello, Scope, Target};
 use super::versions::Versions;
-use crate::callers::Caller;
 use crate::ids::*;
 use crate::units::BLOCKS_PER_CHUNK;
 use crate::view::View;
@@ -32,16 +30,8 @@ impl Out<'_> {
         self.0.extend_from_slice(&v.to_le_bytes());
         self
     }
-    pub fn hello(&mut self, h: &Hello) {
-        self.0.extend_from_slice(&h.cluster);
-        self.0.extend_from_slice(&h.caller.incarnation);
-        self.u32(h.caller.node.0).u16(h.caller.core).u32(h.to.0).u16(h.core).versions(h.versions);
-    }
     pub fn versions(&mut self, v: Versions) {
         self.u16(EXTENSION_VERSIONS).u16(4).u16(v.oldest).u16(v.newest);
-    }
-    pub fn target(&mut self, t: &Target) -> &mut Self {
-        self.u64(t.volume.0).u64(t.chunk.0).u64(t.replica.0).u32(t.disk.0).u32(t.epoch.0).u32(t.config.0)
     }
     pub fn view(&mut self, v: &View) -> &mut Self {
         self.u32(v.version.0).u8(v.hidden.len() as u8);
@@ -56,12 +46,6 @@ impl Out<'_> {
             self.view(v);
         }
         self
-    }
-    pub fn scope(&mut self, s: &Scope) -> &mut Self {
-        match s {
-            Scope::Named => self.u8(0),
-            Scope::Gone => self.u8(2),
-        }
     }
     pub fn replicas(&mut self, list: &[(DiskId, ChunkId, ReplicaId)]) {
         self.u32(list.len() as u32);
@@ -110,11 +94,6 @@ impl In {
     pub fn epoch(&mut self) -> Decoded<Epoch> {
         let e = Epoch(self.u32()?);
         if e > Epoch::MAX { Err(Malformed("epoch out of range")) } else { Ok(e) }
-    }
-    pub fn hello(&mut self) -> Decoded<Hello> {
-        let (cluster, incarnation) = (self.take()?, self.take()?);
-        let caller = Caller { node: NodeId(self.u32()?), core: self.u16()?, incarnation };
-        Ok(Hello { cluster, caller, to: NodeId(self.u32()?), core: self.u16()?, versions: self.extensions()? })
     }
     /// Reads the extensions of a hello or of its response, and skips optional ones that are unknown.
     pub fn extensions(&mut self) -> Decoded<Versions> {
@@ -170,16 +149,6 @@ impl In {
         let v = Version(self.u32()?);
         if (Version::FIRST..Version::MAX).contains(&v) { Ok(v) } else { Err(Malformed("version out of range")) }
     }
-    pub fn target(&mut self) -> Decoded<Target> {
-        Ok(Target {
-            volume: self.volume()?,
-            chunk: self.chunk()?,
-            replica: self.replica()?,
-            disk: self.disk()?,
-            epoch: self.real_epoch()?,
-            config: ConfigNo(self.u32()?),
-        })
-    }
     pub fn block_kind(&mut self) -> Decoded<BlockKind> {
         BlockKind::from_code(self.u8()?).ok_or(Malformed("block kind"))
     }
@@ -196,13 +165,6 @@ impl In {
         let hidden = (0..n).map(|_| range(self)).collect::<Decoded<_>>()?;
         let view = View { version, hidden };
         if view.is_valid() { Ok(view) } else { Err(Malformed("view")) }
-    }
-    pub fn scope(&mut self) -> Decoded<Scope> {
-        match self.u8()? {
-            0 => Ok(Scope::Named),
-            2 => Ok(Scope::Gone),
-            _ => Err(Malformed("scope")),
-        }
     }
     pub fn replicas(&mut self, max: usize) -> Decoded<Vec<(DiskId, ChunkId, ReplicaId)>> {
         self.list(20, max, |i| Ok((i.disk()?, i.chunk()?, i.replica()?)))

@@ -372,3 +372,45 @@ impl Request {
         i.end(Request::Repair { target, scope, entries })
     }
 }
+
+impl Out<'_> {
+    fn hello(&mut self, h: &Hello) {
+        self.0.extend_from_slice(&h.cluster);
+        self.0.extend_from_slice(&h.caller.incarnation);
+        self.u32(h.caller.node.0).u16(h.caller.core).u32(h.to.0).u16(h.core).versions(h.versions);
+    }
+    fn target(&mut self, t: &Target) -> &mut Self {
+        self.u64(t.volume.0).u64(t.chunk.0).u64(t.replica.0).u32(t.disk.0).u32(t.epoch.0).u32(t.config.0)
+    }
+    fn scope(&mut self, s: &Scope) -> &mut Self {
+        match s {
+            Scope::Named => self.u8(0),
+            Scope::Gone => self.u8(2),
+        }
+    }
+}
+
+impl In {
+    fn hello(&mut self) -> Decoded<Hello> {
+        let (cluster, incarnation) = (self.take()?, self.take()?);
+        let caller = Caller { node: NodeId(self.u32()?), core: self.u16()?, incarnation };
+        Ok(Hello { cluster, caller, to: NodeId(self.u32()?), core: self.u16()?, versions: self.extensions()? })
+    }
+    fn target(&mut self) -> Decoded<Target> {
+        Ok(Target {
+            volume: self.volume()?,
+            chunk: self.chunk()?,
+            replica: self.replica()?,
+            disk: self.disk()?,
+            epoch: self.real_epoch()?,
+            config: ConfigNo(self.u32()?),
+        })
+    }
+    fn scope(&mut self) -> Decoded<Scope> {
+        match self.u8()? {
+            0 => Ok(Scope::Named),
+            2 => Ok(Scope::Gone),
+            _ => Err(Malformed("scope")),
+        }
+    }
+}

@@ -5,11 +5,12 @@
 //! that anybody can raise would only be one more way to shut out the right one. (The model never had it:
 //! `docs/internals/decisions/0010-what-the-model-showed.md`.)
 
-use super::{ReplicaService, store_refusal};
+use super::respond::store_refusal;
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use levee_proto::wire::{Reply, Status, Target};
-use levee_proto::{Fence, VolumeId};
+use levee_proto::{ChunkId, Fence, VolumeId};
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     /// The highest fence that anybody has sent, durable or not.
@@ -63,4 +64,9 @@ pub(super) fn check_loss_is_reported(meta: &ReplicaMeta) -> Result<(), Reply> {
 
 pub(super) fn not_served(disk: levee_proto::DiskId) -> String {
     format!("disk {disk} is not served here: it was taken out, or has failed")
+}
+
+/// Loading the pages that a request needs may have found one of them lost.
+pub(super) fn check_after_load<D: Disk, R: Runtime>(shard: &Shard<D, R>, chunk: ChunkId) -> Result<(), Reply> {
+    shard.replica(chunk).map_or(Ok(()), |meta| check_loss_is_reported(&meta))
 }

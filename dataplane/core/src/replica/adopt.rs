@@ -1,7 +1,8 @@
 //! What is said of many replicas at once: adoption, the last durable step of a takeover, and commit points.
 
 use super::admit::{check_loss_is_reported, not_served};
-use super::{ReplicaService, Respond, refuse, store_refusal};
+use super::respond::{Respond, refuse, store_refusal};
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use crate::store::{CommitPoint, Shard};
 use crate::sync::collect_all;

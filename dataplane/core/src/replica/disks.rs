@@ -1,13 +1,12 @@
-//! The disks of this core: whom each of them serves, and how one is taken out and put back.
+//! The disks of this core, and whom each of them serves.
 //!
 //! A disk fails alone: what concerns the others goes on. One that is put in, at start or in place of one that
 //! failed, serves nobody until it has been fenced: a gateway is to hear first what the disk holds now.
 
-use super::ReplicaService;
-use super::scan::Turn;
+use super::turn::Turn;
 use crate::ports::{Disk, Runtime};
 use crate::store::Shard;
-use levee_proto::{ChunkId, DiskId, Epoch, VolumeId};
+use levee_proto::{ChunkId, Epoch, VolumeId};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -54,44 +53,5 @@ impl<D: Disk, R: Runtime> ServedDisk<D, R> {
 
     pub(super) fn serve(&self, volume: VolumeId, epoch: Epoch) {
         self.served.borrow_mut().insert(volume, epoch);
-    }
-}
-
-impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    /// Puts a disk in, in place of one with the same id, which is returned. Nobody is served by it before having fenced
-    /// it; its fences hold on all disks.
-    ///
-    /// To open the shards of a failed disk again, first take it out and wait until [`Shard::close`] has returned for
-    /// each of them: until then they may still be writing.
-    pub fn replace_disk(&self, id: DiskId, shards: DiskShards<D, R>) -> Option<DiskShards<D, R>> {
-        self.raise_fences(&shards);
-        let disk = ServedDisk::new(shards);
-        let old = self.0.disks.borrow_mut().insert(id, disk.clone());
-        self.store_histories(id, &disk);
-        old.map(|d| d.shards.clone())
-    }
-
-    /// Takes a disk out: requests about it are answered with an error.
-    pub fn remove_disk(&self, id: DiskId) -> Option<DiskShards<D, R>> {
-        let old = self.0.disks.borrow_mut().remove(&id);
-        old.map(|d| d.shards.clone())
-    }
-
-    pub(super) fn disk(&self, id: DiskId) -> Option<Rc<ServedDisk<D, R>>> {
-        self.0.disks.borrow().get(&id).cloned()
-    }
-
-    /// Whether the disk has not been taken out meanwhile.
-    pub(super) fn is_in(&self, id: DiskId, disk: &Rc<ServedDisk<D, R>>) -> bool {
-        self.0.disks.borrow().get(&id).is_some_and(|d| Rc::ptr_eq(d, disk))
-    }
-
-    /// What was fenced on one disk is refused on all.
-    pub(super) fn raise_fences(&self, shards: &DiskShards<D, R>) {
-        let mut fences = self.0.fences.borrow_mut();
-        for (volume, fence) in shards.mine.values().flat_map(Shard::fences) {
-            let highest = fences.entry(volume).or_insert(fence);
-            *highest = (*highest).max(fence);
-        }
     }
 }

@@ -13,7 +13,8 @@
 
 use super::admit::not_served;
 use super::disks::ServedDisk;
-use super::{ReplicaService, Respond, store_refusal};
+use super::respond::{Respond, store_refusal};
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use crate::sync::{join_all, timeout};

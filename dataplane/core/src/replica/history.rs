@@ -1,7 +1,7 @@
 //! Recording the histories of volumes on this core's disks: see `store/history.rs`.
 
-use super::ReplicaService;
 use super::disks::ServedDisk;
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use levee_proto::api::HeldHistory;
 use levee_proto::{DiskId, Epoch, View, VolumeId};

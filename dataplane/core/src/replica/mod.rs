@@ -18,66 +18,29 @@ mod adopt;
 mod disks;
 mod fence;
 mod history;
+mod respond;
 mod scan;
+mod service;
 mod tally;
+mod turn;
 mod versions;
 
 pub use disks::DiskShards;
 pub use fence::MAX_EPOCH_GAP;
+pub use service::ReplicaService;
 
 use crate::ports::{Disk, Runtime};
 use crate::store::{NewReplica, Shard, StoreError, span};
-use disks::ServedDisk;
+use admit::check_after_load;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, MAX_LIST, Reply, Request, Spent, Status, Target};
-use levee_proto::{ChunkId, DiskId, Epoch, Era, Fence, ReplicaId, Seq, Version, View, VolumeId};
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use levee_proto::{ChunkId, DiskId, Epoch, Fence, ReplicaId, Seq, Version, View};
+use respond::{Respond, refuse, store_refusal};
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::rc::Rc;
 use std::time::Duration;
 
-/// Called once with the answer.
-trait Respond: FnOnce(Reply, Bytes) + 'static {}
-
-impl<F: FnOnce(Reply, Bytes) + 'static> Respond for F {}
-
-/// All replicas of one core. A cheap handle.
-pub struct ReplicaService<D: Disk, R: Runtime>(Rc<Inner<D, R>>);
-
-struct Inner<D: Disk, R: Runtime> {
-    rt: R,
-    disks: RefCell<BTreeMap<DiskId, Rc<ServedDisk<D, R>>>>,
-    /// The highest fence asked for, durable or not: what is below is refused.
-    fences: RefCell<BTreeMap<VolumeId, Fence>>,
-    /// Those of which the meta server says that they are not in their first.
-    eras: RefCell<BTreeMap<VolumeId, Era>>,
-    /// Disk format 2 is enabled.
-    stores_histories: Cell<bool>,
-}
-
-impl<D: Disk, R: Runtime> Clone for ReplicaService<D, R> {
-    fn clone(&self) -> Self {
-        ReplicaService(self.0.clone())
-    }
-}
-
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    /// Serves the given shards. Fences that were durable on any of them hold on all.
-    pub fn new(rt: R, disks: BTreeMap<DiskId, DiskShards<D, R>>) -> Self {
-        let service = ReplicaService(Rc::new(Inner {
-            rt,
-            disks: RefCell::default(),
-            fences: RefCell::default(),
-            eras: RefCell::default(),
-            stores_histories: Cell::new(false),
-        }));
-        for (id, shards) in disks {
-            service.replace_disk(id, shards);
-        }
-        service
-    }
-
     /// Answers one request through `reply`, now or later. Hello and Ping belong to the link.
     pub fn handle(&self, request: Request, data: Bytes, reply: impl FnOnce(Reply, Bytes) + 'static) {
         match request {
@@ -281,11 +244,6 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 }
 
-/// Loading the pages that a request needs may have found one of them lost.
-fn check_after_load<D: Disk, R: Runtime>(shard: &Shard<D, R>, chunk: ChunkId) -> Result<(), Reply> {
-    shard.replica(chunk).map_or(Ok(()), |meta| admit::check_loss_is_reported(&meta))
-}
-
 /// Whether two entries are about the same block and version. They come in order, as a rule.
 fn names_twice(entries: &[BlockEntry]) -> bool {
     let named = |e: &BlockEntry| (e.block, e.version);
@@ -294,19 +252,4 @@ fn names_twice(entries: &[BlockEntry]) -> bool {
     }
     let mut seen = BTreeSet::new();
     !entries.iter().all(|e| seen.insert(named(e)))
-}
-
-fn refuse(reply: impl Respond, status: Status, detail: &str) {
-    reply(Reply::error(status, detail), Bytes::new());
-}
-
-fn store_refusal(e: &StoreError) -> Reply {
-    let status = match e {
-        StoreError::Full => Status::Full,
-        StoreError::Corrupt { .. } => Status::Corrupt,
-        StoreError::UnknownReplica(_) => Status::UnknownReplica,
-        StoreError::Invalid(_) => Status::Invalid,
-        _ => Status::Io,
-    };
-    Reply::error(status, e.to_string())
 }

@@ -3,14 +3,15 @@
 //! Scans of a disk take turns, slice by slice: however many there are, a guest's read waits for one slice at most (of
 //! each core that has a part of the disk).
 
-use super::{ReplicaService, Respond, check_after_load, refuse};
+use super::admit::check_after_load;
+use super::respond::{Respond, refuse};
+use super::service::ReplicaService;
+use super::turn::Turn;
 use crate::ports::{Disk, Runtime};
 use crate::store::{Shard, StoreError};
-use crate::sync::Event;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, Reply, Status, Target};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version};
-use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,34 +21,6 @@ const SCAN_BLOCKS: usize = 32;
 const SCAN_ENTRIES: usize = 1024;
 /// Between slices, so that a scan never starves guests.
 const PAUSE: Duration = Duration::from_micros(1);
-
-/// Whose slice is being read.
-#[derive(Default)]
-pub(super) struct Turn {
-    taken: Cell<bool>,
-    free: Event,
-}
-
-struct Taken<'a>(&'a Turn);
-
-impl Turn {
-    async fn take(&self) -> Taken<'_> {
-        loop {
-            let free = self.free.listen();
-            if !self.taken.replace(true) {
-                return Taken(self);
-            }
-            free.await;
-        }
-    }
-}
-
-impl Drop for Taken<'_> {
-    fn drop(&mut self) {
-        self.0.taken.set(false);
-        self.0.free.notify();
-    }
-}
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     pub(super) fn scan(&self, target: Target, range: Range<u32>, reply: impl Respond) {

@@ -1,6 +1,7 @@
 //! Telling a gateway how many blocks its volume's views read here, and which of them nobody else reads.
 
-use super::{ReplicaService, Respond};
+use super::respond::Respond;
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use crate::store::Tally;
 use levee_buffer::Bytes;

@@ -6,7 +6,8 @@
 
 use super::admit::not_served;
 use super::adopt::Named;
-use super::{ReplicaService, Respond, refuse, store_refusal};
+use super::respond::{Respond, refuse, store_refusal};
+use super::service::ReplicaService;
 use crate::ports::{Disk, Runtime};
 use crate::store::{Seal, Shard};
 use crate::sync::collect_all;

@@ -3,12 +3,12 @@
 //! A waiter that is dropped takes its waker back, on its own thread. Whoever ends a flight wakes all who wait, outside
 //! of every lock.
 
-use super::{Content, Key, Source, lock};
+use super::content::{Content, Key, Source};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 /// What is being read on one shelf: by first block. No two overlap.
@@ -130,4 +130,9 @@ impl Drop for Wait {
         let waker = self.place.and_then(|place| lock(&self.flight.state).waiters.remove(&place));
         drop(waker);
     }
+}
+
+/// A panic ends the process: nobody sees what it left behind.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

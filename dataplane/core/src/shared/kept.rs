@@ -6,7 +6,7 @@
 //! once, by whoever copies a whole image, passes through the short queue and leaves the rest alone; and being read
 //! again costs a counter, not a place in a list.
 
-use super::{Content, Key};
+use super::content::{Content, Key};
 use levee_proto::units::BLOCK_SIZE;
 use std::collections::{HashMap, HashSet, VecDeque};
 

@@ -20,22 +20,23 @@
 //! while waiting or copying, and one lock serves all blocks of a request. Waiters are woken from other threads by
 //! [`std::task::Waker::wake`] alone; every other use of a waker, dropping it unused as well, stays on its own thread.
 
+mod content;
 mod flight;
 mod kept;
 #[cfg(test)]
 mod tests;
 
-use crate::bitmap::BlockSet;
+use content::Key;
+pub(crate) use content::{Content, Source};
 pub(crate) use flight::Wait;
-use flight::{Flight, Flights};
+use flight::{Flight, Flights, lock};
 use kept::Kept;
 use levee_buffer::List;
-use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{BlockEntry, BlockKind, MAX_BLOCKS};
-use levee_proto::{BLOCKS_PER_CHUNK, Version, VolumeId};
+use levee_proto::BLOCKS_PER_CHUNK;
+use levee_proto::wire::MAX_BLOCKS;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Parts with a lock each.
 const SHELVES: usize = 8;
@@ -45,53 +46,6 @@ const GROUP: u32 = MAX_BLOCKS;
 const GAP: u32 = 8;
 /// What is known of a chunk as a whole stands behind its last block.
 const PRESENCE: u32 = BLOCKS_PER_CHUNK;
-
-/// One chunk of a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Source {
-    pub volume: VolumeId,
-    pub version: Version,
-    pub index: u32,
-}
-
-/// One block of a source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Key {
-    source: Source,
-    block: u32,
-}
-
-/// What a snapshot shows of a block.
-#[derive(Clone)]
-pub(crate) enum Content {
-    /// Nothing: what lies beneath is seen.
-    Absent,
-    Zero,
-    Data(Arc<[u8]>),
-    /// Of the chunk as a whole: the blocks that are not absent.
-    Presence(Arc<BlockSet>),
-}
-
-impl Content {
-    /// What an answer says of each of its blocks. The answer has been found intact.
-    pub(crate) fn of(entries: &[BlockEntry], data: &[u8]) -> Vec<Content> {
-        let mut data = data.chunks_exact(BLOCK_SIZE);
-        let content = |e: &BlockEntry| match e.kind {
-            BlockKind::Absent => Content::Absent,
-            BlockKind::Zero => Content::Zero,
-            BlockKind::Data => Content::Data(data.next().expect("an intact answer has all its data").into()),
-        };
-        entries.iter().map(content).collect()
-    }
-
-    fn bytes(&self) -> u64 {
-        match self {
-            Content::Absent | Content::Zero => 0,
-            Content::Data(data) => data.len() as u64,
-            Content::Presence(_) => u64::from(BLOCKS_PER_CHUNK / 8),
-        }
-    }
-}
 
 /// What has been asked for since the start, in blocks, and what is held now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -266,9 +220,4 @@ impl Drop for Claim {
     fn drop(&mut self) {
         self.end(None);
     }
-}
-
-/// A panic ends the process: nobody sees what it left behind.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

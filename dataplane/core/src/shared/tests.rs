@@ -1,4 +1,7 @@
 use super::*;
+use levee_proto::units::BLOCK_SIZE;
+use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::{Version, VolumeId};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};

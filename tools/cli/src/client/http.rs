@@ -57,3 +57,11 @@ pub(super) fn answered(url: &str, failure: Failure) -> ClientError {
         Failure::NotTaken(reason) | Failure::Lost(reason) => ClientError::NoAnswer { url: url.into(), reason },
     }
 }
+
+/// The URL of a request within a project. Servers that know no projects refuse the parameter, which is the safe answer.
+pub(super) fn within(url: String, project: Option<&str>) -> String {
+    match project {
+        Some(project) => format!("{url}{}project={project}", if url.contains('?') { '&' } else { '?' }),
+        None => url,
+    }
+}

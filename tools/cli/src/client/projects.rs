@@ -4,14 +4,6 @@ use super::{MetaClient, Result};
 use levee_proto::api::*;
 use reqwest::Method;
 
-/// The URL of a request within a project. Servers that know no projects refuse the parameter, which is the safe answer.
-pub(super) fn within(url: String, project: Option<&str>) -> String {
-    match project {
-        Some(project) => format!("{url}{}project={project}", if url.contains('?') { '&' } else { '?' }),
-        None => url,
-    }
-}
-
 impl MetaClient {
     /// The same client, with all its requests confined to a project.
     pub fn in_project(self, project: Option<String>) -> MetaClient {

@@ -1,10 +1,9 @@
 //! `levee backup restore` and `preheat`: volumes and images made of backups.
 
-use super::backup::QUEUE;
-use super::clones::family;
+use super::backup_create::QUEUE;
 use super::image;
 use super::temporary_attach::Borrow;
-use super::volume::min_copies_for;
+use super::volume::{family, min_copies_for};
 use crate::cli::{Place, Preheat, Restore};
 use crate::client::{MetaClient, wait_for};
 use crate::output::Output;

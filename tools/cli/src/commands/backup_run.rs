@@ -1,6 +1,8 @@
 //! `levee backup run`: all that a timer has to do for backups.
 
-use super::{backup, snapshot};
+use super::backup_create::{Shown, describe, make};
+use super::backup_open::open;
+use super::snapshot;
 use crate::cli::{self, Place};
 use crate::client::MetaClient;
 use crate::errors::Found;
@@ -96,7 +98,7 @@ async fn of_run(
     made: &mut Vec<Backup>,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (repository, cluster) = (backup::open(repository).await?, meta.cluster().await?.cluster);
+    let (repository, cluster) = (open(repository).await?, meta.cluster().await?.cluster);
     let (stamp, mut failed) = (stamped(&schedule.name, run_ms), vec![]);
     let is_its = |taken: &SnapshotInfo| taken.name == stamp && owner_of(&taken.volume) == owner_of(&schedule.name);
     for taken in meta.snapshots(None).await?.into_iter().filter(is_its) {
@@ -105,7 +107,7 @@ async fn of_run(
             let text = meta.full_name(&name.to_string()).await?;
             if !repository.has(&text).await? {
                 snapshot::wait_complete(meta, vec![taken], place.timeout).await?;
-                made.push(backup::make(meta, &repository, &name, &text, rate, place, out).await?);
+                made.push(make(meta, &repository, &name, &text, rate, place, out).await?);
                 // An attempt that was killed may have left it attached, and the schedule could not delete it then.
                 meta.detach_unused(&text, DETACH_PATIENCE).await?;
             }
@@ -122,10 +124,10 @@ async fn of_run(
 }
 
 fn conclude(made: &[Backup], failed: &[String], out: &Output) -> anyhow::Result<()> {
-    let shown: Vec<_> = made.iter().map(backup::Shown::of).collect();
+    let shown: Vec<_> = made.iter().map(Shown::of).collect();
     out.result(&json!({ "backups": shown, "failed": failed }), || match made {
         [] => "Nothing was backed up.".into(),
-        made => made.iter().map(backup::describe).collect::<Vec<_>>().join("\n"),
+        made => made.iter().map(describe).collect::<Vec<_>>().join("\n"),
     })?;
     match failed {
         [] => Ok(()),
@@ -148,7 +150,7 @@ async fn one(
         // One that is there is left of an attempt in this minute.
         meta.snapshot(&name).await.map_err(|_| e)?;
     }
-    backup::make(meta, repository, &name, &name.to_string(), rate, place, out).await
+    make(meta, repository, &name, &name.to_string(), rate, place, out).await
 }
 
 /// Deletes the backups of the same volume as `newest` that are named after `prefix`, and that no rule keeps.

@@ -1,6 +1,7 @@
 //! `levee volume create --from`, `delete` of many volumes, `flatten` and `resize`.
 
-use super::{backup, backup_restore, loss};
+use super::volume::family;
+use super::{backup_open, backup_restore, loss};
 use crate::cli::Create;
 use crate::client::{ClientError, MetaClient, wait_for};
 use crate::errors::{Found, Usage};
@@ -30,7 +31,7 @@ pub async fn create(meta: &MetaClient, args: &Create, from: &SnapshotName, out: 
         options: args.options(),
     };
     if let Some(location) = &args.repository {
-        return backup_restore::lazily(meta, &backup::open_at(location, &args.key).await?, request, out).await;
+        return backup_restore::lazily(meta, &backup_open::open_at(location, &args.key).await?, request, out).await;
     }
     let created = match meta.create_clones(&request).await {
         Err(e) if e.is(ProblemKind::NotFound) && from.snapshot == IMAGE_SNAPSHOT => {
@@ -51,14 +52,6 @@ pub async fn create(meta: &MetaClient, args: &Create, from: &SnapshotName, out: 
             Some(_) => format!("{count} volumes of {size}, {first} to {last}, are clones of {from}."),
         }
     })
-}
-
-/// What one name on the command line stands for.
-pub fn family(name: &str, count: Option<u32>, first: u32) -> Result<Family, Usage> {
-    if count.is_none() && name.contains(NUMBER_MARK) {
-        return Err(Usage(format!("'{name}' contains a placeholder for a number: add --count")));
-    }
-    Ok(Family { name: name.into(), count, first })
 }
 
 pub async fn delete(

@@ -3,6 +3,8 @@
 mod attach;
 mod audit;
 mod backup;
+mod backup_create;
+mod backup_open;
 mod backup_restore;
 mod backup_run;
 mod capacity;

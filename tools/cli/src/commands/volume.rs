@@ -8,7 +8,8 @@ use crate::limits::DETACH_GLANCE;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_proto::api::{
-    CreateVolume, Family, NodeInfo, ParentName, SnapshotInfo, VolumeInfo, VolumeLatency, VolumeReport, VolumeUsage,
+    CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, VolumeInfo, VolumeLatency, VolumeReport,
+    VolumeUsage,
 };
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
@@ -19,7 +20,7 @@ pub const DEFAULT_COPIES: u8 = 3;
 const DEFAULT_MIN_COPIES: u8 = 2;
 
 pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::Result<()> {
-    super::clones::family(&args.name, None, args.first)?;
+    family(&args.name, None, args.first)?;
     let Some(size) = args.size else { return Err(Usage("--size is missing: the size of the volume".into()).into()) };
     let name = &args.name;
     let copies = args.copies.unwrap_or(DEFAULT_COPIES);
@@ -52,6 +53,14 @@ const COLUMNS: Columns<'_> = Columns {
     always: &["VOLUME", "SIZE", "USED", "COPIES", "NODE", "GUEST", "STATE"],
     wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED"],
 };
+
+/// What one name on the command line stands for.
+pub fn family(name: &str, count: Option<u32>, first: u32) -> Result<Family, Usage> {
+    if count.is_none() && name.contains(NUMBER_MARK) {
+        return Err(Usage(format!("'{name}' contains a placeholder for a number: add --count")));
+    }
+    Ok(Family { name: name.into(), count, first })
+}
 
 /// Images have a list of their own.
 pub async fn list(meta: &MetaClient, how: &Listing, out: &Output) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! The daemons' configuration of one host: the samples, with this host's values in them.
 
-use super::plan::{DiskSpec, Host, Plan};
+use super::plan::{Host, Plan};
+use super::specs::DiskSpec;
 use crate::login::files::{CA_FILE, TOKEN_FILE};
 use levee_proto::api::Principal;
 use levee_trust::{Founder, WrappingKey};

@@ -6,10 +6,11 @@
 pub mod check;
 mod files;
 mod plan;
+mod specs;
 mod steps;
 
 pub use files::CONFIG_DIR;
-pub use plan::{NodeSpec, PlaceSpec};
+pub use specs::{NodeSpec, PlaceSpec};
 
 use crate::cli::InitPlan;
 use crate::output::Output;

@@ -1,7 +1,8 @@
 //! The page that says what to do with the files.
 
 use super::files::{MASTER_KEY, META_CREDENTIALS, META_USER, NODE_CREDENTIALS, NODE_USER};
-use super::plan::{DiskSpec, Host, Plan, is_device};
+use super::plan::{Host, Plan, is_device};
+use super::specs::DiskSpec;
 use levee_proto::api::INTERNAL_PORT_OFFSET;
 use std::fmt::Write;
 

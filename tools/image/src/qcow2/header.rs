@@ -8,9 +8,9 @@
 //! ```
 //! Numbers are big-endian.
 
-use crate::Format;
 use crate::error::Result;
 use crate::file::ReadFile;
+use crate::format::Format;
 use crate::limits::*;
 
 pub const MAGIC: u32 = 0x5146_49fb;

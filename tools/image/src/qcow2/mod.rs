@@ -10,6 +10,6 @@ mod map;
 mod read;
 mod write;
 
-pub(crate) use header::is_qcow2;
-pub(crate) use read::Qcow2Image;
+pub(crate) use header::{Backing, is_qcow2};
+pub(crate) use read::{BackingDisk, Qcow2Image};
 pub(crate) use write::Qcow2Writer;

@@ -4,7 +4,6 @@
 //! be a large one by naming the same clusters over and over.
 
 use std::ops::Range;
-use std::path::Path;
 
 use super::compressed::unpack;
 use super::entry::{Packed, Place};
@@ -13,13 +12,19 @@ use super::map::Map;
 use crate::error::Result;
 use crate::file::ReadFile;
 use crate::limits::{FREE_EXPANSION, MAX_EXPANSION};
-use crate::{Chain, Image};
+
+/// The disk in a backing file.
+pub(crate) trait BackingDisk: Send + Sync {
+    fn size(&self) -> u64;
+    fn next_data(&mut self, from: u64) -> Result<Option<u64>>;
+    fn read(&mut self, offset: u64, into: &mut [u8]) -> Result<()>;
+}
 
 pub(crate) struct Qcow2Image {
     file: ReadFile,
     header: Header,
     map: Map,
-    backing: Option<Image>,
+    backing: Option<Box<dyn BackingDisk>>,
     /// From where to where the backing file is known to have only zeros.
     empty_below: Range<u64>,
     /// The cluster unpacked last, and where it was packed.
@@ -34,14 +39,17 @@ pub(crate) struct Qcow2Image {
 }
 
 impl Qcow2Image {
-    pub fn open(file: ReadFile, chain: &mut Chain) -> Result<Qcow2Image> {
+    pub fn open(
+        file: ReadFile,
+        any_expansion: bool,
+        open_backing: impl FnOnce(&ReadFile, &Backing) -> Result<Box<dyn BackingDisk>>,
+    ) -> Result<Qcow2Image> {
         let header = Header::read(&file)?;
         let backing = match &header.backing {
             None => None,
-            Some(backing) => Some(open_backing(&file, backing, chain)?),
+            Some(backing) => Some(open_backing(&file, backing)?),
         };
         let map = Map::read(&file, &header)?;
-        let any_expansion = chain.any_expansion;
         let (empty_below, unpacked, used, expanded, packed) = (0..0, None, 0, 0, 0);
         Ok(Qcow2Image { file, header, map, backing, empty_below, unpacked, used, expanded, packed, any_expansion })
     }
@@ -176,22 +184,4 @@ impl Qcow2Image {
         }
         Ok(())
     }
-}
-
-fn open_backing(file: &ReadFile, backing: &Backing, chain: &mut Chain) -> Result<Image> {
-    let name = &backing.name;
-    if !chain.allowed {
-        return file.refused(format!(
-            "it has a backing file, '{name}': `qemu-img convert` makes one file of both, and --allow-backing reads \
-             one that is in the image's own directory"
-        ));
-    }
-    let Some(format) = backing.format else {
-        return file.refused(format!("it does not say of which format its backing file '{name}' is"));
-    };
-    if name.contains(':') {
-        return file.refused(format!("its backing file '{name}' is not the name of a file"));
-    }
-    let folder = file.path.parent().unwrap_or(Path::new("."));
-    Image::open_in(&folder.join(name), Some(format), chain)
 }

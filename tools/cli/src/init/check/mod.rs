@@ -2,8 +2,10 @@
 
 mod credentials;
 mod disk;
+mod finding;
 mod host;
 mod network;
+mod options;
 #[allow(unsafe_code)]
 mod uring;
 
@@ -13,44 +15,10 @@ use crate::errors::Found;
 use crate::login::given;
 use crate::output::Output;
 use anyhow::bail;
-use levee_options::file::{self, Given, Text};
+use finding::{Finding, Verdict};
+use options::Options;
 use serde::Serialize;
-use std::path::{Path, PathBuf};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Verdict {
-    Ok,
-    /// Not yet as it will be, and no obstacle.
-    Note,
-    Missing,
-}
-
-/// One thing that was looked at.
-#[derive(Debug, Serialize)]
-struct Finding {
-    what: String,
-    verdict: Verdict,
-    detail: String,
-    /// What the operator should do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    to_do: Option<String>,
-}
-
-impl Finding {
-    fn ok(what: impl Into<String>, detail: impl Into<String>) -> Self {
-        Finding { what: what.into(), verdict: Verdict::Ok, detail: detail.into(), to_do: None }
-    }
-
-    fn note(what: impl Into<String>, detail: impl Into<String>, to_do: &str) -> Self {
-        let to_do = Some(to_do.to_string()).filter(|text| !text.is_empty());
-        Finding { what: what.into(), verdict: Verdict::Note, detail: detail.into(), to_do }
-    }
-
-    fn missing(what: impl Into<String>, detail: impl Into<String>, to_do: impl Into<String>) -> Self {
-        Finding { what: what.into(), verdict: Verdict::Missing, detail: detail.into(), to_do: Some(to_do.into()) }
-    }
-}
+use std::path::Path;
 
 #[derive(Serialize)]
 struct Findings {
@@ -112,36 +80,6 @@ fn describe(all: &Findings) -> String {
         text.extend(finding.to_do.iter().map(|to_do| format!("         {to_do}\n")));
     }
     text + if all.ready { "This host is ready.\n" } else { "" }
-}
-
-/// A daemon's options, as far as they are looked at here; the daemon itself checks the rest.
-struct Options {
-    file: PathBuf,
-    given: Result<Vec<Given>, levee_options::Error>,
-}
-
-impl Options {
-    /// `None`: the host does not run this daemon.
-    fn read(folder: &Path, name: &str) -> Option<Self> {
-        let file = folder.join(name);
-        file.exists().then(|| Options { given: file::read(&file), file })
-    }
-
-    /// All values of an option.
-    fn all(&self, key: &str) -> Vec<String> {
-        let given = self.given.iter().flatten().find(|given| given.key == key);
-        match given.map(|given| &given.value) {
-            Some(Text::Many(values)) => values.clone(),
-            Some(Text::One(value)) if key == "disk" => vec![value.clone()],
-            Some(Text::One(value)) => value.split(',').map(str::to_string).collect(),
-            Some(Text::Switch(on)) => vec![on.to_string()],
-            None => vec![],
-        }
-    }
-
-    fn one(&self, key: &str) -> Option<String> {
-        self.all(key).into_iter().next()
-    }
 }
 
 /// A disk's path, without its class.

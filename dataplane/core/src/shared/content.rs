@@ -1,0 +1,54 @@
+//! The keys and values of the cache.
+
+use crate::bitmap::BlockSet;
+use levee_proto::units::BLOCK_SIZE;
+use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::{BLOCKS_PER_CHUNK, Version, VolumeId};
+use std::sync::Arc;
+
+/// One chunk of a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Source {
+    pub volume: VolumeId,
+    pub version: Version,
+    pub index: u32,
+}
+
+/// One block of a source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Key {
+    pub source: Source,
+    pub block: u32,
+}
+
+/// What a snapshot shows of a block.
+#[derive(Clone)]
+pub(crate) enum Content {
+    /// Nothing: what lies beneath is seen.
+    Absent,
+    Zero,
+    Data(Arc<[u8]>),
+    /// Of the chunk as a whole: the blocks that are not absent.
+    Presence(Arc<BlockSet>),
+}
+
+impl Content {
+    /// What an answer says of each of its blocks. The answer has been found intact.
+    pub(crate) fn of(entries: &[BlockEntry], data: &[u8]) -> Vec<Content> {
+        let mut data = data.chunks_exact(BLOCK_SIZE);
+        let content = |e: &BlockEntry| match e.kind {
+            BlockKind::Absent => Content::Absent,
+            BlockKind::Zero => Content::Zero,
+            BlockKind::Data => Content::Data(data.next().expect("an intact answer has all its data").into()),
+        };
+        entries.iter().map(content).collect()
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Content::Absent | Content::Zero => 0,
+            Content::Data(data) => data.len() as u64,
+            Content::Presence(_) => u64::from(BLOCKS_PER_CHUNK / 8),
+        }
+    }
+}
