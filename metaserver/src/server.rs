@@ -3,16 +3,13 @@
 use crate::api;
 use crate::app::{App, RaftWatch};
 use crate::args::Args;
-use crate::data_keys;
 use crate::identity;
+use crate::leader::{data_keys, failover, metering, repair, sampling};
 use crate::limits::{LEADER_RETRY, STOP_WAIT, TRUST_LOOK};
 use crate::members;
-use crate::metering;
 use crate::oidc::Provider;
 use crate::origin::Origin;
 use crate::raft::{self, Contact, Database, Directory, Identity, LogStore, Machine, Network, Raft, Snapshots};
-use crate::repair;
-use crate::sampling;
 use crate::systemd;
 use anyhow::{Context, bail};
 use axum::{Extension, Router};
@@ -94,7 +91,7 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(members::watch_quorum(app.clone()));
     tokio::spawn(found_cluster(app.clone()));
     tokio::spawn(repair::run(app.clone()));
-    tokio::spawn(crate::failover::run(app.clone()));
+    tokio::spawn(failover::run(app.clone()));
     tokio::spawn(data_keys::run(app.clone()));
     tokio::spawn(sampling::run(app.clone()));
     tokio::spawn(metering::run(app.clone()));

@@ -3,7 +3,7 @@
 //! An old route has the handler and the documented operation of its successor, so the same role, limits and checks
 //! apply. Fields are added by the member that the client called, so it does not matter which version the leader runs.
 
-use super::trace::FORWARDED;
+use super::middleware::trace::FORWARDED;
 use super::{capacity, operate, placement};
 use crate::app::App;
 use crate::error::Error;

@@ -3,8 +3,8 @@
 //! Handlers describe their own path, operation id, parameters and bodies. Added here, so that no handler has to repeat
 //! it: the possible error statuses, the headers that every request may carry, and the limits of values.
 
-use super::access::role_of;
-use super::scope_rules::Rule;
+use super::middleware::access::role_of;
+use super::middleware::scope_rules::Rule;
 use levee_meta_state::limits::{MAX_ALLOCATE, MAX_CHANGES, MAX_COPIES, MAX_DELETES, MAX_KEY, MAX_REASON};
 use levee_proto::api::{
     IDEMPOTENCY_HEADER, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME, MAX_PAGE, MAX_PURGED, MAX_REQUEST_ID,

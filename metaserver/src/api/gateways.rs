@@ -3,8 +3,8 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Path, Query};
 use crate::app::App;
-use crate::data_keys;
 use crate::error::Error;
+use crate::leader::data_keys;
 use crate::observed::free_space;
 use crate::observed::reports::{Demand, Observed};
 use axum::extract::{FromRequest, FromRequestParts, Request};

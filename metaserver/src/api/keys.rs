@@ -2,8 +2,8 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
-use crate::data_keys;
 use crate::error::Error;
+use crate::leader::data_keys;
 use axum::http::StatusCode;
 use levee_meta_state::{ChangeKey, KeyChange, ProviderKey, State};
 use levee_proto::api::*;

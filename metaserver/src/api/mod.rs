@@ -1,8 +1,5 @@
 //! The HTTP API: routes, their OpenAPI document, and answers to what fits no route.
 
-mod access;
-mod audit;
-mod authenticate;
 mod batches;
 mod call;
 mod capacity;
@@ -15,18 +12,17 @@ mod document;
 mod events;
 mod extract;
 mod families;
-mod forward;
 mod gateways;
 mod health;
 mod images;
 mod jobs;
 mod keys;
 mod labels;
-mod limit;
 mod load;
 mod maintenance;
 mod members;
 mod metrics;
+mod middleware;
 mod migration;
 mod nodes;
 mod operate;
@@ -39,18 +35,14 @@ mod relay;
 mod repair;
 mod salvage;
 mod schedules;
-mod scope;
-mod scope_rules;
 mod security;
 mod snapshots;
-mod strict;
 mod tokens;
-mod trace;
 mod trash;
 mod volumes;
 mod watch;
 
-pub use authenticate::{Door, Port};
+pub use middleware::authenticate::{Door, Port};
 
 use crate::app::App;
 use crate::error::Error;
@@ -59,6 +51,7 @@ use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use levee_proto::api::{Problem, ProblemKind};
+use middleware::{access, audit, authenticate, forward, limit, scope, trace, validate};
 use std::sync::Arc;
 use utoipa::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
@@ -88,7 +81,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     document.merge(read);
     let mut document = document::complete(&document);
     let old_fields = Arc::new(deprecated::document(&mut document));
-    let rules = Arc::new(strict::Rules::of(&document));
+    let rules = Arc::new(validate::Rules::of(&document));
     let guard = Arc::new(authenticate::Guard { app: app.clone(), door, needs: access::Needs::of(&document) });
     let (for_users, for_daemons) = document::split(&document);
     let confine = from_fn_with_state(app.clone(), scope::confine);
@@ -98,7 +91,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .route_layer(from_fn_with_state(app.clone(), forward::to_leader));
     let routes = by_leader
         .merge(by_any.merge(local).route_layer(confine))
-        .route_layer(from_fn_with_state(rules, strict::check))
+        .route_layer(from_fn_with_state(rules, validate::check))
         .route_layer(from_fn_with_state(old_fields, deprecated::add_fields))
         .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
         .route("/v1/openapi-daemons.json", get(move || std::future::ready(Json(for_daemons.clone()))))

@@ -1,11 +1,12 @@
 //! Relays operators' requests to the admin endpoints of storage daemons. So roles and the audit log are in one place,
 //! and no token is ever shown to a node.
 
-use super::access::check_cluster_wide;
 use super::call::Call;
 use super::extract::{self, Path};
-use super::scope::full_name;
-use super::{audit, nodes};
+use super::middleware::access::check_cluster_wide;
+use super::middleware::audit;
+use super::middleware::scope::full_name;
+use super::nodes;
 use crate::error::{Error, unavailable};
 use crate::limits::RELAY_WAIT;
 use axum::body::Body;

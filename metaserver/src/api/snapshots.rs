@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page, two_numbers};
 use super::labels::Labelled;
-use super::scope::full_name;
+use super::middleware::scope::full_name;
 use super::volumes::change;
 use crate::clock::now_ms;
 use crate::error::Error;

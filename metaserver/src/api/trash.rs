@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Paging, Query, page, two_numbers};
 use super::labels::Labelled;
-use super::scope::full_name;
+use super::middleware::scope::full_name;
 use super::volumes::change;
 use crate::error::Error;
 use axum::http::StatusCode;

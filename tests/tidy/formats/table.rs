@@ -129,7 +129,7 @@ pub const FORMATS: &[Format] = &[
     in_file!("cluster-file", released: 1, "tools/cli/src/local/layout.rs", ["ClusterFile", "KIND"]),
     in_file!("pid-file", released: 1, "tools/cli/src/local/process.rs", ["Identity"]),
     in_file!("login", released: 1, "tools/cli/src/login/profile.rs", ["Profile"]),
-    in_file!("map-record", released: 1, "tools/cli/src/commands/map_record.rs", ["Record"]),
+    in_file!("map-record", released: 1, "tools/cli/src/services/map/record.rs", ["Record"]),
     in_file!("csi-record", released: 1, "tools/csi/src/record.rs", ["Record"]),
 ];
 

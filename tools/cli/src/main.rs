@@ -9,6 +9,7 @@ mod cli;
 mod client;
 mod cluster;
 mod commands;
+mod dispatch;
 mod errors;
 mod exit;
 mod init;
@@ -16,6 +17,7 @@ mod limits;
 mod local;
 mod login;
 mod output;
+mod services;
 mod signals;
 mod table;
 mod transfer;
@@ -36,7 +38,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(e) => return exit::report(&anyhow::Error::new(e).context("cannot start"), &out),
     };
-    match runtime.block_on(commands::run(cli, &out)) {
+    match runtime.block_on(dispatch::run(cli, &out)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => exit::report(&e, &out),
     }

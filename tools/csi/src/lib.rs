@@ -1,6 +1,6 @@
 //! The Container Storage Interface: its protocol, the meaning of its requests, and the mounts of a node.
 //!
-//! Nothing here calls the cluster's API. The calls that do are in `tools/cli/src/commands/csi/`, beside the client.
+//! Nothing here calls the cluster's API. The calls that do are in `tools/cli/src/services/csi/`, beside the client.
 #![forbid(unsafe_code)]
 
 pub mod capability;

@@ -1,9 +1,9 @@
 //! Damaged copies of a detached volume, and its salvage.
 
 use super::*;
+use crate::leader::repair::salvages::Salvages;
+use crate::leader::repair::unused_volumes::Repairs;
 use crate::limits::REPAIR_STALL;
-use crate::repair::salvages::Salvages;
-use crate::repair::unused_volumes::Repairs;
 use levee_meta_state::EndSalvage;
 
 impl Scene {

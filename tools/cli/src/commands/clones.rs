@@ -1,7 +1,7 @@
 //! `levee volume create --from`, `delete` of many volumes, `flatten` and `resize`.
 
 use super::volume::family;
-use super::{backup_open, backup_restore, loss};
+use super::{backup, loss};
 use crate::cli::Create;
 use crate::client::{ClientError, MetaClient, wait_for};
 use crate::errors::{Found, Usage};
@@ -31,7 +31,7 @@ pub async fn create(meta: &MetaClient, args: &Create, from: &SnapshotName, out: 
         options: args.options(),
     };
     if let Some(location) = &args.repository {
-        return backup_restore::lazily(meta, &backup_open::open_at(location, &args.key).await?, request, out).await;
+        return backup::lazily(meta, &backup::open_at(location, &args.key).await?, request, out).await;
     }
     let created = match meta.create_clones(&request).await {
         Err(e) if e.is(ProblemKind::NotFound) && from.snapshot == IMAGE_SNAPSHOT => {

@@ -1,6 +1,9 @@
 //! `levee qemu`: the QEMU command, or the XML for libvirt, that uses a volume attached on this machine.
 
-use super::{libvirt, qemu_probe, redundancy};
+pub mod libvirt;
+mod probe;
+
+use super::redundancy;
 use crate::cli::Qemu;
 use crate::client::MetaClient;
 use crate::errors::Found;
@@ -37,8 +40,7 @@ pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Resul
         let report = serde_json::json!({ "volume": args.volume, "node": node, "socket": socket, "xml": xml });
         return out.result(&report, || xml.clone());
     }
-    let command =
-        command_line(args, socket, qemu_probe::kvm_is_usable(&args.qemu).await, qemu_probe::version(&args.qemu));
+    let command = command_line(args, socket, probe::kvm_is_usable(&args.qemu).await, probe::version(&args.qemu));
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let report = Report { volume: &args.volume, node, socket, command: words };
     if !args.run || out.json {
@@ -82,7 +84,7 @@ async fn libvirt_xml(args: &Qemu, name: &str, socket: &str) -> Option<String> {
     if !args.libvirt {
         return args.libvirt_disk.as_deref().map(disk);
     }
-    Some(libvirt::domain(name, args, qemu_probe::kvm_is_usable(&args.qemu).await, &disk("vda")))
+    Some(libvirt::domain(name, args, probe::kvm_is_usable(&args.qemu).await, &disk("vda")))
 }
 
 fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)>) -> Vec<OsString> {

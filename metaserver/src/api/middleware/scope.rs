@@ -3,8 +3,8 @@
 //! Names in the request become full names before the handler sees them, so it cannot look anything up in another
 //! project. In the answer they become plain again. That second step is for convenience: isolation does not rest on it.
 
-use super::extract::{self, FullPath};
 use super::scope_rules::Rule;
+use crate::api::extract::{self, FullPath};
 use crate::app::App;
 use crate::error::Error;
 use crate::origin::Origin;

@@ -1,10 +1,10 @@
 //! `levee backup run`: all that a timer has to do for backups.
 
-use super::backup_create::{Shown, describe, make};
-use super::backup_open::open;
-use super::snapshot;
+use super::create::{Shown, describe, make};
+use super::open::open;
 use crate::cli::{self, Place};
 use crate::client::MetaClient;
+use crate::commands::snapshot;
 use crate::errors::Found;
 use crate::limits::DETACH_PATIENCE;
 use crate::output::Output;

@@ -4,7 +4,7 @@
 //! the cluster hears of it, so an interruption never locks anybody out. That copy keeps naming the first authority,
 //! whose key was replicated without encryption: the work is done when the cluster no longer trusts that one.
 
-use super::security_steps::Steps;
+use super::steps::Steps;
 use crate::cli::{Global, Pace};
 use crate::client::Access;
 use crate::cluster::Target;

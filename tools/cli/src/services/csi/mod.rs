@@ -12,9 +12,9 @@ mod snapshots;
 mod volumes;
 mod watch;
 
-use super::hold::{local_node, notify_ready};
 use crate::cli::{Csi, CsiMode, Global};
 use crate::cluster;
+use crate::commands::hold::{local_node, notify_ready};
 use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::{Context, Result, ensure};

@@ -1,10 +1,10 @@
 //! `levee backup create`: copies a snapshot into a repository.
 
-use super::gateway::at_gateway;
-use super::temporary_attach::Borrow;
-use super::{diff, snapshot};
 use crate::cli::Place;
 use crate::client::MetaClient;
+use crate::commands::gateway::at_gateway;
+use crate::commands::temporary_attach::Borrow;
+use crate::commands::{diff, snapshot};
 use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::{self, Job};

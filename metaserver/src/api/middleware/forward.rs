@@ -3,8 +3,9 @@
 //! A request waits for a bounded time while no leader is known. It is sent again only if it surely was
 //! not executed: the connection could not be made, or it changes nothing.
 
+use super::limit;
 use super::trace::{ACTOR, FORWARDED};
-use super::{extract, limit};
+use crate::api::extract;
 use crate::app::App;
 use crate::error::Error;
 use crate::limits::*;

@@ -4,9 +4,9 @@
 //! leader continues without a gap. Clusters that use neither projects nor quotas are not measured.
 
 use crate::app::App;
+use crate::leader::repair::planning::sizes_at;
 use crate::limits::{IO_WAIT, METER_PAUSE, METER_REST, SIZES_WAIT};
 use crate::origin::Origin;
-use crate::repair::planning::sizes_at;
 use levee_client::DaemonHttp;
 use levee_meta_state::limits::MAX_READINGS;
 use levee_meta_state::{Reading, RecordUsage, State};

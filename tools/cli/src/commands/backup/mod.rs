@@ -1,17 +1,24 @@
 //! `levee backup`: snapshots in a repository, and volumes made of them.
 
-use super::backup_create::{Shown, describe, make};
-use super::backup_open::open;
+mod create;
+mod open;
+mod restore;
+mod run;
+
+pub use open::open_at;
+pub use restore::lazily;
+
 use super::lists::shown;
-use super::{backup_restore, backup_run};
 use crate::cli::{self, Backup as Command};
 use crate::errors::Found;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use anyhow::Context;
+use create::{Shown, describe, make};
 use levee_backup::{Key, Repository};
 use levee_proto::api::{IMAGE_SNAPSHOT, Scope, SnapshotName};
 use levee_proto::units::show_size;
+use open::open;
 use serde_json::json;
 
 pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyhow::Result<()> {
@@ -27,17 +34,17 @@ pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyho
             out.result(&Shown::of(&backup), || describe(&backup))
         }
         Command::Run { scheduled: true, rate, repository, place, .. } => {
-            backup_run::scheduled(&connect()?, repository, *rate, place, out).await
+            run::scheduled(&connect()?, repository, *rate, place, out).await
         }
         Command::Run { volumes, keep, rate, repository, place, .. } => {
-            backup_run::run(&connect()?, &open(repository).await?, volumes, &keep.rules(), *rate, place, out).await
+            run::run(&connect()?, &open(repository).await?, volumes, &keep.rules(), *rate, place, out).await
         }
         Command::List { repository, how } => {
             let repository = open(repository).await?;
             shown(how, async || list(&repository, scope, how, out).await).await
         }
-        Command::Preheat(args) => backup_restore::preheat(&connect()?, &open(&args.repository).await?, args, out).await,
-        Command::Restore(args) => backup_restore::restore(&connect()?, &open(&args.repository).await?, args, out).await,
+        Command::Preheat(args) => restore::preheat(&connect()?, &open(&args.repository).await?, args, out).await,
+        Command::Restore(args) => restore::restore(&connect()?, &open(&args.repository).await?, args, out).await,
         Command::Verify { names, repository } => verify(&open(repository).await?, &full(names), out).await,
         Command::Delete { names, repository } => delete(&open(repository).await?, &full(names), out).await,
         Command::Clean { repository } => clean(&open(repository).await?, out).await,

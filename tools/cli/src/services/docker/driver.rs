@@ -4,11 +4,11 @@
 //! A dockerd that was killed never gives its mounts back: each file names the dockerd with which it expires. The kernel
 //! keeps a volume from being unmapped under a container that has outlived its dockerd.
 
-use super::hold::{local_node, release};
-use super::image_mount::create_private;
-use super::redundancy;
 use crate::cli::{DockerPlugin, Global};
 use crate::client::MetaClient;
+use crate::commands::hold::{local_node, release};
+use crate::commands::image_mount::create_private;
+use crate::commands::redundancy;
 use crate::{cluster, values};
 use anyhow::{Context, Error, Result, bail, ensure};
 use levee_mount::{FileSystem, Levee, Options, Volume, table};

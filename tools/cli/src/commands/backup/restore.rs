@@ -1,11 +1,11 @@
 //! `levee backup restore` and `preheat`: volumes and images made of backups.
 
-use super::backup_create::QUEUE;
-use super::image;
-use super::temporary_attach::Borrow;
-use super::volume::{family, min_copies_for};
+use super::create::QUEUE;
 use crate::cli::{Place, Preheat, Restore};
 use crate::client::{MetaClient, wait_for};
+use crate::commands::image;
+use crate::commands::temporary_attach::Borrow;
+use crate::commands::volume::{family, min_copies_for};
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::transfer::{self, Job};

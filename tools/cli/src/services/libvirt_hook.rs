@@ -3,11 +3,12 @@
 //! It keeps no state: the guest's XML names the volumes by their sockets, and the cluster knows where they are. libvirt
 //! also calls it after a start that has failed, so it never ends an attachment of another node.
 
-use super::attach::{Unserved, wait_served};
-use super::temporary_attach::node_here;
-use super::{libvirt, migrate, node, redundancy};
 use crate::cli::{Global, LibvirtHook};
 use crate::client::MetaClient;
+use crate::commands::attach::{Unserved, wait_served};
+use crate::commands::qemu::libvirt;
+use crate::commands::temporary_attach::node_here;
+use crate::commands::{migrate, node, redundancy};
 use crate::limits::{DETACH_PATIENCE, DETACH_RETRY, MAX_DOMAIN_XML};
 use crate::output::Output;
 use crate::{cluster, values};

@@ -3,8 +3,8 @@
 //!
 //! What daemons ask is not looked at: those of another version may say more.
 
-use super::document::FOR_DAEMONS;
-use super::extract;
+use crate::api::document::FOR_DAEMONS;
+use crate::api::extract;
 use crate::error::Error;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};

@@ -1,11 +1,11 @@
 //! `levee nbd`: exports volumes and snapshots. Clients can reach no more than the token of this command can.
 
-use super::follow::{PIN, connect_pinned};
-use super::hold::{Held, hold, notify_ready, release};
-use super::tenure::Tenure;
-use super::{diff, gateway};
 use crate::cli::Nbd;
 use crate::client::MetaClient;
+use crate::commands::follow::{PIN, connect_pinned};
+use crate::commands::hold::{Held, hold, notify_ready, release};
+use crate::commands::tenure::Tenure;
+use crate::commands::{diff, gateway};
 use crate::limits::FOLLOW_PATIENCE;
 use crate::output::Output;
 use crate::signals::Signals;

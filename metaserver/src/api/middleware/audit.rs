@@ -1,10 +1,10 @@
 //! Holds each request against its caller's role, and sees to it that every attempt at a change is in the audit log.
 
 use super::access::{Need, check_cluster_wide};
-use super::call::Call;
-use super::extract::{self, Answer, Body, Paging, Query, page};
 use super::forward::Forwarded;
 use super::scope_rules::Rule;
+use crate::api::call::Call;
+use crate::api::extract::{self, Answer, Body, Paging, Query, page};
 use crate::app::App;
 use crate::error::{Error, unavailable};
 use crate::limits::{AUDIT_WAIT, FORWARD_WAIT};

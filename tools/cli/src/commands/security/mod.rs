@@ -1,14 +1,17 @@
 //! `levee security`.
 
-use super::security_enable::enable;
-use super::security_steps::Steps;
+mod enable;
+mod steps;
+
 use crate::cli::{Ca, Global, Pace, Security};
 use crate::client::MetaClient;
 use crate::cluster::{Target, connect};
 use crate::login::files::pem;
 use crate::output::{Output, local, word};
 use anyhow::{bail, ensure};
+use enable::enable;
 use levee_proto::api::{DaemonSecurity, Principal, SecurityInfo, SecurityStage, SecurityStep};
+use steps::Steps;
 
 /// What is said about an open cluster.
 pub const OPEN: &str = "the cluster is open to everybody who reaches it: `levee security enable` secures it";

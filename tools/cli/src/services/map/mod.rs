@@ -1,11 +1,12 @@
 //! `levee map`, `unmap` and `mapped`: volumes as block devices of this host, each served by a process of its own.
 
-use super::follow::Migrated;
-use super::hold::{Held, hold, notify_ready, release};
-use super::map_record::{self as records, Claim, Record};
+mod record;
+
 use crate::cli::{Global, Map, Unmap};
 use crate::client::{MetaClient, wait_for};
 use crate::cluster::{self, Target};
+use crate::commands::follow::Migrated;
+use crate::commands::hold::{Held, hold, notify_ready, release};
 use crate::limits::{HOLD_PATIENCE, MAP_FLUSH_TIME, MAP_TIME};
 use crate::local;
 use crate::login::profile::share_a_server;
@@ -17,6 +18,7 @@ use levee_export::device::{Backend, Device, become_io_flusher};
 use levee_proto::api::{Scope, SnapshotName};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use record::{Claim, Record};
 use serde::Serialize;
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -41,23 +43,23 @@ struct Mapping {
 
 impl Mapping {
     fn new(name: &str, Record { device, read_only, .. }: &Record, pid: Option<i32>) -> Mapping {
-        let (path, backend) = (records::link(name), Some(device.backend));
+        let (path, backend) = (record::link(name), Some(device.backend));
         Mapping { name: name.into(), path, device: device.path(), backend, read_only: *read_only, pid, error: None }
     }
 
     /// What the link and the kernel show. The volume must stay listed, or integrations would detach it while in use.
     fn unreadable(name: &str, error: &anyhow::Error) -> Mapping {
-        let path = records::link(name);
+        let path = record::link(name);
         let device = fs::read_link(&path).unwrap_or_default().display().to_string();
         let flag = fs::read_to_string(device.replace("/dev/", "/sys/block/") + "/ro");
-        let (read_only, pid) = (flag.is_ok_and(|flag| flag.trim() == "1"), records::process(name));
+        let (read_only, pid) = (flag.is_ok_and(|flag| flag.trim() == "1"), record::process(name));
         Mapping { name: name.into(), path, device, backend: None, read_only, pid, error: Some(format!("{error:#}")) }
     }
 
     fn find(name: &str) -> Result<Option<Mapping>> {
-        let Some(record) = records::read(name)? else { return Ok(None) };
+        let Some(record) = record::read(name)? else { return Ok(None) };
         // The successor of a dead process holds the lock before it has replaced the record.
-        let pid = records::process(name).filter(|pid| *pid == 0 || pid.cast_unsigned() == record.device.owner);
+        let pid = record::process(name).filter(|pid| *pid == 0 || pid.cast_unsigned() == record.device.owner);
         Ok(Some(Mapping::new(name, &record, pid)))
     }
 
@@ -68,23 +70,23 @@ impl Mapping {
 }
 
 pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
-    records::prepare()?;
+    record::prepare()?;
     let name = &Scope(global.project.as_deref()).full_name(&args.volume);
     if args.foreground {
         return serve(name, args, global, out).await;
     }
     if let Some(mapping) = Mapping::find(name)?.filter(|mapping| args.reuse && mapping.pid.is_some()) {
         let urls = Target::find(global)?.urls;
-        let is_same = records::read(name)?.is_some_and(|record| share_a_server(&record.cluster, &urls));
+        let is_same = record::read(name)?.is_some_and(|record| share_a_server(&record.cluster, &urls));
         ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
         let read_only = args.read_only || SnapshotName::parse(name).is_some();
         ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
         return mapping.announce(out);
     }
-    ensure!(records::process(name).is_none(), "'{name}' is mapped already: see `levee mapped`");
+    ensure!(record::process(name).is_none(), "'{name}' is mapped already: see `levee mapped`");
     // The common mistakes keep their kind and exit status if they are found in this process.
     cluster::connect(global)?.volume(&args.volume).await?;
-    let log = File::create(records::file(name, "log")).context("cannot create a log file")?;
+    let log = File::create(record::file(name, "log")).context("cannot create a log file")?;
     let mut child = local::rerun_detached(Map::FOREGROUND, log).context("cannot start a process")?;
     let mapping = wait_for(args.place.timeout.saturating_add(MAP_TIME), async || {
         if let Some(status) = child.try_wait()? {
@@ -123,7 +125,7 @@ async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<
     };
     let served = async {
         claim.remove_device()?;
-        let device = Device::create(backend, &disk, records::file(name, "disk"))?;
+        let device = Device::create(backend, &disk, record::file(name, "disk"))?;
         let record = Record { device: device.clone(), read_only: disk.is_read_only(), attachment, cluster };
         let mapping = Mapping::new(name, &record, Some(Pid::this().as_raw()));
         claim.publish(record)?;
@@ -179,15 +181,15 @@ async fn flush(device: &str) -> Result<()> {
 }
 
 pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
-    records::prepare()?;
+    record::prepare()?;
     let name = &Scope(global.project.as_deref()).full_name(&args.volume);
-    match records::read(name)? {
+    match record::read(name)? {
         Some(record) if !args.force => wait_unused(name, &record.device).await?,
-        None if records::process(name).is_none() => bail!("'{name}' is not mapped on this host: see `levee mapped`"),
+        None if record::process(name).is_none() => bail!("'{name}' is not mapped on this host: see `levee mapped`"),
         _ => {}
     }
-    let logged = records::file(name, "log").metadata().map_or(0, |log| log.len() as usize);
-    if let Some(pid) = records::process(name) {
+    let logged = record::file(name, "log").metadata().map_or(0, |log| log.len() as usize);
+    if let Some(pid) = record::process(name) {
         ensure!(pid > 0, "'{name}' was mapped outside of this container: unmap it there");
         kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("cannot stop process {pid}"))?;
         let ended = wait_for(MAP_TIME, async || anyhow::Ok(has_ended(name, pid).then_some(()))).await?;
@@ -213,12 +215,12 @@ async fn release_recorded(name: &str, record: Option<&Record>, args: &Unmap, glo
 
 /// A zombie has no program any more, and counts as ended. A killed process loses its program before its lock.
 fn has_ended(name: &str, pid: i32) -> bool {
-    fs::read_link(format!("/proc/{pid}/exe")).is_err() && records::process(name) != Some(pid)
+    fs::read_link(format!("/proc/{pid}/exe")).is_err() && record::process(name) != Some(pid)
 }
 
 /// Deletes the log of a process that has ended, and returns its last line after the first `skip` bytes.
 fn take_complaint(name: &str, skip: usize) -> Option<String> {
-    let path = records::file(name, "log");
+    let path = record::file(name, "log");
     let log = fs::read_to_string(&path).ok()?;
     let _ = fs::remove_file(path);
     Some(log.get(skip..)?.lines().last()?.trim_start_matches("levee: ").into())
@@ -243,9 +245,9 @@ fn is_used(device: &Path) -> bool {
 }
 
 pub fn mapped(out: &Output) -> Result<()> {
-    records::prepare()?;
+    record::prepare()?;
     let find = |name: &String| Mapping::find(name).unwrap_or_else(|error| Some(Mapping::unreadable(name, &error)));
-    let mappings: Vec<_> = records::names()?.iter().filter_map(find).collect();
+    let mappings: Vec<_> = record::names()?.iter().filter_map(find).collect();
     // Only a warning: integrations run this command for every volume, and stop if it fails.
     for error in mappings.iter().filter_map(|mapping| mapping.error.as_ref()) {
         out.note(&format!("warning: {error}"));

@@ -1,9 +1,10 @@
 //! `levee docker-plugin`: the server for Docker's plugin protocol, which is JSON over HTTP on a unix socket.
 
-use super::docker_driver::Driver;
-use super::hold::notify_ready;
-use super::image_mount::create_private;
+mod driver;
+
 use crate::cli::{DockerPlugin, Global};
+use crate::commands::hold::notify_ready;
+use crate::commands::image_mount::create_private;
 use crate::limits::DOCKER_SWEEP_PAUSE;
 use crate::output::Output;
 use crate::signals::Signals;
@@ -13,6 +14,7 @@ use axum::extract::connect_info::Connected;
 use axum::extract::{ConnectInfo, Path, State};
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
+use driver::Driver;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::unix::UCred;

@@ -1,0 +1,7 @@
+//! What the leader does by itself, without a request.
+
+pub mod data_keys;
+pub mod failover;
+pub mod metering;
+pub mod repair;
+pub mod sampling;

@@ -1,0 +1,213 @@
+//! Calls the command that the command line names.
+
+use crate::cli::{
+    Cli, Cluster, Command, Disk, Image, InitCommand, Maintenance, Node, Rebalance, Snapshot, Volume, WhichDisk,
+};
+use crate::cluster;
+use crate::commands::{
+    attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, image, image_mount,
+    key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu, qos,
+    rebalance, salvage, schedule, security, snapshot, status, token, top, transfer, trash, verify, version, volume,
+};
+use crate::init;
+use crate::local;
+use crate::output::Output;
+use crate::services::{csi, docker, libvirt_hook, map, nbd};
+use clap::CommandFactory;
+use levee_proto::api::{DiskState, Principal, StartMaintenance};
+use serde_json::json;
+
+pub async fn run(mut cli: Cli, out: &Output) -> anyhow::Result<()> {
+    cli.global.project = cluster::project(&cli)?;
+    let amendment = if out.json { deprecated::fields(&cli).await? } else { None };
+    dispatch(cli, &out.amended(amendment)).await
+}
+
+async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
+    let global = &cli.global;
+    match &cli.command {
+        Command::Up(args) => local::up::up(args, &cluster::local_dir(global), out).await,
+        Command::Down(args) => local::down::down(args, &cluster::local_dir(global), out).await,
+        Command::Init(args) => match &args.command {
+            Some(InitCommand::Check(check)) => init::check::check(check, global, out).await,
+            None => init::write(&args.plan, out),
+        },
+        Command::Status => status::status(&cluster::connect(global)?, out).await,
+        Command::Top(args) => top::top(&cluster::connect(global)?, args, out).await,
+        Command::Volume(command) => run_volume(command, &cli, out).await,
+        Command::Trash(command) => trash::run(command, &cluster::connect(global)?, out).await,
+        Command::Snapshot(command) => run_snapshot(command, &cli, out).await,
+        Command::Schedule(command) => schedule::run(command, &cluster::connect(global)?, out).await,
+        Command::Project(command) => project::run(command, &cluster::connect(global)?, out).await,
+        Command::Type(command) => qos::types(command, &cluster::connect(global)?, out).await,
+        Command::Qos(command) => qos::run(command, &cluster::connect(global)?, out).await,
+        Command::Image(command) => run_image(command, &cli, out).await,
+        Command::Backup(command) => backup::run(command, global, out).await,
+        Command::Cluster(Cluster::Limits(limits)) => {
+            capacity::limits(&cluster::connect(global)?, limits.change().as_ref(), out).await
+        }
+        Command::Cluster(Cluster::Placement(change)) => {
+            placement::placement(&cluster::connect(global)?, change.change().as_ref(), out).await
+        }
+        Command::Node(command) => run_node(command, &cli, out).await,
+        Command::Meta(command) => meta::run(command, &cluster::connect(global)?, out).await,
+        Command::Disk(command) => run_disk(command, &cli, out).await,
+        Command::Rebalance(command) => run_rebalance(command, &cli, out).await,
+        Command::Maintenance(command) => run_maintenance(command, &cli, out).await,
+        Command::Events(args) => events::events(&cluster::connect(global)?, args, out).await,
+        Command::Login => login::login(global, out).await,
+        Command::Logout => login::logout(out),
+        Command::Whoami => login::whoami(&cluster::connect(global)?, out).await,
+        Command::Token(command) => token::run(command, &cluster::connect(global)?, out).await,
+        Command::Security(command) => security::run(command, global, out).await,
+        Command::Key(command) => key::run(command, &cluster::connect(global)?, out).await,
+        Command::Audit { after } => audit::audit(&cluster::connect(global)?, *after, out).await,
+        Command::Doctor => doctor::doctor(&cluster::connect(global)?, out).await,
+        Command::Version => version::show(cluster::connect(global), out).await,
+        Command::Completion { shell } => {
+            let script = levee_options::pages::completion(Cli::command(), *shell);
+            out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
+        }
+        Command::Map(args) => map::map(args, global, out).await,
+        Command::Unmap(args) => map::unmap(args, global, out).await,
+        Command::Mapped => map::mapped(out),
+        Command::Mount(args) => mount::mount(args, global, out).await,
+        Command::Unmount(args) => mount::unmount(args, global, out).await,
+        Command::DockerPlugin(args) => docker::serve(args, global, out).await,
+        Command::Csi(args) => csi::serve(args, global, out).await,
+        Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
+        Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
+        Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
+    }
+}
+
+async fn run_disk(command: &Disk, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    let id = async |which: &WhichDisk| disk::resolve(&meta, &which.disk).await;
+    let (change, state) = match command {
+        Disk::List(how) => return lists::shown(how, async || lists::disks(&meta, how, out).await).await,
+        Disk::Add(args) => return disk::add(&meta, &node::find(&meta, &args.node).await?.name, &args.disk, out).await,
+        Disk::Drain { change, how } => {
+            return disk::drain(&meta, id(&change.which).await?, change.reason.as_deref(), how, out).await;
+        }
+        Disk::Remove { which, force } => return disk::remove(&meta, id(which).await?, *force, out).await,
+        Disk::Replace { which, new, timeout } => {
+            return disk::replace(&meta, id(which).await?, new, *timeout, out).await;
+        }
+        Disk::Weight { which, weight } => return disk::weight(&meta, id(which).await?, *weight, out).await,
+        Disk::Undrain(change) => (change, DiskState::InService),
+        Disk::Fail(change) => (change, DiskState::Dead),
+    };
+    disk::set(&meta, id(&change.which).await?, state, change.reason.as_deref(), out).await
+}
+
+async fn run_node(command: &Node, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Node::List(how) => lists::shown(how, async || lists::nodes(&meta, how, out).await).await,
+        Node::Show { name } => node::show(&meta, name, out).await,
+        Node::Token { name, expires } => token::join(&meta, Principal::Node(name.clone()), *expires, out).await,
+        Node::Drain(args) => node::drain(&meta, args, out).await,
+        Node::Undrain { name } => node::undrain(&meta, name, out).await,
+        Node::Remove { name, force } => node::remove(&meta, name, *force, out).await,
+    }
+}
+
+async fn run_rebalance(command: &Rebalance, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Rebalance::Plan(bounds) => rebalance::plan(&meta, &bounds.request(), out).await,
+        Rebalance::Run { bounds, wait, timeout } => {
+            rebalance::run(&meta, &bounds.request(), wait.then_some(*timeout), out).await
+        }
+        Rebalance::Status => rebalance::status(&meta, out).await,
+        Rebalance::Cancel => rebalance::cancel(&meta, out).await,
+    }
+}
+
+async fn run_maintenance(command: &Maintenance, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Maintenance::Start { duration, node, reason } => {
+            let node = node::name_of(&meta, node.as_deref()).await?;
+            let request = StartMaintenance { node, seconds: duration.as_secs().max(1), reason: reason.clone() };
+            maintenance::start(&meta, &request, out).await
+        }
+        Maintenance::Stop { node } => {
+            maintenance::stop(&meta, node::name_of(&meta, node.as_deref()).await?.as_deref(), out).await
+        }
+        Maintenance::Status => maintenance::status(&meta, out).await,
+    }
+}
+
+async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Snapshot::Create { names, timeout, marks } => snapshot::create(&meta, names, marks, *timeout, out).await,
+        Snapshot::List { volume, measure, how } => {
+            let list = async || snapshot::list(&meta, volume.as_deref(), measure.wait(), how, out).await;
+            lists::shown(how, list).await
+        }
+        Snapshot::Delete { names } => snapshot::delete(&meta, names, out).await,
+        Snapshot::Diff { from, to, timeout } => diff::diff(&meta, from, to, *timeout, out).await,
+        Snapshot::ExportDiff { names, after, place } => diff_stream::export(&meta, names, *after, place, out).await,
+        Snapshot::ImportDiff { volume, place } => diff_stream::import(&meta, volume, place, out).await,
+        Snapshot::Label { name, labels } => marks::label(&meta, &name.to_string(), labels, out).await,
+        Snapshot::Protect { name } => marks::protect(&meta, &name.to_string(), true, out).await,
+        Snapshot::Unprotect { name } => marks::protect(&meta, &name.to_string(), false, out).await,
+        Snapshot::Rename { name, new_name } => marks::rename(&meta, &name.to_string(), new_name, out).await,
+        Snapshot::Rollback { name } => snapshot::rollback(&meta, name, out).await,
+    }
+}
+
+async fn run_image(command: &Image, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Image::Import(args) => image::import(&meta, args, out).await,
+        Image::ImportOci(args) => image::import_oci(&meta, args, out).await,
+        Image::Mount(args) => image_mount::mount(&meta, args, &cli.global, out).await,
+        Image::Export { name, target, place } => image::export(&meta, name, target, place, out).await,
+        Image::List(how) => lists::shown(how, async || image::list(&meta, how, out).await).await,
+        Image::Delete { name } => image::delete(&meta, name, out).await,
+    }
+}
+
+async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result<()> {
+    let meta = cluster::connect(&cli.global)?;
+    match command {
+        Volume::Create(args) => match &args.from {
+            Some(from) => clones::create(&meta, args, from, out).await,
+            None => volume::create(&meta, args, out).await,
+        },
+        Volume::List(how) => lists::shown(how, async || volume::list(&meta, how, out).await).await,
+        Volume::Show { name, measure, latency } => volume::show(&meta, name, measure.wait(), *latency, out).await,
+        Volume::Label { name, labels } => marks::label(&meta, name, labels, out).await,
+        Volume::Slow { name, over } => latency::slow(&meta, name, *over, out).await,
+        Volume::Delete { names, count, first, purge } => {
+            clones::delete(&meta, names, *count, *first, *purge, out).await
+        }
+        Volume::Undelete { name, id, new_name } => trash::undelete(&meta, name, *id, new_name.clone(), out).await,
+        Volume::Purge { names, id } => trash::purge(&meta, names, *id, out).await,
+        Volume::Failover(args) => marks::failover(&meta, &args.name, &args.policy, out).await,
+        Volume::Protect { name } => marks::protect(&meta, name, true, out).await,
+        Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
+        Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,
+        Volume::Retype { name, volume_type } => qos::retype(&meta, name, volume_type, out).await,
+        Volume::Resize { name, size, allow_shrink } => clones::resize(&meta, name, *size, *allow_shrink, out).await,
+        Volume::RecoverEpochs { name } => volume::recover_epochs(&meta, name, out).await,
+        Volume::Flatten { name, timeout } => clones::flatten(&meta, name, *timeout, out).await,
+        Volume::AcceptLoss { name } => volume::accept_loss(&meta, name, out).await,
+        Volume::Salvage { name } => salvage::salvage(&meta, name, out).await,
+        Volume::Attach { name, node, timeout } => {
+            let node = node::name_of(&meta, node.as_deref()).await?;
+            attach::attach(&meta, name, node.as_deref(), *timeout, out).await
+        }
+        Volume::Detach { name, force } => volume::detach(&meta, name, *force, out).await,
+        Volume::Migrate(args) => migrate::migrate(&meta, args, out).await,
+        Volume::Import { source, volume, overwrite, place } => {
+            transfer::import(&meta, source, volume, *overwrite, place, out).await
+        }
+        Volume::Export { volume, target, place } => transfer::export(&meta, volume, target, place, out).await,
+        Volume::Verify { name, timeout } => verify::verify(&meta, name, *timeout, out).await,
+    }
+}

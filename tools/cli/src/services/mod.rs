@@ -1,0 +1,7 @@
+//! The commands that keep running and serve others.
+
+pub mod csi;
+pub mod docker;
+pub mod libvirt_hook;
+pub mod map;
+pub mod nbd;
