@@ -5,7 +5,7 @@ CARGO ?= cargo
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 BIN := $(TARGET)/release
 # With RDMA where its libraries are. Looked at when it is used: `deps` may just have installed them.
-FEATURES = $(shell scripts/features)
+FEATURES = $(shell tools/dev/features)
 # The simulator and the core with what it looks for in the code: see dataplane/core/src/probe.rs. Always both, so that they
 # are built once.
 MARKED := -p levee-core -p levee-sim --features levee-core/mutants,levee-sim/mutants
@@ -15,7 +15,7 @@ SIM := MIMALLOC_PURGE_DELAY=-1 $(BIN)/levee-sim
 OTHER_TESTS = --workspace --exclude levee-core --exclude levee-sim $(FEATURES)
 
 # SC2034 and SC2154: a file that is sourced has variables of the other's. SC2054: the commas are QEMU's.
-SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path scripts --exclude SC2034,SC2154,SC2054
+SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
 
 # Parameters of `make faults` and `make kill`: how many rounds, and the seed that fixes what happens in each.
 N ?= 200
@@ -57,37 +57,38 @@ build: ## Build the daemons and the tools (target/release)
 	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim $(FEATURES))
 
 deb: build ## Make the Debian package out of them (target/deb)
-	@scripts/deb
+	@packaging/debian/build
 
 deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
-	@scripts/deb-check
+	@packaging/debian/check
 
 docs: build ## Render the documentation as a site that works offline (target/docs/site)
 	RUSTDOCFLAGS="--cap-lints allow" $(CARGO) doc --release --workspace --no-deps --quiet $(FEATURES)
-	@scripts/docs
+	@tools/dev/docs
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
-	@scripts/deps
+	@tools/dev/deps
 
 test: ## Everything a change must pass: format, lints, tests, a few faults, a short guest round
-	@scripts/test
+	@tools/dev/test
 
 format:
 	$(CARGO) fmt --all --check
 
 lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
-	@$(SHELLCHECK) $$(grep -lsE '^#!/bin/(ba)?sh' scripts/*) scripts/*.sh scripts/containers.d/*.sh scripts/upgrade.d/*.sh tools/integrations/cinder/tests/host .ci/run
-	@scripts/lint-python
-	@scripts/deny
+	@$(SHELLCHECK) $$(git grep --untracked -l '^#!/bin/bash' -- ':!*.rs' ':!*.md' ':!*.py') \
+		$$(git ls-files -co --exclude-standard '*.sh' ':!*/guest.d/*') tools/integrations/cinder/tests/host
+	@tools/dev/lint-python
+	@tools/dev/deny
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 unit-build:
-	scripts/unit build core $(MARKED_TESTS)
-	scripts/unit build others $(OTHER_TESTS)
+	tools/dev/unit build core $(MARKED_TESTS)
+	tools/dev/unit build others $(OTHER_TESTS)
 
 unit: $(if $(BUILT),,unit-build) ## The crates' own tests
-	MIMALLOC_PURGE_DELAY=-1 scripts/unit run core $(MARKED_TESTS)
-	scripts/unit run others $(OTHER_TESTS)
+	MIMALLOC_PURGE_DELAY=-1 tools/dev/unit run core $(MARKED_TESTS)
+	tools/dev/unit run others $(OTHER_TESTS)
 
 # The seed is one whose few rounds have kills, all daemons killed, a cut, rot, bad sectors, slow disks, disks that exchange their
 # names and a second daemon: a test says so.
@@ -95,90 +96,90 @@ faults-short: build deps
 	$(BIN)/levee-faults --rounds 9 --seed 5852 --dir $(TARGET)/faults-short --base-port 18500 >/dev/null
 
 images-short: build deps
-	scripts/demo-images
+	tests/e2e/images/demo-images
 
 backup-short: build deps
-	scripts/demo-backup
-	SERVER=s3s-fs STORE_PROFILE=dev scripts/demo-backup
+	tests/e2e/backup/demo-backup
+	SERVER=s3s-fs STORE_PROFILE=dev tests/e2e/backup/demo-backup
 
 backup-faults: build deps ## Make backups while everything that they need is killed: ROUNDS, 100 if nothing else is said
-	scripts/demo-backup $(or $(ROUNDS),100)
+	tests/e2e/backup/demo-backup $(or $(ROUNDS),100)
 
 nbd-short: build deps
-	scripts/nbd-test
+	tests/e2e/exports/nbd-test
 
 map-short: build deps
-	scripts/map-test loop
+	tests/e2e/exports/map-test loop
 
 failover-short: build deps
-	scripts/failover-test
-	scripts/failover-local
+	tests/e2e/failover/failover-test
+	tests/e2e/failover/failover-local
 
 failover-faults: build deps ## Kill and freeze nodes ROUNDS times (50) under clients that follow their volumes (root)
-	scripts/failover-test $(or $(ROUNDS),50)
+	tests/e2e/failover/failover-test $(or $(ROUNDS),50)
 
 migrate-short: build deps
-	scripts/migrate-test
+	tests/e2e/migration/migrate-test
 
 migrate-faults: build deps ## Migrate a verifying guest ROUNDS times (50) while daemons, QEMUs and the leader are killed
-	scripts/migrate-test $(or $(ROUNDS),50)
+	tests/e2e/migration/migrate-test $(or $(ROUNDS),50)
 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
-	scripts/migrate-test --bench $(or $(ROUNDS),20)
+	tests/e2e/migration/migrate-test --bench $(or $(ROUNDS),20)
 
 libvirt-short: build deps ## Follow the page on libvirt, with two libvirt daemons
-	scripts/libvirt-test
+	tests/e2e/integrations/libvirt-test
 
 libvirt-test: build deps ## Migrate a busy guest between two libvirt daemons, there and back ROUNDS times (10), then with faults
-	ROUNDS=$(or $(ROUNDS),10) PAUSE=0 scripts/libvirt-test
+	ROUNDS=$(or $(ROUNDS),10) PAUSE=0 tests/e2e/integrations/libvirt-test
 
 containers-short: build deps
-	scripts/containers-test
+	tests/e2e/containers/containers-test
 
 bench-containers: build deps ## Start N containers from a cached image; compare with pulling it from a local registry
-	CONTAINERS=$(N) scripts/containers-test bench
+	CONTAINERS=$(N) tests/e2e/containers/containers-test bench
 
 proxmox-test: build deps ## Test the Proxmox VE plugin with a real cluster and QEMU, and stand-ins for Proxmox VE
-	scripts/proxmox-test
+	tests/e2e/integrations/proxmox-test
 
 ansible-test: build deps ## Test the Ansible collection against a real cluster
-	scripts/ansible-test
+	tests/e2e/integrations/ansible-test
 
 terraform-test: build deps ## Test the Terraform provider with OpenTofu against a real cluster
-	scripts/terraform-test
+	tests/e2e/integrations/terraform-test
 
 csi-short: build deps ## Test the CSI driver against a real cluster
-	scripts/csi-test
+	tests/e2e/integrations/csi-test
 
 csi-page: build deps ## Follow the page on Kubernetes, with Helm and a real API server
-	scripts/csi-test page
+	tests/e2e/integrations/csi-test page
 
 csi-faults: build deps ## Kill the CSI driver in the middle of its calls, and the daemons, ROUNDS times (20)
-	KILLS=$(or $(ROUNDS),20) scripts/csi-test -k Faults
+	KILLS=$(or $(ROUNDS),20) tests/e2e/integrations/csi-test -k Faults
 
 cinder-short: build deps
-	scripts/cinder-test
+	tests/e2e/integrations/cinder-test
 
 cinder-faults: build deps ## Walk through Cinder ROUNDS times (3) while daemons are killed; then failing hosts, and cinderlib
-	KILL_EVERY=3 scripts/cinder-test $$(yes test_walk | head -n $(or $(ROUNDS),3)) test_hosts test_cinderlib
+	KILL_EVERY=3 tests/e2e/integrations/cinder-test $$(yes test_walk | head -n $(or $(ROUNDS),3)) test_hosts test_cinderlib
 
 export-faults: build deps ## Verify I/O through every kind of export while its storage daemon is killed ROUNDS times (20)
-	KILLS=$(or $(ROUNDS),20) scripts/nbd-test
-	KILLS=$(or $(ROUNDS),20) scripts/map-test loop
-	KILLS=$(or $(ROUNDS),20) scripts/guest-map ublk nbd
-	scripts/guest-map --outage ublk nbd loop
-	scripts/guest-fstab
+	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/nbd-test
+	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/map-test loop
+	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/guest-map ublk nbd
+	tests/e2e/exports/guest-map --outage ublk nbd loop
+	tests/e2e/exports/guest-fstab
 
 bench-export: build deps ## Compare reads through every kind of export with those from the vhost-user socket
-	scripts/nbd-test --bench
-	scripts/map-test --bench loop
-	scripts/guest-map --bench ublk nbd loop
+	tests/e2e/exports/nbd-test --bench
+	tests/e2e/exports/map-test --bench loop
+	tests/e2e/exports/guest-map --bench ublk nbd loop
 
 fuzz-api: build deps ## Ask a meta server all that its OpenAPI description allows, and use a generated client (5 minutes)
-	EXAMPLES=200 scripts/fuzz-api 300
+	EXAMPLES=200 tests/e2e/api/fuzz-api 300
 
 fuzz-short: build deps
-	scripts/fuzz-api 30
+	tests/e2e/api/fuzz-api 30
 
 fuzz-ports: build ## Send random and mutated messages to the daemons' ports for a minute, all at once; SEED chooses them
 	@base=18600; runs=; failed=0; for port in link admin raft front-end "strangers --time 24"; do \
@@ -187,39 +188,39 @@ fuzz-ports: build ## Send random and mutated messages to the daemons' ports for 
 	for run in $$runs; do wait $$run || failed=1; done; exit $$failed
 
 dashboard-test: build deps ## Look at the dashboard of a small cluster with a headless browser
-	scripts/dashboard-test
+	tests/e2e/dashboard/dashboard-test
 
 guest-short: build deps
-	scripts/demo --quick
+	tests/e2e/demo/demo --quick
 
 guest-uefi: build deps ## Boot a UEFI guest, with a kernel of 32 MiB, from a volume
-	scripts/guest-uefi
+	tests/e2e/uefi/guest-uefi
 
 guest-rdma: build deps $(if $(BUILT),,unit-build) ## Run the links' tests and a cluster over RDMA, on a device that a guest's kernel plays
-	scripts/guest-rdma $$(scripts/unit paths others $(OTHER_TESTS) | grep /links-)
+	tests/e2e/rdma/guest-rdma $$(tools/dev/unit paths others $(OTHER_TESTS) | grep /links-)
 
 bench-rdma: build deps ## Compare links over RDMA with perftest, on a device that a guest's kernel plays
 	$(CARGO) build --release -p levee-rdma --example link_bench
-	scripts/guest-rdma --bench $(BIN)/examples/link_bench
+	tests/e2e/rdma/guest-rdma --bench $(BIN)/examples/link_bench
 
 walk: build deps ## Take a cluster of five hosts through an operator's life; what is said of it has to be true
-	scripts/walk
+	tests/e2e/lifecycle/walk
 
 guide-test: build deps ## Run every command of the quick start and the operations guide on simulated hosts
-	scripts/guide-test
+	tests/e2e/manual/guide-test
 
 # Only the programs that it runs, but as `build` would make them: what is built here is not built again there.
 demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
-	@scripts/deps demo
+	@tools/dev/deps demo
 	$(CARGO) build --release --workspace --exclude levee-sim --bin levee --bin levee-metad --bin levee-stored $(FEATURES)
-	scripts/demo
+	tests/e2e/demo/demo
 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults
 
 .PHONY: upgrade-test
 upgrade-test: build deps ## Upgrade clusters of each release under verified load (builds the releases once); SCENARIOS chooses
-	scripts/upgrade-test $(SCENARIOS)
+	tests/e2e/upgrade/upgrade-test $(SCENARIOS)
 
 kill: build ## The same, but daemons are only killed or halted
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill
@@ -235,17 +236,17 @@ model: build ## Explore every execution of the protocol within larger bounds tha
 
 mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the simulator, the model or a test has to notice
 	$(BIN)/levee-model mutants
-	$(SIM) mutants $$(scripts/unit paths core $(MARKED_TESTS) | grep -E '/(levee_core|replication)-' | tac)
+	$(SIM) mutants $$(tools/dev/unit paths core $(MARKED_TESTS) | grep -E '/(levee_core|replication)-' | tac)
 
 bench: build deps ## Compare with the raw disk and qemu-storage-daemon: ROUNDS rounds, TIME seconds per run; makes a report
-	$(if $(RELEASE),LEVEE_PROGRAMS=$$(scripts/build-release $(RELEASE)) && export LEVEE_PROGRAMS \
+	$(if $(RELEASE),LEVEE_PROGRAMS=$$(tools/dev/build-release $(RELEASE)) && export LEVEE_PROGRAMS \
 		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tests/compatibility/releases/$(RELEASE)/commit) &&) \
 	$(BIN)/levee-bench suite --time $(TIME) --rounds $(or $(ROUNDS),3) $(if $(SWEEP),--sweep) \
 		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)levee$(comma)$(PEERS)) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json
 
 bench-guest: build deps ## Let a guest compare a volume with a plain virtio disk: ROUNDS rounds, TIME seconds per run
-	@scripts/bench-guest --time $(TIME) --rounds $(or $(ROUNDS),3)
+	@perf/scripts/bench-guest --time $(TIME) --rounds $(or $(ROUNDS),3)
 
 bench-compare: build ## Tell what got slower or faster between two results of `make bench`: OLD=FILE, and NEW or the latest
 	$(if $(OLD),,$(error OLD=FILE is missing: an earlier result of `make bench`, such as one in perf/results))
@@ -281,13 +282,13 @@ bench-security: build ## Compare open, authenticated and encrypted clusters: gue
 		--out $(TARGET)/bench/security.json
 
 bench-backup: build deps ## Measure incremental backups and instant restores against an S3 server (builds s3s-fs once)
-	@ROUNDS=$(ROUNDS) scripts/bench-backup
+	@ROUNDS=$(ROUNDS) perf/scripts/bench-backup
 
 bench-idle: build deps ## Measure what idle volumes cost, and how long the first read after a pause takes
-	@scripts/bench-idle
+	@perf/scripts/bench-idle
 
 bench-index: build ## Measure the memory of a daemon with 200 GiB of random 4 KiB writes, and its restart (root, 12 GiB of memory)
-	@scripts/bench-index
+	@perf/scripts/bench-index
 
 bench-api: build ## Measure how many volumes a second a meta server creates, one by one and in batches
 	$(BIN)/levee-bench api --dir $(TARGET)/bench --out $(TARGET)/bench/api.json

@@ -1,7 +1,7 @@
 //! How much memory a daemon takes whose disk was written in small random blocks, and how soon it serves after a crash.
 //!
 //! Every block holds one repeated byte. A zram device stores nothing of such blocks, so hundreds of GiB fit into a few
-//! of memory: see `scripts/bench-index`.
+//! of memory: see `perf/scripts/bench-index`.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -71,7 +71,11 @@ fn every_release_has_its_original_fixtures() {
     for release in directories.filter(|path| path.join("commit").exists()) {
         for archive in ["clean.tar.xz", "killed.tar.xz"].map(|name| release.join(name)) {
             let is_listed = FIXTURES.iter().any(|(name, _)| archive.ends_with(name));
-            assert!(is_listed, "{} needs an entry and a test here: see scripts/make-fixtures", archive.display());
+            assert!(
+                is_listed,
+                "{} needs an entry and a test here: see tests/compatibility/make-fixtures",
+                archive.display()
+            );
         }
     }
     for (name, sum) in FIXTURES {

@@ -170,10 +170,10 @@ impl Drop for Booted {
 fn boot(socket: &Path, script: &Path) -> Option<Booted> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     if !root.join("target/guest/vmlinux").exists() {
-        eprintln!("skipped: there is no guest to boot; scripts/guest-image makes one");
+        eprintln!("skipped: there is no guest to boot; tests/e2e/framework/guest/guest-image makes one");
         return None;
     }
-    let mut command = Command::new(root.join("scripts/guest"));
+    let mut command = Command::new(root.join("tests/e2e/framework/guest/guest"));
     command.arg("--socket").arg(socket).args(["--env", &format!("AFTER={}", AFTER / 512), "--limit", "300"]);
     command.arg(script).stdin(Stdio::null()).stdout(Stdio::piped());
     Some(Booted(command.spawn().unwrap()))

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// Starts and ends the cluster.
-const SCRIPT: &str = "scripts/ceph-peer";
+const SCRIPT: &str = "perf/scripts/ceph-peer";
 
 /// A running cluster whose image is served. Ended when dropped; its directory goes, too.
 pub struct Ceph {

@@ -1,4 +1,4 @@
-"""Runs the installed modules against a real cluster of four nodes; scripts/ansible-test provides both.
+"""Runs the installed modules against a real cluster of four nodes; tests/e2e/integrations/ansible-test provides both.
 
 They run in this process, because Ansible needs most of a second for each task. The guide's playbooks use Ansible.
 """

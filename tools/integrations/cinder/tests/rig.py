@@ -1,4 +1,4 @@
-"""The cluster and the two hosts that scripts/cinder-test has started."""
+"""The cluster and the two hosts that tests/e2e/integrations/cinder-test has started."""
 
 import contextlib
 import itertools

@@ -1,4 +1,4 @@
-"""Runs the driver as a pod would, and calls it over its socket. scripts/csi-test provides the cluster."""
+"""Runs the driver as a pod would, and calls it over its socket. tests/e2e/integrations/csi-test provides the cluster."""
 
 import os
 import subprocess

@@ -1,6 +1,6 @@
 package Stubs;
 
-# Stand-ins for the parts of Proxmox VE that the plugin uses. scripts/proxmox-test provides the directory $WORK.
+# Stand-ins for the parts of Proxmox VE that the plugin uses. tests/e2e/integrations/proxmox-test provides the directory $WORK.
 
 use v5.36;
 

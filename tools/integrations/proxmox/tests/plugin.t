@@ -1,4 +1,4 @@
-# Calls the plugin as Proxmox VE 9 does, with a real cluster and real QEMUs. scripts/proxmox-test runs it.
+# Calls the plugin as Proxmox VE 9 does, with a real cluster and real QEMUs. tests/e2e/integrations/proxmox-test runs it.
 #
 # The subtests follow one disk through its life, so each needs those before it.
 

@@ -1,4 +1,4 @@
-# scripts/terraform-test adds this to the configuration of the guide.
+# tests/e2e/integrations/terraform-test adds this to the configuration of the guide.
 
 variable "old_size" {
   type    = number

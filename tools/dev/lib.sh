@@ -1,0 +1,72 @@
+# Shared by all shell scripts of the tree; sourced, never run.
+#
+# Owns: where the tree and its build products are, how the scripts speak, and how they wait.
+
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+TARGET=${CARGO_TARGET_DIR:-$ROOT/target}
+BIN=$TARGET/release
+GUEST_DIR=$TARGET/guest
+CARGO_DENY_VERSION=0.19.0
+CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
+
+# For guests: no console output before the script's, no search for hardware that is not there, and none of the
+# start-up work that takes seconds when emulated and serves no disk test.
+KERNEL_ARGS='console=ttyS0 quiet loglevel=3 panic=-1 mitigations=off nokaslr tsc=reliable no_timer_check
+    random.trust_cpu=on audit=0 selinux=0 apparmor=0 rodata=off cryptomgr.notests
+    initcall_blacklist=jent_mod_init,load_system_certificate_list,bpf_tcp_ca_kfunc_init,bpf_dummy_struct_ops_init,crypto_kdf108_init'
+
+# The script that sourced this file, as messages name it.
+SELF=$(basename "$0")
+
+say() { printf '%s\n' "$*"; }
+warn() { printf '%s: %s\n' "$SELF" "$*" >&2; }
+die() {
+    warn "$*"
+    exit 1
+}
+
+have() { command -v "$1" >/dev/null 2>&1; }
+
+# Debian keeps mkfs and its like where an ordinary user's PATH does not look.
+PATH=$PATH:/usr/sbin:/sbin
+
+# Milliseconds since some fixed moment, without starting a process.
+now_ms() {
+    local t=${EPOCHREALTIME/[.,]/}
+    printf '%s' "$((t / 1000))"
+}
+
+# wait_for SECONDS WHAT COMMAND...: tries COMMAND until it succeeds; dies naming WHAT if it never does.
+wait_for() {
+    local limit_s=$1 what=$2 deadline
+    shift 2
+    deadline=$(($(now_ms) + limit_s * 1000))
+    until "$@"; do
+        [ "$(now_ms)" -lt "$deadline" ] || die "waited $limit_s s for $what, in vain"
+        sleep 0.1
+    done
+}
+
+# python_tools FOLDER REQUIREMENTS: programs from PyPI in an environment of their own; made once, and anew when other
+# versions are wanted.
+python_tools() {
+    cmp -s "$2" "$1/made-of" && return
+    have python3 || die "python3 is missing; run: make deps"
+    rm -rf "$1"
+    python3 -m venv "$1"
+    "$1/bin/pip" install -q --no-compile --disable-pip-version-check -r "$2" || die "pip could not install what $2 names"
+    cp "$2" "$1/made-of"
+}
+
+# Ends a test that maps volumes where that is not possible.
+skip_without_block_devices() {
+    [ "$(id -u)" = 0 ] && [ -w /dev/fuse ] && [ -w /dev/loop-control ] && return
+    warn 'SKIPPED: this needs root, FUSE and loop devices'
+    exit 0
+}
+
+# keep_mounts_private ARGUMENT...: starts the script again in a mount namespace. Otherwise one that another process
+# creates meanwhile would inherit our file systems, and keep them mounted.
+keep_mounts_private() {
+    [ -n "${OWN_MOUNTS:-}" ] || OWN_MOUNTS=1 exec unshare --mount "$0" "$@"
+}
