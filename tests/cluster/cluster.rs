@@ -1,9 +1,9 @@
-//! A cluster of real daemons in a folder of its own, driven through the `levee` command.
+//! The harness's cluster on free ports, with commands that assert their outcome.
 
+use levee_harness::cluster as harness;
 use levee_harness::command::{Ran, built, careful, levee};
 use levee_harness::http::Endpoint;
 use levee_harness::ports::{self, Ports};
-use levee_harness::process::daemons_of;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 /// one that gets its ports does.
 pub struct Cluster {
     pub dir: PathBuf,
+    daemons: harness::Cluster,
     ports: Ports,
     _alone: MutexGuard<'static, ()>,
 }
@@ -36,10 +37,9 @@ impl Cluster {
         }
         let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let ports = ports::reserve(|base| destroy(&folder(base)));
-        let cluster = Cluster { dir: folder(ports.base), ports, _alone: alone };
-        let base_port = cluster.ports.base.to_string();
-        cluster.ok(&[&["up", "--detach", "--base-port", &base_port], options].concat());
-        cluster
+        let dir = folder(ports.base);
+        let daemons = harness::Cluster::create_with_options(&dir, ports.base, options).unwrap();
+        Cluster { dir, daemons, ports, _alone: alone }
     }
 
     /// A command to this cluster, with `--json`.
@@ -121,7 +121,7 @@ impl Cluster {
 
     /// Kills all daemons at once, as a power failure would end them.
     pub fn kill_all(&self) {
-        let daemons = daemons_of(&self.dir).unwrap();
+        let daemons = self.daemons.daemons().unwrap();
         daemons.iter().for_each(|daemon| daemon.kill().unwrap());
         // Also waits until all of them are gone.
         self.ok(&["down", "--kill"]);

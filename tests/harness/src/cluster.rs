@@ -109,7 +109,13 @@ pub struct Attached {
 impl Cluster {
     /// Starts a new cluster in `dir`. What an earlier run left there is deleted, if it was a cluster.
     pub fn create(dir: &Path, base_port: u16) -> Result<Cluster> {
-        let shape = vec!["--base-port".into(), base_port.to_string()];
+        Cluster::create_with_options(dir, base_port, &[])
+    }
+
+    /// The same with further options of `levee up`.
+    pub fn create_with_options(dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
+        let mut shape = vec!["--base-port".into(), base_port.to_string()];
+        shape.extend(options.iter().map(ToString::to_string));
         Cluster::create_with(program("levee")?, dir, shape)
     }
 
