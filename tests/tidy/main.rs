@@ -17,6 +17,10 @@ use manifest::Manifest;
 use source::Source;
 use std::path::{Path, PathBuf};
 
+/// The top-level directories, the highest first. A crate depends on none above its own, except in its tests.
+const LAYERS: &[&[&str]] =
+    &[&["perf"], &["tests"], &["dataplane", "tools"], &["metaserver", "rdma", "vhost"], &["common"]];
+
 /// Which workspace crates each crate may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
@@ -207,7 +211,15 @@ fn crates() -> Vec<(String, Manifest)> {
     let root = root();
     let members = Manifest::read(&root.join("Cargo.toml")).members;
     assert!(!members.is_empty(), "the workspace has no members");
-    members.into_iter().map(|folder| (folder.clone(), Manifest::read(&root.join(&folder).join("Cargo.toml")))).collect()
+    let expand = |member: String| match member.strip_suffix("/*") {
+        Some(parent) => {
+            let entries = std::fs::read_dir(root.join(parent)).unwrap().map(Result::unwrap);
+            entries.map(|entry| format!("{parent}/{}", entry.file_name().display())).collect()
+        }
+        None => vec![member],
+    };
+    let folders = members.into_iter().flat_map(expand);
+    folders.map(|folder| (folder.clone(), Manifest::read(&root.join(&folder).join("Cargo.toml")))).collect()
 }
 
 /// The sources of one crate, without those of crates in folders below.
@@ -238,6 +250,24 @@ fn crates_depend_on_what_they_may() {
             if names.contains(&name) && !may {
                 complaints.push(format!("{folder}: {} must not depend on {}", manifest.name, dependency.name));
             }
+        }
+    }
+    report(&complaints);
+}
+
+#[test]
+fn top_level_directories_depend_downwards() {
+    let all = crates();
+    let layer = |folder: &str| {
+        let top = folder.split('/').next().unwrap_or_default();
+        LAYERS.iter().position(|layer| layer.contains(&top)).unwrap_or_else(|| panic!("{top} is not in LAYERS"))
+    };
+    let mut complaints = Vec::new();
+    for (folder, manifest) in &all {
+        for dependency in manifest.dependencies.iter().filter(|dependency| !dependency.dev) {
+            let found = all.iter().find(|(_, other)| other.name == dependency.name);
+            let above = found.filter(|(other, _)| layer(other) < layer(folder));
+            complaints.extend(above.map(|(other, _)| format!("{folder} must not depend on {other}")));
         }
     }
     report(&complaints);

@@ -1,14 +1,13 @@
-//! As much of `Cargo.toml` as the rules need, read line by line: the workspace's manifests keep to
-//! one entry per line.
+//! What the rules need of a `Cargo.toml`.
 
 use std::path::Path;
+use toml::{Table, Value};
 
-const DEV: &str = "dev-";
+const DEV: &str = "dev-dependencies";
 
-#[derive(Default)]
 pub struct Manifest {
     pub name: String,
-    /// Folders of the workspace's crates.
+    /// Folders of the workspace's crates. `FOLDER/*` stands for all below it.
     pub members: Vec<String>,
     /// Of all kinds: normal, development and build.
     pub dependencies: Vec<Dependency>,
@@ -31,52 +30,29 @@ impl Manifest {
     }
 
     pub fn parse(text: &str) -> Manifest {
-        let mut manifest = Manifest::default();
-        let mut section = String::new();
-        let mut in_members = false;
-        for line in text.lines().map(|line| line.split('#').next().unwrap_or_default().trim()) {
-            if in_members {
-                in_members = !line.starts_with(']');
-                manifest.members.extend(quoted(line).map(String::from));
-            } else if let Some(header) = line.strip_prefix('[') {
-                section = header.trim_end_matches(']').to_string();
-                // `[dependencies.NAME]`: the entry's keys follow.
-                if let Some((_, name)) = section.split_once("dependencies.") {
-                    let dev = section.starts_with(DEV);
-                    manifest.dependencies.push(Dependency { name: name.into(), workspace: false, dev });
+        let root = Value::Table(text.parse().expect("cargo has accepted it"));
+        let get = |section: &str, key: &str| root.get(section)?.get(key);
+        let inherits = |entry: &Value| entry.get("workspace") == Some(&Value::Boolean(true));
+        let members = get("workspace", "members").and_then(Value::as_array).into_iter().flatten();
+        let mut dependencies = Vec::new();
+        for section in entries(root.get("target")).map(|(_, target)| target).chain([&root]) {
+            for kind in ["dependencies", DEV, "build-dependencies"] {
+                for (name, entry) in entries(section.get(kind)) {
+                    dependencies.push(Dependency { name: name.clone(), workspace: inherits(entry), dev: kind == DEV });
                 }
-            } else if let Some((key, value)) = line.split_once('=') {
-                let (key, value) = (key.trim(), value.trim());
-                in_members = section == "workspace" && key == "members" && !value.ends_with(']');
-                manifest.entry(&section, key, value);
             }
         }
-        manifest
-    }
-
-    fn entry(&mut self, section: &str, key: &str, value: &str) {
-        if section == "package" && key == "name" {
-            self.name = quoted(value).next().unwrap_or_default().into();
-        } else if section == "workspace" && key == "members" {
-            self.members.extend(quoted(value).map(String::from));
-        } else if section == "lints" && key == "workspace" {
-            self.workspace_lints = value == "true";
-        } else if section.contains("dependencies.") {
-            if let Some(last) = self.dependencies.last_mut().filter(|_| key == "workspace") {
-                last.workspace = value == "true";
-            }
-        } else if section.ends_with("dependencies") && section != "workspace.dependencies" {
-            let (name, attribute) = key.split_once('.').unwrap_or((key, ""));
-            let inline = value.replace(' ', "").contains("workspace=true");
-            let workspace = (attribute == "workspace" && value == "true") || inline;
-            self.dependencies.push(Dependency { name: name.into(), workspace, dev: section.starts_with(DEV) });
+        Manifest {
+            name: get("package", "name").and_then(Value::as_str).unwrap_or_default().into(),
+            members: members.filter_map(Value::as_str).map(String::from).collect(),
+            dependencies,
+            workspace_lints: root.get("lints").is_some_and(inherits),
         }
     }
 }
 
-/// The strings in a line.
-fn quoted(line: &str) -> impl Iterator<Item = &str> {
-    line.split('"').skip(1).step_by(2)
+fn entries(table: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
+    table.and_then(Value::as_table).into_iter().flat_map(Table::iter)
 }
 
 #[test]
