@@ -49,7 +49,9 @@ pub fn facts(root: &Path) -> Facts {
     for name in ["levee-metad.toml", "levee-stored.toml"] {
         add(name, configuration(&text(&format!("packaging/{name}"))));
     }
-    add("make", make(&text("Makefile")));
+    let makefile = text("Makefile");
+    let included = makefile.lines().filter_map(|line| line.strip_prefix("include ")).flat_map(str::split_whitespace);
+    add("make", included.chain(["Makefile"]).flat_map(|path| make(&text(path))).collect());
     add("systemd unit", files(&root.join("packaging/systemd")).iter().map(|path| name_of(path)).collect());
     let chart = serde_yaml_ng::from_str(&text("tools/integrations/kubernetes/chart/values.yaml")).unwrap();
     add("helm value", json::fields(&chart).into_iter().collect());

@@ -294,8 +294,8 @@ mod tests {
     /// What `make faults-short` does in its few rounds.
     #[test]
     fn the_short_run_has_the_kinds_that_it_is_for() {
-        let makefile = include_str!("../../../../Makefile");
-        let line = makefile.lines().find(|line| line.contains("levee-faults") && line.contains("faults-short"));
+        let script = include_str!("../../../e2e/faults/faults-short");
+        let line = script.lines().find(|line| line.contains("levee-faults") && line.contains("faults-short"));
         let number = |option: &str| -> u64 {
             let words: Vec<&str> = line.expect("there is a short run").split_whitespace().collect();
             let at = words.iter().position(|word| *word == option).expect(option);

@@ -1,0 +1,5 @@
+"""The dashboard in a headless browser."""
+
+
+def test_dashboard(script):
+    script("dashboard-test")

@@ -1,0 +1,12 @@
+"""The NBD server and mapped volumes."""
+
+import pytest
+
+
+def test_nbd(script):
+    script("nbd-test")
+
+
+@pytest.mark.root
+def test_map(script):
+    script("map-test", "loop")

@@ -1,0 +1,29 @@
+# Steps of `make check` and `make test`.
+
+.PHONY: deps format unit-build unit deb-check levee-sim unit-paths
+
+deps: ## Install what tests, demo and benchmarks need (Debian, apt)
+	@tools/dev/deps
+
+format:
+	$(CARGO) fmt --all --check
+
+unit-build:
+	tools/dev/unit build core $(MARKED_TESTS)
+	tools/dev/unit build others $(OTHER_TESTS)
+
+unit: $(if $(BUILT),,unit-build) ## The crates' own tests
+	MIMALLOC_PURGE_DELAY=-1 tools/dev/unit run core $(MARKED_TESTS)
+	tools/dev/unit run others $(OTHER_TESTS)
+
+deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
+	@packaging/debian/check
+
+levee-sim:
+	$(CARGO) build --release -q $(MARKED)
+
+unit-paths: $(if $(BUILT),,unit-build)
+	@tools/dev/unit paths others $(OTHER_TESTS)
+
+e2e-%: build deps
+	SEED=$(SEED) tests/e2e/run --only $*
