@@ -1,5 +1,6 @@
 //! `fixture-writer SOCKET MODEL LABEL KIND:OFFSET:LENGTH...`: applies the same requests to a volume and to a raw file.
-//! KIND is `write`, `discard` or `zero`. `tests/compatibility/make-fixtures` uses it, since not every release has an NBD server.
+//! KIND is `write`, `discard` or `zero`. `tests/compatibility/make-fixtures` uses it, since not every release has an
+//! NBD server.
 //!
 //! Each written sector names the label and its offset: the data compresses well, and no two sectors are equal.
 

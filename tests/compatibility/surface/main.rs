@@ -1,8 +1,8 @@
 //! The public surface of every release is still there.
 //!
-//! A surface is a set of facts, each a line `SUBJECT | PROPERTY`, in `tests/compatibility/releases/VERSION/surface/`. The same
-//! code collects them from a release, once, and from today's programs and sources in every run. `README.md` in this
-//! directory says what is covered, and how to store a release.
+//! A surface is a set of facts, each a line `SUBJECT | PROPERTY`, in `tests/compatibility/releases/VERSION/surface/`.
+//! The same code collects them from a release, once, and from today's programs and sources in every run. `README.md` in
+//! this directory says what is covered, and how to store a release.
 
 mod compare;
 mod help;
