@@ -81,7 +81,7 @@ lint: format deps ## Format, lints and the rules for dependencies, warnings bein
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 e2e: build deps ## Run the end-to-end tests, or ONLY=NAME
-	SEED=$(SEED) tests/e2e/run $(if $(ONLY),--only $(ONLY))
+	tests/e2e/run $(if $(ONLY),--only $(ONLY))
 
 sim: levee-sim ## Simulate SEEDS clusters under faults, from seed FROM on
 	$(SIM) --seeds $(SEEDS) --from $(FROM)

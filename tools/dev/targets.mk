@@ -26,4 +26,4 @@ unit-paths: $(if $(BUILT),,unit-build)
 	@tools/dev/unit paths others $(OTHER_TESTS)
 
 e2e-%: build deps
-	SEED=$(SEED) tests/e2e/run --only $*
+	tests/e2e/run --only $*
