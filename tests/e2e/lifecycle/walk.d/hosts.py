@@ -17,7 +17,8 @@ DISK_SIZE = "2G"
 # Only a hang takes that long.
 PATIENCE_S = 30
 STOP_S = 20
-DOWN_AFTER_S, REPAIR_AFTER_S = 3, 12
+# A dead meta server becomes an event within 8 s. The walk must see that before it sees the disks given up.
+DOWN_AFTER_S, REPAIR_AFTER_S = 3, 16
 # Slow enough to look at what is under way.
 REPAIR_RATE = "32M"
 PR_SET_PDEATHSIG = 1
