@@ -14,5 +14,17 @@ mod socket;
 pub mod topology;
 
 pub mod v1 {
-    tonic::include_proto!("csi.v1");
+    include!("../generated/csi.v1.rs");
+}
+
+#[cfg(test)]
+mod tests {
+    use sha2::{Digest, Sha256};
+
+    #[test]
+    fn the_generated_code_is_current() {
+        let hash = hex::encode(Sha256::digest(include_bytes!("../csi.proto")));
+        let header = include_str!("../generated/csi.v1.rs").lines().next().unwrap();
+        assert!(header.contains(&hash), "csi.proto has changed: see examples/generate.rs");
+    }
 }
