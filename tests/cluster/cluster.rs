@@ -31,14 +31,11 @@ pub struct Cluster {
 impl Cluster {
     /// `levee up` with these options besides folder and ports.
     pub fn start(options: &[&str]) -> Cluster {
-        for daemon in ["levee-metad", "levee-stored"] {
-            let path = built().with_file_name(daemon);
-            assert!(path.is_file(), "{} is missing: run `cargo build --release` first", path.display());
-        }
         let alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
         let ports = ports::reserve(|base| destroy(&folder(base)));
         let dir = folder(ports.base);
-        let daemons = harness::Cluster::create_with_options(&dir, ports.base, options).unwrap();
+        let daemons = harness::Cluster::create_with_options(&dir, ports.base, options);
+        let daemons = daemons.unwrap_or_else(|error| panic!("{error:#}\n{}", logs(&dir)));
         Cluster { dir, daemons, ports, _alone: alone }
     }
 
@@ -165,31 +162,31 @@ impl Cluster {
             if let Some(found) = look(self) {
                 return found;
             }
-            assert!(begun.elapsed() < PATIENCE, "waited too long: {what}\n{}", self.logs());
+            assert!(begun.elapsed() < PATIENCE, "waited too long: {what}\n{}", logs(&self.dir));
             std::thread::sleep(LOOK);
         }
-    }
-
-    /// The end of every daemon's log, for a test that fails.
-    fn logs(&self) -> String {
-        let Ok(logs) = std::fs::read_dir(self.dir.join("log")) else { return String::new() };
-        let paths = logs.flatten().map(|entry| entry.path());
-        let tail = |path: PathBuf| {
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
-            let lines: Vec<_> = text.lines().rev().take(20).collect();
-            format!("--- {}\n{}\n", path.display(), lines.into_iter().rev().collect::<Vec<_>>().join("\n"))
-        };
-        paths.map(tail).collect()
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.logs());
+            eprintln!("{}", logs(&self.dir));
         }
         destroy(&self.dir);
     }
+}
+
+/// The end of every daemon's log, for a test that fails.
+fn logs(dir: &Path) -> String {
+    let Ok(logs) = std::fs::read_dir(dir.join("log")) else { return String::new() };
+    let paths = logs.flatten().map(|entry| entry.path());
+    let tail = |path: PathBuf| {
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        let lines: Vec<_> = text.lines().rev().take(20).collect();
+        format!("--- {}\n{}\n", path.display(), lines.into_iter().rev().collect::<Vec<_>>().join("\n"))
+    };
+    paths.map(tail).collect()
 }
 
 fn folder(base_port: u16) -> PathBuf {

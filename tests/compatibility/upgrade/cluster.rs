@@ -26,9 +26,6 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn unpack(archive: &Path) -> Cluster {
-        for daemon in ["levee-metad", "levee-stored"].map(|name| built().with_file_name(name)) {
-            assert!(daemon.is_file(), "{} is missing: run `cargo build --release` first", daemon.display());
-        }
         let layout = Ran::of(Command::new("tar").arg("-xOJf").arg(archive).arg("cluster/cluster.json")).expect(0);
         let base_port = layout.json()["base_port"].as_u64().unwrap();
         let cluster = Cluster {

@@ -9,7 +9,7 @@ use levee_trust::{Credentials, Keys};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::command::program;
+use crate::command::{self, built, program};
 use crate::http::{self, Endpoint};
 use crate::process::{Daemon, daemons_of};
 
@@ -109,14 +109,14 @@ pub struct Attached {
 impl Cluster {
     /// Starts a new cluster in `dir`. What an earlier run left there is deleted, if it was a cluster.
     pub fn create(dir: &Path, base_port: u16) -> Result<Cluster> {
-        Cluster::create_with_options(dir, base_port, &[])
+        Cluster::create_with(program("levee")?, dir, vec!["--base-port".into(), base_port.to_string()])
     }
 
-    /// The same with further options of `levee up`.
+    /// The same with further options of `levee up`, and always with the programs of this build.
     pub fn create_with_options(dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
         let mut shape = vec!["--base-port".into(), base_port.to_string()];
         shape.extend(options.iter().map(ToString::to_string));
-        Cluster::create_with(program("levee")?, dir, shape)
+        Cluster::create_with(built().into(), dir, shape)
     }
 
     /// The same for a cluster of a given shape.
@@ -309,15 +309,12 @@ impl Cluster {
     /// Runs one command; answers with the JSON document it printed.
     pub fn levee(&self, arguments: &[&str]) -> Result<Value> {
         let shown = format!("levee {}", arguments.join(" "));
-        let output = Command::new(&self.levee)
+        let mut command = Command::new(&self.levee);
+        let output = command::isolate(&mut command, &self.dir)
             .args(arguments)
             .args(["--json", "--yes"])
             .arg("--dir")
             .arg(&self.dir)
-            .env_remove("LEVEE_CLUSTER")
-            .env_remove("LEVEE_TOKEN")
-            .env_remove("LEVEE_TOKEN_FILE")
-            .env_remove("LEVEE_CA_FILE")
             .stdin(Stdio::null())
             .output()
             .with_context(|| format!("cannot run {}", self.levee.display()))?;

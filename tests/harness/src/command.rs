@@ -16,6 +16,12 @@ pub fn levee(program: &Path, folder: &Path) -> Command {
 /// The same, but nothing is deleted unless that is said.
 pub fn careful(program: &Path, folder: &Path) -> Command {
     let mut command = Command::new(program);
+    isolate(&mut command, folder).current_dir(folder);
+    command
+}
+
+/// Hides the caller's cluster, credentials and configuration from a command.
+pub(crate) fn isolate<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Command {
     for variable in [
         "LEVEE_YES",
         "LEVEE_CLUSTER",
@@ -27,22 +33,28 @@ pub fn careful(program: &Path, folder: &Path) -> Command {
     ] {
         command.env_remove(variable);
     }
-    command.env("XDG_CONFIG_HOME", folder.join("config")).current_dir(folder);
-    command
+    command.env("XDG_CONFIG_HOME", folder.join("config"))
 }
 
-/// The `levee` of this build.
+/// The `levee` of this build. Both daemons are beside it.
 pub fn built() -> &'static Path {
-    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| program("levee").unwrap());
+    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| {
+        let directory = build_directory().unwrap();
+        let [levee, ..] = ["levee", "levee-metad", "levee-stored"].map(|name| find(&directory, name).unwrap());
+        levee
+    });
     &LEVEE
 }
 
 /// A program in the directory that `LEVEE_PROGRAMS` names, such as that of a release; else one of this build.
 pub fn program(name: &str) -> Result<PathBuf> {
-    let directory = match std::env::var_os("LEVEE_PROGRAMS") {
-        Some(directory) => directory.into(),
-        None => build_directory()?,
-    };
+    match std::env::var_os("LEVEE_PROGRAMS") {
+        Some(directory) => find(Path::new(&directory), name),
+        None => find(&build_directory()?, name),
+    }
+}
+
+fn find(directory: &Path, name: &str) -> Result<PathBuf> {
     let path = directory.join(name);
     ensure!(path.is_file(), "cannot find {}: run `make build` first", path.display());
     Ok(path)
