@@ -55,6 +55,7 @@ pub enum Record {
         volume: VolumeId,
         fence: Fence,
     },
+    /// No longer written, but part of the format.
     Config {
         chunk: ChunkId,
         config: ConfigNo,

@@ -20,7 +20,7 @@ use crate::ports::{Disk, Runtime};
 use crate::sync::Event;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Scope, Spent};
-use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
+use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
@@ -231,11 +231,6 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         }
         let lists = valid.chunks(MAX_COMMIT_POINTS);
         self.enqueue(lists.map(|list| Item::of(Record::Commit { points: list.to_vec() })))
-    }
-
-    /// Records the config number; a lower one than is known does nothing.
-    pub fn set_config(&self, chunk: ChunkId, config: ConfigNo) -> Ticket {
-        self.enqueue_one(Record::Config { chunk, config })
     }
 
     /// The replica has been repaired from others.
