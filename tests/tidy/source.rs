@@ -25,8 +25,8 @@ pub fn files(root: &Path, folder: &str, nested: &[&str], ending: &str) -> Vec<(S
             let name = path.strip_prefix(root).expect("below the root").to_string_lossy().into_owned();
             if path.is_dir() {
                 let below = nested.iter().any(|other| *other == name && other.starts_with(folder));
-                let ours =
-                    path.file_name().is_some_and(|name| name != "target" && !name.as_encoded_bytes().starts_with(b"."));
+                let is_ours = |name: &str| !["target", "generated"].contains(&name) && !name.starts_with('.');
+                let ours = path.file_name().is_some_and(|name| is_ours(&name.to_string_lossy()));
                 if !below && ours {
                     pending.push(path);
                 }
