@@ -9,10 +9,8 @@ use crate::signer::Signer;
 use crate::token::{Token, sha256};
 use levee_proto::api::{Authority, Principal, Secret, SecurityStage, Trust};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::{fs, io};
 
 const FILE: &str = "credentials.json";
 const FORMAT: u32 = 1;
@@ -136,17 +134,5 @@ fn read(path: &Path) -> Result<Option<String>, Error> {
 
 /// Replaces a file atomically and durably with one that only its owner can read.
 pub fn write_private(path: &Path, text: &str) -> Result<(), Error> {
-    let write = || {
-        let path = std::path::absolute(path)?;
-        let mut new = path.clone().into_os_string();
-        new.push(".new");
-        // A file that is left over could have other permissions.
-        let _ = fs::remove_file(&new);
-        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, &path)?;
-        File::open(path.parent().unwrap_or(&path))?.sync_all()
-    };
-    write().map_err(|e: io::Error| Error::file(path, e))
+    levee_file::replace_private(path, text.as_bytes()).map_err(|e| Error::file(path, e))
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -166,14 +166,8 @@ fn read(file: &Path) -> Result<Remembered> {
     Ok(read)
 }
 
-/// The file is whole at any moment: another takes its place.
 fn write(path: &Path, remembered: &Remembered) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(&serde_json::to_vec_pretty(remembered)?)?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    levee_file::replace(path, &serde_json::to_vec_pretty(remembered)?)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use levee_proto::DiskId;
 use levee_proto::api::DiskClass;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -93,20 +93,11 @@ impl KnownDisks {
 
     fn write_new(&mut self, disks: Vec<KnownDisk>) -> Result<()> {
         if disks != self.disks {
-            self.write(&disks).with_context(|| format!("cannot write {}", self.file.display()))?;
+            let text = serde_json::to_vec_pretty(&disks)?;
+            levee_file::replace(&self.file, &text).with_context(|| format!("cannot write {}", self.file.display()))?;
             self.disks = disks;
         }
         Ok(())
-    }
-
-    /// The file is whole at any moment: another takes its place.
-    fn write(&self, disks: &[KnownDisk]) -> io::Result<()> {
-        let new = self.file.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec_pretty(disks)?)?;
-        file.sync_all()?;
-        std::fs::rename(&new, &self.file)?;
-        File::open(self.file.parent().unwrap_or(Path::new(".")))?.sync_all()
     }
 }
 

@@ -142,7 +142,7 @@ fn differences(old: &str, new: &str) -> String {
 fn stores_json(path: &str, text: &str) -> bool {
     let code = source::Source::new(path, text).without_tests();
     let has = |words: &[&str]| words.iter().any(|word| code.contains(word));
-    let storage = ["fs::write", "File::", "OpenOptions", "write_private", "write_atomically", "redb", "opendal"];
+    let storage = ["fs::write", "File::", "OpenOptions", "write_private", "levee_file", "redb", "opendal"];
     has(&["levee_format::from_json", "levee_format::versioned"]) || (has(&["serde_json::to_"]) && has(&storage))
 }
 

@@ -38,14 +38,14 @@ pub struct Record {
 impl Record {
     /// Leaves out targets that are not mounted.
     pub fn load(volume: &str) -> Result<Option<Record>> {
-        let Some(mut record) = Record::read(&file(volume, "json"))? else { return Ok(None) };
+        let Some(mut record) = Record::read(&file(volume))? else { return Ok(None) };
         record.targets.retain(|target, _| !matches!(table::at(target), Ok(None)));
         Ok(Some(record))
     }
 
     /// Whether the volume is still staged with this attachment. It looks at no mount, which might hang.
     pub fn is_current(&self) -> Result<bool> {
-        Ok(Record::read(&file(&self.volume, "json"))?.is_some_and(|now| now.attached.tenure == self.attached.tenure))
+        Ok(Record::read(&file(&self.volume))?.is_some_and(|now| now.attached.tenure == self.attached.tenure))
     }
 
     /// All that can be read.
@@ -60,22 +60,20 @@ impl Record {
     }
 
     pub fn save(&self) -> Result<()> {
-        let volume = &self.volume;
         let write = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(RECORDS)?;
-            fs::write(file(volume, "new"), serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)?;
-            fs::rename(file(volume, "new"), file(volume, "json"))
+            levee_file::replace(&file(&self.volume), &serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)
         };
         write().with_context(|| format!("cannot write to {RECORDS}"))
     }
 
     pub fn remove(volume: &str) -> Result<()> {
-        fs::remove_file(file(volume, "json")).with_context(|| format!("cannot write to {RECORDS}"))
+        fs::remove_file(file(volume)).with_context(|| format!("cannot write to {RECORDS}"))
     }
 }
 
-fn file(volume: &str, extension: &str) -> PathBuf {
-    Path::new(RECORDS).join(format!("{volume}.{extension}"))
+fn file(volume: &str) -> PathBuf {
+    Path::new(RECORDS).join(format!("{volume}.json"))
 }
 
 pub(crate) fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {

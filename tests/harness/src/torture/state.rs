@@ -45,10 +45,8 @@ impl State {
     }
 
     pub fn save(&self, path: &Path) -> Result<()> {
-        // Whole or not at all: a run that is cut off leaves the old file.
-        let new = path.with_extension("new");
-        std::fs::write(&new, serde_json::to_vec(self)?).with_context(|| format!("cannot write {}", new.display()))?;
-        std::fs::rename(&new, path).with_context(|| format!("cannot replace {}", path.display()))
+        let text = serde_json::to_vec(self)?;
+        levee_file::replace(path, &text).with_context(|| format!("cannot write {}", path.display()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The credentials of an embedded cluster. Its first daemons get certificates from a new authority, and later ones
 //! get join tokens, as on real hosts.
 
-use super::layout::{ClusterFile, Layout, write_atomically};
+use super::layout::{ClusterFile, Layout};
 use super::lock::Lock;
 use super::plan::Daemon;
 use crate::client::{Access, MetaClient};
@@ -39,7 +39,8 @@ pub fn ensure_master_key(layout: &Layout) -> anyhow::Result<()> {
 /// Writes the files with which commands use the cluster.
 pub fn save(layout: &Layout, token: &Secret, authorities: &[Authority]) -> anyhow::Result<()> {
     let path = layout.root.join(CA_FILE);
-    write_atomically(&path, pem(authorities).as_bytes()).with_context(|| format!("cannot write {}", path.display()))?;
+    levee_file::replace(&path, pem(authorities).as_bytes())
+        .with_context(|| format!("cannot write {}", path.display()))?;
     write_token(&layout.root.join(TOKEN_FILE), token)
 }
 

@@ -253,7 +253,7 @@ impl ClusterFile {
         let mut text = serde_json::to_vec_pretty(self)?;
         text.push(b'\n');
         let path = layout.cluster_file();
-        write_atomically(&path, &text).with_context(|| format!("cannot write {}", path.display()))
+        levee_file::replace(&path, &text).with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// The URL of the daemon that listens at this address.
@@ -269,17 +269,6 @@ impl ClusterFile {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.metas.iter().map(|meta| meta.name.as_str()).chain(self.nodes.iter().map(|node| node.name.as_str()))
     }
-}
-
-/// Replaces a file whole or not at all.
-pub fn write_atomically(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    use std::io::Write;
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    let mut file = std::fs::File::create(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)
 }
 
 #[cfg(test)]

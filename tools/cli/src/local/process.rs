@@ -4,7 +4,7 @@
 //! its pid, its start time, the machine's boot and its program; a process that differs in any of
 //! them is a stranger and is never signalled.
 
-use super::layout::{Layout, write_atomically};
+use super::layout::Layout;
 use anyhow::Context;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -155,7 +155,7 @@ impl PidFile {
     }
 
     pub fn store(&self, identity: &Identity) -> anyhow::Result<()> {
-        write_atomically(&self.path, &serde_json::to_vec(&levee_format::versioned(identity, FORMAT))?)
+        levee_file::replace(&self.path, &serde_json::to_vec(&levee_format::versioned(identity, FORMAT))?)
             .with_context(|| format!("cannot write {}", show(&self.path)))
     }
 
