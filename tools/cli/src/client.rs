@@ -21,7 +21,7 @@ mod trash;
 mod versions;
 
 use crate::limits::*;
-use http::{answered, attempt, http_client, within};
+use http::{answered, attempt, encode, http_client, within};
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
@@ -245,6 +245,11 @@ impl MetaClient {
         body: Option<&B>,
         repeated: &mut bool,
     ) -> Result<Vec<u8>> {
+        self.send_json(method, path, encode(body)?.as_deref(), repeated).await
+    }
+
+    /// Not generic, so that it is compiled once instead of once for each type of request.
+    async fn send_json(&self, method: Method, path: &str, body: Option<&[u8]>, repeated: &mut bool) -> Result<Vec<u8>> {
         let started = Instant::now();
         let key = (method != Method::GET).then(name::new_key);
         loop {
@@ -262,11 +267,11 @@ impl MetaClient {
         }
     }
 
-    async fn send_round<B: Serialize>(
+    async fn send_round(
         &self,
         method: &Method,
         path: &str,
-        body: Option<&B>,
+        body: Option<&[u8]>,
         key: Option<&str>,
         repeated: &mut bool,
     ) -> Result<Vec<u8>> {
@@ -351,7 +356,7 @@ impl AdminClient {
     }
 
     async fn get<T: DeserializeOwned>(&self, url: String) -> Result<T> {
-        let answer = match attempt(&self.http, &Method::GET, &url, None::<&()>, None).await {
+        let answer = match attempt(&self.http, &Method::GET, &url, None, None).await {
             Err(Failure::NotTaken(reason) | Failure::Lost(reason)) => return Err(self.unreachable(reason)),
             answer => answer.map_err(|failure| answered(&url, failure))?,
         };

@@ -69,6 +69,7 @@ pub fn kind(error: &anyhow::Error) -> &str {
         Some(ClientError::Untrusted { .. }) => "untrusted",
         Some(ClientError::NoAnswer { .. }) => "no-answer",
         Some(ClientError::Unexpected { .. }) => "unexpected",
+        Some(ClientError::Encode(_)) => "invalid",
         None => levee_mount::kind(error),
     }
 }

@@ -27,6 +27,9 @@ pub enum ClientError {
     /// Something answered, but not as the API says.
     #[error("{url} answered unexpectedly: {detail}; is it a Levee server of this version?")]
     Unexpected { url: String, detail: String },
+    /// The request holds something that JSON cannot, such as a path that is not UTF-8.
+    #[error("cannot encode the request: {0}")]
+    Encode(serde_json::Error),
 }
 
 pub type Result<T> = std::result::Result<T, ClientError>;

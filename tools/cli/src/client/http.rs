@@ -4,7 +4,7 @@ use super::{Access, ClientError, name};
 use crate::limits::{CONNECT_TIMEOUT, REQUEST_TIMEOUT};
 use levee_client::Failure;
 use reqwest::Method;
-use reqwest::header::{AUTHORIZATION, HeaderValue};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 
 /// With `access`, every request carries the token: such a client must only be given URLs from [`addressed`].
@@ -25,17 +25,21 @@ pub(super) fn addressed(url: &str, has_token: bool) -> String {
     if has_token { levee_client::with_tls(url) } else { url.trim_end_matches('/').into() }
 }
 
+pub(super) fn encode(body: Option<&impl Serialize>) -> Result<Option<Vec<u8>>, ClientError> {
+    body.map(serde_json::to_vec).transpose().map_err(ClientError::Encode)
+}
+
 /// `key`: by which a change is known when it comes again.
-pub(super) async fn attempt<B: Serialize>(
+pub(super) async fn attempt(
     http: &reqwest::Client,
     method: &Method,
     url: &str,
-    body: Option<&B>,
+    body: Option<&[u8]>,
     key: Option<&str>,
 ) -> Result<Vec<u8>, Failure> {
     let mut request = http.request(method.clone(), url).timeout(REQUEST_TIMEOUT);
     if let Some(body) = body {
-        request = request.json(body);
+        request = request.header(CONTENT_TYPE, "application/json").body(body.to_vec());
     }
     if let Some(key) = key {
         let (name, value) = name::key_header(key);

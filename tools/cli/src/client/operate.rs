@@ -1,6 +1,6 @@
 //! Requests about nodes, disks, placement, rebalancing, maintenance, schedules and events.
 
-use super::http::{answered, attempt};
+use super::http::{answered, attempt, encode};
 use super::{AdminClient, ClientError, MetaClient, Result, percent_encode};
 use levee_client::Failure;
 use levee_proto::api::*;
@@ -128,7 +128,7 @@ impl AdminClient {
 
     async fn change<B: Serialize, T: DeserializeOwned>(&self, path: &str, body: Option<&B>) -> Result<T> {
         let url = format!("{}{path}", self.url);
-        let answer = match attempt(&self.http, &Method::POST, &url, body, None).await {
+        let answer = match attempt(&self.http, &Method::POST, &url, encode(body)?.as_deref(), None).await {
             Err(Failure::NotTaken(reason)) => return Err(self.unreachable(reason)),
             answer => answer.map_err(|failure| answered(&url, failure))?,
         };
