@@ -1,4 +1,4 @@
-"""Backups to two S3 servers."""
+"""Backups to an S3 server. `make backup-faults` uses a second one, which checks signatures."""
 
 import pytest
 
@@ -6,4 +6,3 @@ import pytest
 @pytest.mark.slow
 def test_backup(script):
     script("demo-backup")
-    script("demo-backup", SERVER="s3s-fs", STORE_PROFILE="dev")

@@ -5,20 +5,18 @@
 export AWS_ENDPOINT_URL=http://127.0.0.1:$STORE_PORT AWS_ACCESS_KEY_ID=demo AWS_SECRET_ACCESS_KEY=demo
 store=
 
-# start_store moto|s3s-fs: moto keeps objects in memory, s3s-fs in files. The first start of s3s-fs builds it, with
-# cargo's profile $STORE_PROFILE: `release`, or `dev`, which is built faster.
+# start_store moto|s3s-fs: moto keeps objects in memory, s3s-fs in files. The first start of s3s-fs builds it.
 start_store() {
-    local server profile=${STORE_PROFILE:-release}
+    local server
     case $1 in
     moto)
         python_tools "$TARGET/s3-venv" "$ROOT/tests/e2e/framework/s3/requirements.txt"
         server=("$TARGET/s3-venv/bin/moto_server" -H 127.0.0.1 -p "$STORE_PORT")
         ;;
     s3s-fs)
-        server=("$TARGET/s3s-fs/$profile/bin/s3s-fs" --host 127.0.0.1 --port "$STORE_PORT"
+        server=("$TARGET/s3s-fs/bin/s3s-fs" --host 127.0.0.1 --port "$STORE_PORT"
             --access-key "$AWS_ACCESS_KEY_ID" --secret-key "$AWS_SECRET_ACCESS_KEY" "$CLUSTER_DIR/buckets")
-        [ -x "${server[0]}" ] || CARGO_PROFILE_DEV_DEBUG=false nice cargo install -q --locked --profile "$profile" \
-            --root "$TARGET/s3s-fs/$profile" s3s-fs@0.14.1 --features binary
+        [ -x "${server[0]}" ] || nice cargo install -q --locked --root "$TARGET/s3s-fs" s3s-fs@0.14.1 --features binary
         mkdir -p "$CLUSTER_DIR/buckets/backups"
         ;;
     *) die "SERVER is moto or s3s-fs, not '$1'" ;;
