@@ -62,11 +62,11 @@ help-all:
 build: ## Build the daemons and the tools (target/release)
 	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim $(FEATURES))
 
-# Only the programs that it runs, but as `build` would make them: what is built here is not built again there.
+# Unoptimized and without RDMA, which makes the build a third as long.
 demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
 	@tools/dev/deps demo
-	$(CARGO) build --release --workspace --exclude levee-sim --bin levee --bin levee-metad --bin levee-stored $(FEATURES)
-	tests/e2e/demo/demo
+	$(CARGO) build --no-default-features -p levee-tools -p levee-metaserver -p levee-dataplane
+	tests/e2e/demo/demo --unoptimized
 
 check: lint unit ## Check format and lints, and run the crates' own tests: for use before each commit
 
@@ -78,6 +78,7 @@ lint: format deps ## Format, lints and the rules for dependencies, warnings bein
 		$$(git ls-files -co --exclude-standard '*.sh' ':!*/guest.d/*') tools/integrations/cinder/tests/host
 	@tools/dev/lint-python
 	@tools/dev/deny
+	@tools/dev/check-features
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 e2e: build deps ## Run the end-to-end tests, or ONLY=NAME
