@@ -1,6 +1,6 @@
 # Long campaigns, and other names of the end-to-end tests.
 
-.PHONY: kill soak upgrade-test fuzz-api backup-faults failover-faults migrate-faults libvirt-test csi-faults \
+.PHONY: kill soak upgrade-test install-test fuzz-api backup-faults failover-faults migrate-faults libvirt-test csi-faults \
 	cinder-faults export-faults faults-short images-short backup-short nbd-short map-short failover-short \
 	migrate-short libvirt-short containers-short proxmox-test ansible-test terraform-test csi-short csi-page \
 	cinder-short fuzz-short fuzz-ports dashboard-test guest-short guest-uefi guest-rdma walk guide-test
@@ -13,6 +13,9 @@ soak: build ## Load a nearly full cluster for half an hour: no eviction, no stal
 
 upgrade-test: build deps ## Upgrade clusters of each release under verified load (builds the releases once); SCENARIOS chooses
 	tests/e2e/upgrade/upgrade-test $(SCENARIOS)
+
+install-test: build deps ## Install the last commit with cargo, as the README says, and use it under verified load
+	INSTALL_FROM_GIT=1 tests/e2e/run --only install
 
 fuzz-api: build deps ## Ask a meta server all that its OpenAPI description allows, and use a generated client (5 minutes)
 	EXAMPLES=200 tests/e2e/api/fuzz-api 300

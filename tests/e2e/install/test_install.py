@@ -1,0 +1,61 @@
+"""The README's "Use it" with installed programs, outside the checkout."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+from framework.paths import BIN, ROOT
+
+
+def readme_commands(heading):
+    """The first block of commands under a heading."""
+    section = (ROOT / "README.md").read_text().split(f"\n## {heading}\n")[1]
+    return re.search(r"```\n(.*?)```", section, re.DOTALL)[1]
+
+
+@pytest.fixture
+def home():
+    # Unlike /tmp, it is on a disk, and so supports direct I/O.
+    with tempfile.TemporaryDirectory(prefix="levee-", dir="/var/tmp") as directory:
+        yield Path(directory)
+
+
+def use(programs, home, port):
+    environment = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": str(home)}
+
+    def shell(commands):
+        command = ["bash", "-euxc", commands]
+        return subprocess.run(command, check=True, cwd=home, env=environment, stdout=subprocess.PIPE, timeout=300).stdout
+
+    up = f"levee up --detach --base-port {port}"
+    try:
+        assert shell("command -v levee").decode() == f"{programs}/levee\n"
+        shell(readme_commands("Use it").replace("levee up --detach", up))
+        shell(up)
+        socket = json.loads(shell("levee volume attach vol2 --json"))["socket"]
+        subprocess.run([BIN / "levee-torture", "--socket", socket, "--fresh", "--time", "3"], check=True)
+        assert json.loads(shell("levee volume verify vol2 --json"))["equal"]
+    finally:
+        shell("[ ! -e levee-data/cluster.json ] || levee down --kill")
+
+
+def test_package(home, reserve_ports):
+    environment = {**os.environ, "COMPRESSION": "1"}
+    package = subprocess.check_output([ROOT / "packaging/debian/build", home], env=environment, text=True).strip()
+    subprocess.run(["dpkg-deb", "--extract", package, home / "root"], check=True)
+    use(home / "root/usr/bin", home, reserve_ports())
+
+
+@pytest.mark.slow
+@pytest.mark.skipif("INSTALL_FROM_GIT" not in os.environ, reason="compiles everything again: run `make install-test`")
+def test_cargo_install(home, reserve_ports):
+    """Installs the last commit."""
+    command = shlex.split(readme_commands("Install").replace("URL", ROOT.as_uri()).replace("\\\n", ""))
+    features = shlex.split(subprocess.check_output([ROOT / "tools/dev/features"], text=True))
+    subprocess.run([*command, *features, "--root", home / "prefix"], check=True, cwd=home)
+    use(home / "prefix/bin", home, reserve_ports())
