@@ -1,4 +1,4 @@
-//! Generates `generated/csi.v1.rs` from `csi.proto`. The result is committed, which spares every build the generator.
+//! Generates the code in `generated/` from `csi.proto`. It is committed, which spares every build the generator.
 //!
 //! Run it with `cargo run -p levee-csi --features generate --example generate`.
 
