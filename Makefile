@@ -68,7 +68,8 @@ demo: ## Build the programs, kill daemons under a guest that writes, and check e
 	$(CARGO) build --no-default-features -p levee-tools -p levee-metaserver -p levee-dataplane
 	tests/e2e/demo/demo --unoptimized
 
-check: lint unit ## Check format and lints, and run the crates' own tests: for use before each commit
+check: lint ## Check format and lints, and test the crates that uncommitted changes affect: for use before each commit
+	@tools/dev/test-affected $(FEATURES)
 
 test: ## Everything a change must pass: format, lints, tests, a few faults, a short guest round
 	@tools/dev/test

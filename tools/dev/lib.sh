@@ -30,6 +30,11 @@ have() { command -v "$1" >/dev/null 2>&1; }
 # Debian keeps mkfs and its like where an ordinary user's PATH does not look.
 PATH=$PATH:/usr/sbin:/sbin
 
+# Of nextest's last run. A test that lacks a program says so and passes.
+list_skipped_tests() {
+    sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$ROOT/target/nextest/default/junit.xml" | sort -u
+}
+
 # Milliseconds since some fixed moment, without starting a process.
 now_ms() {
     local t=${EPOCHREALTIME/[.,]/}

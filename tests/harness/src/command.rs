@@ -36,13 +36,9 @@ pub(crate) fn isolate<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Co
     command.env("XDG_CONFIG_HOME", folder.join("config"))
 }
 
-/// The `levee` of this build. Both daemons are beside it.
+/// The `levee` of this build.
 pub fn built() -> &'static Path {
-    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| {
-        let directory = build_directory().unwrap();
-        let [levee, ..] = ["levee", "levee-metad", "levee-stored"].map(|name| find(&directory, name).unwrap());
-        levee
-    });
+    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| find(&build_directory().unwrap(), "levee").unwrap());
     &LEVEE
 }
 
