@@ -1,4 +1,4 @@
-# Steps of `make check` and `make test`.
+# Steps of `make test`.
 
 .PHONY: deps format unit-build unit deb-check levee-sim unit-paths
 
