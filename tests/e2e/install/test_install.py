@@ -29,8 +29,7 @@ def use(programs, home, port):
     environment = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": str(home)}
 
     def shell(commands):
-        command = ["bash", "-euxc", commands]
-        return subprocess.run(command, check=True, cwd=home, env=environment, stdout=subprocess.PIPE, timeout=300).stdout
+        return subprocess.check_output(["bash", "-euxc", commands], cwd=home, env=environment, timeout=300)
 
     up = f"levee up --detach --base-port {port}"
     try:
