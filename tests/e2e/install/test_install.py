@@ -54,7 +54,7 @@ def test_package(home, reserve_ports):
 @pytest.mark.skipif("INSTALL_FROM_GIT" not in os.environ, reason="compiles everything again: run `make install-test`")
 def test_cargo_install(home, reserve_ports):
     """Installs the last commit."""
-    command = shlex.split(readme_commands("Install").replace("URL", ROOT.as_uri()).replace("\\\n", ""))
+    command = shlex.split(readme_commands("Install").replace("URL", ROOT.as_uri()))
     features = shlex.split(subprocess.check_output([ROOT / "tools/dev/features"], text=True))
     subprocess.run([*command, *features, "--root", home / "prefix"], check=True, cwd=home)
     use(home / "prefix/bin", home, reserve_ports())

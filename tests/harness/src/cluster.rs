@@ -109,14 +109,18 @@ pub struct Attached {
 impl Cluster {
     /// Starts a new cluster in `dir`. What an earlier run left there is deleted, if it was a cluster.
     pub fn create(dir: &Path, base_port: u16) -> Result<Cluster> {
-        Cluster::create_with(program("levee")?, dir, vec!["--base-port".into(), base_port.to_string()])
+        Cluster::create_at_port(program("levee")?, dir, base_port, &[])
     }
 
     /// The same with further options of `levee up`, and always with the programs of this build.
     pub fn create_with_options(dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
+        Cluster::create_at_port(built().into(), dir, base_port, options)
+    }
+
+    fn create_at_port(levee: PathBuf, dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
         let mut shape = vec!["--base-port".into(), base_port.to_string()];
         shape.extend(options.iter().map(ToString::to_string));
-        Cluster::create_with(built().into(), dir, shape)
+        Cluster::create_with(levee, dir, shape)
     }
 
     /// The same for a cluster of a given shape.
