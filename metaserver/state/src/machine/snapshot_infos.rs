@@ -6,9 +6,8 @@ use crate::machine::records::history::{Parent, Snapshot};
 use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::{conflict, not_found};
 use crate::machine::state::State;
-use levee_proto::api::{Problem, Scope, SnapshotInfo, SnapshotName, SnapshotState, shown_name};
+use levee_proto::api::{Problem, Scope, SnapshotInfo, SnapshotName, SnapshotState, shown_name, snapshot_uuid};
 use levee_proto::{Version, View, VolumeId};
-use uuid::Uuid;
 
 impl State {
     pub(crate) fn snapshot(&self, id: VolumeId, name: &SnapshotName) -> Result<(Version, &Snapshot), Problem> {
@@ -132,17 +131,6 @@ impl State {
             volume.name
         )))
     }
-}
-
-/// Derived rather than stored, so that snapshots of every release have one. Backups refer to it: never change this.
-///
-/// The time distinguishes snapshots to which a recovery by release 0.2.0 gave the same version.
-fn snapshot_uuid(cluster: Uuid, volume: VolumeId, version: Version, created_ms: u64) -> Uuid {
-    const ODD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
-    let round = |x: u128| (x ^ (x >> 64)).wrapping_mul(ODD);
-    let parts = [volume.0, version.0.into(), created_ms, 0];
-    let hash = parts.into_iter().fold(cluster.as_u128(), |hash, part| round(round(round(hash)) ^ u128::from(part)));
-    uuid::Builder::from_custom_bytes(hash.to_be_bytes()).into_uuid()
 }
 
 pub(crate) fn clones(count: u64) -> String {
