@@ -30,3 +30,4 @@ pub mod recover;
 pub mod server;
 mod systemd;
 mod traffic;
+mod witnesses;

@@ -198,7 +198,7 @@ pub const AUDIT_WAIT: Duration = Duration::from_secs(2);
 /// Shortest time between two looks at the trust settings and the roster.
 pub const TRUST_LOOK: Duration = Duration::from_millis(200);
 /// Longest time between two looks at the age of the certificate.
-pub const RENEWAL_LOOK: Duration = Duration::from_secs(3600);
+pub const RENEWAL_LOOK: Duration = Duration::from_secs(5);
 /// Shortest and longest time between two loads of an OIDC provider's keys.
 pub const JWKS_AGE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
 /// How long a storage daemon may take to begin its answer to a relayed request.
@@ -242,6 +242,28 @@ pub const DEMAND_AGE: Duration = Duration::from_secs(3);
 pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
 pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
+
+/// Clocks agree if they differ by at most this much. A larger change of the wall clock is a step.
+pub const CLOCK_TOLERANCE_MS: u64 = 60_000;
+/// At start-up, a wall clock that is further ahead of the state needs confirmation.
+pub const CLOCK_GAP_MS: i64 = 3_600_000;
+/// How long a step is ignored if no other clock contradicts it.
+pub const CLOCK_HOLD_MS: u64 = 3_600_000;
+/// An undisputed time counts as confirmed after this fraction of its gap, or after the maximum.
+pub const PROBATION_DIVISOR: u64 = 4;
+pub const MAX_PROBATION_MS: u64 = 7 * 86_400_000;
+/// The pause between two comparisons of clocks, normally and while the own one is in doubt.
+pub const WITNESS_INTERVAL: Duration = Duration::from_secs(5);
+pub const WITNESS_RETRY: Duration = Duration::from_secs(1);
+pub const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the clock of a daemon counts after its last response.
+pub const WITNESS_LIFE_MS: u64 = 5 * 60_000;
+/// A `Date` header that stays the same for longer is ignored.
+pub const FROZEN_DATE_MS: u64 = 3000;
+/// Nodes whose clocks a member reads.
+pub const MAX_NODE_WITNESSES: usize = 16;
+/// Wrong clocks that a condition names.
+pub const MAX_NAMED_CLOCKS: usize = 3;
 
 /// How often the leader looks for volumes whose node is down.
 pub const FAILOVER_TICK: Duration = Duration::from_millis(100);

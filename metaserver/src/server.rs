@@ -3,6 +3,7 @@
 use crate::api;
 use crate::app::{App, RaftWatch};
 use crate::args::Args;
+use crate::clock;
 use crate::identity;
 use crate::leader::{data_keys, failover, metering, repair, sampling};
 use crate::limits::{LEADER_RETRY, STOP_WAIT, TRUST_LOOK};
@@ -11,6 +12,7 @@ use crate::oidc::Provider;
 use crate::origin::Origin;
 use crate::raft::{self, Contact, Database, Directory, Identity, LogStore, Machine, Network, Raft, Snapshots};
 use crate::systemd;
+use crate::witnesses;
 use anyhow::{Context, bail};
 use axum::{Extension, Router};
 use levee_meta_state::{Found, Secure, State};
@@ -48,7 +50,7 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     let machine = Machine::load(database.clone(), snapshots.clone(), args.level)?;
     let (replicated, cluster) = (machine.replicated(), machine.cluster());
     let door = api::Door { hosts: args.hosts(&own_url), provider: Provider::start(&args).await? };
-    let identity = identity::Identity::start(&args, door.hosts.clone(), &machine).await?;
+    let identity = start_identity(&args, door.hosts.clone(), &machine, &peers).await?;
     let internal = bind_internal(listener.local_addr()?, &identity.http.keyring).await?;
     let listeners = Listeners { api: listener, internal };
     let network =
@@ -85,10 +87,29 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
     served
 }
 
+/// Settles the time along with the credentials: certificates need the time, and reading other clocks needs them.
+async fn start_identity(
+    args: &Args,
+    hosts: Vec<String>,
+    machine: &Machine,
+    peers: &BTreeMap<u64, String>,
+) -> anyhow::Result<identity::Identity> {
+    let replay = machine.replay().ok();
+    clock::start(replay.as_ref().map(|replay| &replay.state));
+    let identity = identity::Identity::start(args, hosts, machine).await?;
+    if let Some(replay) = replay.filter(|_| clock::status().is_unconfirmed) {
+        let recorded = replay.membership.nodes().map(|(id, node)| (*id, node.addr.clone()));
+        let others = recorded.chain(peers.clone()).filter(|(id, _)| *id != args.id).collect();
+        witnesses::poll(&identity.http, witnesses::choose(&replay.state, others)).await;
+    }
+    Ok(identity)
+}
+
 /// What makes this member one of a group, and the group work.
 fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(members::run(app.clone()));
     tokio::spawn(members::watch_quorum(app.clone()));
+    tokio::spawn(witnesses::run(app.clone()));
     tokio::spawn(found_cluster(app.clone()));
     tokio::spawn(repair::run(app.clone()));
     tokio::spawn(failover::run(app.clone()));

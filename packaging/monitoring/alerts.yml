@@ -216,6 +216,23 @@ groups:
           description: Until it catches up, it adds no redundancy. Check whether it is down or cut off, or has a slow disk.
           page: quorum-loss.md
 
+      - alert: LeveeClocksDiffer
+        expr: levee_condition{subject="clocks",condition="unfit"} == 1 or levee_meta_clock_error_seconds != 0
+        labels: { severity: warning }
+        annotations:
+          summary: The clocks of the cluster's hosts differ by more than a minute
+          description: levee doctor names the wrong clock. Correct it, and check NTP on its host.
+          page: clocks.md
+
+      - alert: LeveeClockUnconfirmed
+        expr: levee_meta_clock_confirmed == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "No other host confirms the time of meta server {{ $labels.instance }}"
+          description: Expired volumes stay in the trash meanwhile. Check the host's clock. If it is right, nothing needs to be done.
+          page: clocks.md
+
       - alert: LeveeMetaCommitsSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(levee_meta_commit_seconds_bucket[5m]))) > 0.5
         for: 5m

@@ -52,6 +52,17 @@ impl DaemonHttp {
         let tls = keys.client(Some(Principal::Node(name.into())));
         https_client(self.connect, HeaderMap::new(), tls).request(method, with_tls(url) + path)
     }
+
+    /// A request whose response is only good for its `Date` header. It works however wrong this host's clock is.
+    pub fn clock(&self, daemon: &Principal, url: &str) -> RequestBuilder {
+        let (secured_url, path) = match daemon {
+            Principal::Meta(_) => (internal_url(url), "/raft/hello"),
+            // No such page exists, so the request does not reach the data path.
+            Principal::Node(_) => (with_tls(url), "/"),
+        };
+        let Some(keys) = self.keyring.calling_keys() else { return self.plain.head(format!("{url}{path}")) };
+        https_client(self.connect, HeaderMap::new(), keys.clock_client(daemon.clone())).head(secured_url + path)
+    }
 }
 
 /// The same address with the scheme `https`; empty if it is not a URL.

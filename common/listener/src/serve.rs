@@ -8,6 +8,8 @@ use crate::connection::Connection;
 use crate::limits::*;
 use crate::strangers::Strangers;
 use axum::Router;
+use axum::http::header::DATE;
+use axum::response::Response;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,6 +20,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::SystemTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -88,6 +91,14 @@ pub async fn serve(
     while tasks.join_next().await.is_some() {}
 }
 
+/// Meta servers compare clocks by this header. The one that hyper adds stands still after the clock was set back.
+fn with_date(mut response: Response) -> Response {
+    if let Ok(date) = httpdate::fmt_http_date(SystemTime::now()).parse() {
+        response.headers_mut().insert(DATE, date);
+    }
+    response
+}
+
 impl Site {
     /// Begins to serve the connections for which there is a place.
     fn admit(self: &Arc<Self>, waiting: &mut VecDeque<Waiting>, strangers: &mut Strangers, tasks: &mut JoinSet<()>) {
@@ -143,7 +154,8 @@ impl Site {
         let router = TowerToHyperService::new(self.router.clone());
         let service = service_fn(move |mut request| {
             request.extensions_mut().insert(connection.clone());
-            router.call(request)
+            let response = router.call(request);
+            async { response.await.map(with_date) }
         });
         let mut http = http1::Builder::new();
         http.timer(TokioTimer::new()).header_read_timeout(IDLE).max_buf_size(MAX_HEAD);

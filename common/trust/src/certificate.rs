@@ -72,6 +72,17 @@ impl Peer {
     }
 }
 
+/// The time in the certificate's validity period that is closest to `now`. This verifies nothing.
+pub(crate) fn nearest_valid_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+    // webpki reveals the period only in its errors, and checks it before it looks for the issuer.
+    let Ok(certificate) = EndEntityCert::try_from(certificate) else { return now };
+    match certificate.verify_for_usage(&[], &[], &[], now, KeyUsage::client_auth(), None, None) {
+        Err(webpki::Error::CertExpired { not_after, .. }) => not_after,
+        Err(webpki::Error::CertNotValidYet { not_before, .. }) => not_before,
+        _ => now,
+    }
+}
+
 pub(crate) fn der(pem: &str) -> Result<CertificateDer<'static>, Error> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::invalid("expected a certificate in PEM format"))
 }

@@ -4,12 +4,13 @@
 //! [`Keyring::generation`] to learn when it has to look again.
 
 use crate::certificate::{Peer, der, roots};
+use crate::clock;
 use crate::credentials::Credentials;
 use crate::error::Error;
 use crate::grants::Grants;
-use crate::tls::{self, ClientCertificate, Own};
+use crate::tls::{self, ClientCertificate, Dates, Own};
 use levee_proto::api::{Principal, SecurityStage, Trust};
-use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, CommonState, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,7 +38,13 @@ impl Keys {
 
     /// For connections to this daemon; none: to any meta server.
     pub fn client(&self, to: Option<Principal>) -> ClientConfig {
-        tls::client(&self.own, self.trust(), to)
+        tls::client(&self.own, self.trust(), to, Dates::Checked)
+    }
+
+    /// For reading this daemon's clock, and nothing else: its certificate may be expired or not yet valid, since the
+    /// caller's time is what is in question.
+    pub fn clock_client(&self, to: Principal) -> ClientConfig {
+        tls::client(&self.own, self.trust(), Some(to), Dates::Ignored)
     }
 
     pub fn server(&self, clients: ClientCertificate) -> Result<ServerConfig, Error> {
@@ -46,17 +53,17 @@ impl Keys {
 
     /// The other end of a completed handshake, if it has shown a valid certificate. See also [`Peer::check`].
     pub fn peer(&self, connection: &CommonState) -> Option<Peer> {
-        Peer::verify(connection.peer_certificates()?.first()?, &self.roots, UnixTime::now()).ok()
+        Peer::verify(connection.peer_certificates()?.first()?, &self.roots, clock::now()).ok()
     }
 
     /// What others make of this daemon's certificate.
     pub fn myself(&self) -> Result<Peer, Error> {
-        Peer::verify(&der(&self.credentials.certificate)?, &self.roots, UnixTime::now())
+        Peer::verify(&der(&self.credentials.certificate)?, &self.roots, clock::now())
     }
 
     /// Whether the certificate is old, or the meta servers have not been told that these trust settings are in effect.
     pub fn is_due(&self) -> bool {
-        let is_young = |me: Peer| me.serial / 1000 + RENEWAL_AGE_S > UnixTime::now().as_secs();
+        let is_young = |me: Peer| me.serial / 1000 + RENEWAL_AGE_S > clock::now().as_secs();
         self.credentials.confirmed < self.trust().version || !self.myself().is_ok_and(is_young)
     }
 }

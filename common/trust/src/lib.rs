@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod certificate;
+pub mod clock;
 mod credentials;
 mod error;
 mod grants;

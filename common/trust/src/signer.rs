@@ -1,6 +1,7 @@
 //! A certificate authority with its private key.
 
 use crate::certificate::{URI_PREFIX, id_of};
+use crate::clock;
 use crate::error::Error;
 use crate::grants::signed_bytes;
 use crate::token::sha256;
@@ -9,7 +10,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData, SanType, SignatureAlgorithm, SigningKey,
 };
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Certificates are dated back by this much, for hosts whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(86_400);
@@ -84,9 +85,10 @@ impl Signer {
 }
 
 fn parameters(name: &str, life: Duration) -> CertificateParams {
-    let (mut params, now) = (CertificateParams::default(), SystemTime::now());
+    let (mut params, now) = (CertificateParams::default(), clock::estimate());
+    let [earliest, latest] = [now.earliest_ms, now.latest_ms].map(|ms| UNIX_EPOCH + Duration::from_millis(ms));
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = ((now - CLOCK_SKEW).into(), (now + life).into());
+    (params.not_before, params.not_after) = ((earliest - CLOCK_SKEW).into(), (latest + life).into());
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params
 }

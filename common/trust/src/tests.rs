@@ -1,4 +1,4 @@
-use crate::certificate::{der, roots};
+use crate::certificate::{der, nearest_valid_time, roots};
 use crate::tls::{ClientCertificate, to_meta_servers};
 use crate::*;
 use levee_proto::api::{CERTIFICATE_LIFE_MS, Grant, Principal, SecurityStage, Trust};
@@ -47,6 +47,22 @@ fn handshakes_succeed_only_with_the_expected_daemon_of_the_same_cluster() {
     let impostor = Keys::new(impostor).unwrap();
     assert_eq!(shake(pinned(), &impostor, NotAsked), None);
     assert_eq!(shake(impostor.client(None), &meta, Optional), None);
+}
+
+#[test]
+fn a_clock_is_read_at_any_time_but_only_from_the_expected_daemon() {
+    let (ours, theirs) = (Founder::new().unwrap(), Founder::new().unwrap());
+    let (meta, a) = (keys(&ours, Principal::Meta(1)), keys(&ours, node("a")));
+    let certificate = der(&a.credentials.certificate).unwrap();
+    for seconds in [0, 1 << 33] {
+        let wrong = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+        let verify = |now| Peer::verify(&certificate, &roots(&a.trust().authorities).unwrap(), now).is_ok();
+        assert!(!verify(wrong) && verify(nearest_valid_time(&certificate, wrong)));
+    }
+    let reads = |name, server| shake(meta.clock_client(node(name)), server, ClientCertificate::NotAsked).is_some();
+    let impostor = Credentials { trust: a.trust().clone(), ..keys(&theirs, node("a")).credentials };
+    let impostor = Keys::new(impostor).unwrap();
+    assert!(reads("a", &a) && !reads("b", &a) && !reads("a", &impostor));
 }
 
 #[test]

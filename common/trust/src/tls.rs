@@ -3,7 +3,8 @@
 //! Peers are known by the principal in their certificate, never by their address. Sessions are not resumed, so that
 //! every connection shows a certificate that is valid now.
 
-use crate::certificate::{Peer, der, id_of, roots};
+use crate::certificate::{Peer, der, id_of, nearest_valid_time, roots};
+use crate::clock;
 use crate::credentials::Credentials;
 use crate::error::Error;
 use levee_proto::api::{Authority, Principal, Trust};
@@ -30,6 +31,14 @@ pub fn install_provider() {
 /// A certificate chain with its key.
 pub(crate) type Own = Arc<SingleCertAndKey>;
 
+/// Whether a client checks the validity period of the server's certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Dates {
+    #[default]
+    Checked,
+    Ignored,
+}
+
 /// Whom a client believes.
 #[derive(Debug, Default)]
 struct Verifier {
@@ -38,11 +47,13 @@ struct Verifier {
     /// The server that is expected; none: any meta server.
     expected: Option<Principal>,
     trust: Option<Trust>,
+    dates: Dates,
 }
 
 impl Verifier {
     fn verify(&self, own: &CertificateDer<'_>, others: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
         let roots: Vec<_> = others.iter().filter(|root| self.authorities.contains(&id_of(root))).cloned().collect();
+        let now = if self.dates == Dates::Ignored { nearest_valid_time(own, now) } else { now };
         let peer = Peer::verify(own, &roots, now)?;
         self.trust.iter().try_for_each(|trust| peer.check(trust))?;
         match (&self.expected, &peer.principal) {
@@ -53,7 +64,8 @@ impl Verifier {
     }
 
     fn config(self, own: Option<&Own>) -> ClientConfig {
-        let builder = ClientConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13]);
+        let builder = ClientConfig::builder_with_details(PROVIDER.clone(), Arc::new(clock::Provider));
+        let builder = builder.with_protocol_versions(&[&TLS13]);
         let builder =
             builder.expect("ring provides TLS 1.3").dangerous().with_custom_certificate_verifier(Arc::new(self));
         let mut config = match own {
@@ -107,9 +119,9 @@ pub fn to_meta_servers(authorities: Vec<String>) -> ClientConfig {
     Verifier { authorities, ..Verifier::default() }.config(None)
 }
 
-pub(crate) fn client(own: &Own, trust: &Trust, expected: Option<Principal>) -> ClientConfig {
+pub(crate) fn client(own: &Own, trust: &Trust, expected: Option<Principal>, dates: Dates) -> ClientConfig {
     let authorities = trust.authorities.iter().map(|authority| authority.id.clone()).collect();
-    Verifier { authorities, expected, trust: Some(trust.clone()) }.config(Some(own))
+    Verifier { authorities, expected, trust: Some(trust.clone()), dates }.config(Some(own))
 }
 
 /// What a server asks of its clients.
@@ -131,7 +143,8 @@ pub(crate) fn server(own: &Own, authorities: &[Authority], clients: ClientCertif
         ClientCertificate::Optional => verifier.allow_unauthenticated().build().map_err(Error::invalid)?,
         ClientCertificate::Required => verifier.build().map_err(Error::invalid)?,
     };
-    let builder = ServerConfig::builder_with_provider(PROVIDER.clone()).with_protocol_versions(&[&TLS13])?;
+    let builder = ServerConfig::builder_with_details(PROVIDER.clone(), Arc::new(clock::Provider));
+    let builder = builder.with_protocol_versions(&[&TLS13])?;
     let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(own.clone());
     // The default is a cache, which every unfinished handshake would hold.
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});

@@ -4,7 +4,7 @@
 
 use super::call::Call;
 use crate::app::App;
-use crate::clock::now_ms;
+use crate::clock::{self, now_ms};
 use crate::health::{self, View, words};
 use crate::members;
 use crate::observed::fullness;
@@ -88,6 +88,9 @@ fn own(app: &App, text: &mut String) {
     for (name, kind, value) in rows {
         family(text, &format!("levee_meta_{name}"), kind, [(String::new(), value)]);
     }
+    let clock = clock::status();
+    family(text, "levee_meta_clock_error_seconds", "gauge", [(String::new(), clock.own_error_ms / 1000)]);
+    family(text, "levee_meta_clock_confirmed", "gauge", [(String::new(), u8::from(!clock.is_unconfirmed))]);
     let _ = writeln!(text, "# TYPE levee_meta_commit_seconds histogram");
     for (rest, value) in counts.commits.rows() {
         let _ = writeln!(text, "levee_meta_commit_seconds{rest} {value}");

@@ -5,6 +5,7 @@
 //! somebody has to know of, each with what is done about it. One cause gives one condition: what follows from it is
 //! told with it.
 
+mod clocks;
 mod condition;
 mod copies;
 mod evictions;
@@ -43,6 +44,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     let mut all = Vec::new();
     members::derive(members, &mut all);
     versions::derive(view, members, &mut all);
+    clocks::derive(view, members, &mut all);
     nodes::derive(view, &mut all);
     links::derive(view, &mut all);
     nodes::derive_disks(view, &mut all);

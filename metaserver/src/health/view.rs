@@ -1,7 +1,7 @@
 //! The cluster as this member sees it: what is decided, and what is reported.
 
 use crate::app::App;
-use crate::clock::now_ms;
+use crate::clock::{self, guard, now_ms};
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::State;
@@ -20,6 +20,8 @@ pub struct View<'a> {
     pub now: Instant,
     /// Milliseconds since 1970.
     pub now_ms: u64,
+    /// Whether `now_ms` can be trusted, and which clocks differ from it.
+    pub clock: guard::Status,
     /// Why repair is suspended, if it is.
     pub held: Option<&'a str>,
     /// The volumes that do not fail over any more.
@@ -41,6 +43,7 @@ impl<'a> View<'a> {
             policy,
             now,
             now_ms,
+            clock: clock::status(),
             held: None,
             held_failovers: Vec::new(),
             key_problems: BTreeMap::new(),

@@ -4,7 +4,7 @@
 //! members, and sharing it is what makes thousands of small requests a second possible.
 
 use super::{Batch, Raft, Replicated};
-use crate::clock::now_ms;
+use crate::clock::{self, now_ms};
 use crate::error::unavailable;
 use crate::limits::*;
 use crate::origin::Origin;
@@ -43,7 +43,7 @@ impl Proposer {
     pub fn start(raft: Raft, replicated: Replicated, level: u32) -> Proposer {
         let (queue, waiting) = mpsc::channel(MAX_QUEUE);
         let counts = Arc::new(Counts::default());
-        let stamps = Stamps { replicated: replicated.clone(), level, last_ms: 0 };
+        let stamps = Stamps { replicated: replicated.clone(), level };
         tokio::spawn(collect(raft, waiting, counts.clone(), stamps));
         Proposer { queue, replicated, counts }
     }
@@ -85,33 +85,36 @@ impl Proposer {
 struct Stamps {
     replicated: Replicated,
     level: u32,
-    last_ms: u64,
 }
 
 impl Stamps {
-    fn batch(&mut self, commands: Vec<Command>) -> Batch {
-        let (state_level, clock_ms) = self.replicated.read(|state| {
-            // A new cluster begins at the newest level.
-            let level = if state.cluster().is_some() { state.level() } else { self.level };
-            (level, state.clock_ms())
-        });
+    fn batch(&self, commands: Vec<Command>, at_ms: u64) -> Batch {
+        // A new cluster begins at the newest level.
+        let level = self.replicated.read(|state| if state.cluster().is_some() { state.level() } else { self.level });
         let needed = commands.iter().map(Command::level).max().unwrap_or(0);
-        self.last_ms = now_ms().max(self.last_ms).max(clock_ms);
-        Batch { level: state_level.max(needed), at_ms: self.last_ms, commands }
+        Batch { level: level.max(needed), at_ms, commands }
     }
 }
 
-async fn collect(raft: Raft, mut waiting: mpsc::Receiver<Waiting>, counts: Arc<Counts>, mut stamps: Stamps) {
+async fn collect(raft: Raft, mut waiting: mpsc::Receiver<Waiting>, counts: Arc<Counts>, stamps: Stamps) {
     while let Some(first) = waiting.recv().await {
-        let (commands, replies) = gather(first, &mut waiting);
+        catch_up(&raft).await;
+        let (mut commands, mut replies) = gather(first, &mut waiting);
         if commands.is_empty() {
             continue;
         }
+        // Read first, so that a jump to an unconfirmed time never enters the log without its correction.
+        let at_ms = now_ms();
+        if let Some(correction) = stamps.replicated.read(clock::correction) {
+            commands.insert(0, correction.into());
+            replies.insert(0, oneshot::channel().0);
+        }
         counts.commands.fetch_add(commands.len() as u64, Ordering::Relaxed);
         counts.entries.fetch_add(1, Ordering::Relaxed);
+        let batch = stamps.batch(commands, at_ms);
         // Giving up the wait does not take the entry back, it lets those behind it have their turn.
         let begun = Instant::now();
-        let outcomes = match tokio::time::timeout(COMMIT_WAIT, raft.client_write(stamps.batch(commands))).await {
+        let outcomes = match tokio::time::timeout(COMMIT_WAIT, raft.client_write(batch)).await {
             Ok(Ok(response)) => Ok(response.data),
             Ok(Err(error)) => {
                 tracing::debug!("a proposal failed: {error}");
@@ -127,6 +130,16 @@ async fn collect(raft: Raft, mut waiting: mpsc::Receiver<Waiting>, counts: Arc<C
     }
 }
 
+/// A new leader compares its clock with the state only after it has applied the entries of earlier terms.
+async fn catch_up(raft: &Raft) {
+    let mut metrics = raft.metrics();
+    let applied = metrics.wait_for(|m| {
+        m.current_leader != Some(m.id) || m.last_applied.is_some_and(|id| id.leader_id.term == m.current_term)
+    });
+    // Without a majority, the proposal fails anyway.
+    let _ = tokio::time::timeout(COMMIT_WAIT, applied).await;
+}
+
 /// What is queued now, up to the bounds; requests that were abandoned are left out.
 fn gather(first: Waiting, waiting: &mut mpsc::Receiver<Waiting>) -> (Vec<Command>, Vec<Reply>) {
     let (mut commands, mut replies, mut weight) = (Vec::new(), Vec::new(), 0);
@@ -137,7 +150,8 @@ fn gather(first: Waiting, waiting: &mut mpsc::Receiver<Waiting>) -> (Vec<Command
             commands.push(command);
             replies.push(reply);
         }
-        let full = commands.len() >= MAX_BATCH || weight >= MAX_BATCH_WEIGHT;
+        // One place is left for a correction of the clock.
+        let full = commands.len() + 1 >= MAX_BATCH || weight >= MAX_BATCH_WEIGHT;
         next = if full { None } else { waiting.try_recv().ok() };
     }
     (commands, replies)

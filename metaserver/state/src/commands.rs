@@ -1,5 +1,6 @@
 //! The list of all commands.
 
+use crate::cluster::clock::CorrectClock;
 use crate::cluster::conditions::ConditionChange;
 use crate::cluster::features::{EnableFeature, SetNodeSoftware};
 use crate::cluster::founding::{Found, SetLevel};
@@ -178,6 +179,7 @@ commands! {
     EnableFeature(EnableFeature),
     Salvage(Salvage),
     EndSalvage(EndSalvage),
+    CorrectClock(CorrectClock),
     ;
     CancelRebalance,
 }

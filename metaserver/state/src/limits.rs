@@ -158,3 +158,8 @@ pub const MAX_SOCKET_PATH: usize = 107;
 pub const MAX_FEATURES: usize = 64;
 /// Longest version, commit or name of a feature, bytes.
 pub const MAX_SOFTWARE_WORD: usize = 64;
+
+/// The state's clock may be this far ahead of the leader's before it is set back.
+pub const CLOCK_SLACK_MS: u64 = 5 * 60_000;
+/// An unconfirmed advance of the clock by more than this causes a warning event.
+pub const CLOCK_WARNING_MS: u64 = 86_400_000;

@@ -3,6 +3,7 @@
 
 mod api;
 mod capacity;
+mod clock;
 mod common;
 mod conventions;
 mod deprecated;

@@ -3,6 +3,7 @@
 mod callers;
 mod capacity;
 mod century;
+mod clock;
 mod clones;
 mod common;
 mod encryption;

@@ -46,6 +46,7 @@ impl Trash {
             return;
         }
         let expired = evict(view, view.state.expired_trash(view.now_ms), Eviction::Expired);
+        let expired = expired.filter(|_| view.clock.allows_expiry());
         commands.extend(expired.or_else(|| evict(view, view.state.surplus_trash(), Eviction::TooMany)));
         match shortage(view) {
             Some((disks, notice)) => commands.extend(self.make_room(view, &disks, notice)),
@@ -85,7 +86,10 @@ fn is_confirmed(view: &View<'_>) -> bool {
 }
 
 fn evict(view: &View<'_>, ids: Vec<VolumeId>, why: Eviction) -> Option<Command> {
-    (!ids.is_empty()).then(|| EvictTrash { ids, why, chosen_ms: view.state.clock_ms() }.into())
+    // While the clock is unconfirmed, deletions can be dated later than it.
+    let deleted = ids.iter().filter_map(|id| Some(view.state.volume(*id)?.trashed.as_ref()?.since_ms));
+    let chosen_ms = deleted.fold(view.state.clock_ms(), u64::max);
+    (!ids.is_empty()).then(|| EvictTrash { ids, why, chosen_ms }.into())
 }
 
 fn warning(notice: Duration) -> Command {

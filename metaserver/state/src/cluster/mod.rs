@@ -1,5 +1,6 @@
 //! The cluster as a whole: who is in it, what it tells each node and its operators, and how it goes on after a loss.
 
+pub mod clock;
 pub mod conditions;
 pub mod features;
 pub mod founding;

@@ -50,6 +50,9 @@ pub const NODE_FEATURES: u32 = 13;
 /// From this one on the last writer of each volume is stored.
 pub const WRITERS: u32 = 13;
 
+/// From this one on the leader can set the clock back, and mark it as unconfirmed.
+pub const CLOCK_CORRECTION: u32 = 13;
+
 /// From this one on disks accept more copies than would fit as whole chunks.
 pub const OVERCOMMIT: u32 = 13;
 

@@ -47,9 +47,28 @@ impl State {
         self.tables.clock_ms
     }
 
-    /// A batch of commands follows that was proposed at this time. The clock never goes back.
+    /// A batch of commands follows that was proposed at this time. Only `CorrectClock` sets the clock back.
     pub fn set_clock(&mut self, at_ms: u64) {
         self.tables.clock_ms = self.tables.clock_ms.max(at_ms);
+    }
+
+    pub fn is_clock_confirmed(&self) -> bool {
+        self.tables.last_confirmed_ms.is_none()
+    }
+
+    /// The clock, as it was when it was last confirmed.
+    pub fn confirmed_clock_ms(&self) -> u64 {
+        self.tables.last_confirmed_ms.unwrap_or(self.clock_ms())
+    }
+
+    /// What has expired by this time can be deleted, even if an unconfirmed clock is ahead.
+    pub(crate) fn earliest_ms(&self) -> u64 {
+        self.clock_ms().min(self.confirmed_clock_ms())
+    }
+
+    /// A period that begins at this time is not cut short, even if an unconfirmed clock is behind.
+    pub(crate) fn latest_ms(&self) -> u64 {
+        self.clock_ms().max(self.confirmed_clock_ms())
     }
 
     /// A batch of this level is in the log: everybody knows it.

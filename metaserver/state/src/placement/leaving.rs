@@ -126,8 +126,9 @@ impl Change for RemoveNode {
         }
         repairs.into_iter().for_each(|volume| state.drop_attachment(volume));
         state.node_mut(id)?.removed = true;
+        let earliest_ms = state.earliest_ms();
         if let Some(security) = &mut state.tables.security {
-            security.revoke(&levee_proto::api::Principal::Node(name), state.tables.clock_ms);
+            security.revoke(&levee_proto::api::Principal::Node(name), earliest_ms, state.tables.clock_ms);
         }
         let mut answer = state.node_info(id);
         for disk in disks {

@@ -37,7 +37,7 @@ impl Change for CreateProject {
         state
             .tables
             .projects
-            .insert(name.clone(), Project { quotas: quotas.clone(), ..Project::new(state.clock_ms()) });
+            .insert(name.clone(), Project { quotas: quotas.clone(), ..Project::new(state.latest_ms()) });
         state.tell(EventKind::Cluster, "cluster", format!("has the new project '{name}'"));
         Ok(())
     }
@@ -117,7 +117,7 @@ impl Change for DeleteProject {
 impl State {
     fn begin_metering(&mut self) {
         if !self.is_metered() {
-            self.tables.projects.insert(DEFAULT_PROJECT.into(), Project::new(self.clock_ms()));
+            self.tables.projects.insert(DEFAULT_PROJECT.into(), Project::new(self.latest_ms()));
         }
     }
 }

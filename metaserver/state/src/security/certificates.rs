@@ -20,7 +20,7 @@ impl Change for Invite {
     const TAKES_KEY: bool = false;
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
-        let (now_ms, invitations) = (state.clock_ms(), &mut state.security_mut()?.invitations);
+        let (now_ms, invitations) = (state.earliest_ms(), &mut state.security_mut()?.invitations);
         invitations.retain(|_, other| other.expires_ms > now_ms && other.principal != self.principal);
         if invitations.len() >= MAX_TOKENS {
             return Err(conflict(format!("there are {MAX_TOKENS} join tokens: wait until some have expired")));
@@ -123,8 +123,8 @@ impl Change for RevokeCertificates {
         if !is_known && !is_invited && !was_certified {
             return Err(not_found(format!("{principal} is unknown: `levee security status` lists the daemons")));
         }
-        let now_ms = state.clock_ms();
-        state.security_mut()?.revoke(principal, now_ms);
+        let (earliest_ms, now_ms) = (state.earliest_ms(), state.clock_ms());
+        state.security_mut()?.revoke(principal, earliest_ms, now_ms);
         state.note(
             EventKind::Cluster,
             Severity::Warning,

@@ -33,7 +33,7 @@ impl Change for AddToken {
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         self.info.project.iter().try_for_each(|project| state.check_project(project))?;
-        let (now_ms, tokens, name) = (state.clock_ms(), &mut state.security_mut()?.tokens, &self.info.name);
+        let (now_ms, tokens, name) = (state.earliest_ms(), &mut state.security_mut()?.tokens, &self.info.name);
         if tokens.values().any(|other| other.name == *name && other.expires_ms > now_ms) {
             return Err(exists(format!("a token named '{name}' exists: choose another name, or revoke it first")));
         }

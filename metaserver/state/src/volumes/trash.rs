@@ -243,7 +243,7 @@ impl State {
             self.destroy(id);
             return Ok(());
         }
-        self.set_trashed(id, Some(Trashed { name: name.into(), since_ms: self.clock_ms() }));
+        self.set_trashed(id, Some(Trashed { name: name.into(), since_ms: self.latest_ms() }));
         self.set_name(id, trash_name(id));
         // Flattening would take more space.
         if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|volume| volume.history().flatten) {

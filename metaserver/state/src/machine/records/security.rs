@@ -49,10 +49,10 @@ impl Security {
         self.trust.version = now_ms.max(self.trust.version.saturating_add(1));
     }
 
-    pub fn revoke(&mut self, principal: &Principal, now_ms: u64) {
+    pub fn revoke(&mut self, principal: &Principal, earliest_ms: u64, now_ms: u64) {
         let newest = self.issued.remove(principal).map_or(1, |issued| issued.serial);
         let revoked = &mut self.trust.revoked;
-        revoked.retain(|_, serial| serial.saturating_add(2 * CERTIFICATE_LIFE_MS) > now_ms);
+        revoked.retain(|_, serial| serial.saturating_add(2 * CERTIFICATE_LIFE_MS) > earliest_ms);
         let last = revoked.entry(principal.clone()).or_default();
         *last = newest.max(now_ms).max(*last);
         self.invitations.retain(|_, invitation| invitation.principal != *principal);

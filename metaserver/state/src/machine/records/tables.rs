@@ -43,6 +43,9 @@ pub(crate) struct Tables {
     /// The newest time that a batch of commands brought, milliseconds since 1970.
     #[serde(default)]
     pub clock_ms: u64,
+    /// Present while `clock_ms` is unconfirmed: see [`crate::cluster::clock`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_confirmed_ms: Option<u64>,
     #[serde(default)]
     pub placement: PlacementPolicy,
     #[serde(default)]
