@@ -103,3 +103,28 @@ fn an_unconfirmed_clock_that_is_behind_shortens_no_retention_and_bills_nothing()
     assert_eq!((state.trash().len(), state.expired_trash(NOW + HOUR)), (2, vec![]));
     assert_eq!(["p", "q"].map(|project| byte_hours(&state, project, NOW + HOUR)), [GIB as f64; 2]);
 }
+
+#[test]
+fn schedules_keep_earlier_snapshots_while_the_clock_is_unconfirmed() {
+    for wrong_ms in [FUTURE, PAST] {
+        let mut state = scene();
+        let (volumes, keep) = (vec!["v".into()], Keep { last: 1, ..Keep::default() });
+        let schedule = Schedule { name: "s".into(), volumes, at: "@hourly".into(), keep, backup: false };
+        state.apply(&schedule).unwrap();
+        // Returns the snapshots that were there before the run.
+        let run = |state: &mut State, ms: u64| {
+            state.set_clock(ms);
+            let due = state.due(&schedule, ms);
+            state.apply(&due).unwrap();
+            due.delete.into_iter().map(|name| name.snapshot).collect::<Vec<_>>()
+        };
+        run(&mut state, NOW + HOUR);
+        correct(&mut state, wrong_ms, Some(NOW + HOUR));
+        run(&mut state, wrong_ms + HOUR);
+        run(&mut state, wrong_ms + 2 * HOUR);
+
+        correct(&mut state, NOW + 2 * HOUR, None);
+        assert_eq!(run(&mut state, NOW + 3 * HOUR), [wrong_ms + 2 * HOUR, NOW + HOUR].map(|ms| stamped("s", ms)));
+        assert_eq!(run(&mut state, NOW + 4 * HOUR), [stamped("s", NOW + 3 * HOUR)]);
+    }
+}

@@ -158,8 +158,10 @@ impl Change for RunSchedule {
             }
         }
         for name in self.delete.iter().filter(|name| taken.contains(&name.volume)) {
-            // One that is in use stays until the next time.
-            _ = state.apply(&DeleteSnapshot(name.clone()));
+            if !state.precedes_unconfirmed_clock(name) {
+                // One that is in use stays until the next time.
+                _ = state.apply(&DeleteSnapshot(name.clone()));
+            }
         }
         let failed = problems.first().map(|first| match problems.len() {
             1 => first.clone(),
@@ -258,6 +260,16 @@ impl State {
         }
         run.delete.truncate(MAX_SCHEDULED);
         run
+    }
+
+    /// Runs at a wrong time must not displace older snapshots. Later ones are still pruned, which bounds their number.
+    fn precedes_unconfirmed_clock(&self, name: &SnapshotName) -> bool {
+        let Some(confirmed_ms) = self.tables.last_confirmed_ms else { return false };
+        let Ok(id) = self.user_volume_id(&name.volume) else { return false };
+        let now_ms = self.clock_ms();
+        let is_older = |ms: u64| if now_ms < confirmed_ms { ms > now_ms } else { ms <= confirmed_ms };
+        let history = self.tables.volumes[&id].history();
+        history.snapshots.values().rev().skip_while(|s| !is_older(s.created_ms)).any(|s| s.name == name.snapshot)
     }
 
     fn scheduled_volumes(&self, schedule: &Schedule) -> BTreeSet<String> {
