@@ -18,6 +18,7 @@ const nodeOf = (id) => known.nodes.find((node) => node.id === id)?.name ?? `node
 function subjectLink({ kind, subject }) {
   if (kind === "volume") return volumeLink(subject);
   if (kind === "snapshot" && subject.includes("@")) return snapshotLink(subject);
+  if (kind === "snapshot") return link(subject, "backups");
   if (kind === "disk" && subject !== "all") return diskLink(subject);
   if (known.nodes.some((node) => node.name === subject)) return nodeLink(subject);
   if (kind === "member") return `meta server ${subject}`;

@@ -3,7 +3,9 @@
 use chrono::{DateTime, Utc};
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
-use levee_proto::api::{Problem, ProblemKind};
+use levee_proto::api::{MAX_SCHEDULES, Problem, ProblemKind};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
 
 /// The times of a schedule.
 pub struct Times(Cron);
@@ -32,6 +34,17 @@ impl Times {
         let found = self.0.find_next_occurrence(&time(now_ms)?, false).ok()?;
         found.timestamp_millis().try_into().ok()
     }
+}
+
+/// [`Times::next`] with a cache, because health checks repeat it for every schedule, and the search for a rare date
+/// takes milliseconds.
+pub fn next_cached(text: &str, after_ms: u64) -> Option<u64> {
+    static CACHE: Mutex<BTreeMap<(u64, String), Option<u64>>> = Mutex::new(BTreeMap::new());
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if cache.len() > 2 * MAX_SCHEDULES {
+        cache.clear();
+    }
+    *cache.entry((after_ms, text.into())).or_insert_with(|| Times::parse(text).ok()?.next(after_ms))
 }
 
 fn time(ms: u64) -> Option<DateTime<Utc>> {

@@ -224,6 +224,9 @@ pub const TRASH_PATIENCE: Duration = Duration::from_secs(30);
 /// forgotten within [`TRASH_PAUSE`].
 pub const DEMAND_LIFE: Duration = Duration::from_millis(2800);
 
+/// A run of a schedule is overdue this long after its time, milliseconds.
+pub const RUN_OVERDUE_MS: u64 = 5 * 60_000;
+
 /// Longest call of a key provider. Making a key takes two.
 pub const PROVIDER_WAIT: Duration = Duration::from_secs(4);
 /// Calls of one key provider at a time.
@@ -233,6 +236,12 @@ pub const PROVIDER_CHECK: (Duration, Duration) = (Duration::from_secs(2), Durati
 /// How long an open waits for a provider's first answer, and how often it tries: less in all than a daemon waits.
 pub const KEY_WAIT: Duration = Duration::from_secs(2);
 pub const KEY_TRIES: usize = 2;
+/// Redirects that one call of Vault follows.
+pub const VAULT_REDIRECTS: usize = 3;
+/// Timeout for another member to confirm a key; longer than [`PROVIDER_WAIT`].
+pub const KEY_CONFIRM_WAIT: Duration = Duration::from_secs(5);
+/// Interval at which the leader collects the other members' key reports.
+pub const KEY_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two looks for new, rotated and deleted keys.
 pub const KEY_LOOK: Duration = Duration::from_millis(500);
 

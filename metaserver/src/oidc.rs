@@ -2,7 +2,8 @@
 
 use crate::args::Args;
 use crate::limits::{FORWARD_WAIT, JWKS_AGE};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
+use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{DecodingKey, Validation};
 use levee_proto::api::{Role, Session, is_valid_project, shown_name};
@@ -20,7 +21,7 @@ pub struct Provider {
     jwks: String,
     role_claim: String,
     keys: watch::Sender<KeySet>,
-    /// A token names a key that is unknown: the provider may have a new one.
+    /// No known key has verified a token: the provider may have a new one.
     outdated: Notify,
 }
 
@@ -74,21 +75,36 @@ impl Provider {
     /// `asked`: the project that the request names.
     pub fn verify(&self, token: &str, asked: Option<&str>) -> Result<Session> {
         let header = jsonwebtoken::decode_header(token).ok().context("it is malformed")?;
-        let keys = self.keys.borrow();
-        let key = keys.iter().find(|(id, _)| *id == header.kid || header.kid.is_none());
-        let (_, key) = key.with_context(|| {
-            self.outdated.notify_one();
-            "its key is unknown"
-        })?;
         // The library refuses an algorithm that does not fit the kind of the key.
         let mut rules = Validation::new(header.alg);
         rules.set_issuer(&[&self.issuer]);
         rules.set_audience(&[&self.audience]);
         rules.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         (rules.validate_nbf, rules.leeway) = (true, 5);
-        let claims: Value = jsonwebtoken::decode(token, key, &rules)?.claims;
+        let claims = self.decode(token, header.kid.as_deref(), &rules)?;
         let (role, project) = choose(&self.roles(&claims), asked)?;
         Ok(Session { name: format!("oidc/{}", shown_name(claims["sub"].as_str().unwrap_or_default())), role, project })
+    }
+
+    /// The token's claims. Every key with the id `kid` is tried, or every key if the token names none.
+    fn decode(&self, token: &str, kid: Option<&str>, rules: &Validation) -> Result<Value> {
+        use ErrorKind::{ExpiredSignature, ImmatureSignature, InvalidAudience, InvalidIssuer, MissingRequiredClaim};
+        let mut failure = anyhow!("its key is unknown");
+        for (_, key) in self.keys.borrow().iter().filter(|(id, _)| kid.is_none() || id.as_deref() == kid) {
+            let error = match jsonwebtoken::decode(token, key, rules) {
+                Ok(decoded) => return Ok(decoded.claims),
+                Err(error) => error,
+            };
+            // Claims are checked after the signature, so this was the right key.
+            if let ExpiredSignature | ImmatureSignature | InvalidAudience | InvalidIssuer | MissingRequiredClaim(_) =
+                error.kind()
+            {
+                return Err(error.into());
+            }
+            failure = error.into();
+        }
+        self.outdated.notify_one();
+        Err(failure)
     }
 
     /// The roles of the groups `levee-ROLE` and `levee-ROLE:PROJECT`.

@@ -81,7 +81,8 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
         gate,
         refusals: raft::Refusals::new(app.network.clone(), fatal),
     };
-    let served = serve(listeners, app.clone(), api::router(app, door, raft::router(local)), stop, failed).await;
+    let for_members = raft::router(local, members::keys::routes(app.clone()));
+    let served = serve(listeners, app.clone(), api::router(app, door, for_members), stop, failed).await;
     // The log is durable whatever happens here.
     let _ = raft.shutdown().await;
     served
@@ -114,6 +115,7 @@ fn start_group(app: &Arc<App>, args: &Args, peers: BTreeMap<u64, String>) {
     tokio::spawn(repair::run(app.clone()));
     tokio::spawn(failover::run(app.clone()));
     tokio::spawn(data_keys::run(app.clone()));
+    tokio::spawn(members::keys::collect_reports(app.clone()));
     tokio::spawn(sampling::run(app.clone()));
     tokio::spawn(metering::run(app.clone()));
     tokio::spawn(systemd::notify(app.raft.clone()));

@@ -186,8 +186,46 @@ groups:
           description: New volumes, clones, snapshots and larger sizes are rejected. Add disks or nodes.
           page: capacity.md
 
+  - name: levee-backups
+    rules:
+      - alert: LeveeScheduleOverdue
+        expr: levee_schedule_overdue == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Schedule {{ $labels.schedule }} is overdue"
+          description: A run has not happened, or its backups are not complete after 12 hours. `levee doctor` shows which.
+          page: snapshots.md
+
+      - alert: LeveeScheduleFailed
+        expr: levee_condition{kind="snapshot",condition="failed"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Schedule {{ $labels.subject }} did not complete"
+          description: Snapshots or backups have failed, or no host makes the backups. `levee doctor` shows the cause.
+          page: snapshots.md
+
+      - alert: LeveeScheduleMissesVolumes
+        expr: levee_schedule_uncovered_volumes > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Schedule {{ $labels.schedule }} no longer covers {{ $value }} volumes after a rename"
+          description: It followed a renamed volume, and nothing protects the volume that has the name now. Create the schedule again.
+          page: snapshots.md
+
   - name: levee-meta
     rules:
+      - alert: LeveeKeysFailing
+        expr: levee_meta_keys_failing > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Meta server {{ $labels.instance }} cannot unwrap the keys of {{ $value }} projects"
+          description: As leader it may fail to open encrypted volumes. Restore its key provider; `levee doctor` shows the error.
+          page: encryption.md
+
       - alert: LeveeNoLeader
         expr: (sum(levee_meta_leader) or vector(0)) < 1
         for: 15s

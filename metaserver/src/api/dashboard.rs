@@ -26,6 +26,7 @@ const SCRIPT: &str = concat!(
     include_str!("../../dashboard/nodes.js"),
     include_str!("../../dashboard/disks.js"),
     include_str!("../../dashboard/snapshots.js"),
+    include_str!("../../dashboard/backups.js"),
     include_str!("../../dashboard/projects.js"),
     include_str!("../../dashboard/trash.js"),
     include_str!("../../dashboard/search.js"),

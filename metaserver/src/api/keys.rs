@@ -4,6 +4,7 @@ use super::call::Call;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
 use crate::error::Error;
 use crate::leader::data_keys;
+use crate::members::keys::{Purpose, confirm};
 use axum::http::StatusCode;
 use levee_meta_state::{ChangeKey, KeyChange, ProviderKey, State};
 use levee_proto::api::*;
@@ -18,14 +19,15 @@ pub async fn prepare(call: &Call, volume: &str, options: &VolumeOptions) -> Resu
         return Ok(());
     }
     let created = async {
-        let key = generate(call, project, None).await?;
+        let key = generate(call, project, None, Purpose::FirstKey).await?;
         Ok(data_keys::commit(call, project, KeyChange::Create(key)).await?)
     };
     // Another request may have been faster.
     created.await.or_else(|error| if is_ready() { Ok(()) } else { Err(error) })
 }
 
-async fn generate(call: &Call, project: &str, provider: Option<&str>) -> Result<ProviderKey, Error> {
+/// A new key that the voters have confirmed.
+async fn generate(call: &Call, project: &str, provider: Option<&str>, purpose: Purpose) -> Result<ProviderKey, Error> {
     call.barrier.pass().await?;
     call.replicated.read(|state| state.check_project(project))?;
     let names = call.keys.providers.names();
@@ -38,14 +40,28 @@ async fn generate(call: &Call, project: &str, provider: Option<&str>) -> Result<
         let detail = format!("there is no key provider '{}': use {}", shown_name(provider), names.join(" or "));
         return Err(Error::new(ProblemKind::NotFound, detail));
     }
-    call.keys.providers.generate(provider, project).await.map_err(|e| {
+    let cluster = call.replicated.read(State::cluster);
+    let cluster =
+        cluster.ok_or_else(|| Error::new(ProblemKind::Unavailable, "the cluster has no id yet: try again"))?;
+    let key = call.keys.providers.generate(provider, cluster, project).await.map_err(|e| {
         Error::new(ProblemKind::Conflict, format!("key provider '{provider}' cannot protect a new key: {e:#}"))
-    })
+    })?;
+    confirm(call, project, &key, purpose).await.map_err(|(member, why)| {
+        let mut why = why.describe(member);
+        tracing::warn!("a new key of project {project} is refused: {why}");
+        // A project's users must not learn how the meta servers are configured.
+        if call.origin.actor.project().is_some() {
+            why = "one of them has not: tell the cluster's operator".into();
+        }
+        Error::new(ProblemKind::Conflict, format!("the meta servers must confirm a new key, but {why}"))
+    })?;
+    Ok(key)
 }
 
 fn infos(call: &Call) -> impl Iterator<Item = KeyInfo> {
-    let problems = call.keys.problems();
-    let complete = move |info: KeyInfo| KeyInfo { provider_failing: problems.contains_key(&info.project), ..info };
+    let mut failing = call.keys.report().failing;
+    failing.extend(call.keys.failing_members().values().flat_map(|report| report.failing.iter().cloned()));
+    let complete = move |info: KeyInfo| KeyInfo { provider_failing: failing.contains(&info.project), ..info };
     call.replicated.read(State::key_infos).into_iter().map(complete)
 }
 
@@ -85,7 +101,7 @@ pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<KeyInfo
     request_body = NewKey, params(("name" = String, Path, description = "The project")),
     responses((status = 201, body = KeyInfo)))]
 pub async fn create(call: Call, Path(name): Path<String>, Body(new): Body<NewKey>) -> Result<Created<KeyInfo>, Error> {
-    let key = generate(&call, &name, new.provider.as_deref()).await?;
+    let key = generate(&call, &name, new.provider.as_deref(), Purpose::FirstKey).await?;
     Ok(Created(format!("/v1/projects/{name}/key"), change(&call, &name, KeyChange::Create(key)).await?))
 }
 
@@ -99,7 +115,8 @@ pub async fn update(call: Call, Path(name): Path<String>, Body(to): Body<UpdateK
 
 /// Replace a project's key
 ///
-/// The keys of its volumes are wrapped again in the background; `rotating` is false when that is done.
+/// Every voter must confirm that it can unwrap the new key. The keys of the volumes are wrapped again in the
+/// background; `rotating` is false when that is done.
 #[utoipa::path(post, path = "/v1/projects/{name}/key/rotate", tag = "security", operation_id = "rotate_key",
     request_body = NewKey, params(("name" = String, Path, description = "The project")),
     responses((status = 200, body = KeyInfo)))]
@@ -108,7 +125,7 @@ pub async fn rotate(call: Call, Path(name): Path<String>, Body(new): Body<NewKey
     let old = call.replicated.read(|state| state.project_key(&name).cloned())?.current;
     // Without the old key, the rotation could not end.
     call.keys.get(&name, &old).await?;
-    let key = generate(&call, &name, Some(new.provider.as_ref().unwrap_or(&old.provider))).await?;
+    let key = generate(&call, &name, Some(new.provider.as_ref().unwrap_or(&old.provider)), Purpose::Rotation).await?;
     change(&call, &name, KeyChange::Rotate(key)).await.map(Answer)
 }
 

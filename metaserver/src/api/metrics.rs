@@ -39,6 +39,7 @@ fn cluster(app: &App) -> String {
             let View { state, observed, .. } = *view;
             nodes_and_disks(view, &mut text);
             trash(state, &mut text);
+            backups(view, &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
             volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
@@ -173,6 +174,21 @@ fn trash(state: &state::State, text: &mut String) {
     let copies: u64 = state.trash().map(|(_, volume)| volume.chunks.len() as u64 * u64::from(volume.copies)).sum();
     family(text, "levee_trash_volumes", "gauge", [(String::new(), state.trash().len() as u64)]);
     family(text, "levee_trash_allocated_bytes", "gauge", [(String::new(), copies * levee_proto::CHUNK_SIZE)]);
+}
+
+fn backups(view: &View<'_>, text: &mut String) {
+    let state = view.state;
+    let schedules = || state.schedules().map(|one| (format!("{{schedule=\"{}\"}}", one.schedule.name), one));
+    let is_overdue = |one| u64::from(health::schedules::overdue(one, view.now_ms).is_some());
+    family(text, "levee_schedule_overdue", "gauge", schedules().map(|(labels, one)| (labels, is_overdue(one))));
+    let uncovered = schedules().map(|(labels, one)| (labels, state.uncovered_volumes(one).len()));
+    family(text, "levee_schedule_uncovered_volumes", "gauge", uncovered);
+    let last = state.volume_ids().filter_map(|id| {
+        let volume = state.volume(id).filter(|volume| !volume.is_hidden())?;
+        let seconds = volume.last_backup.as_ref()?.taken_ms / 1000;
+        Some((format!("{{volume=\"{}\"}}", volume.name), seconds))
+    });
+    family(text, "levee_volume_last_backup_timestamp_seconds", "gauge", last);
 }
 
 type Number = fn(&VolumeReport) -> u64;

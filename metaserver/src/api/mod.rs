@@ -167,6 +167,7 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(schedules::show, schedules::delete))
         .routes(routes!(schedules::run))
         .routes(routes!(schedules::report_backups))
+        .routes(routes!(volumes::record_backup))
         .routes(routes!(volumes::resize))
         .routes(routes!(volumes::flatten))
         .routes(routes!(volumes::recover_epochs))

@@ -5,19 +5,22 @@ use super::extract::{Answer, Body, Created, Path};
 use crate::calendar::Times;
 use crate::clock::now_ms;
 use crate::error::Error;
+use crate::health;
 use axum::http::StatusCode;
-use levee_meta_state::{DeleteSchedule, ReportBackups, Scheduled};
+use levee_meta_state::{DeleteSchedule, ReportBackups, Scheduled, State};
 use levee_proto::api::*;
 
-fn info(scheduled: &Scheduled) -> ScheduleInfo {
+fn info(state: &State, scheduled: &Scheduled) -> ScheduleInfo {
     let Scheduled { schedule, done_ms, has_run, problem, backed_up_ms, .. } = scheduled.clone();
     let next_ms = Times::parse(&schedule.at).ok().and_then(|times| times.next(now_ms()));
     let backup_problem = scheduled.backup_problem(now_ms());
-    ScheduleInfo { schedule, last_ms: has_run.then_some(done_ms), next_ms, problem, backed_up_ms, backup_problem }
+    let (overdue, uncovered) = (health::schedules::overdue(scheduled, now_ms()), state.uncovered_volumes(scheduled));
+    let last_ms = has_run.then_some(done_ms);
+    ScheduleInfo { schedule, last_ms, next_ms, problem, backed_up_ms, backup_problem, overdue, uncovered }
 }
 
 fn one(call: &Call, name: &str) -> Result<ScheduleInfo, Problem> {
-    call.replicated.read(|state| state.scheduled(name).map(info))
+    call.replicated.read(|state| state.scheduled(name).map(|one| info(state, one)))
 }
 
 /// Create a snapshot schedule
@@ -39,7 +42,7 @@ pub async fn create(call: Call, Body(request): Body<Schedule>) -> Result<Created
 pub async fn list(call: Call) -> Result<Answer<Page<ScheduleInfo>>, Error> {
     call.barrier.pass().await?;
     let is_own = |scheduled: &&Scheduled| call.scope().covers(&scheduled.schedule.name);
-    let items = call.replicated.read(|state| state.schedules().filter(is_own).map(info).collect());
+    let items = call.replicated.read(|state| state.schedules().filter(is_own).map(|one| info(state, one)).collect());
     Ok(Answer(Page { items, next: None }))
 }
 

@@ -118,6 +118,20 @@ pub async fn rename(
     change(&call, OnVolume { name, request }).await
 }
 
+/// Record a complete backup of one of a volume's snapshots
+///
+/// `levee backup` calls this. The volume's `last_backup` is the newest snapshot that was recorded.
+#[utoipa::path(post, path = "/v1/volumes/{name}/backups", tag = "volumes", operation_id = "record_backup",
+    request_body = RecordBackup, params(("name" = String, Path, description = "The volume")),
+    responses((status = 200, body = VolumeInfo)))]
+pub async fn record_backup(
+    call: Call,
+    Path(name): Path<String>,
+    Body(request): Body<RecordBackup>,
+) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, OnVolume { name, request }).await
+}
+
 /// Whether a deletion is final.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -15,6 +15,7 @@ mod members;
 mod nodes;
 mod operations;
 pub mod salvage;
+pub mod schedules;
 mod space;
 mod tell;
 #[cfg(test)]
@@ -53,6 +54,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     volumes::derive(view, &mut all);
     keys::derive(view, &mut all);
     operations::derive(view, &mut all);
+    schedules::derive(view, &mut all);
     space::derive(view, &mut all);
     for condition in &mut all {
         condition.since_ms = view.state.told_since(&condition.key());

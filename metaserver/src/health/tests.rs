@@ -17,6 +17,7 @@ use uuid::Uuid;
 mod damage;
 mod disks;
 mod failover;
+mod schedules;
 mod space;
 
 const DOWN: Duration = Duration::from_secs(3);

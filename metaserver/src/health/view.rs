@@ -2,6 +2,7 @@
 
 use crate::app::App;
 use crate::clock::{self, guard, now_ms};
+use crate::keys::KeyReport;
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::State;
@@ -28,6 +29,8 @@ pub struct View<'a> {
     pub held_failovers: Vec<VolumeId>,
     /// The projects whose key provider fails, and why.
     pub key_problems: BTreeMap<String, String>,
+    /// The other members whose key providers fail.
+    pub member_key_problems: BTreeMap<u64, KeyReport>,
     /// Copies on each node's disks, once somebody has asked.
     copies: OnceCell<BTreeMap<NodeId, u64>>,
     /// What is known of nodes beside their states: each takes a look at all others.
@@ -47,6 +50,7 @@ impl<'a> View<'a> {
             held: None,
             held_failovers: Vec::new(),
             key_problems: BTreeMap::new(),
+            member_key_problems: BTreeMap::new(),
             copies: OnceCell::new(),
             nodes: OnceCell::new(),
         }
@@ -105,10 +109,11 @@ impl<'a> View<'a> {
 pub fn with_view<T>(app: &App, look: impl FnOnce(&View<'_>) -> T) -> T {
     let (held, key_problems) = (app.repair_held(), app.keys.problems());
     let held_failovers = app.held_failovers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let member_key_problems = app.keys.failing_members().clone();
     app.observed(|observed, now| {
         app.replicated.read(|state| {
             let view = View::new(state, observed, app.policy, now, now_ms());
-            look(&View { held: held.as_deref(), held_failovers, key_problems, ..view })
+            look(&View { held: held.as_deref(), held_failovers, key_problems, member_key_problems, ..view })
         })
     })
 }

@@ -8,7 +8,8 @@ use crate::limits::{KEY_WAIT, PROVIDER_CHECK};
 use levee_meta_state::{ProjectKey, ProviderKey};
 use levee_proto::api::{Problem, ProblemKind};
 use levee_trust::WrappingKey;
-use std::collections::BTreeMap;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -23,14 +24,27 @@ struct Entry {
     problem: Option<String>,
 }
 
+/// The results of a member's last provider calls, as it reports them to the leader.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct KeyReport {
+    /// Fingerprints of the keys that its providers unwrap.
+    pub usable: BTreeSet<String>,
+    /// Projects with a key that they do not unwrap.
+    pub failing: BTreeSet<String>,
+    /// The error for the first of these projects.
+    pub reason: Option<String>,
+}
+
 pub struct ProjectKeys {
     pub providers: Arc<ProviderArgs>,
     entries: Mutex<Entries>,
+    /// While this member leads: the other members whose last report had failures.
+    failing_members: Mutex<BTreeMap<u64, KeyReport>>,
 }
 
 impl ProjectKeys {
     pub fn new(providers: ProviderArgs) -> ProjectKeys {
-        ProjectKeys { providers: Arc::new(providers), entries: Mutex::default() }
+        ProjectKeys { providers: Arc::new(providers), entries: Mutex::default(), failing_members: Mutex::default() }
     }
 
     /// Unwraps these keys in the background, and forgets all others.
@@ -57,6 +71,24 @@ impl ProjectKeys {
             .iter()
             .filter_map(|((of, _), entry)| Some((of.clone(), entry.borrow().problem.clone()?)))
             .collect()
+    }
+
+    pub fn report(&self) -> KeyReport {
+        let mut report = KeyReport::default();
+        for ((project, fingerprint), entry) in self.entries().iter() {
+            let entry = entry.borrow();
+            if let Some(problem) = &entry.problem {
+                report.failing.insert(project.clone());
+                report.reason.get_or_insert_with(|| problem.clone());
+            } else if entry.key.is_some() {
+                report.usable.insert(fingerprint.clone());
+            }
+        }
+        report
+    }
+
+    pub fn failing_members(&self) -> MutexGuard<'_, BTreeMap<u64, KeyReport>> {
+        self.failing_members.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How many keys are unwrapped.

@@ -8,5 +8,5 @@ mod command;
 mod provider;
 mod vault;
 
-pub use cache::ProjectKeys;
+pub use cache::{KeyReport, ProjectKeys};
 pub use provider::ProviderArgs;

@@ -11,6 +11,7 @@ use reqwest::Url;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use uuid::Uuid;
 
 /// Version 1 of a master key file is 64 hexadecimal digits. A later version is a JSON object with the field `format`.
 const KEY_FILE_FORMAT: u32 = 1;
@@ -49,19 +50,20 @@ enum Kind {
 
 #[derive(Clone, Copy)]
 enum Operation {
-    Wrap,
+    /// For the cluster with this id.
+    Wrap(Uuid),
     Unwrap,
 }
 
 fn parse(text: &str) -> Result<Provider, String> {
     const FORMS: &str = "use NAME=file:PATH, NAME=vault:URL or NAME=command:PATH";
     let (name, rest) = text.split_once('=').filter(|(name, _)| is_valid_name(name)).ok_or(FORMS)?;
-    let is_private =
-        |url: &Url| url.scheme() == "https" || (url.scheme(), url.host_str()) == ("http", Some("127.0.0.1"));
     let kind = match rest.split_once(':').filter(|(_, place)| !place.is_empty()) {
         Some(("file", path)) => Kind::File(path.into()),
         Some(("command", path)) => Kind::Command(path.into()),
-        Some(("vault", url)) => Kind::Vault(Url::parse(url).ok().filter(is_private).ok_or("Vault needs an https URL")?),
+        Some(("vault", url)) => {
+            Kind::Vault(Url::parse(url).ok().filter(vault::is_private).ok_or("Vault needs an https URL")?)
+        }
         _ => return Err(FORMS.into()),
     };
     Ok(Provider { name: name.into(), kind, calls: Arc::new(Semaphore::new(PROVIDER_CALLS)) })
@@ -72,10 +74,14 @@ impl ProviderArgs {
         self.key_provider.iter().map(|provider| provider.name.as_str()).collect()
     }
 
+    pub fn is_vault(&self, name: &str) -> bool {
+        self.key_provider.iter().any(|provider| provider.name == name && matches!(provider.kind, Kind::Vault(_)))
+    }
+
     /// Makes a key. Nothing may depend on it before the provider has shown that it can give it back.
-    pub async fn generate(&self, provider: &str, project: &str) -> Result<ProviderKey> {
+    pub async fn generate(&self, provider: &str, cluster: Uuid, project: &str) -> Result<ProviderKey> {
         let plain = WrappingKey::generate();
-        let wrapped = self.call(provider, Operation::Wrap, project, &plain.text().0).await?;
+        let wrapped = self.call(provider, Operation::Wrap(cluster), project, &plain.text().0).await?;
         ensure!(!wrapped.contains(&plain.text().0), "it has returned the key without wrapping it");
         let key = ProviderKey { fingerprint: plain.fingerprint(), provider: provider.into(), wrapped };
         self.unwrap_key(project, &key).await.map(|_| key)
@@ -99,9 +105,9 @@ impl ProviderArgs {
             let _turn = provider.calls.acquire().await?;
             match (&provider.kind, operation) {
                 (Kind::File(path), _) => with_file(path, operation, project, input).await,
-                (Kind::Vault(url), Operation::Wrap) => vault(url).encrypt(project, input).await,
+                (Kind::Vault(url), Operation::Wrap(cluster)) => vault(url).encrypt(cluster, project, input).await,
                 (Kind::Vault(url), Operation::Unwrap) => vault(url).decrypt(project, input).await,
-                (Kind::Command(path), Operation::Wrap) => command::run(path, ["wrap", project], input).await,
+                (Kind::Command(path), Operation::Wrap(_)) => command::run(path, ["wrap", project], input).await,
                 (Kind::Command(path), Operation::Unwrap) => command::run(path, ["unwrap", project], input).await,
             }
         };
@@ -115,7 +121,7 @@ async fn with_file(path: &Path, operation: Operation, project: &str, input: &str
     levee_format::check_json(&name, text.as_bytes(), KEY_FILE_FORMAT)?;
     let master = WrappingKey::parse(&text).with_context(|| format!("{name} does not hold 64 hexadecimal digits"))?;
     match operation {
-        Operation::Wrap => Ok(master.wrap_for(project, input.as_bytes())),
+        Operation::Wrap(_) => Ok(master.wrap_for(project, input.as_bytes())),
         Operation::Unwrap => {
             let plain =
                 master.unwrap_for(project, input).with_context(|| format!("{name} holds another master key"))?;

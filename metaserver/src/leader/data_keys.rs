@@ -5,10 +5,11 @@
 //! group could lose, or that has lost a race against another.
 
 use crate::app::App;
-use crate::limits::{KEY_LOOK, KEY_TRIES};
+use crate::limits::{KEY_LOOK, KEY_TRIES, PROVIDER_CHECK};
+use crate::members::keys::{Purpose, confirm};
 use crate::origin::Origin;
 use levee_meta_state::limits::MAX_WRAPS;
-use levee_meta_state::{ChangeKey, KeyChange, OwnedKey, Rewrapped, VolumeKey};
+use levee_meta_state::{ChangeKey, KeyChange, OwnedKey, ProviderKey, Rewrapped, VolumeKey};
 use levee_proto::api::{DataKey, OpenedVolume, Problem, ProblemKind};
 use levee_proto::{Epoch, VolumeId};
 use levee_trust::new_data_key;
@@ -16,19 +17,35 @@ use std::sync::Arc;
 
 /// Keeps this member's keys current, and completes rotations while it leads, whoever began them.
 pub async fn run(app: Arc<App>) {
+    tokio::join!(follow(&app), complete_rotations(&app));
+}
+
+async fn follow(app: &App) {
     loop {
-        let keys = app.replicated.read(|state| state.project_keys().clone());
-        app.keys.follow(&keys);
-        for (project, _) in keys.iter().filter(|(_, key)| key.previous.is_some() && app.leader() == Some(app.id)) {
-            if let Err(problem) = complete_rotation(&app, project).await {
-                tracing::debug!("the rotation of the key of project {project} waits: {}", problem.detail);
-            }
-        }
+        app.keys.follow(&app.replicated.read(|state| state.project_keys().clone()));
         tokio::time::sleep(KEY_LOOK).await;
     }
 }
 
-async fn complete_rotation(app: &App, project: &str) -> Result<(), Problem> {
+async fn complete_rotations(app: &App) {
+    loop {
+        let (keys, mut delay) = (app.replicated.read(|state| state.project_keys().clone()), KEY_LOOK);
+        for (project, key) in keys.iter().filter(|(_, key)| key.previous.is_some() && app.leader() == Some(app.id)) {
+            if let Err(problem) = complete_rotation(app, project, &key.current).await {
+                tracing::debug!("the rotation of the key of project {project} waits: {}", problem.detail);
+                delay = PROVIDER_CHECK.0;
+            }
+        }
+        tokio::time::sleep(delay).await;
+    }
+}
+
+async fn complete_rotation(app: &App, project: &str, new: &ProviderKey) -> Result<(), Problem> {
+    // The old wrappings are about to be lost. The voters may have changed since the rotation began, and a leader of
+    // release 0.2.0 did not ask them.
+    app.keys.get(project, new).await?;
+    let confirmed = confirm(app, project, new, Purpose::Rotation).await;
+    confirmed.map_err(|(member, why)| Problem::new(ProblemKind::Conflict, why.describe(member)))?;
     for some in app.replicated.read(|state| state.keys_to_rewrap(project)).chunks(MAX_WRAPS) {
         wrap(app, project, some).await?;
     }

@@ -6,6 +6,7 @@
 
 mod change;
 mod join;
+pub mod keys;
 mod lead;
 mod quorum;
 mod tend;

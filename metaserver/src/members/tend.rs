@@ -2,6 +2,7 @@
 //! raises the level.
 
 use super::change::{answering, change, status, tell};
+use super::keys;
 use crate::app::App;
 use crate::limits::*;
 use crate::origin::Origin;
@@ -38,7 +39,7 @@ async fn finish(app: &App) {
     }
 }
 
-/// A learner that has the log becomes a voter.
+/// A learner that has the log and the keys becomes a voter.
 async fn promote(app: &App) {
     let metrics = app.raft.metrics().borrow().clone();
     let membership = metrics.membership_config.membership();
@@ -51,7 +52,7 @@ async fn promote(app: &App) {
     }
     let mut voters = status(app).members;
     voters.retain(|m| m.role == MemberRole::Voter || m.id == id);
-    if answering(app, &voters).await.len() * 2 <= voters.len() {
+    if answering(app, &voters).await.len() * 2 <= voters.len() || !keys::has_all(app, id).await {
         return;
     }
     match change(app, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await {

@@ -86,7 +86,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    fn request(&self, method: reqwest::Method, path: &str, ttl: Duration) -> reqwest::RequestBuilder {
+    /// A request with the headers that identify both members.
+    pub fn request(&self, method: reqwest::Method, path: &str, ttl: Duration) -> reqwest::RequestBuilder {
         let url = self.directory.url(self.target, Some(&self.recorded)).unwrap_or_else(|| self.recorded.clone());
         let own = self.directory.own;
         let mut request = self

@@ -40,8 +40,8 @@ pub struct Local {
     pub refusals: Refusals,
 }
 
-/// `/raft/...` of this member.
-pub fn router(local: Local) -> Router {
+/// `/raft/...` of this member. `extra` has further routes that only a correctly addressed request may reach.
+pub fn router(local: Local, extra: Router) -> Router {
     let addressed_only = Router::new()
         .route("/raft/append", post(append))
         .route("/raft/vote", post(vote))
@@ -50,6 +50,7 @@ pub fn router(local: Local) -> Router {
         .route("/raft/read-index", get(read_index))
         .route("/raft/stand", post(stand))
         .with_state(local.clone())
+        .merge(extra)
         .layer(from_fn_with_state(local.clone(), addressed));
     Router::new()
         .route("/raft/hello", get(hello))

@@ -180,6 +180,7 @@ commands! {
     Salvage(Salvage),
     EndSalvage(EndSalvage),
     CorrectClock(CorrectClock),
+    RecordBackup(OnVolume<RecordBackup>),
     ;
     CancelRebalance,
 }

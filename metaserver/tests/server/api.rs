@@ -127,6 +127,7 @@ const WRONG: &[(&str, &str, &str, u16)] = &[
     ("POST", "/v1/schedules/none/run", "", 404),
     ("POST", "/v1/schedules/none/backups", r#"{"run_at":"2026-01-01T00:00:00.000Z","complete":true}"#, 404),
     ("DELETE", "/v1/schedules/none", "", 404),
+    ("POST", "/v1/volumes/none/backups", r#"{"snapshot":"s","uuid":"00000000-0000-0000-0000-000000000001"}"#, 404),
     ("GET", "/v1/nodes/77", "", 404),
     ("GET", "/v1/disks/77", "", 404),
     ("GET", "/v1/volumes/none/snapshots", "", 404),

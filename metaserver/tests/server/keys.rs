@@ -20,8 +20,8 @@ async fn fake_vault() -> String {
         })
     };
     let router = Router::new()
-        .route("/v1/transit/encrypt/levee-default", route("plaintext", "ciphertext"))
-        .route("/v1/transit/decrypt/levee-default", route("ciphertext", "plaintext"));
+        .route("/v1/transit/encrypt/{key}", route("plaintext", "ciphertext"))
+        .route("/v1/transit/decrypt/{key}", route("ciphertext", "plaintext"));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/v1/transit", listener.local_addr().unwrap());
     tokio::spawn(async { axum::serve(listener, router).await });

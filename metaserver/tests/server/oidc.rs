@@ -19,6 +19,11 @@ fn signed(key: &KeyPair, claims: &Value) -> String {
     encode(&Header::new(Algorithm::ES256), claims, &EncodingKey::from_ec_der(&key.serialize_der())).unwrap()
 }
 
+fn jwk(key: &KeyPair) -> Value {
+    let (x, y) = key.public_key_raw()[1..].split_at(32);
+    json!({ "kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y) })
+}
+
 fn wrong_tokens(key: &KeyPair) -> Vec<String> {
     let changes =
         json!({ "iss": "other", "aud": "other", "exp": 1, "nbf": u32::MAX, "groups": ["admin"], "sub": null });
@@ -62,9 +67,10 @@ async fn only_valid_tokens_of_the_provider_are_accepted() {
         tempfile::NamedTempFile::new().unwrap(),
         Founder::new().unwrap(),
     );
-    let (x, y) = key.public_key_raw()[1..].split_at(32);
-    let set =
-        json!({ "keys": [{ "kty": "EC", "crv": "P-256", "x": BASE64.encode(x), "y": BASE64.encode(y) }] }).to_string();
+    // The tokens have no `kid`, and their key is neither the first nor the last.
+    let other = || jwk(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+    let rsa = json!({ "kty": "RSA", "kid": "rsa", "n": BASE64.encode([0xff; 256]), "e": "AQAB" });
+    let set = json!({ "keys": [rsa, other(), jwk(&key), other()] }).to_string();
     std::fs::write(&file, &set).unwrap();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());

@@ -83,6 +83,7 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/accept-loss",
     "post /v1/volumes/{name}/allocate",
     "post /v1/volumes/{name}/attach",
+    "post /v1/volumes/{name}/backups",
     "post /v1/volumes/{name}/claim",
     "post /v1/volumes/{name}/detach",
     "post /v1/volumes/{name}/end-migration",

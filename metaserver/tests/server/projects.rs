@@ -87,6 +87,7 @@ fn body_of(operation: &str, name: &str) -> Option<Value> {
         "resize_volume" => json!({ "size": 8192 }),
         "roll_back_volume" => json!({ "snapshot": "s" }),
         "begin_job" => json!({ "id": uuid::Uuid::nil(), "kind": "export", "by": "me" }),
+        "record_backup" => json!({ "snapshot": "s", "uuid": uuid::Uuid::nil() }),
         "report_backups" => json!({ "run_at": "2020-01-01T00:00:00Z", "complete": true }),
         _ => return None,
     })

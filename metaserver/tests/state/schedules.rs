@@ -1,7 +1,9 @@
 //! Snapshots that are taken, and deleted, when it is time.
 
 use crate::common::*;
-use levee_meta_state::{DeleteSchedule, ReportBackups, RunSchedule, State};
+use levee_meta_state::{
+    DeleteSchedule, DeleteSnapshot, Found, OnSnapshot, OnVolume, ReportBackups, RunSchedule, State,
+};
 use levee_proto::api::*;
 
 const HOUR: u64 = 3_600_000;
@@ -125,4 +127,92 @@ fn backups_that_fail_or_that_nobody_makes_are_reported_and_their_base_is_kept() 
     assert_eq!(snapshots(&state, "v"), [2, 5, 6].map(|hour| stamped("often", hour * HOUR)));
     report(&mut state, 5, true, None).unwrap();
     assert!(problem(&state, 9).is_some(), "the last run is still due");
+}
+
+fn with_backups(volumes: &[&str]) -> State {
+    let mut state = cluster(&[100]);
+    state.apply(&Found { cluster: uuid(1) }).unwrap();
+    create(&mut state, "v", 1 << 30, 1).unwrap();
+    state.apply(&Schedule { backup: true, ..schedule(volumes, Keep { last: 1, ..Keep::default() }) }).unwrap();
+    state
+}
+
+fn rename(state: &mut State, old: &str, new: &str) {
+    state.apply(&OnVolume { name: old.into(), request: Rename { name: new.into() } }).unwrap();
+}
+
+#[test]
+fn later_runs_do_not_hide_that_backups_are_overdue() {
+    let mut state = with_backups(&["v"]);
+    let overdue = |state: &State, hour| state.scheduled("often").unwrap().backups_overdue_since(hour * HOUR);
+    for hour in 1..=14 {
+        run(&mut state, hour).unwrap();
+        report(&mut state, hour, false, None).unwrap();
+        assert_eq!(overdue(&state, hour), (hour == 14).then_some(HOUR));
+    }
+    report(&mut state, 13, true, None).unwrap();
+    assert_eq!(overdue(&state, 14), None);
+}
+
+#[test]
+fn the_base_of_a_backup_is_never_deleted() {
+    let mut state = cluster(&[100]);
+    create(&mut state, "v", 1 << 30, 1).unwrap();
+    let often = schedule(&["v"], Keep { last: 1, ..Keep::default() });
+    state.apply(&often).unwrap();
+    run(&mut state, 1).unwrap();
+    let base = stamped("often", HOUR);
+    let label = |state: &mut State, value: Option<&str>| {
+        let labels = [(format!("{BACKUP_BASE_LABEL}offsite"), value.map(String::from))].into();
+        let request = UpdateVolume { labels, ..UpdateVolume::default() };
+        state.apply(&OnSnapshot { name: at(&format!("v@{base}")), request }).unwrap();
+    };
+    let planned_before_the_label = state.due(&often, 2 * HOUR);
+    label(&mut state, Some("yes"));
+    assert_eq!(state.due(&often, 2 * HOUR).delete, []);
+    state.apply(&planned_before_the_label).unwrap();
+    assert!(snapshots(&state, "v").contains(&base));
+    label(&mut state, None);
+    run(&mut state, 3).unwrap();
+    assert!(!snapshots(&state, "v").contains(&base));
+}
+
+#[test]
+fn a_volume_that_takes_over_a_scheduled_name_is_uncovered_until_a_schedule_backs_it_up() {
+    let uncovered = |state: &State| state.uncovered_volumes(state.scheduled("often").unwrap());
+    for entry in ["v", "v*"] {
+        let mut state = with_backups(&[entry]);
+        rename(&mut state, "v", "broken");
+        assert_eq!(uncovered(&state), [""; 0]);
+        create(&mut state, "v", 1 << 30, 1).unwrap();
+        assert_eq!(uncovered(&state).is_empty(), entry == "v*");
+    }
+    let mut state = with_backups(&["v"]);
+    rename(&mut state, "v", "old-0");
+    create(&mut state, "v", 1 << 30, 1).unwrap();
+    (0..2 * MAX_SCHEDULE_VOLUMES).for_each(|n| rename(&mut state, &format!("old-{n}"), &format!("old-{}", n + 1)));
+    assert_eq!(state.scheduled("often").unwrap().former_names.len(), MAX_SCHEDULE_VOLUMES);
+    let other = Schedule { name: "snapshots".into(), ..schedule(&["*"], Keep { last: 1, ..Keep::default() }) };
+    state.apply(&other).unwrap();
+    assert_eq!(uncovered(&state), ["v"]);
+    state.apply(&Schedule { name: "backups".into(), backup: true, ..other }).unwrap();
+    assert_eq!(uncovered(&state), [""; 0]);
+}
+
+#[test]
+fn the_last_backup_is_the_newest_snapshot_and_never_a_namesake() {
+    let mut state = with_backups(&["v"]);
+    let take = |state: &mut State, name| snapshot(state, &[name]).unwrap().remove(0);
+    let record = |state: &mut State, of: &SnapshotInfo| {
+        let request = RecordBackup { snapshot: of.name.clone(), uuid: of.uuid.unwrap() };
+        state.apply(&OnVolume { name: "v".into(), request }).map(|volume| volume.last_backup.unwrap().snapshot)
+    };
+    let [first, second, third] = ["v@a", "v@b", "v@c"].map(|name| take(&mut state, name));
+    assert_eq!(record(&mut state, &second).unwrap(), "b");
+    assert_eq!(record(&mut state, &first).unwrap(), "b");
+    state.apply(&DeleteSnapshot(at("v@c"))).unwrap();
+    take(&mut state, "v@c");
+    assert_eq!(kind(record(&mut state, &third)), ProblemKind::Conflict);
+    state.apply(&DeleteSnapshot(at("v@b"))).unwrap();
+    assert_eq!(state.volume_named("v").unwrap().last_backup.unwrap().snapshot, "b");
 }

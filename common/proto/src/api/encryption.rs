@@ -58,6 +58,6 @@ pub struct KeyInfo {
     pub volumes: u64,
     /// The previous key is still needed.
     pub rotating: bool,
-    /// The leader's last attempt to have the provider unwrap it has failed; `GET /v1/health` says why.
+    /// A meta server's last attempt to have the provider unwrap it has failed; `GET /v1/health` says why.
     pub provider_failing: bool,
 }

@@ -94,6 +94,7 @@ words! {
     /// Link: two nodes that are up do not reach each other.
     Cut,
     /// Disk: its daemon cannot use it. Snapshot: a schedule did not take all that it should.
+    /// Member: it cannot unwrap keys.
     Failed,
     /// Disk: its data is treated as lost, and re-replicated.
     Dead,
@@ -129,9 +130,10 @@ words! {
     Leaderless,
     /// Member: it does not answer.
     Silent,
-    /// Member: it lacks much of the log.
+    /// Member: it lacks much of the log. Snapshot: a schedule is overdue.
     Behind,
     /// Member: it has lost its data directory, or is too old. Cluster: its daemons' versions cannot work together.
+    /// Snapshot: a schedule has followed a rename, and the volume that took over the name is not covered.
     Unfit,
     /// Member: it is a learner that is catching up.
     Learning,

@@ -7,12 +7,15 @@
 //! | `DELETE /v1/schedules/{name}` | | 204 |
 //! | `POST /v1/schedules/{name}/run` | | [`ScheduleInfo`] |
 //! | `POST /v1/schedules/{name}/backups` | [`BackupReport`] | [`ScheduleInfo`] |
+//! | `POST /v1/volumes/{name}/backups` | [`RecordBackup`] | [`VolumeInfo`](super::VolumeInfo) |
 
 use super::MAX_NAME;
 use super::scope::plain_name;
+use crate::ids::Version;
 use crate::units::utc;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 /// Most schedules of a cluster.
 pub const MAX_SCHEDULES: usize = 1000;
@@ -24,6 +27,8 @@ pub const MAX_KEPT: u32 = 500;
 pub const MAX_SCHEDULE_NAME: usize = MAX_NAME - 1 - STAMP.len();
 /// How often a host that makes the backups of a schedule reports that it is still at work, milliseconds.
 pub const BACKUP_REPORT_MS: u64 = 5 * 60_000;
+/// Prefix of the label keys that mark a snapshot as the base of the next backup. Schedules never delete such snapshots.
+pub const BACKUP_BASE_LABEL: &str = "backup-base.";
 
 /// The form of the times in names.
 const STAMP: &str = "0000-00-00-0000";
@@ -55,6 +60,27 @@ pub struct BackupReport {
     /// Why they are not. Without it, the host is still at work.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+}
+
+/// Reports that a repository has a complete backup of a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordBackup {
+    /// The snapshot's name, without its volume.
+    pub snapshot: String,
+    /// The snapshot's UUID, because its name may have passed to another one during the backup.
+    pub uuid: Uuid,
+}
+
+/// The newest snapshot of a volume that was backed up completely.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LastBackup {
+    /// The snapshot's name at the time of the backup.
+    pub snapshot: String,
+    pub version: Version,
+    /// When the snapshot was taken.
+    #[serde(rename = "taken_at", with = "super::rfc3339")]
+    #[schema(value_type = String, format = DateTime)]
+    pub taken_ms: u64,
 }
 
 /// Retention rules; a snapshot is kept if any rule selects it.
@@ -99,6 +125,12 @@ pub struct ScheduleInfo {
     /// Why the snapshots of a later run are not backed up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_problem: Option<String>,
+    /// Describes a run that is due and has not happened, or backups that are incomplete long after their run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue: Option<String>,
+    /// Volumes that took over a name which this schedule covered before a rename, and that no schedule protects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub uncovered: Vec<String>,
 }
 
 impl ScheduleInfo {

@@ -165,6 +165,9 @@ pub struct VolumeInfo {
     /// The front end that wrote last, if known. Those that were connected before it wrote are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer: Option<super::Writer>,
+    /// Absent if no backup was recorded. The cluster does not know whether the repository still has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<Box<super::LastBackup>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

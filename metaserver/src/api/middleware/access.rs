@@ -48,6 +48,7 @@ const FOR_OPERATORS: &[&str] = &[
     "delete_schedule",
     "run_schedule",
     "report_backups",
+    "record_backup",
     "set_node_state",
     "set_disk_state",
     "update_disk",

@@ -52,6 +52,7 @@ const WITHIN_PROJECT: &[&str] = &[
     "delete_schedule",
     "run_schedule",
     "report_backups",
+    "record_backup",
     "list_events",
     "watch_changes",
     "get_load",

@@ -62,6 +62,9 @@ pub const SALVAGE: u32 = 13;
 /// From this one on a recovery uses the histories on disks, snapshots have UUIDs, and views drop pruned ranges.
 pub const HISTORIES: u32 = 13;
 
+/// From this one on the state has the last backup of each volume, and what reveals gaps in scheduled backups.
+pub const BACKUP_STATUS: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

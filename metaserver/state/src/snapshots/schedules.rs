@@ -8,15 +8,15 @@
 
 use crate::limits::{MAX_PROJECT_SCHEDULES, MAX_REASON, MAX_SCHEDULED};
 use crate::machine::{
-    Answer, BACKUPS, BackupsDue, Change, SCHEDULES, Scheduled, State, Thing, conflict, exists, invalid, not_found,
-    snapshot_thing, validate_full_name, validate_same_project,
+    Answer, BACKUP_STATUS, BACKUPS, BackupsDue, Change, SCHEDULES, Scheduled, State, Thing, conflict, exists, invalid,
+    not_found, snapshot_thing, validate_full_name, validate_same_project,
 };
 use crate::snapshots::delete::DeleteSnapshot;
 use crate::snapshots::take::BeginSnapshots;
 use levee_proto::api::*;
 use levee_proto::units::counted;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 impl Change for Schedule {
     type Answer = ();
@@ -87,6 +87,7 @@ impl Change for Schedule {
             problem: None,
             backed_up_ms: None,
             backups_due: None,
+            former_names: Vec::new(),
         };
         state.tables.schedules.insert(self.name.clone(), new);
         Ok(())
@@ -149,6 +150,7 @@ impl Change for RunSchedule {
             return Err(conflict(format!("schedule '{}' has already run for that time", self.name)));
         }
         let created_ms = state.clock_ms();
+        let has_status = state.level() >= BACKUP_STATUS;
         let (mut taken, mut problems) = (BTreeSet::new(), Vec::new());
         for name in &self.take {
             let request = CreateSnapshots { snapshots: vec![name.clone()], ..Default::default() };
@@ -158,10 +160,15 @@ impl Change for RunSchedule {
             }
         }
         for name in self.delete.iter().filter(|name| taken.contains(&name.volume)) {
-            if !state.precedes_unconfirmed_clock(name) {
-                // One that is in use stays until the next time.
-                _ = state.apply(&DeleteSnapshot(name.clone()));
+            if state.precedes_unconfirmed_clock(name) {
+                continue;
             }
+            // It may have been labelled since the leader chose it.
+            if has_status && state.snapshot_named(name).is_ok_and(|snapshot| is_backup_base(&snapshot.labels)) {
+                continue;
+            }
+            // One that is in use stays until the next time.
+            _ = state.apply(&DeleteSnapshot(name.clone()));
         }
         let failed = problems.first().map(|first| match problems.len() {
             1 => first.clone(),
@@ -171,7 +178,9 @@ impl Change for RunSchedule {
             (scheduled.done_ms, scheduled.has_run) = (self.due_ms, true);
             scheduled.problem = self.problem.clone().or(failed);
             if scheduled.schedule.backup {
-                scheduled.backups_due.get_or_insert(BackupsDue { heard_ms: created_ms, problem: None });
+                let new = BackupsDue { heard_ms: created_ms, problem: None, since_ms: None };
+                let due = scheduled.backups_due.get_or_insert(new);
+                due.since_ms = due.since_ms.or(has_status.then_some(created_ms));
             }
         }
         Ok(())
@@ -224,7 +233,8 @@ impl Change for ReportBackups {
         }
         if scheduled.backed_up_ms < Some(scheduled.done_ms) {
             let problem = problem.or(due.problem).filter(|_| !complete);
-            scheduled.backups_due = Some(BackupsDue { heard_ms: state.clock_ms(), problem });
+            let since_ms = due.since_ms.map(|since_ms| if complete { state.clock_ms() } else { since_ms });
+            scheduled.backups_due = Some(BackupsDue { heard_ms: state.clock_ms(), problem, since_ms });
         }
         state.tables.schedules.insert(self.name.clone(), scheduled);
         Ok(())
@@ -302,6 +312,11 @@ impl State {
         let bases: Vec<String> = runs.map(|run_ms| stamped(&schedule.name, run_ms)).collect();
         let dropped =
             own.iter().zip(&kept[1..]).filter(|(s, kept)| !**kept && !s.protected && !bases.contains(&s.name));
+        let dropped = dropped.filter(|(s, _)| !is_backup_base(&s.labels));
         dropped.map(|(s, _)| SnapshotName { volume: volume.into(), snapshot: s.name.clone() }).collect()
     }
+}
+
+fn is_backup_base(labels: &BTreeMap<String, String>) -> bool {
+    labels.keys().any(|key| key.starts_with(BACKUP_BASE_LABEL))
 }

@@ -11,6 +11,7 @@ pub mod failover;
 pub mod flatten;
 pub mod images;
 pub mod jobs;
+pub mod last_backup;
 pub mod maps;
 pub mod migration;
 pub mod open;

@@ -5,11 +5,12 @@
 //! import, export or wait for a snapshot ask for it by name.
 
 use crate::machine::{
-    Answer, Change, OnSnapshot, OnVolume, Parent, Snapshot, State, TENANTS, Thing, Volume, conflict, exists, invalid,
-    snapshot_thing, validate_full_name, validate_name, volume_thing,
+    Answer, BACKUP_STATUS, Change, OnSnapshot, OnVolume, Parent, Scheduled, Snapshot, State, TENANTS, Thing, Volume,
+    conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name, volume_thing,
 };
 use levee_proto::VolumeId;
 use levee_proto::api::*;
+use std::collections::BTreeSet;
 
 impl Change for OnVolume<Rename> {
     type Answer = VolumeInfo;
@@ -32,8 +33,13 @@ impl Change for OnVolume<Rename> {
         volume.history().snapshots.values().try_for_each(|snapshot| state.check_idle(old, snapshot))?;
         let lists = state.schedules().map(|scheduled| renamed_in(&scheduled.schedule, old, &new));
         let lists = lists.collect::<Result<Vec<_>, _>>()?;
+        let has_status = state.level() >= BACKUP_STATUS;
         for (scheduled, volumes) in state.tables.schedules.values_mut().zip(lists) {
+            let was_covered = covers(&scheduled.schedule, old);
             scheduled.schedule.volumes = volumes;
+            if was_covered && has_status {
+                add_former_name(scheduled, old, |name| state.index.volume_by_name.contains_key(name));
+            }
         }
         state.tell(EventKind::Volume, &new, format!("was renamed from '{old}'"));
         state.set_name(id, new);
@@ -115,7 +121,26 @@ fn renamed_in(schedule: &Schedule, old: &str, new: &str) -> Result<Vec<String>, 
     Ok(volumes)
 }
 
+/// Records a name unless the schedule still covers it. A full list drops its oldest name, preferably an unused one.
+fn add_former_name(scheduled: &mut Scheduled, old: &str, is_used: impl Fn(&str) -> bool) {
+    let names = &mut scheduled.former_names;
+    if names.len() >= MAX_SCHEDULE_VOLUMES {
+        names.remove(names.iter().position(|name| !is_used(name)).unwrap_or(0));
+    }
+    names.push(old.into());
+    let mut seen = BTreeSet::new();
+    names.retain(|name| !covers(&scheduled.schedule, name) && seen.insert(name.clone()));
+}
+
 impl State {
+    /// The volumes that have taken over a former name of the schedule, and that no other schedule protects as well.
+    pub fn uncovered_volumes(&self, scheduled: &Scheduled) -> Vec<String> {
+        let is_substitute = |other: &&Scheduled| other.schedule.backup || !scheduled.schedule.backup;
+        let is_covered = |name| self.schedules().filter(is_substitute).any(|other| covers(&other.schedule, name));
+        let used = scheduled.former_names.iter().filter(|name| self.user_volume_id(name).is_ok());
+        used.filter(|name| !is_covered(name.as_str())).cloned().collect()
+    }
+
     /// The full form of a new name for the volume, if it is in the volume's project and not taken.
     pub(crate) fn free_name(&self, volume: &Volume, wanted: &str) -> Result<String, Problem> {
         let own = volume.owner();

@@ -107,6 +107,14 @@ impl MetaClient {
         self.tell(&format!("/v1/schedules/{name}/backups"), report).await
     }
 
+    /// Records a complete backup of the snapshot. Meta servers that give snapshots no UUID cannot record backups
+    /// either, so nothing is sent to them.
+    pub async fn record_backup(&self, snapshot: &SnapshotInfo) -> Result<()> {
+        let Some(uuid) = snapshot.uuid else { return Ok(()) };
+        let request = RecordBackup { snapshot: snapshot.name.clone(), uuid };
+        self.tell::<_, VolumeInfo>(&format!("/v1/volumes/{}/backups", snapshot.volume), &request).await.map(drop)
+    }
+
     pub async fn delete_schedule(&self, name: &str) -> Result<()> {
         self.send_noting(Method::DELETE, &format!("/v1/schedules/{name}"), None::<&()>, &mut false).await.map(|_| ())
     }

@@ -2,7 +2,7 @@
 
 use crate::client::MetaClient;
 use crate::output::Output;
-use levee_proto::api::{Rename, SnapshotName, UpdateVolume};
+use levee_proto::api::{Rename, ScheduleInfo, SnapshotName, UpdateVolume};
 use std::collections::BTreeMap;
 
 type Labels = BTreeMap<String, String>;
@@ -61,5 +61,17 @@ pub async fn rename(meta: &MetaClient, name: &str, new_name: &str, out: &Output)
         return out.result(&snapshot, || format!("Snapshot {name} is now {}@{new_name}.", name.volume));
     }
     let volume = meta.rename_volume(name, &request).await?;
-    out.result(&volume, || format!("Volume {name} is now {}.", volume.name))
+    out.result(&volume, || format!("Volume {name} is now {}.", volume.name))?;
+    // The rename has succeeded even if this request fails, and `levee doctor` gives the same warning.
+    for ScheduleInfo { schedule, uncovered, .. } in meta.schedules().await.unwrap_or_default() {
+        if uncovered.contains(&volume.name) {
+            let verb = if schedule.backup { "back up" } else { "take snapshots of" };
+            out.note(&format!(
+                "warning: schedule {0} does not {verb} {1}, because it followed the volume that had this name: run \
+                 `levee schedule delete {0}`, and create it again for {1}",
+                schedule.name, volume.name
+            ));
+        }
+    }
+    Ok(())
 }

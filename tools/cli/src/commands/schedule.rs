@@ -51,6 +51,8 @@ fn row(info: &ScheduleInfo) -> Vec<String> {
     let Schedule { name, volumes, at, keep, backup } = &info.schedule;
     let state = match (info.backup_problem.as_ref().or(info.problem.as_ref()), info.last_ms) {
         (Some(problem), _) => format!("failed: {problem}"),
+        (None, _) if !info.uncovered.is_empty() => format!("no longer covers {}", info.uncovered.join(" ")),
+        (None, _) if info.overdue.is_some() => "overdue".into(),
         (None, Some(_)) if info.backups_due().is_some() => "backups are due".into(),
         (None, Some(_)) if *backup => "backed up".into(),
         (None, Some(_)) => "done".into(),

@@ -51,7 +51,7 @@ pub fn min_copies_for(copies: u8, wanted: Option<u8>) -> Result<u8, Usage> {
 
 const COLUMNS: Columns<'_> = Columns {
     always: &["VOLUME", "SIZE", "USED", "COPIES", "NODE", "GUEST", "STATE"],
-    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED"],
+    wide: &["CHUNKS", "SNAPSHOTS", "PARENT", "LABELS", "PROTECTED", "LAST BACKUP"],
 };
 
 /// What one name on the command line stands for.
@@ -94,6 +94,7 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
         volume.parent.as_ref().map_or("-".into(), parent),
         marks::labels(&volume.labels, "-"),
         marks::protection(volume.protected),
+        volume.last_backup.as_ref().map_or("-".into(), |last| local(last.taken_ms)),
     ]
 }
 
@@ -181,6 +182,10 @@ fn head(volume: &VolumeInfo, used: &usage::Found) -> Vec<String> {
     ];
     lines.extend(usage::lines(used));
     lines.extend(volume.parent.iter().map(|parent| origin(parent, volume)));
+    lines.push(match &volume.last_backup {
+        Some(last) => format!("Last backup snapshot {}, taken {}", last.snapshot, local(last.taken_ms)),
+        None => "Last backup none recorded".into(),
+    });
     lines
 }
 

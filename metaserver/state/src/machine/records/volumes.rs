@@ -5,8 +5,8 @@ use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
 use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
-    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, Problem, ReplicaPlace, SnapshotState, Tenure,
-    Writer,
+    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, Problem, ReplicaPlace, SnapshotState,
+    Tenure, Writer,
 };
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -80,6 +80,8 @@ pub struct Volume {
     /// See [`crate::placement::salvage`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salvage: Option<Box<SalvageState>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<Box<LastBackup>>,
 }
 
 /// A volume's most recent salvage.
@@ -153,6 +155,7 @@ impl Volume {
             seizures: None,
             writer: None,
             salvage: None,
+            last_backup: None,
         }
     }
 
@@ -219,7 +222,7 @@ impl Volume {
     }
 
     /// Whether users do not see it.
-    pub(crate) fn is_hidden(&self) -> bool {
+    pub fn is_hidden(&self) -> bool {
         self.history().deleted || self.history().mirror.is_some() || self.trashed.is_some()
     }
 

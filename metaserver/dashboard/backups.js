@@ -1,0 +1,52 @@
+// Schedules, and the last backup of each volume.
+
+const momentOr = (none) => (time) => (time ? moment(time) : none);
+const keptText = (keep) => Object.entries(keep).filter(([, n]) => n).map(([rule, n]) => `${n} ${rule}`).join(", ");
+
+// The state in a word, and the reasons if it is a warning.
+function scheduleState(schedule) {
+  const { name, backup, last_run_at: lastRun, backed_up_at: backedUp } = schedule;
+  const conditions = known.conditions.filter(({ kind, subject }) => kind === "snapshot" && subject === name);
+  if (conditions.length) {
+    const word = { behind: "overdue", unfit: "misses volumes" }[conditions[0].word] ?? "failed";
+    return { word, colour: "warn", why: conditions.map((condition) => stateOf(condition).why).join(" ") };
+  }
+  if (!lastRun) return { word: "has not run" };
+  if (backup && backedUp !== lastRun) return { word: "backups are due" };
+  return { word: backup ? "backed up" : "done", colour: "good" };
+}
+
+const scheduleTag = (word, schedule) => tag(word, scheduleState(schedule).colour);
+const backedUpText = (time, { backup }) => momentOr(backup ? "never" : "snapshots only")(time);
+
+const SCHEDULE_COLUMNS = [
+  { head: "Schedule", css: ".name", by: (schedule) => schedule.name },
+  { head: "State", css: ".state", by: (schedule) => scheduleState(schedule).word, show: scheduleTag },
+  { head: "Volumes", css: ".wide", by: (schedule) => schedule.volumes.join(", ") },
+  { head: "At (UTC)", css: ".wide", by: (schedule) => schedule.at },
+  { head: "Keeps", css: ".wide", by: (schedule) => keptText(schedule.keep) },
+  { head: "Next run", css: ".time.wide", by: (schedule) => schedule.next_run_at ?? "", show: momentOr("never") },
+  { head: "Backed up", css: ".time.wide", by: (schedule) => schedule.backed_up_at ?? "", show: backedUpText },
+];
+
+const LAST_BACKUP_COLUMNS = [
+  { head: "Volume", css: ".name", by: (volume) => volume.name, show: volumeLink },
+  { head: "Last backup", css: ".time", by: (volume) => volume.last_backup?.taken_at ?? "", show: momentOr("none") },
+  { head: "Snapshot", css: ".wide", by: (volume) => volume.last_backup?.snapshot ?? "" },
+];
+
+const lastBackupFact = (last) => (last ? `snapshot ${last.snapshot}, taken ${moment(last.taken_at)}` : "none recorded");
+
+const backupsPage = {
+  title: () => "Schedules and backups",
+  async load(route) {
+    const after = route.query.get("after") ?? "";
+    const [schedules, volumes] = await Promise.all([get("/v1/schedules"), onePage("/v1/volumes", after)]);
+    return { schedules: schedules.items, volumes };
+  },
+  show: ({ schedules, volumes }, route) => [
+    section("Schedules", table(route, "Schedules", SCHEDULE_COLUMNS, schedules, (one) => scheduleState(one).why)),
+    section("Last backups", table(route, "Last backups", LAST_BACKUP_COLUMNS, volumes.items)),
+    paging(route, "volume", volumes.items, volumes.next),
+  ],
+};
