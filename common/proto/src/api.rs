@@ -22,7 +22,7 @@
 //! | `POST /v1/volumes/{name}/rename` | [`Rename`] | [`VolumeInfo`] |
 //! | `/v1/trash`... | | see [`TrashedVolume`] |
 //! | `POST /v1/volumes/{name}/attach` | [`AttachVolume`] | [`VolumeInfo`] |
-//! | `POST /v1/volumes/{name}/detach` | | [`VolumeInfo`] |
+//! | `POST /v1/volumes/{name}/detach?force=&owner=` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/migrate` | [`MigrateVolume`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/end-migration` | [`EndMigration`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/claim` | [`ClaimVolume`] | [`Claimed`] |

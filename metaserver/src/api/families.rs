@@ -8,8 +8,10 @@ use super::keys;
 use super::volumes::Purging;
 use crate::error::Error;
 use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
-use levee_meta_state::{AttachRepair, TrashVolumes};
+use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, TrashVolumes};
+use levee_proto::VolumeId;
 use levee_proto::api::*;
+use std::collections::BTreeSet;
 
 /// Clone a snapshot, an image or a backup; no data is copied
 #[utoipa::path(post, path = "/v1/clones", tag = "volumes", request_body = CreateClones,
@@ -30,8 +32,13 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
         call.replicated.read(|state| state.check_room_for(&request))?;
     }
     let mut created: Option<CreatedClones> = None;
+    let damaged = request.restore.as_ref().map(|source| damaged_backups(&call, source)).unwrap_or_default();
     for names in pieces(&all) {
-        let more = call.propose(CreateClones { names, ..request.clone() }).await;
+        let request = CreateClones { names, ..request.clone() };
+        let more = match damaged.is_empty() {
+            true => call.propose(request).await,
+            false => call.propose(RestoreBackup { request, damaged: damaged.clone() }).await,
+        };
         let more = more.map_err(|problem| half_done(problem, created.as_ref(), &all))?;
         created = Some(join(created, more));
     }
@@ -40,6 +47,18 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
     }
     let created = created.ok_or_else(|| Error::new(ProblemKind::Invalid, "0 volumes asked for: 1 at least"))?;
     Ok(Created(format!("/v1/volumes/{}", created.first), created))
+}
+
+/// Earlier restores of the same content in which nodes report damaged or lost data.
+fn damaged_backups(call: &Call, source: &RestoreSource) -> BTreeSet<VolumeId> {
+    call.observed(|observed, now| {
+        call.replicated.read(|state| {
+            let damage = observed.damage(state, now);
+            let has_loss = |id| observed.report(state, id).is_some_and(|report| !report.lost.is_empty());
+            let backups = state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
+            backups.filter(|id| damage.contains_key(id) || has_loss(*id)).collect()
+        })
+    })
 }
 
 /// Has the backup that a volume begins with opened, if it is not yet: somebody is about to read it.

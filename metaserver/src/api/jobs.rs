@@ -6,7 +6,7 @@ use super::volumes::{change, check_not_image, look_at};
 use crate::clock::now_ms;
 use crate::error::Error;
 use crate::limits::JOB_HOLD;
-use levee_meta_state::{EndJob, OnVolume};
+use levee_meta_state::{EndJob, OnVolume, STREAMS};
 use levee_proto::api::*;
 use serde::Deserialize;
 use std::time::Duration;
@@ -22,6 +22,9 @@ pub async fn begin(
     Path(name): Path<String>,
     Body(request): Body<BeginJob>,
 ) -> Result<Answer<VolumeInfo>, Error> {
+    if request.stream.is_some() {
+        call.check_field("stream", STREAMS).await?;
+    }
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
         let volume = look_at(&call, &name)?;

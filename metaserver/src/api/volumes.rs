@@ -10,7 +10,8 @@ use crate::health;
 use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
-    Attach, Change, Command, DeleteVolume, Detach, EndJob, Flatten, OnVolume, RecoverEpochs, State, TrashVolume,
+    Attach, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, EndJob, Flatten, OWNERS, OnVolume,
+    RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -168,6 +169,7 @@ pub async fn delete(call: Call, Path(name): Path<String>, Query(how): Query<Purg
 /// Attach a volume to a node
 ///
 /// If its node is down, or it has failed over and is unused, it is taken from its former user, who is fenced.
+/// A temporary attachment of a command becomes the caller's.
 ///
 /// A snapshot is attached as `VOLUME@NAME`, read-only, whether its volume is attached or not. It cannot be deleted
 /// while it is attached.
@@ -180,12 +182,17 @@ pub async fn attach(
     Path(name): Path<String>,
     Body(request): Body<AttachVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    let AttachVolume { node, job } = request;
+    let AttachVolume { node, job, temporary } = request;
+    if temporary.is_some() {
+        call.check_field("temporary", OWNERS).await?;
+    }
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
         check_filled(&call, &name, job)?;
         if job.is_none() {
             check_not_image(&call, &name)?;
+        }
+        if job.is_none() && temporary.is_none() {
             claims::seize(&call, &name, node.as_deref()).await?;
         }
     }
@@ -195,7 +202,11 @@ pub async fn attach(
             None => Ok(observed.best(state, now).into_iter().filter(|node| serves_more(state, *node)).collect()),
         })
     })?;
-    let volume = change(&call, Attach { name: name.clone(), node, alive }).await?;
+    let attach = Attach { name: name.clone(), node, alive };
+    if let Some(temporary) = temporary {
+        return change(&call, AttachTemporarily { attach, temporary }).await;
+    }
+    let volume = change(&call, attach).await?;
     take_over(&call, &name, job).await?;
     Ok(volume)
 }
@@ -263,14 +274,23 @@ pub async fn detach(
     Path(name): Path<String>,
     Query(forced): Query<Forced>,
 ) -> Result<Answer<VolumeInfo>, Error> {
+    if forced.owner.is_some() {
+        call.check_field("owner", OWNERS).await?;
+    }
     if !forced.force {
         call.barrier.pass().await?;
         let volume = once_reported(&call, &name).await?;
+        if forced.owner.is_some_and(|owner| volume.attachment_owner() != Some(owner)) {
+            return Ok(Answer(volume));
+        }
         let is_up = |node| call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
         check_unused(&volume, is_up)?;
         call.replicated.read(|state| state.check_not_migrating(volume.id, "detached"))?;
     }
-    change(&call, Detach { name }).await
+    match forced.owner {
+        Some(owner) => change(&call, DetachOwned { name, owner }).await,
+        None => change(&call, Detach { name }).await,
+    }
 }
 
 /// Whether a guest may lose what it uses.
@@ -280,6 +300,8 @@ pub struct Forced {
     /// Detach even if a guest is connected.
     #[serde(default)]
     force: bool,
+    /// Detach only a temporary attachment of this owner, and leave any other unchanged.
+    owner: Option<Uuid>,
 }
 
 /// The volume, once its node has said who uses it. A new leader or a new gateway has no report yet, although a guest

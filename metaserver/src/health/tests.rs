@@ -330,7 +330,7 @@ const STATES: &[(EventKind, W, Severity, bool, Step)] = {
         (Volume, W::Held, Error, false, |s| s.recover(ChunkId(55), VolumeId(1))),
         (Volume, W::Unfinished, Warning, false, |s| {
             s.apply(Command::Detach(Detach { name: "v".into() }));
-            let request = BeginJob { id: Uuid::from_u128(1), kind: JobKind::Import, by: "levee".into() };
+            let request = BeginJob { id: Uuid::from_u128(1), kind: JobKind::Import, by: "levee".into(), stream: None };
             s.apply(Command::BeginJob(OnVolume { name: "v".into(), request }));
         }),
         (Volume, W::Repairing, Info, false, Scene::repair),

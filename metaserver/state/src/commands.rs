@@ -30,6 +30,7 @@ use crate::snapshots::schedules::{DeleteSchedule, ReportBackups, RunSchedule};
 use crate::snapshots::take::BeginSnapshots;
 use crate::volumes::accept_loss::AcceptLoss;
 use crate::volumes::attach::{Attach, Detach};
+use crate::volumes::clones::RestoreBackup;
 use crate::volumes::delete::DeleteVolume;
 use crate::volumes::encryption::ChangeKey;
 use crate::volumes::eras::RecoverEpochs;
@@ -39,6 +40,7 @@ use crate::volumes::jobs::{CleanUpJob, EndJob};
 use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 use crate::volumes::reassign::Reassign;
+use crate::volumes::temporary::{AttachTemporarily, DetachOwned};
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
 use levee_proto::api::*;
@@ -181,6 +183,9 @@ commands! {
     EndSalvage(EndSalvage),
     CorrectClock(CorrectClock),
     RecordBackup(OnVolume<RecordBackup>),
+    AttachTemporarily(AttachTemporarily),
+    DetachOwned(DetachOwned),
+    RestoreBackup(RestoreBackup),
     ;
     CancelRebalance,
 }

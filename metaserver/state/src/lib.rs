@@ -58,10 +58,10 @@ pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
-    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace,
-    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT,
-    OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey,
-    Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
+    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace, Frozen, Group,
+    HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode,
+    OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey,
+    RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;
@@ -83,6 +83,7 @@ pub use snapshots::schedules::{DeleteSchedule, ReportBackups, RunSchedule};
 pub use snapshots::take::BeginSnapshots;
 pub use volumes::accept_loss::AcceptLoss;
 pub use volumes::attach::{Attach, Detach};
+pub use volumes::clones::RestoreBackup;
 pub use volumes::delete::DeleteVolume;
 pub use volumes::encryption::{ChangeKey, KeyChange, Rewrapped};
 pub use volumes::eras::RecoverEpochs;
@@ -93,5 +94,6 @@ pub use volumes::jobs::{CleanUpJob, EndJob};
 pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 pub use volumes::reassign::{Reassign, Reassignment};
+pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};

@@ -175,6 +175,7 @@ async fn open_for_chores(c: &Client, node: NodeId) -> OpenedVolume {
         report: None,
         continues: None,
         home: None,
+        temporary: None,
     };
     c.open("v", &at, 11).await.expect("opened")
 }

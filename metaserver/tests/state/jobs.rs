@@ -9,7 +9,7 @@ use levee_proto::api::*;
 const GIB: u64 = 1 << 30;
 
 fn begin(state: &mut State, name: &str, id: u64, kind: JobKind) -> Result<VolumeInfo, Problem> {
-    let request = BeginJob { id: uuid(id), kind, by: "levee (process 1) on h".into() };
+    let request = BeginJob { id: uuid(id), kind, by: "levee (process 1) on h".into(), stream: None };
     state.apply(&OnVolume { name: name.into(), request })
 }
 
@@ -77,7 +77,7 @@ fn who_does_a_job_is_plain_text() {
     let mut state = cluster(&[100]);
     create(&mut state, "v", GIB, 1).unwrap();
     for by in [String::new(), "a\nb".into(), "x".repeat(MAX_JOB_BY + 1)] {
-        let request = BeginJob { id: uuid(1), kind: JobKind::Copy, by };
+        let request = BeginJob { id: uuid(1), kind: JobKind::Copy, by, stream: None };
         assert_eq!(kind(state.apply(&OnVolume { name: "v".into(), request })), ProblemKind::Invalid);
     }
 }
@@ -132,4 +132,50 @@ fn a_volume_that_somebody_uses_is_not_marked_and_not_cleaned_up() {
     state.apply(&CleanUpJob { volume: id, job: uuid(1), renewed_ms: renewed }).unwrap();
     assert!(state.volume_named("v").is_err(), "it was made for the command alone");
     state.check().unwrap();
+}
+
+fn import(state: &mut State, job: u64, stream: &str, complete: u64) -> Result<VolumeInfo, Problem> {
+    let stream = Some(StreamProgress { id: stream.into(), complete });
+    let request = BeginJob { id: uuid(job), kind: JobKind::Import, by: "levee".into(), stream };
+    state.apply(&OnVolume { name: "v".into(), request })
+}
+
+#[test]
+fn an_import_is_resumed_only_by_the_same_stream_and_without_a_gap() {
+    let mut state = cluster(&[100]);
+    create(&mut state, "v", GIB, 1).unwrap();
+    assert_eq!(kind(import(&mut state, 1, "a", 8)), ProblemKind::NotFound);
+    import(&mut state, 1, "a", 0).unwrap();
+    import(&mut state, 1, "a", 8).unwrap();
+    // A renewal that was delayed.
+    import(&mut state, 1, "a", 0).unwrap();
+    assert_eq!(kind(import(&mut state, 2, "b", 8)), ProblemKind::NotFound);
+    assert!(import(&mut state, 2, "a", 9).unwrap_err().detail.contains("--after 8"));
+    import(&mut state, 2, "a", 4).unwrap();
+    import(&mut state, 3, "a", 8).unwrap();
+    begin(&mut state, "v", 4, JobKind::Import).unwrap();
+    assert_eq!(kind(import(&mut state, 5, "a", 8)), ProblemKind::NotFound, "another import has written since");
+}
+
+#[test]
+fn a_snapshot_has_its_own_identity_or_that_of_a_whole_stream() {
+    let take = |state: &mut State, name: &str, content| {
+        let request = CreateSnapshots { snapshots: vec![at(name)], content, ..Default::default() };
+        state.apply(&BeginSnapshots { request, created_ms: 1 }).map(|mut taken| taken.remove(0))
+    };
+    let mut state = cluster_at(12, &[100]);
+    create(&mut state, "v", GIB, 1).unwrap();
+    take(&mut state, "v@old", None).unwrap();
+    state.raise_level(13);
+    assert_eq!(state.snapshot_named(&at("v@old")).unwrap().content, None);
+    let own = take(&mut state, "v@own", None).unwrap();
+    assert!(own.content.is_some() && own.content == own.uuid);
+    for (name, content) in [("v@copy", Some(uuid(7))), ("v@unknown", None)] {
+        let passed = Some(content.unwrap_or_default());
+        import(&mut state, 1, "a", 0).unwrap();
+        assert_eq!(kind(take(&mut state, name, passed)), ProblemKind::Conflict);
+        import(&mut state, 1, "a", GIB).unwrap();
+        assert_eq!(take(&mut state, name, passed).unwrap().content, content);
+        assert_eq!(job(&state), None);
+    }
 }

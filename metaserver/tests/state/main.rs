@@ -39,5 +39,6 @@ mod salvage;
 mod schedules;
 mod snapshots;
 mod state_file;
+mod temporary;
 mod trash;
 mod writers;

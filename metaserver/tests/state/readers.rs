@@ -141,9 +141,11 @@ fn what_is_done_to_volumes_is_refused() {
 }
 
 #[test]
-fn snapshots_of_the_deepest_clones_are_not_attached() {
-    let mut state = golden();
-    let mut from = "golden@s".to_string();
+fn snapshots_of_the_deepest_clones_are_attached_from_level_13_on() {
+    let mut state = cluster_at(12, &[100]);
+    create(&mut state, "c0", GIB, 1).unwrap();
+    snapshot(&mut state, &["c0@s"]).unwrap();
+    let mut from = "c0@s".to_string();
     for depth in 1..=limits::MAX_ANCESTORS {
         let name = format!("c{depth}");
         clone(&mut state, &from, Family::single(&name)).unwrap();
@@ -152,6 +154,10 @@ fn snapshots_of_the_deepest_clones_are_not_attached() {
     }
     let refused = attach(&mut state, &from, None).unwrap_err();
     assert!(refused.kind == ProblemKind::Conflict && refused.detail.contains("flatten"), "{refused}");
+    state.raise_level(13);
+    attach(&mut state, &from, None).unwrap();
+    open(&mut state, &from, 101).unwrap();
+    assert_eq!(kind(clone(&mut state, &from, Family::single("deeper"))), ProblemKind::Conflict);
     state.check().unwrap();
 }
 

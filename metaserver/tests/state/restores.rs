@@ -1,7 +1,7 @@
 //! Volumes that begin with a backup, which the cluster fetches once.
 
 use crate::common::*;
-use levee_meta_state::{AttachRepair, DeleteVolume, Flatten, OnVolume, State};
+use levee_meta_state::{AttachRepair, Decider, DeleteVolume, Flatten, OnVolume, RestoreBackup, State};
 use levee_proto::api::*;
 use levee_proto::*;
 
@@ -9,13 +9,19 @@ const MIB: u64 = 1 << 20;
 
 /// Backup `gone@monday`, whose content is named by a digit.
 fn restore(state: &mut State, name: &str, copies: u8, content: char) -> Result<CreatedClones, Problem> {
+    let created = state.apply(&request(name, copies, content));
+    state.check().expect("a sound state");
+    created
+}
+
+fn request(name: &str, copies: u8, content: char) -> CreateClones {
     let source = RestoreSource {
         repository: "s3://backups/levee".into(),
         id: uuid(u64::from(content)),
         content: content.to_string().repeat(64),
         size: 100 * MIB,
     };
-    let created = state.apply(&CreateClones {
+    CreateClones {
         from: at("gone@monday"),
         names: Family::single(name),
         size: None,
@@ -23,8 +29,16 @@ fn restore(state: &mut State, name: &str, copies: u8, content: char) -> Result<C
         min_copies: None,
         restore: Some(source),
         options: Default::default(),
-    });
-    state.check().expect("a sound state");
+    }
+}
+
+/// Restores content `1` from another repository.
+fn restore_offsite(state: &mut State, name: &str) -> CreatedClones {
+    let mut request = request(name, 1, '1');
+    let source = request.restore.as_mut().unwrap();
+    (source.repository, source.id) = ("/offsite".into(), uuid(7));
+    let created = state.apply(&request).unwrap();
+    state.check().unwrap();
     created
 }
 
@@ -106,4 +120,44 @@ fn what_names_no_backup_is_refused() {
     assert_eq!(kind(restore(&mut state, "a", 1, 'x')), ProblemKind::Invalid, "no hash");
     assert_eq!(kind(restore(&mut state, "a", 3, '1')), ProblemKind::NoSpace, "one node");
     assert_eq!(state, before);
+}
+
+#[test]
+fn a_restore_continues_from_the_newest_source_from_level_13_on() {
+    for (level, id, repository) in [(12, uuid(u64::from('1')), "s3://backups/levee"), (13, uuid(7), "/offsite")] {
+        let mut state = cluster_at(level, &[100, 100]);
+        restore(&mut state, "a", 1, '1').unwrap();
+        let backup = backup_of(&state, "a");
+        serve(&mut state, backup);
+        assert_eq!(restore_offsite(&mut state, "b").restore, Some(id));
+        assert_eq!(backup_of(&state, "b"), backup);
+        assert_eq!(state.volume_named("a").unwrap().restoring.as_deref(), Some(repository));
+        let is_reopened = state.volume(backup).unwrap().attachment.as_ref().unwrap().opened_by.is_none();
+        assert_eq!(is_reopened, level == 13);
+    }
+}
+
+#[test]
+fn a_backup_that_is_damaged_or_complete_from_elsewhere_is_not_shared() {
+    let mut state = cluster(&[100, 100]);
+    restore(&mut state, "a", 1, '1').unwrap();
+    let backup = backup_of(&state, "a");
+    let OpenedVolume { name, epoch, .. } = serve(&mut state, backup);
+    let disk = allocate(&mut state, &name, epoch, &[0]).unwrap()[0].replicas[0].disk;
+    state.apply(&OnVolume { name: name.clone(), request: Flattened { epoch } }).unwrap();
+    sealed(&mut state, &name, epoch, 1).unwrap();
+    let is_shared = |change: &dyn Fn(&mut State)| {
+        let mut state = state.clone();
+        change(&mut state);
+        backup_of(&state, "b") == backup
+    };
+    let again = |state: &mut State| drop(restore(state, "b", 1, '1').unwrap());
+    assert!(is_shared(&again));
+    assert!(!is_shared(&|state| drop(restore_offsite(state, "b"))));
+    let reported = RestoreBackup { request: request("b", 1, '1'), damaged: [backup].into() };
+    assert!(!is_shared(&|state| drop(state.apply(&reported).unwrap())));
+    assert!(!is_shared(&|state| {
+        set_disk(state, disk.0, DiskState::Dead, Decider::Operator);
+        again(state);
+    }));
 }

@@ -42,7 +42,7 @@ fn protection() -> UpdateVolume {
 }
 
 fn job(name: &str, kind: JobKind) -> OnVolume<BeginJob> {
-    OnVolume { name: name.into(), request: BeginJob { id: uuid(1), kind, by: "levee".into() } }
+    OnVolume { name: name.into(), request: BeginJob { id: uuid(1), kind, by: "levee".into(), stream: None } }
 }
 
 fn schedule(name: &str, volumes: &str) -> Schedule {

@@ -147,9 +147,21 @@ impl MetaClient {
 
     /// Detaches a volume that nobody uses any more: the daemon may not have told yet that its last user is gone.
     pub async fn detach_unused(&self, name: &str, patience: Duration) -> Result<VolumeInfo> {
+        self.detach_patiently(&format!("/v1/volumes/{name}/detach"), patience).await
+    }
+
+    /// The same, but only if the attachment is a temporary one of `owner`.
+    pub async fn detach_owned(&self, name: &str, owner: Uuid, patience: Duration) -> Result<()> {
+        match self.detach_patiently(&format!("/v1/volumes/{name}/detach?owner={owner}"), patience).await {
+            Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    async fn detach_patiently(&self, path: &str, patience: Duration) -> Result<VolumeInfo> {
         let begun = Instant::now();
         loop {
-            match self.detach(name, false).await {
+            match self.call(Method::POST, path, None::<&()>).await {
                 Err(e) if e.is(ProblemKind::Conflict) && begun.elapsed() < patience => {
                     tokio::time::sleep(DETACH_RETRY).await;
                 }

@@ -151,7 +151,9 @@ async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Re
         Snapshot::Delete { names } => snapshot::delete(&meta, names, out).await,
         Snapshot::Diff { from, to, timeout } => diff::diff(&meta, from, to, *timeout, out).await,
         Snapshot::ExportDiff { names, after, place } => diff_stream::export(&meta, names, *after, place, out).await,
-        Snapshot::ImportDiff { volume, place } => diff_stream::import(&meta, volume, place, out).await,
+        Snapshot::ImportDiff { volume, trust_base, place } => {
+            diff_stream::import(&meta, volume, *trust_base, place, out).await
+        }
         Snapshot::Label { name, labels } => marks::label(&meta, &name.to_string(), labels, out).await,
         Snapshot::Protect { name } => marks::protect(&meta, &name.to_string(), true, out).await,
         Snapshot::Unprotect { name } => marks::protect(&meta, &name.to_string(), false, out).await,

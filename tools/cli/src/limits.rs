@@ -49,6 +49,14 @@ pub const TRANSFER_QUEUE: usize = 16;
 pub const TRANSFER_WINDOW: u64 = 64 << 20;
 /// Longest wait for an answer of a volume before something else is looked at.
 pub const TRANSFER_TICK: Duration = Duration::from_millis(50);
+/// Most ranges of a volume's data map that are kept exactly; after that, small holes are read too.
+pub const MAX_MAPPED_RANGES: usize = 4 << 20;
+/// How often a command checks that the attachment it uses still exists.
+pub const ATTACHMENT_POLL: Duration = Duration::from_secs(1);
+/// How long a transfer may take to stop once its attachment is gone; it may be blocked on a pipe.
+pub const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a comparison is attempted if others end its attachment.
+pub const COMPARE_ATTEMPTS: usize = 3;
 /// Silence of a volume that is told to whoever watches.
 pub const STALL_NOTICE: Duration = Duration::from_secs(5);
 

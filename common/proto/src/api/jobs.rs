@@ -13,6 +13,9 @@ use uuid::Uuid;
 /// Longest [`BeginJob::by`], bytes.
 pub const MAX_JOB_BY: usize = 200;
 
+/// Longest [`StreamProgress::id`], bytes.
+pub const MAX_STREAM_ID: usize = 400;
+
 /// How often a command says again that it goes on with its job, milliseconds. One that has not for three times as long,
 /// and uses the volume no more, makes room for others.
 pub const JOB_RENEWAL_MS: u64 = 3000;
@@ -25,6 +28,19 @@ pub struct BeginJob {
     pub kind: JobKind,
     /// Human-readable name of the client: its process and host.
     pub by: String,
+    /// The stream that is imported. A new job with `complete` above 0 resumes an interrupted import of the same stream,
+    /// and is refused unless that one got as far. Needs meta servers of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream: Option<StreamProgress>,
+}
+
+/// Which stream of `levee snapshot export-diff` an import applies, and how far it has got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StreamProgress {
+    /// Identifies the stream; chosen by the client.
+    pub id: String,
+    /// The volume is complete and durable up to this offset.
+    pub complete: u64,
 }
 
 /// An import or export that is in progress on a volume.
@@ -40,6 +56,8 @@ pub struct VolumeJob {
     #[serde(rename = "renewed_at", alias = "renewed_ms", with = "super::rfc3339")]
     #[schema(value_type = String, format = DateTime)]
     pub renewed_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream: Option<StreamProgress>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]

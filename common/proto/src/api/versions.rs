@@ -38,6 +38,10 @@ pub struct SnapshotInfo {
     /// servers run release 0.3.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uuid: Option<Uuid>,
+    /// The UUID of the original: its own, or that of the snapshot of which it was imported as a copy. Absent if that is
+    /// unknown, as for snapshots taken before release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Uuid>,
     pub version: Version,
     /// The volume's size when it was taken, bytes.
     pub size: u64,
@@ -116,6 +120,10 @@ pub struct CreateSnapshots {
     /// Deletion is refused while this is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
+    /// Completes the import of a stream into a single volume: the `content` of the stream's snapshot, or the nil UUID
+    /// if that is unknown. Needs meta servers of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Uuid>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -79,6 +79,19 @@ pub struct Attachment {
     /// The node that it has failed over from, and returns to unless somebody claims it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<String>,
+    /// Present if a command has attached the volume for its own work. A user who needs the volume must attach it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub temporary: Option<TemporaryUse>,
+}
+
+/// Marks an attachment as belonging to a command, such as a backup, until a user attaches the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TemporaryUse {
+    /// Chosen by the client, which passes it again when it detaches the volume.
+    pub owner: Uuid,
+    /// The command does not use the socket, so a user may move the volume to another node.
+    #[serde(default)]
+    pub movable: bool,
 }
 
 impl Attachment {
@@ -170,6 +183,13 @@ pub struct VolumeInfo {
     pub last_backup: Option<Box<super::LastBackup>>,
 }
 
+impl VolumeInfo {
+    /// The command that owns the attachment, if it is a temporary one.
+    pub fn attachment_owner(&self) -> Option<Uuid> {
+        Some(self.attachment.as_ref()?.temporary?.owner)
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttachVolume {
     /// Name of the node; the meta server picks one if absent.
@@ -178,6 +198,9 @@ pub struct AttachVolume {
     /// The id of the job on the volume; required while an import is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Uuid>,
+    /// Makes a temporary attachment, unless a user has attached the volume. Needs meta servers of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub temporary: Option<TemporaryUse>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

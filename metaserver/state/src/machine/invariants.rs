@@ -228,7 +228,8 @@ impl State {
         ensure!(snapshot.state != SnapshotState::Pending, "volume {id} has a parent that is not complete");
         ensure!(volume.size >= snapshot.size, "volume {id} is smaller than its parent");
         ensure!(volume.geometry == of.geometry, "volume {id} has another geometry than its parent");
-        ensure!(self.ancestors(volume) <= MAX_ANCESTORS, "volume {id} has too many ancestors");
+        let most = MAX_ANCESTORS + usize::from(volume.read_only);
+        ensure!(self.ancestors(volume) <= most, "volume {id} has too many ancestors");
         if volume.read_only {
             ensure!(seen.readers.insert(parent, id).is_none(), "a snapshot has two readers, one of them {id}");
             return check_reader(id, volume, of, snapshot);

@@ -65,6 +65,18 @@ pub const HISTORIES: u32 = 13;
 /// From this one on the state has the last backup of each volume, and what reveals gaps in scheduled backups.
 pub const BACKUP_STATUS: u32 = 13;
 
+/// From this one on temporary attachments have owners.
+pub const OWNERS: u32 = 13;
+
+/// From this one on snapshots store the identity of their content, and imports the stream that they apply.
+pub const STREAMS: u32 = 13;
+
+/// From this one on snapshots of the deepest clones can be attached.
+pub const DEEP_READERS: u32 = 13;
+
+/// From this one on a lazy restore reads from the newest source, and damaged backups are not shared.
+pub const RESTORE_SOURCES: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

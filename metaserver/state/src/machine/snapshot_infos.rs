@@ -75,6 +75,7 @@ impl State {
             volume: of.name.clone(),
             name: snapshot.name.clone(),
             uuid: cluster.map(|cluster| snapshot_uuid(cluster, id, version, snapshot.created_ms)),
+            content: snapshot.content,
             version,
             size: snapshot.size,
             state: snapshot.state,

@@ -101,6 +101,7 @@ impl State {
             report: None,
             continues: a.continues,
             home: a.home.map(|home| self.node_name(home)),
+            temporary: volume.temporary_use(),
         });
         Ok(VolumeInfo {
             id,

@@ -2,8 +2,8 @@
 
 use crate::limits::MAX_SNAPSHOTS;
 use crate::machine::{
-    Answer, Change, Claim, Growth, LABEL_WEIGHT, Parent, State, TENANTS, Thing, clones, conflict, exists, invalid,
-    validate_labels, validate_name,
+    Answer, Change, Claim, Growth, LABEL_WEIGHT, Parent, STREAMS, State, TENANTS, Thing, clones, conflict, exists,
+    invalid, validate_labels, validate_name,
 };
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
@@ -22,6 +22,9 @@ impl Change for BeginSnapshots {
     const LEVEL: u32 = 1;
 
     fn level(&self) -> u32 {
+        if self.request.content.is_some() {
+            return STREAMS;
+        }
         if self.request.protected || !self.request.labels.is_empty() { TENANTS } else { Self::LEVEL }
     }
 
@@ -37,6 +40,9 @@ impl Change for BeginSnapshots {
         validate_labels(&r.labels)?;
         if let Some(image) = &r.image {
             validate_name("image format", &image.format)?;
+        }
+        if r.content.is_some() && r.snapshots.len() > 1 {
+            return Err(invalid("the field 'content' is for a single snapshot"));
         }
         let mut volumes = BTreeSet::new();
         match r.snapshots.iter().find(|s| !volumes.insert(&s.volume)) {
@@ -58,18 +64,23 @@ impl Change for BeginSnapshots {
         let mut planned = Vec::with_capacity(request.snapshots.len());
         for wanted in &request.snapshots {
             let id = state.user_volume_id(&wanted.volume)?;
-            if request.image.is_none() {
+            if request.content.is_some() {
+                state.check_stream_complete(id)?;
+            } else if request.image.is_none() {
                 state.check_filled(id)?;
             }
             planned.push((id, state.check_snapshot(id, wanted)?, &wanted.snapshot));
             state.check_groups(id, request)?;
             state.check_part(&mut growth, owner_of(&wanted.volume), Claim { snapshots: 1, ..Claim::default() })?;
         }
+        let cluster = state.cluster().filter(|_| state.level() >= STREAMS);
         for (id, next, name) in &planned {
             if let Some(volume) = state.tables.volumes.get_mut(id) {
+                let own = cluster.map(|cluster| snapshot_uuid(cluster, *id, volume.version, *created_ms));
                 volume.freeze(*next, name, request.image.as_ref(), *created_ms);
                 if let Some(snapshot) = volume.history_mut().snapshots.values_mut().next_back() {
                     (snapshot.labels, snapshot.protected) = (request.labels.clone(), request.protected);
+                    snapshot.content = request.content.or(own).filter(|content| !content.is_nil());
                 }
             }
         }
@@ -94,6 +105,15 @@ impl Change for BeginSnapshots {
 }
 
 impl State {
+    /// Only a volume that has just received a whole stream is a copy of that stream's snapshot.
+    fn check_stream_complete(&self, id: VolumeId) -> Result<(), Problem> {
+        let volume = &self.tables.volumes[&id];
+        match self.job(id).and_then(|job| job.stream.as_ref()) {
+            Some(stream) if stream.complete == volume.size => Ok(()),
+            _ => Err(conflict(format!("volume '{}' has not received a whole stream: import it again", volume.name))),
+        }
+    }
+
     /// The version to go on with.
     fn check_snapshot(&self, id: VolumeId, wanted: &SnapshotName) -> Result<Version, Problem> {
         let volume = &self.tables.volumes[&id];

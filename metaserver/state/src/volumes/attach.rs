@@ -1,8 +1,8 @@
 //! Attaching volumes to nodes, and detaching them.
 
 use crate::machine::{Change, State};
-use levee_proto::NodeId;
-use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
+use levee_proto::api::{EventKind, Problem, SnapshotName, TemporaryUse, VolumeInfo};
+use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -29,6 +29,36 @@ impl Change for Attach {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        match state.volume_named(&self.name).ok().and_then(|volume| Some((volume.id, volume.attachment?.temporary?))) {
+            Some((id, temporary)) => self.take_over(state, id, temporary),
+            None => self.attach_if_free(state),
+        }
+    }
+}
+
+impl Attach {
+    /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
+    fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
+        state.check_decryptable(id)?;
+        state.check_filled(id)?;
+        let wanted = self.node.as_deref().map(|node| state.node_id(node)).transpose()?;
+        let current = state.tables.volumes[&id].user().map(|user| user.node);
+        if temporary.movable && wanted.is_some() && wanted != current {
+            state.check_not_migrating(id, "moved")?;
+            if let Some(node) = state.free_node(&self.name, None, self.node.as_deref(), &self.alive)? {
+                state.set_attachment(id, node, false);
+                state.tell(EventKind::Volume, &self.name, format!("was attached to node '{}'", state.node_name(node)));
+            }
+        } else {
+            state.free_node(&self.name, Some(id), self.node.as_deref(), &self.alive)?;
+        }
+        // Otherwise the leader would detach the volume when it cleans up after the command.
+        state.tables.jobs.remove(&id);
+        state.forget_owner(id);
+        state.volume_named(&self.name)
+    }
+
+    pub(super) fn attach_if_free(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Attach { name, node, alive } = self;
         let node = node.as_deref();
         if let Some(snapshot) = SnapshotName::parse(name) {
@@ -66,8 +96,17 @@ impl Change for Detach {
         let id = state.user_volume_id(name)?;
         if state.tables.volumes.get(&id).is_some_and(|v| v.user().is_some()) {
             state.drop_attachment(id);
+            state.forget_owner(id);
             state.tell(EventKind::Volume, name, "was detached");
         }
         state.volume_info(id)
+    }
+}
+
+impl State {
+    fn forget_owner(&mut self, id: VolumeId) {
+        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+            volume.temporary = None;
+        }
     }
 }

@@ -6,12 +6,15 @@
 
 use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, MOBILITY, Parent, RESTORES, State, TENANTS, Thing, Volume, exists, invalid, no_space,
-    snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
+    Answer, Change, LABEL_WEIGHT, MOBILITY, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS, Thing, Volume, exists,
+    invalid, no_space, snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::validate_source;
+use levee_proto::VolumeId;
 use levee_proto::api::{ChangeKind, CreateClones, CreatedClones, EventKind, Family, Problem, ThingKind};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// At most [`MAX_FAMILY_PER_COMMAND`] at a time; all of them, or none.
 impl Change for CreateClones {
@@ -52,54 +55,7 @@ impl Change for CreateClones {
     }
 
     fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
-        let (mut pattern, parent) = state.pattern(self)?;
-        let failover = state.new_failover(self.options.failover.as_deref())?;
-        let family = &self.names;
-        if let Some(taken) = family.names().find(|name| state.index.volume_by_name.contains_key(name)) {
-            return Err(exists(format!("there is a volume named '{taken}' already")));
-        }
-        if state.tables.volumes.len() + family.len() as usize > MAX_VOLUMES {
-            return Err(no_space(format!(
-                "{} volumes cannot be created: the cluster would exceed its limit of {MAX_VOLUMES}",
-                family.len()
-            )));
-        }
-        let promise = pattern.promised().saturating_mul(u128::from(family.len()));
-        state.check_room_for_clones(self, &pattern)?;
-        state.index.provisioned += promise;
-        let parent = parent.unwrap_or_else(|| state.add_backup(self, &pattern));
-        pattern.parent = Some(parent);
-        pattern.failover = failover;
-        (pattern.labels, pattern.protected) = (self.options.labels.clone(), self.options.protected);
-        for name in family.names() {
-            let id = state.tables.last.next_volume();
-            state.index.volume_by_name.insert(name.clone(), id);
-            state.tables.volumes.insert(id, Volume { name, ..pattern.clone() });
-            state.recount(id);
-        }
-        if let Some(snapshot) = state.snapshot_mut(parent) {
-            snapshot.children += u64::from(family.len());
-        }
-        state.adjust_mirrors(parent);
-        let text = match family.count {
-            Some(count) => {
-                format!(
-                    "was created as a clone of {}, with {count} others up to '{}'",
-                    self.from,
-                    family.name_at(count - 1)
-                )
-            }
-            None => format!("was created as a clone of {}", self.from),
-        };
-        state.tell(EventKind::Volume, family.name_at(0), text);
-        Ok(CreatedClones {
-            from: self.from.clone(),
-            count: family.len(),
-            first: family.name_at(0),
-            last: family.name_at(family.len() - 1),
-            size: pattern.size,
-            restore: state.restore_of(parent),
-        })
+        create(self, &BTreeSet::new(), state)
     }
 
     fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
@@ -107,6 +63,93 @@ impl Change for CreateClones {
         let from = self.restore.is_none().then(|| snapshot_thing(&self.from, state));
         names.chain(from).collect()
     }
+}
+
+/// [`CreateClones`] of a backup that must not share certain earlier restores.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreBackup {
+    pub request: CreateClones,
+    /// Hidden volumes with damaged or lost data, which only their nodes know of.
+    pub damaged: BTreeSet<VolumeId>,
+}
+
+impl Change for RestoreBackup {
+    type Answer = CreatedClones;
+    const LEVEL: u32 = RESTORE_SOURCES;
+
+    fn validate(&self) -> Result<(), Problem> {
+        self.request.validate()
+    }
+
+    fn validate_at(&self, level: u32) -> Result<(), Problem> {
+        self.request.validate_at(level)
+    }
+
+    fn weight(&self) -> usize {
+        self.request.weight().saturating_add(self.damaged.len() * 6)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
+        create(&self.request, &self.damaged, state)
+    }
+
+    fn things(&self, answer: &Answer, state: &State) -> Vec<Thing> {
+        self.request.things(answer, state)
+    }
+}
+
+fn create(request: &CreateClones, damaged: &BTreeSet<VolumeId>, state: &mut State) -> Result<CreatedClones, Problem> {
+    let (mut pattern, parent) = state.pattern(request, damaged)?;
+    let failover = state.new_failover(request.options.failover.as_deref())?;
+    let family = &request.names;
+    if let Some(taken) = family.names().find(|name| state.index.volume_by_name.contains_key(name)) {
+        return Err(exists(format!("there is a volume named '{taken}' already")));
+    }
+    if state.tables.volumes.len() + family.len() as usize > MAX_VOLUMES {
+        return Err(no_space(format!(
+            "{} volumes cannot be created: the cluster would exceed its limit of {MAX_VOLUMES}",
+            family.len()
+        )));
+    }
+    let promise = pattern.promised().saturating_mul(u128::from(family.len()));
+    state.check_room_for_clones(request, &pattern)?;
+    state.index.provisioned += promise;
+    let parent = parent.unwrap_or_else(|| state.add_backup(request, &pattern));
+    if let Some(source) = &request.restore {
+        state.redirect_restore(parent.volume, source);
+    }
+    pattern.parent = Some(parent);
+    pattern.failover = failover;
+    (pattern.labels, pattern.protected) = (request.options.labels.clone(), request.options.protected);
+    for name in family.names() {
+        let id = state.tables.last.next_volume();
+        state.index.volume_by_name.insert(name.clone(), id);
+        state.tables.volumes.insert(id, Volume { name, ..pattern.clone() });
+        state.recount(id);
+    }
+    if let Some(snapshot) = state.snapshot_mut(parent) {
+        snapshot.children += u64::from(family.len());
+    }
+    state.adjust_mirrors(parent);
+    let text = match family.count {
+        Some(count) => {
+            format!(
+                "was created as a clone of {}, with {count} others up to '{}'",
+                request.from,
+                family.name_at(count - 1)
+            )
+        }
+        None => format!("was created as a clone of {}", request.from),
+    };
+    state.tell(EventKind::Volume, family.name_at(0), text);
+    Ok(CreatedClones {
+        from: request.from.clone(),
+        count: family.len(),
+        first: family.name_at(0),
+        last: family.name_at(family.len() - 1),
+        size: pattern.size,
+        restore: state.restore_of(parent),
+    })
 }
 
 fn cannot_be_cloned(request: &CreateClones) -> String {
@@ -120,7 +163,7 @@ fn cannot_be_cloned(request: &CreateClones) -> String {
 impl State {
     /// Refuses clones that are more than may be promised: for requests that take several commands.
     pub fn check_room_for(&self, request: &CreateClones) -> Result<(), Problem> {
-        self.check_room_for_clones(request, &self.pattern(request)?.0)
+        self.check_room_for_clones(request, &self.pattern(request, &BTreeSet::new())?.0)
     }
 
     fn check_room_for_clones(&self, request: &CreateClones, pattern: &Volume) -> Result<(), Problem> {
@@ -131,10 +174,14 @@ impl State {
 
     /// What all of the clones are but for their names and their parent, and what they continue from; none: it is a
     /// backup that the cluster does not have.
-    fn pattern(&self, request: &CreateClones) -> Result<(Volume, Option<Parent>), Problem> {
+    fn pattern(
+        &self,
+        request: &CreateClones,
+        damaged: &BTreeSet<VolumeId>,
+    ) -> Result<(Volume, Option<Parent>), Problem> {
         let from = &request.from;
         if let Some(source) = &request.restore {
-            return self.pattern_of_backup(request, source);
+            return self.pattern_of_backup(request, source, damaged);
         }
         let id = self.user_volume_id(&from.volume)?;
         validate_same_project(&from.volume, &request.names.name)?;

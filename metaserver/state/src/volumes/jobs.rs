@@ -3,11 +3,11 @@
 //! A mark on the volume that its command sets before it begins and takes away when it is done. What a command that died
 //! has left keeps it: an import for ever, the others until the leader has cleaned up behind them.
 
-use crate::machine::{CONDITIONS, Change, OnVolume, State, conflict, invalid};
+use crate::machine::{CONDITIONS, Change, OnVolume, STREAMS, State, conflict, invalid, not_found};
 use crate::volumes::attach::Detach;
 use crate::volumes::delete::DeleteVolume;
 use levee_proto::VolumeId;
-use levee_proto::api::{BeginJob, JobKind, MAX_JOB_BY, Problem, VolumeInfo, VolumeJob};
+use levee_proto::api::{BeginJob, JobKind, MAX_JOB_BY, MAX_STREAM_ID, Problem, StreamProgress, VolumeInfo, VolumeJob};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -17,10 +17,18 @@ impl Change for OnVolume<BeginJob> {
     type Answer = VolumeInfo;
     const LEVEL: u32 = CONDITIONS;
 
+    fn level(&self) -> u32 {
+        if self.request.stream.is_some() { STREAMS } else { Self::LEVEL }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         let by = &self.request.by;
         if by.is_empty() || by.len() > MAX_JOB_BY || by.chars().any(char::is_control) {
             return Err(invalid(format!("the field 'by' must be 1 to {MAX_JOB_BY} bytes of plain text")));
+        }
+        let is_import = self.request.kind == JobKind::Import;
+        if self.request.stream.as_ref().is_some_and(|stream| !is_import || stream.id.len() > MAX_STREAM_ID) {
+            return Err(invalid(format!("only an import has a stream, whose id has at most {MAX_STREAM_ID} bytes")));
         }
         Ok(())
     }
@@ -43,12 +51,35 @@ impl Change for OnVolume<BeginJob> {
                 state.node_name(user.node)
             )));
         }
-        let BeginJob { id: job, kind, by } = request.clone();
+        let BeginJob { id: job, kind, by, stream } = request.clone();
+        let stream = stream.map(|stream| progress(name, state.job(id), job, stream)).transpose()?;
         let renewed_ms = state.clock_ms();
         let before = state.tables.jobs.get(&id).filter(|before| before.id == job);
         let since_ms = before.map_or(renewed_ms, |before| before.since_ms);
-        state.tables.jobs.insert(id, VolumeJob { id: job, kind, by, since_ms, renewed_ms });
+        state.tables.jobs.insert(id, VolumeJob { id: job, kind, by, since_ms, renewed_ms, stream });
         state.volume_info(id)
+    }
+}
+
+/// The progress to record when `job` reports `stream`. Only the job that is under way may advance it.
+fn progress(
+    name: &str,
+    before: Option<&VolumeJob>,
+    job: Uuid,
+    stream: StreamProgress,
+) -> Result<StreamProgress, Problem> {
+    let recorded = before.and_then(|before| before.stream.as_ref()).filter(|recorded| recorded.id == stream.id);
+    let is_renewal = before.is_some_and(|before| before.id == job);
+    match recorded {
+        _ if !is_renewal && stream.complete == 0 => Ok(stream),
+        Some(&StreamProgress { complete, .. }) if !is_renewal && complete < stream.complete => Err(not_found(format!(
+            "volume '{name}' is complete only up to byte {complete}: continue with `export-diff --after {complete}`"
+        ))),
+        Some(recorded) => Ok(StreamProgress { complete: recorded.complete.max(stream.complete), ..stream }),
+        None => Err(not_found(format!(
+            "volume '{name}' lacks the beginning of this stream, because the interrupted import was of something \
+             else: use `export-diff` without --after"
+        ))),
     }
 }
 

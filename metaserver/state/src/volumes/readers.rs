@@ -6,7 +6,7 @@
 //! clone like others. The snapshot is not deleted under it: that is refused until it is detached.
 
 use crate::limits::MAX_VOLUMES;
-use crate::machine::{Parent, State, Volume, conflict, no_space};
+use crate::machine::{DEEP_READERS, Parent, State, Volume, conflict, no_space};
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -70,7 +70,10 @@ impl State {
 
     fn create_reader(&mut self, name: &SnapshotName, parent: Parent) -> Result<VolumeId, Problem> {
         let of = &self.tables.volumes[&parent.volume];
-        self.check_depth(of)?;
+        // A reader has no clones, so it adds only one level, and gateways of every release accept that.
+        if self.level() < DEEP_READERS {
+            self.check_depth(of)?;
+        }
         if self.tables.volumes.len() >= MAX_VOLUMES {
             return Err(no_space(format!(
                 "snapshot {name} cannot be attached: the cluster has reached its limit of {MAX_VOLUMES} volumes"

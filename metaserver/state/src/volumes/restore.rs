@@ -3,13 +3,16 @@
 //! Such a backup is a volume that users do not see: of one that was deleted, and is kept for clones of its snapshot. So
 //! it goes when the last of them is gone or independent. Its gateway, which the cluster opens as for any chore, copies
 //! everything from the repository, and reads for clones meanwhile. When all of it is there, it is frozen.
+//!
+//! Restores of the same content share that volume. The newest one decides from which repository it is read, so that
+//! restoring again from a good copy also rescues the volumes that wait for a lost one.
 
 use crate::limits::MAX_ADDRESS;
-use crate::machine::{BACKUPS, History, Parent, Snapshot, State, Volume, hidden_name, invalid};
+use crate::machine::{BACKUPS, History, Parent, RESTORE_SOURCES, Snapshot, State, Volume, hidden_name, invalid};
 use crate::volumes::create::{validate_copies, validate_size};
 use levee_proto::api::{CreateClones, Encryption, Problem, RestoreSource, SnapshotState};
 use levee_proto::{Version, VolumeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// Hexadecimal digits of a SHA-256.
@@ -35,6 +38,7 @@ impl State {
         &self,
         request: &CreateClones,
         source: &RestoreSource,
+        damaged: &BTreeSet<VolumeId>,
     ) -> Result<(Volume, Option<Parent>), Problem> {
         let name = request.names.name_at(0);
         let size = request.size.unwrap_or(source.size);
@@ -51,12 +55,12 @@ impl State {
             qos: self.qos_of_new(&name, &request.options, None)?,
             ..Volume::new(name, size, copies, min_copies)
         };
-        let found = self.find_backup(source, &pattern);
+        let found = self.find_backup(source, &pattern, damaged);
         Ok((pattern, found))
     }
 
     /// The same backup, with at least as many copies. Projects share none: knowing its hash must not give access to it.
-    fn find_backup(&self, source: &RestoreSource, pattern: &Volume) -> Option<Parent> {
+    fn find_backup(&self, source: &RestoreSource, pattern: &Volume, damaged: &BTreeSet<VolumeId>) -> Option<Parent> {
         let Volume { copies, min_copies, .. } = *pattern;
         let is_it = |id: &&VolumeId| {
             let volume = &self.tables.volumes[*id];
@@ -66,9 +70,47 @@ impl State {
                 && volume.project == pattern.project
                 && self.encryption(**id) == pattern.key.as_ref().map(|_| Encryption::Encrypted)
                 && (has_more || (volume.copies, volume.min_copies) == (copies, min_copies))
+                && (self.level() < RESTORE_SOURCES || !damaged.contains(id) && self.may_share(**id, source))
         };
         let found = self.index.backups.iter().find(is_it);
         found.map(|id| Parent { volume: *id, version: Version::FIRST })
+    }
+
+    /// Whoever restores from another repository may distrust what came from the first one.
+    fn may_share(&self, id: VolumeId, source: &RestoreSource) -> bool {
+        let (volume, recovery) = (&self.tables.volumes[&id], &self.tables.recovery);
+        let has_loss = self.is_blocked(id)
+            || recovery.settled.contains_key(&id)
+            || volume.salvage.is_some()
+            || self.has_lost_quorum(volume);
+        let history = volume.history();
+        !has_loss
+            && (history.flatten || history.restore.as_ref().is_some_and(|has| has.repository == source.repository))
+    }
+
+    /// Makes a backup that is still being restored read from `source`.
+    pub(crate) fn redirect_restore(&mut self, id: VolumeId, source: &RestoreSource) {
+        if self.level() < RESTORE_SOURCES {
+            return;
+        }
+        let history = self.tables.volumes.get_mut(&id).map(Volume::history_mut).filter(|history| history.flatten);
+        if let Some(current) = history.and_then(|history| history.restore.as_deref_mut())
+            && current != source
+        {
+            current.clone_from(source);
+            // A gateway learns its source when it opens the volume.
+            self.reattach(id);
+        }
+    }
+
+    /// The hidden volumes that hold this content.
+    pub fn backups_of<'a>(&'a self, source: &'a RestoreSource) -> impl Iterator<Item = VolumeId> + 'a {
+        let restore = |id: &VolumeId| self.tables.volumes.get(id)?.history().restore.as_ref();
+        self.index
+            .backups
+            .iter()
+            .copied()
+            .filter(move |id| restore(id).is_some_and(|has| has.content == source.content))
     }
 
     /// A backup that the cluster does not have yet; whoever calls this makes clones of it at once.
@@ -87,6 +129,7 @@ impl State {
             mirrors: Vec::new(),
             labels: BTreeMap::new(),
             protected: false,
+            content: None,
             image: None,
         };
         let snapshots = BTreeMap::from([(Version::FIRST, snapshot)]);

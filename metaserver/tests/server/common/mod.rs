@@ -296,7 +296,7 @@ impl Client {
     }
 
     pub async fn attach(&self, name: &str, node: Option<&str>) -> Result<VolumeInfo, Problem> {
-        let request = AttachVolume { node: node.map(Into::into), job: None };
+        let request = AttachVolume { node: node.map(Into::into), job: None, temporary: None };
         self.post(&format!("/v1/volumes/{name}/attach"), &request).await
     }
 

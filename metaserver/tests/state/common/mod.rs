@@ -43,7 +43,17 @@ pub fn node_named(name: &str, incarnation: u64, disks: &[(u64, u64)]) -> Registe
 
 /// Node `n<i>` with one disk of `chunks`, run by incarnation `100 + i`.
 pub fn cluster(chunks: &[u64]) -> State {
-    let mut state = State::default();
+    found(State::default(), chunks)
+}
+
+/// The same at an earlier level.
+pub fn cluster_at(level: u32, chunks: &[u64]) -> State {
+    let mut state = State::before_the_log();
+    state.raise_level(level);
+    found(state, chunks)
+}
+
+fn found(mut state: State, chunks: &[u64]) -> State {
     state.apply(&Found { cluster: CLUSTER }).unwrap();
     for (i, chunks) in (1..).zip(chunks) {
         register(&mut state, &node_named(&format!("n{i}"), 100 + i, &[(1000 + i, *chunks)])).unwrap();

@@ -94,6 +94,9 @@ Example:
         /// Name of the volume
         #[arg(value_parser = values::volume)]
         volume: String,
+        /// Accept the volume's snapshot with the name of the stream's older one, even if it is not a copy of that one
+        #[arg(long)]
+        trust_base: bool,
         #[command(flatten)]
         place: Place,
     },

@@ -1,10 +1,13 @@
 //! `levee snapshot diff`: which parts of a volume were written between two snapshots, or since one.
 
-use super::gateway::{Gateway, at_gateway};
+use super::gateway::{Gateway, Outcome, at_gateway};
+use super::lease::Revoked;
 use crate::client::MetaClient;
 use crate::errors::{Found, Usage};
+use crate::limits::COMPARE_ATTEMPTS;
 use crate::output::Output;
 use crate::values::Moment;
+use indicatif::ProgressBar;
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, SnapshotName};
 use serde::Serialize;
@@ -34,8 +37,7 @@ pub async fn diff(
     }
     let what = DiffVolume { from: meta.snapshot(from).await?.version, to: version(meta, to).await? };
     let bar = out.spinner(format!("comparing {from} and {to}"));
-    let found = at_gateway(meta, volume, timeout, &bar, async |gateway| ranges(&gateway, volume, &what).await);
-    let (ranges, detached) = found.await?;
+    let (ranges, detached) = compare(meta, volume, &what, timeout, &bar).await?;
     let differences = Differences { volume, from: &from.snapshot, to: to.snapshot.as_deref(), ranges };
     out.result(&differences, || {
         let line = |r: &ByteRange| format!("{} {}", r.offset, r.length);
@@ -48,6 +50,32 @@ pub async fn version(meta: &MetaClient, of: &Moment) -> anyhow::Result<Option<Ve
     let Some(snapshot) = of.snapshot.clone() else { return Ok(None) };
     let name = SnapshotName { volume: of.volume.clone(), snapshot };
     Ok(Some(meta.snapshot(&name).await?.version))
+}
+
+/// All that differs. If a user moves or detaches the volume meanwhile, the comparison starts again.
+pub async fn compare(
+    meta: &MetaClient,
+    volume: &str,
+    what: &DiffVolume,
+    timeout: Duration,
+    bar: &ProgressBar,
+) -> anyhow::Result<Outcome<Vec<ByteRange>>> {
+    let id = meta.volume(volume).await?.id;
+    let attempt = async || {
+        let work = async |gateway| {
+            // Versions mean nothing to another volume that has got the name.
+            anyhow::ensure!(meta.volume(volume).await?.id == id, "volume '{volume}' was replaced meanwhile");
+            ranges(&gateway, volume, what).await
+        };
+        at_gateway(meta, volume, timeout, bar, work).await
+    };
+    for _ in 1..COMPARE_ATTEMPTS {
+        match attempt().await {
+            Err(error) if error.is::<Revoked>() => {}
+            outcome => return outcome,
+        }
+    }
+    attempt().await
 }
 
 /// Asks for all that may hold anything.

@@ -1,10 +1,11 @@
 //! `levee snapshot export-diff` and `import-diff`: a volume follows one in another cluster, without a repository
 //! between them.
 
-use super::gateway::at_gateway;
+use super::job::Marked;
+use super::lease::detach_abandoned;
 use super::temporary_attach::Borrow;
 use super::transfer::is_fresh;
-use super::{diff, snapshot};
+use super::{diff, redundancy, snapshot};
 use crate::cli::Place;
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -13,8 +14,11 @@ use crate::signals::Signals;
 use crate::transfer::stream::{self, Header};
 use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
-use levee_backup::REGION;
-use levee_proto::api::{ByteRange, CreateSnapshots, DiffVolume, JobKind, SnapshotName, VolumeInfo};
+use levee_backup::{BLOCK, REGION};
+use levee_proto::api::{
+    ByteRange, CreateSnapshots, DiffVolume, JobKind, ProblemKind, ResizeVolume, SnapshotInfo, SnapshotName,
+    StreamProgress, VolumeInfo, snapshot_uuid, volume_uuid,
+};
 use levee_proto::units::show_size;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -40,7 +44,11 @@ pub async fn export(
     if from.is_some_and(|from| from.volume != to.volume) {
         return Err(Usage("both snapshots must be of the same volume".into()).into());
     }
-    let newer = snapshot::complete(meta, to).await?;
+    // Records hold whole blocks.
+    let after = after - after % BLOCK as u64;
+    let header = describe(meta, from, to, after).await?;
+    let (newer, size) = (snapshot::complete(meta, to).await?, header.size);
+    ensure!(after <= size, "--after is beyond the end of {to}, which has {size} bytes");
     let parts = match from {
         None => None,
         Some(from) => {
@@ -50,11 +58,39 @@ pub async fn export(
             Some(compare(meta, from, &what, place, out).await?)
         }
     };
-    let from = from.map(|from| from.snapshot.clone());
-    let header = Header { size: newer.size, from, to: to.snapshot.clone(), after };
-    let sent = send(meta, to, header, parts, place, out).await?;
+    let sent = send(meta, to, header.clone(), parts, place, out).await?;
+    // Everything above finds the snapshots by name.
+    ensure!(describe(meta, from, to, after).await? == header, "a snapshot was replaced while {to} was being sent");
+    stream::end(stdout().lock(), size)?;
     out.note(&format!("levee: {to} is sent: {}", show_size(sent)));
     Ok(())
+}
+
+async fn describe(
+    meta: &MetaClient,
+    from: Option<&SnapshotName>,
+    to: &SnapshotName,
+    after: u64,
+) -> anyhow::Result<Header> {
+    let newer = snapshot::complete(meta, to).await?;
+    let older = match from {
+        Some(from) => Some(snapshot::complete(meta, from).await?),
+        None => None,
+    };
+    let (cluster, volume) = (meta.cluster().await?.cluster, meta.volume(&to.volume).await?.id);
+    // Older meta servers do not report UUIDs.
+    let uuid = |snapshot: &SnapshotInfo| snapshot_uuid(cluster, volume, snapshot.version, snapshot.created_ms);
+    Ok(Header {
+        size: newer.size,
+        from: from.map(|from| from.snapshot.clone()),
+        to: to.snapshot.clone(),
+        after,
+        volume_uuid: Some(volume_uuid(cluster, volume)),
+        from_uuid: older.as_ref().map(uuid),
+        to_uuid: Some(uuid(&newer)),
+        from_content: older.and_then(|older| older.content),
+        to_content: newer.content,
+    })
 }
 
 /// What differs between a snapshot and something later.
@@ -66,8 +102,7 @@ async fn compare(
     out: &Output,
 ) -> anyhow::Result<Vec<ByteRange>> {
     let bar = out.spinner(format!("looking for what was written since {from}"));
-    let ranges = async |gateway| diff::ranges(&gateway, &from.volume, what).await;
-    let (ranges, detached) = at_gateway(meta, &from.volume, place.timeout, &bar, ranges).await?;
+    let (ranges, detached) = diff::compare(meta, &from.volume, what, place.timeout, &bar).await?;
     detached.map(|()| ranges)
 }
 
@@ -122,10 +157,16 @@ async fn send(
     sent.with_context(|| format!("{name} was not sent completely"))
 }
 
-pub async fn import(meta: &MetaClient, name: &str, place: &Place, out: &Output) -> anyhow::Result<()> {
+pub async fn import(
+    meta: &MetaClient,
+    name: &str,
+    trust_base: bool,
+    place: &Place,
+    out: &Output,
+) -> anyhow::Result<()> {
     let header = tokio::task::spawn_blocking(|| stream::read_header(&mut stdin().lock())).await??;
     let volume = meta.volume(name).await?;
-    prepare(meta, &volume, &header, place, out).await?;
+    prepare(meta, &volume, &header, trust_base, place, out).await?;
     let mut signals = Signals::install()?;
     let title = format!("bringing {name} to {}", header.to);
     let job = Job::new(out.spinner(&title), title);
@@ -137,16 +178,21 @@ pub async fn import(meta: &MetaClient, name: &str, place: &Place, out: &Output) 
         node: place.node.as_deref(),
         timeout: place.timeout,
     };
-    let (inner, to) = (job.clone(), header.to.clone());
-    let received = borrow.run(&mut signals, &job, move |borrowed| {
-        let (outcome, complete) = stream::receive(&mut stdin().lock(), &header, &borrowed.socket, &inner)?;
-        outcome.with_context(|| format!("the stream is incomplete: continue with `export-diff --after {complete}`"))
+    let taken = SnapshotName { volume: name.into(), snapshot: header.to.clone() };
+    let (inner, content) = (job.clone(), header.to_content.unwrap_or_default());
+    let (is_resumed, is_identified) = (header.after > 0, header.to_uuid.is_some());
+    let progress = StreamProgress { id: header.id(), complete: header.after };
+    let received = borrow.run_stream(Some(progress), &mut signals, &job, move |borrowed| {
+        stream::receive(&mut stdin().lock(), &header, &borrowed.socket, &inner)
     });
     let received = received.await;
     job.bar.finish_and_clear();
-    received?;
-    let taken = SnapshotName { volume: name.into(), snapshot: to };
-    let request = CreateSnapshots { snapshots: vec![taken.clone()], ..Default::default() };
+    let ((), is_recorded) = received?;
+    if is_resumed && !(is_recorded && is_identified) {
+        out.note("levee: warning: an older release is involved, so it is not certain that the same stream was resumed");
+    }
+    let content = is_recorded.then_some(content);
+    let request = CreateSnapshots { snapshots: vec![taken.clone()], content, ..Default::default() };
     let taken_now = snapshot::take(meta, &request, place.timeout).await?;
     out.result(&json!({ "snapshots": taken_now }), || format!("Volume {name} is up to date with {taken}."))
 }
@@ -156,6 +202,7 @@ async fn prepare(
     meta: &MetaClient,
     volume: &VolumeInfo,
     header: &Header,
+    trust_base: bool,
     place: &Place,
     out: &Output,
 ) -> anyhow::Result<()> {
@@ -165,7 +212,8 @@ async fn prepare(
     let is_unfinished = volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import);
     if header.after > 0 {
         ensure!(is_unfinished, "volume '{name}' lacks the beginning: use `export-diff` without --after");
-        return Ok(());
+        // The meta servers check that it is the same stream.
+        return check_name_is_free(meta, name, header).await;
     }
     let Some(from) = &header.from else {
         // Where the stream brings nothing, whatever is there would stay.
@@ -173,14 +221,17 @@ async fn prepare(
             is_fresh(volume),
             "volume '{name}' holds data already: the stream of a single snapshot needs a new volume"
         );
-        return Ok(());
+        return check_name_is_free(meta, name, header).await;
     };
     let from = SnapshotName { volume: name.clone(), snapshot: from.clone() };
     let base = snapshot::complete(meta, &from).await.context("the stream continues from it")?;
+    if !trust_base {
+        check_base(&from, &base, header, out)?;
+    }
     if is_unfinished {
+        check_name_is_free(meta, name, header).await?;
         // It may have been another stream.
-        meta.rollback(&from).await?;
-        return Ok(());
+        return start_over(meta, volume, &from).await;
     }
     let what = DiffVolume { from: base.version, to: None };
     let changed = compare(meta, &from, &what, place, out).await?;
@@ -188,5 +239,43 @@ async fn prepare(
         changed.is_empty(),
         "volume '{name}' was written since {from}: `levee snapshot rollback {from}` reverts it"
     );
+    check_name_is_free(meta, name, header).await
+}
+
+/// Refuses a base that has only the name in common with the stream's.
+fn check_base(name: &SnapshotName, base: &SnapshotInfo, header: &Header, out: &Output) -> anyhow::Result<()> {
+    match base.content.zip(header.from_content) {
+        Some((has, needs)) => ensure!(
+            has == needs,
+            "{name} is not the snapshot that the stream continues from (its content is {has}, not {needs}): send a \
+             whole snapshot to a new volume, or use --trust-base if you know that both hold the same data"
+        ),
+        None => out.note(&format!(
+            "levee: warning: {name} is matched by name only, because it or the stream comes from an older release"
+        )),
+    }
+    Ok(())
+}
+
+/// The snapshot is taken last, when the volume has been overwritten already.
+async fn check_name_is_free(meta: &MetaClient, volume: &str, header: &Header) -> anyhow::Result<()> {
+    let name = SnapshotName { volume: volume.into(), snapshot: header.to.clone() };
+    match meta.snapshot(&name).await {
+        Ok(_) => anyhow::bail!("there is a snapshot {name} already: rename or delete it, then import again"),
+        Err(error) if error.is(ProblemKind::NotFound) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Discards what an interrupted import has written, and keeps the volume's size.
+async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName) -> anyhow::Result<()> {
+    if redundancy::user(volume).is_some() {
+        // Refused while that import goes on. The rollback ends this job.
+        Marked::begin(meta, volume, JobKind::Import).await?;
+        detach_abandoned(meta, volume).await?;
+    }
+    if meta.rollback(base).await?.size != volume.size {
+        meta.resize(&volume.name, &ResizeVolume { size: volume.size, allow_shrink: true }).await?;
+    }
     Ok(())
 }

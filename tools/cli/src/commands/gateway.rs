@@ -2,13 +2,13 @@
 
 use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
+use super::lease::Lease;
 use super::redundancy;
 use crate::client::{AdminClient, MetaClient};
-use crate::limits::DETACH_PATIENCE;
 use crate::signals::Signals;
 use anyhow::Context;
 use indicatif::ProgressBar;
-use levee_proto::api::{AttachVolume, JobKind, NodeInfo};
+use levee_proto::api::{JobKind, NodeInfo};
 use std::time::Duration;
 
 /// The daemon that serves a volume.
@@ -22,7 +22,8 @@ pub struct Gateway {
 /// What came of it, and whether the volume is free again if it was.
 pub type Outcome<T> = (T, anyhow::Result<()>);
 
-/// Signals end the work. The volume is detached again in any case, if it was attached for this.
+/// Signals end the work. If the volume was attached for this, it is detached again, unless a user has
+/// attached it meanwhile. The error is [`Revoked`](super::lease::Revoked) if somebody else ends the attachment.
 pub async fn at_gateway<T>(
     meta: &MetaClient,
     name: &str,
@@ -31,34 +32,43 @@ pub async fn at_gateway<T>(
     work: impl AsyncFnOnce(Gateway) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let mut signals = Signals::install()?;
-    let mut volume = meta.volume(name).await?;
-    let attached_here = redundancy::user(&volume).is_none();
-    let before = volume.clone();
-    let marked = if attached_here { Marked::begin(meta, &before, JobKind::Export).await? } else { None };
-    if attached_here {
-        let job = marked.as_ref().map(Marked::id);
-        volume = meta.attach(name, &AttachVolume { node: None, job }).await?;
-    }
-    let work = async {
-        let unserved = if attached_here { Unserved::IsDetached } else { Unserved::StaysAttached };
-        wait_served(meta, &volume, timeout, bar, unserved).await?;
-        work(find(meta, name).await?).await
+    let before = meta.volume(name).await?;
+    let is_free = redundancy::user(&before).is_none();
+    let marked = match is_free {
+        true => Marked::begin(meta, &before, JobKind::Export).await,
+        false => Ok(None),
     };
-    let outcome = tokio::select! {
-        outcome = work => outcome,
-        never = keep(marked.as_ref()) => match never {},
-        () = signals.next() => Err(anyhow::anyhow!("interrupted")),
+    let lease = match &marked {
+        Ok(marked) if is_free => Lease::attach(meta, name, None, marked.as_ref(), true).await,
+        Ok(_) => Ok(Lease::existing(meta, name, before.clone())),
+        Err(_) => meta.volume(name).await.map(|now| Lease::existing(meta, name, now)).map_err(Into::into),
     };
-    let detached = if attached_here { meta.detach_unused(name, DETACH_PATIENCE).await.map(|_| ()) } else { Ok(()) };
+    // A job is refused if a user has just attached the volume, whose gateway does as well.
+    let is_attached = lease.as_ref().is_ok_and(|lease| redundancy::user(&lease.volume).is_some());
+    let marked = if is_attached { marked.unwrap_or(None) } else { marked? };
+    let outcome = async {
+        let lease = lease?;
+        let work = async {
+            let unserved = if lease.is_owned() { Unserved::IsDetached } else { Unserved::StaysAttached };
+            wait_served(meta, &lease.volume, timeout, bar, unserved).await?;
+            work(find(meta, name).await?).await
+        };
+        let outcome = tokio::select! {
+            outcome = work => lease.confirm(outcome).await,
+            revoked = lease.revoked() => Err(revoked),
+            never = keep(marked.as_ref()) => match never {},
+            () = signals.next() => Err(anyhow::anyhow!("interrupted")),
+        };
+        let detached = lease.release().await;
+        Ok((outcome?, detached))
+    };
+    let outcome = outcome.await;
     if let Some(marked) = marked {
         // If it stays, the cluster takes it away.
         let _ = marked.end().await;
     }
     bar.finish_and_clear();
-    Ok((
-        outcome?,
-        detached.with_context(|| format!("the command succeeded, but volume '{name}' cannot be detached again")),
-    ))
+    outcome
 }
 
 /// The daemon that serves a volume now, or makes its copies whole.

@@ -27,7 +27,7 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     }
     let mut volume = unused(meta, name).await?;
     let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
-    let (user, found) = (redundancy::user(&volume), attachment_of(&volume));
+    let (user, found) = (redundancy::lasting_user(&volume), attachment_of(&volume));
     // A reader, such as a backup, must not fence a writer that waits for its daemon.
     let may_seize = !read_only || volume.read_only;
     ensure!(
@@ -36,7 +36,7 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     );
     if user.is_none_or(|user| may_seize && (volume.failover.is_some() || user.continues.is_some())) {
         let node = local_node(meta, place.node.as_deref()).await?;
-        match meta.attach(name, &AttachVolume { node: Some(node), job: None }).await {
+        match meta.attach(name, &AttachVolume { node: Some(node), job: None, temporary: None }).await {
             // Its node may be another one on this host.
             Err(error) if found.is_some() && error.is(ProblemKind::Conflict) => {}
             attached => volume = attached?,
@@ -115,7 +115,7 @@ pub fn notify_ready() -> Result<()> {
 }
 
 fn attachment_of(volume: &VolumeInfo) -> Option<u64> {
-    redundancy::user(volume).map(|user| user.tenure())
+    redundancy::lasting_user(volume).map(|user| user.tenure())
 }
 
 async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
@@ -124,7 +124,8 @@ async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
     let found = wait_for(patience, async || {
         let volume = meta.volume(name).await?;
         let report = redundancy::user(&volume).and_then(|user| user.report.as_ref());
-        let is_used = volume.job.is_some() || report.is_some_and(|report| report.front_end.connected);
+        let gives_way = redundancy::user(&volume).and_then(|user| user.temporary).is_some_and(|used| used.movable);
+        let is_used = volume.job.is_some() && !gives_way || report.is_some_and(|report| report.front_end.connected);
         anyhow::Ok((!is_used).then_some(volume))
     });
     found.await?.with_context(|| format!("volume '{name}' is in use: `levee volume show {name}` shows by whom"))

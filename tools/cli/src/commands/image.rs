@@ -4,12 +4,12 @@
 //! taken there is just a volume, which is removed if anything goes wrong.
 
 use super::job::Marked;
+use super::lease::detach_abandoned;
 use super::snapshot;
 use super::transfer::{self, Transferred};
 use super::volume::min_copies_for;
 use crate::cli::{ImageImport, ImportOci, Listing, NewImage, Place, TargetFile};
 use crate::client::{ClientError, MetaClient};
-use crate::limits::DETACH_PATIENCE;
 use crate::output::{Output, local};
 use crate::signals::Signals;
 use crate::table::Columns;
@@ -112,7 +112,7 @@ async fn create(meta: &MetaClient, request: &CreateVolume) -> anyhow::Result<Vol
     }
     // Refused while that import goes on.
     let _ours = Marked::begin(meta, &there, JobKind::Import).await?;
-    meta.detach_unused(name, DETACH_PATIENCE).await?;
+    detach_abandoned(meta, &there).await?;
     meta.discard_volume(name).await?;
     Ok(meta.create_volume(request).await?)
 }

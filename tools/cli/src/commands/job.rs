@@ -3,7 +3,7 @@
 
 use crate::client::{ClientError, MetaClient, wait_for};
 use crate::limits::JOB_WAIT;
-use levee_proto::api::{BeginJob, JOB_RENEWAL_MS, JobKind, ProblemKind, VolumeInfo};
+use levee_proto::api::{BeginJob, JOB_RENEWAL_MS, JobKind, ProblemKind, StreamProgress, VolumeInfo};
 use std::convert::Infallible;
 use std::time::Duration;
 use uuid::Uuid;
@@ -27,14 +27,28 @@ impl<'a> Marked<'a> {
         volume: &'a VolumeInfo,
         kind: JobKind,
     ) -> anyhow::Result<Option<Marked<'a>>> {
+        Marked::begin_stream(meta, volume, kind, None).await
+    }
+
+    /// The same for the import of a stream, which is recorded if the meta servers support that.
+    pub async fn begin_stream(
+        meta: &'a MetaClient,
+        volume: &'a VolumeInfo,
+        kind: JobKind,
+        stream: Option<StreamProgress>,
+    ) -> anyhow::Result<Option<Marked<'a>>> {
         if volume.read_only {
             return Ok(None);
         }
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let by = format!("levee (process {}) on {}", std::process::id(), host.trim());
-        let request = BeginJob { id: Uuid::new_v4(), kind, by };
+        let mut request = BeginJob { id: Uuid::new_v4(), kind, by, stream };
         let name = volume.name.as_str();
         let begun = wait_for(JOB_WAIT, async || match meta.begin_job(name, &request).await {
+            Err(error) if request.stream.is_some() && error.is(ProblemKind::Invalid) => {
+                request.stream = None;
+                Ok(None)
+            }
             Err(error) if volume.job.is_some() && error.is(ProblemKind::Conflict) && !is_used(meta, name).await? => {
                 Ok(None)
             }
@@ -54,6 +68,20 @@ impl<'a> Marked<'a> {
 
     pub fn id(&self) -> Uuid {
         self.request.id
+    }
+
+    /// Whether the meta servers know which stream is imported.
+    pub fn has_stream(&self) -> bool {
+        self.request.stream.is_some()
+    }
+
+    /// Records that the stream is durable up to an offset.
+    pub async fn advance(&self, complete: u64) -> anyhow::Result<()> {
+        let Some(stream) = self.request.stream.clone().filter(|stream| stream.complete < complete) else {
+            return Ok(());
+        };
+        let request = BeginJob { stream: Some(StreamProgress { complete, ..stream }), ..self.request.clone() };
+        Ok(self.meta.begin_job(self.volume, &request).await.map(drop)?)
     }
 
     /// Says now and then that the work goes on, for as long as it is polled.

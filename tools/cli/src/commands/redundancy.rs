@@ -14,6 +14,11 @@ pub fn user(volume: &VolumeInfo) -> Option<&Attachment> {
     volume.attachment.as_ref().filter(|attachment| !attachment.repair)
 }
 
+/// The same, unless a command has made it for its own work: a new user takes that over by attaching the volume.
+pub fn lasting_user(volume: &VolumeInfo) -> Option<&Attachment> {
+    user(volume).filter(|attachment| attachment.temporary.is_none())
+}
+
 /// A chunk with fewer copies than it should have, and where in the volume it is.
 #[derive(Serialize)]
 pub struct Range {

@@ -21,8 +21,13 @@ pub async fn create(
     timeout: Duration,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let request =
-        CreateSnapshots { snapshots: names.to_vec(), image: None, labels: marks.labels(), protected: marks.protect };
+    let request = CreateSnapshots {
+        snapshots: names.to_vec(),
+        image: None,
+        labels: marks.labels(),
+        protected: marks.protect,
+        content: None,
+    };
     let bar = out.spinner(format!("taking {}", joined(names)));
     let done = take(meta, &request, timeout).await;
     bar.finish_and_clear();

@@ -1,19 +1,22 @@
-//! Uses a volume on this machine for the time of one command: attached before, detached after, whatever happens.
+//! Uses a volume on this machine for the time of one command: attached before, and detached after unless a user
+//! has taken it over.
 
 use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
-use super::{diff, gateway, redundancy};
+use super::lease::{Lease, detach_abandoned};
+use super::{data_map, gateway, redundancy};
 use crate::client::MetaClient;
-use crate::limits::DETACH_PATIENCE;
+use crate::limits::CANCEL_TIMEOUT;
 use crate::signals::Signals;
 use crate::transfer::Job;
 use anyhow::Context;
-use levee_proto::api::{AttachVolume, ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, VolumeInfo};
+use levee_proto::api::{ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, StreamProgress, VolumeInfo};
 use std::cell::Cell;
 use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Which volume, and where and how long its gateway is waited for.
 pub struct Borrow<'a> {
@@ -35,22 +38,35 @@ impl Borrow<'_> {
         job: &Job,
         work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
+        Ok(self.run_stream(None, signals, job, work).await?.0)
+    }
+
+    /// The same for the import of a stream. Also returns whether the meta servers have recorded the stream and
+    /// [`Job::durable`]: the mark then stays until the snapshot is taken.
+    pub async fn run_stream<T: Send + 'static>(
+        &self,
+        stream: Option<StreamProgress>,
+        signals: &mut Signals,
+        job: &Job,
+        work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<(T, bool)> {
         let before = self.free().await?;
         let begun = Cell::new(false);
-        let marked = Marked::begin(self.meta, &before, self.kind).await?;
+        let marked = Marked::begin_stream(self.meta, &before, self.kind, stream).await?;
         let outcome = self.attached(marked.as_ref(), &before, &begun, signals, job, work).await;
-        let Some(marked) = marked else { return outcome };
+        let Some(marked) = marked else { return Ok((outcome?, false)) };
+        let (has_stream, advanced) = (marked.has_stream(), marked.advance(job.durable()).await);
         let unfinished = before.job.as_ref().is_some_and(|job| job.kind == JobKind::Import);
         match self.kind {
             // Nothing was written, and what was there before is whole.
             JobKind::Import if outcome.is_err() && !begun.get() && !unfinished => marked.end().await?,
             // What has failed half-way leaves something that is no use: the mark says so.
-            JobKind::Import if outcome.is_err() || self.goes_on => {}
+            JobKind::Import if outcome.is_err() || self.goes_on || has_stream => {}
             JobKind::Import => marked.end().await?,
             // It was only read. If the mark stays the cluster takes it away.
             JobKind::Export | JobKind::Copy => drop(marked.end().await),
         }
-        outcome
+        Ok((outcome?, advanced.map(|()| has_stream)?))
     }
 
     async fn attached<T: Send + 'static>(
@@ -62,38 +78,25 @@ impl Borrow<'_> {
         job: &Job,
         work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let is_attached = redundancy::user(before).is_some();
-        // A snapshot is only read, and its user may come back: it is left as it is found.
-        let is_lent = is_attached && before.read_only;
-        if is_attached && !is_lent {
-            // Its job was left by a command that is gone, or it would not have given way.
-            self.meta.detach_unused(self.volume, DETACH_PATIENCE).await?;
-        }
-        let volume = if is_lent { before.clone() } else { self.attach(marked).await? };
+        let lease = self.lease(marked, before).await?;
         let outcome = tokio::select! {
-            borrowed = self.borrowed(&volume, before, job) => Some(borrowed),
+            borrowed = self.borrowed(&lease.volume, before, job) => borrowed,
+            revoked = lease.revoked() => Err(revoked),
             never = keep(marked) => match never {},
-            () = signals.next() => None,
+            () = signals.next() => Err(anyhow::anyhow!("interrupted")),
         };
         let outcome = match outcome {
-            Some(Ok(borrowed)) => {
+            Ok(borrowed) => {
                 begun.set(true);
                 tokio::select! {
-                    outcome = finish(signals, job, move || work(borrowed)) => outcome,
+                    outcome = finish(signals, job, &lease, move || work(borrowed)) => outcome,
                     never = keep(marked) => match never {},
                 }
             }
-            Some(Err(e)) => Err(e),
-            None => Err(anyhow::anyhow!("interrupted")),
+            Err(e) => Err(e),
         };
-        let detached = match is_lent {
-            true => Ok(()),
-            false => self.meta.detach_unused(self.volume, DETACH_PATIENCE).await.map(|_| ()),
-        };
-        let outcome = outcome?;
-        detached
-            .with_context(|| format!("the command succeeded, but volume '{}' cannot be detached again", self.volume))?;
-        Ok(outcome)
+        let detached = lease.release().await;
+        outcome.and_then(|done| detached.map(|()| done))
     }
 
     /// The volume, which nobody uses, unless it was left by a command that was killed, or is a snapshot to which nobody
@@ -112,20 +115,37 @@ impl Borrow<'_> {
         Ok(before)
     }
 
-    async fn attach(&self, marked: Option<&Marked<'_>>) -> anyhow::Result<VolumeInfo> {
-        let name = self.volume;
+    async fn lease(&self, marked: Option<&Marked<'_>>, before: &VolumeInfo) -> anyhow::Result<Lease<'_>> {
+        let (meta, name) = (self.meta, self.volume);
+        if let Some(found) = redundancy::user(before).filter(|_| before.read_only) {
+            return match found.temporary {
+                // A command that was killed has left it.
+                Some(_) => Lease::attach(meta, name, None, None, false).await,
+                // A snapshot is only read, and its user may come back: it is left as it is found.
+                None => Ok(Lease::existing(meta, name, before.clone())),
+            };
+        }
+        // Its job was left by a command that is gone, or it would not have given way.
+        detach_abandoned(meta, before).await?;
         let node = match self.node {
             Some(node) => Some(node.to_string()),
-            None => node_here(self.meta).await?,
+            None => node_here(meta).await?,
         };
-        Ok(self.meta.attach(name, &AttachVolume { node, job: marked.map(Marked::id) }).await?)
+        let lease = Lease::attach(meta, name, node, marked, false).await?;
+        anyhow::ensure!(
+            lease.is_owned() || before.read_only,
+            "volume '{name}' has just been attached by somebody else"
+        );
+        Ok(lease)
     }
 
     async fn borrowed(&self, volume: &VolumeInfo, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
         let socket = self.socket(volume, job).await?;
         let gateway = gateway::find(self.meta, self.volume).await?;
-        // An older daemon does not know: all of the volume is looked at then.
-        let mapped = diff::ranges(&gateway, self.volume, &diff::EVERYTHING).await.ok();
+        let mapped = match self.kind {
+            JobKind::Import => None,
+            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume).await,
+        };
         // Known only now: what a command before this one had on its way is over since that was detached.
         let fresh = volume.chunks == 0 && volume.parent.is_none() && before.job.is_none();
         Ok(Borrowed { socket, mapped, fresh })
@@ -155,21 +175,29 @@ pub struct Borrowed {
     pub fresh: bool,
 }
 
-/// Waits for the work to end; a signal makes it end soon.
+/// Waits for the work to end; a signal or the loss of the attachment makes it end soon.
 async fn finish<T: Send + 'static>(
     signals: &mut Signals,
     job: &Job,
+    lease: &Lease<'_>,
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let mut work = tokio::task::spawn_blocking(work);
+    let (sender, mut done) = oneshot::channel();
+    // Not a thread of the runtime, which would wait for it at exit.
+    std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
     let outcome = tokio::select! {
-        outcome = &mut work => outcome,
+        outcome = &mut done => outcome,
+        revoked = lease.revoked() => {
+            job.cancel();
+            let _ = tokio::time::timeout(CANCEL_TIMEOUT, done).await;
+            return Err(revoked);
+        }
         () = signals.next() => {
             job.cancel();
-            work.await
+            done.await
         }
     };
-    outcome.context("the transfer was interrupted")?
+    lease.confirm(outcome.context("the transfer was interrupted")?).await
 }
 
 /// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.

@@ -111,7 +111,10 @@ impl Host {
         if volume.migration.as_ref().is_some_and(|pending| pending.target == self.node) {
             return migrate::wait_listening(&self.meta, &volume.name, &self.node, self.timeout).await;
         }
-        let volume = self.meta.attach(&volume.name, &AttachVolume { node: Some(self.node.clone()), job: None }).await?;
+        let volume = self
+            .meta
+            .attach(&volume.name, &AttachVolume { node: Some(self.node.clone()), job: None, temporary: None })
+            .await?;
         Ok(wait_served(&self.meta, &volume, self.timeout, &ProgressBar::hidden(), Unserved::IsDetached).await?.socket)
     }
 

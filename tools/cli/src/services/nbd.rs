@@ -160,9 +160,8 @@ impl Catalog for Volumes {
             let from = meta.snapshot(&SnapshotName { volume: volume.into(), snapshot: snapshot.into() }).await?;
             let to = diff::version(meta, &values::moment(name).map_err(anyhow::Error::msg)?).await?;
             let (what, bar) = (DiffVolume { from: from.version, to }, ProgressBar::hidden());
-            let compare = async |gateway| diff::ranges(&gateway, volume, &what).await;
             let _turn = self.comparing.lock().await;
-            let (ranges, _) = gateway::at_gateway(meta, volume, self.args.place.timeout, &bar, compare).await?;
+            let (ranges, _) = diff::compare(meta, volume, &what, self.args.place.timeout, &bar).await?;
             Ok(marks(0..u64::MAX, &ranges))
         })
     }

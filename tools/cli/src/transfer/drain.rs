@@ -7,7 +7,6 @@ use levee_image::{Checksum, Format, Writer, is_zero};
 use levee_proto::api::ByteRange;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::ops::Range;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
@@ -47,45 +46,46 @@ pub fn drain(
     Ok(Moved { size, data, checksum })
 }
 
+/// The pieces that overlap the ranges, each once. They are aligned, since image formats allocate whole clusters.
+fn pieces_of(ranges: &[ByteRange], size: u64) -> impl Iterator<Item = u64> {
+    let (piece, mut next) = (TRANSFER_PIECE as u64, 0);
+    ranges.iter().flat_map(move |range| {
+        let start = (range.offset / piece * piece).max(next);
+        let end = range.offset.saturating_add(range.length).min(size);
+        next = next.max(end.next_multiple_of(piece));
+        (start..end).step_by(TRANSFER_PIECE)
+    })
+}
+
 /// Reads parts of the volume, and hands on what is not zero, in order.
 fn read_ranges(device: &mut Device, ranges: &[ByteRange], pieces: SyncSender<Piece>, job: &Job) -> anyhow::Result<()> {
     let size = device.capacity();
-    for range in ranges {
-        let end = range.offset.saturating_add(range.length).min(size);
-        if !read_pieces(device, range.offset..end, &pieces, job)? {
-            break;
+    let len_at = |offset: u64| (size - offset).min(TRANSFER_PIECE as u64) as usize;
+    let mut offsets = pieces_of(ranges, size).peekable();
+    // Requested pieces by offset, with their data once it has arrived.
+    let mut window: BTreeMap<u64, Option<Vec<u8>>> = BTreeMap::new();
+    while offsets.peek().is_some() || !window.is_empty() {
+        while ((window.len() * TRANSFER_PIECE) as u64) < TRANSFER_WINDOW
+            && let Some(tag) = device.free_slot()
+            && let Some(offset) = offsets.next()
+        {
+            device.read(tag, offset, len_at(offset));
+            window.insert(offset, None);
+        }
+        for (tag, offset) in device.turn()? {
+            window.insert(offset, Some(device.data(tag, len_at(offset))));
+        }
+        while let Some(bytes) = window.first_entry().and_then(|mut first| first.get_mut().take())
+            && let Some((offset, _)) = window.pop_first()
+        {
+            job.bar.set_position(offset + bytes.len() as u64);
+            if !is_zero(&bytes) && pieces.send((offset, bytes)).is_err() {
+                // The other side has failed, and tells why.
+                return Ok(());
+            }
         }
     }
     Ok(())
-}
-
-/// Reads one part from start to end; whether what was read is still wanted.
-fn read_pieces(device: &mut Device, part: Range<u64>, pieces: &SyncSender<Piece>, job: &Job) -> anyhow::Result<bool> {
-    let len_at = |offset: u64| (part.end - offset).min(TRANSFER_PIECE as u64);
-    let (mut asked, mut done) = (part.start, part.start);
-    let mut arrived: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
-    while done < part.end {
-        while asked < part.end
-            && asked - done < TRANSFER_WINDOW
-            && let Some(tag) = device.free_slot()
-        {
-            device.read(tag, asked, len_at(asked) as usize);
-            asked += len_at(asked);
-        }
-        for (tag, offset) in device.turn()? {
-            arrived.insert(offset, device.data(tag, len_at(offset) as usize));
-        }
-        while let Some(bytes) = arrived.remove(&done) {
-            let (offset, zero) = (done, is_zero(&bytes));
-            done += bytes.len() as u64;
-            if !zero && pieces.send((offset, bytes)).is_err() {
-                // The other side has failed, and tells why.
-                return Ok(false);
-            }
-        }
-        job.bar.set_position(done);
-    }
-    Ok(true)
 }
 
 /// Writes pieces until there are no more. The disk's checksum, and the bytes that were not zero.
@@ -98,4 +98,17 @@ fn write_pieces(writer: &mut Writer, pieces: &Receiver<Piece>, size: u64) -> any
         writer.write(offset, &bytes)?;
     }
     Ok((checksum.finish(size), data))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_piece_with_data_is_read_once() {
+        let piece = TRANSFER_PIECE as u64;
+        let ranges = [4096..8192, 16384..piece + 1, piece + 8192..2 * piece, 5 * piece + 4096..9 * piece];
+        let offsets: Vec<u64> = pieces_of(&ranges.map(ByteRange::from), 6 * piece + 4096).collect();
+        assert_eq!(offsets, [0, piece, 5 * piece, 6 * piece]);
+    }
 }

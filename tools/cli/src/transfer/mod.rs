@@ -21,7 +21,7 @@ pub use pieces::write_pieces;
 
 use indicatif::ProgressBar;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// One transfer, as seen from outside of it.
 #[derive(Clone)]
@@ -31,15 +31,25 @@ pub struct Job {
     /// What is done to what, for the bar.
     pub title: String,
     pub cancelled: Arc<AtomicBool>,
+    durable: Arc<AtomicU64>,
 }
 
 impl Job {
     pub fn new(bar: ProgressBar, title: impl Into<String>) -> Job {
-        Job { bar, title: title.into(), cancelled: Arc::default() }
+        Job { bar, title: title.into(), cancelled: Arc::default(), durable: Arc::default() }
     }
 
     pub fn cancel(&self) {
         self.cancelled.store(true, Ordering::Relaxed);
+    }
+
+    /// The offset up to which a received stream is known to be complete and durable.
+    pub fn durable(&self) -> u64 {
+        self.durable.load(Ordering::Acquire)
+    }
+
+    fn set_durable(&self, offset: u64) {
+        self.durable.store(offset, Ordering::Release);
     }
 
     fn check(&self) -> anyhow::Result<()> {

@@ -9,22 +9,24 @@ use super::device::Device;
 use crate::limits::TRANSFER_PIECE;
 use anyhow::{Context, Result, bail, ensure};
 use levee_backup::{BLOCK, Change, REGION};
+use levee_proto::api::is_valid_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::Path;
 use tokio::sync::mpsc::Receiver;
+use uuid::Uuid;
 
 /// The last two digits are the version.
 const MAGIC: &[u8; 8] = b"LVDIFF01";
 const FORMAT: u32 = 1;
-/// Bytes of the header's JSON; it has three names.
+/// Bytes of the header's JSON; it has two names and five UUIDs.
 const MAX_HEADER: u32 = 4096;
 /// Kind, then three numbers: of a range its offset and length, and up to where everything was sent.
 const RECORD: usize = 4 + 3 * 8;
 
 /// What a stream brings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// Of the disk, bytes.
     pub size: u64,
@@ -35,6 +37,27 @@ pub struct Header {
     /// What lies before is left out: it was transferred earlier.
     #[serde(default)]
     pub after: u64,
+    /// The exported volume. Streams of release 0.2.0 have none of the UUIDs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_uuid: Option<Uuid>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_uuid: Option<Uuid>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_uuid: Option<Uuid>,
+    /// The identities of the snapshots' contents, which copies share with their originals; absent if unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_content: Option<Uuid>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_content: Option<Uuid>,
+}
+
+impl Header {
+    /// Equal for streams of which one can resume the other.
+    pub fn id(&self) -> String {
+        let id = |uuid: Option<Uuid>, name: &str| uuid.map_or_else(|| format!("@{name}"), |uuid| uuid.to_string());
+        let from = self.from.as_deref().map(|name| id(self.from_content.or(self.from_uuid), name));
+        format!("{}:{}:{}", self.size, from.unwrap_or_default(), id(self.to_content.or(self.to_uuid), &self.to))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +86,7 @@ fn put(to: &mut impl Write, record: &Record, data: &[u8]) -> Result<()> {
     to.write_all(&crc.to_le_bytes()).context("the stream cannot be written")
 }
 
-/// Writes the changes of these regions as they come.
+/// Writes the changes of these regions as they come. The stream is incomplete until [`end`].
 pub fn send(
     mut to: impl Write,
     header: &Header,
@@ -102,8 +125,12 @@ pub fn send(
         regions.remove(&change.region);
     }
     ensure!(regions.is_empty(), "not everything that has changed was read");
-    let end = Record { kind: Kind::End, offset: header.size, len: 0, complete: header.size };
-    put(&mut to, &end, &[])?;
+    to.flush().context("the stream cannot be written")
+}
+
+/// Completes the stream of a disk of this size.
+pub fn end(mut to: impl Write, size: u64) -> Result<()> {
+    put(&mut to, &Record { kind: Kind::End, offset: size, len: 0, complete: size }, &[])?;
     to.flush().context("the stream cannot be written")
 }
 
@@ -120,7 +147,10 @@ pub fn read_header(from: &mut impl Read) -> Result<Header> {
     let mut text = vec![0; len as usize];
     from.read_exact(&mut text).context("the stream ends early")?;
     ensure!(number(from)? == crc32c::crc32c(&text), "the stream is damaged");
-    Ok(levee_format::parse("the stream", &text)?)
+    let header: Header = levee_format::parse("the stream", &text)?;
+    let has_names = header.from.iter().chain([&header.to]).all(|name| is_valid_name(name));
+    ensure!(has_names && header.after <= header.size, "the stream is damaged");
+    Ok(header)
 }
 
 fn number(from: &mut impl Read) -> Result<u32> {
@@ -150,9 +180,9 @@ fn next(from: &mut impl Read, size: u64) -> Result<(Record, Vec<u8>)> {
     Ok((Record { kind, offset, len, complete }, data))
 }
 
-/// Writes what a stream brings to a volume. Where it ends early, what was complete before is durable, and the second
-/// value says how far that goes.
-pub fn receive(from: &mut impl Read, header: &Header, socket: &Path, job: &Job) -> Result<(Result<()>, u64)> {
+/// Writes what a stream brings to a volume. Where it ends early, what was complete before is durable, and
+/// [`Job::durable`] says how far that goes.
+pub fn receive(from: &mut impl Read, header: &Header, socket: &Path, job: &Job) -> Result<()> {
     let mut device = Device::connect(socket, job)?;
     let mut complete = header.after;
     let outcome = loop {
@@ -173,7 +203,8 @@ pub fn receive(from: &mut impl Read, header: &Header, socket: &Path, job: &Job) 
         job.bar.inc(record.len);
     };
     device.finish()?;
-    Ok((outcome, complete))
+    job.set_durable(complete);
+    outcome.with_context(|| format!("the stream is incomplete: continue with `export-diff --after {complete}`"))
 }
 
 #[cfg(test)]
@@ -181,7 +212,7 @@ mod tests {
     use super::*;
 
     fn stream() -> (Header, Vec<u8>) {
-        let header = Header { size: 3 * REGION, from: Some("a".into()), to: "b".into(), after: 0 };
+        let header = Header { size: 3 * REGION, from: Some("a".into()), to: "b".into(), ..Header::default() };
         let (sender, changes) = tokio::sync::mpsc::channel(8);
         let change = |region, changed, data| Change { region, changed, data };
         // The second region is read before the first.
@@ -190,6 +221,7 @@ mod tests {
         drop(sender);
         let mut bytes = vec![];
         send(&mut bytes, &header, [0, 2].into(), changes).expect("memory takes it");
+        end(&mut bytes, header.size).expect("memory takes it");
         (header, bytes)
     }
 
@@ -230,6 +262,18 @@ mod tests {
             let mut bad = bytes.clone();
             bad[at] ^= 0x10;
             assert!(read(&bad).is_err(), "changed at {at}");
+        }
+    }
+
+    #[test]
+    fn streams_of_namesakes_differ() {
+        let old: Header = serde_json::from_str(r#"{"size":4096,"from":"a","to":"b","after":0}"#).unwrap();
+        let uuid = |number| Some(Uuid::from_u128(number));
+        let new = Header { from_uuid: uuid(1), to_uuid: uuid(2), ..old.clone() };
+        assert_eq!(Header { after: 4096, ..new.clone() }.id(), new.id());
+        assert_eq!(Header { to_uuid: uuid(3), to_content: uuid(2), ..new.clone() }.id(), new.id());
+        for other in [old, Header { to_uuid: uuid(3), ..new.clone() }, Header { from: None, ..new.clone() }] {
+            assert_ne!(other.id(), new.id());
         }
     }
 

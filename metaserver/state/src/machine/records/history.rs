@@ -5,6 +5,7 @@ use levee_proto::api::{ImageInfo, RestoreSource, SnapshotState};
 use levee_proto::{Epoch, Version, View, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use uuid::Uuid;
 
 /// What became of a volume's versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +90,9 @@ pub struct Snapshot {
     /// Deletion is refused while this is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub protected: bool,
+    /// See [`levee_proto::api::SnapshotInfo::content`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<Uuid>,
 }
 
 /// The snapshot that a volume continues from.

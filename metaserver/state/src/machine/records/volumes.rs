@@ -6,7 +6,7 @@ use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
     ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, Problem, ReplicaPlace, SnapshotState,
-    Tenure, Writer,
+    TemporaryUse, Tenure, Writer,
 };
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -82,6 +82,9 @@ pub struct Volume {
     pub salvage: Option<Box<SalvageState>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<Box<LastBackup>>,
+    /// A tenure, and the command that owns its attachments: see [`crate::volumes::temporary`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub temporary: Option<Box<(u64, TemporaryUse)>>,
 }
 
 /// A volume's most recent salvage.
@@ -156,6 +159,7 @@ impl Volume {
             writer: None,
             salvage: None,
             last_backup: None,
+            temporary: None,
         }
     }
 
@@ -189,6 +193,12 @@ impl Volume {
     /// The attachment that somebody asked for.
     pub fn user(&self) -> Option<&VolumeAttachment> {
         self.attachment.as_ref().filter(|a| !a.repair)
+    }
+
+    /// The command that owns the present attachment, if any.
+    pub(crate) fn temporary_use(&self) -> Option<TemporaryUse> {
+        let (tenure, temporary) = **self.temporary.as_ref()?;
+        (self.user()?.tenure() == tenure).then_some(temporary)
     }
 
     /// The disks that are given up, while it is being salvaged.
@@ -265,6 +275,7 @@ impl Volume {
             mirrors: Vec::new(),
             labels: BTreeMap::new(),
             protected: false,
+            content: None,
             image: image.cloned().map(Box::new),
         };
         history.snapshots.insert(version, snapshot);

@@ -2,7 +2,6 @@
 
 use crate::cli::Place;
 use crate::client::MetaClient;
-use crate::commands::gateway::at_gateway;
 use crate::commands::temporary_attach::Borrow;
 use crate::commands::{diff, snapshot};
 use crate::output::{Output, measure_bytes};
@@ -109,8 +108,7 @@ async fn changed(
 ) -> anyhow::Result<Vec<std::ops::Range<u64>>> {
     let what = DiffVolume { from: from.version, to: Some(to.version) };
     let bar = out.spinner(format!("comparing {name} with {}", from.name));
-    let work = async |gateway| diff::ranges(&gateway, &name.volume, &what).await;
-    let (ranges, detached) = at_gateway(meta, &name.volume, place.timeout, &bar, work).await?;
+    let (ranges, detached) = diff::compare(meta, &name.volume, &what, place.timeout, &bar).await?;
     detached?;
     Ok(ranges.into_iter().map(|range| range.offset..range.offset + range.length).collect())
 }

@@ -4,9 +4,9 @@ use super::create::{Shown, describe, make};
 use super::open::open;
 use crate::cli::{self, Place};
 use crate::client::MetaClient;
+use crate::commands::lease::detach_leftover;
 use crate::commands::snapshot;
 use crate::errors::Found;
-use crate::limits::DETACH_PATIENCE;
 use crate::output::Output;
 use anyhow::{Context, ensure};
 use levee_backup::{Backup, Repository};
@@ -109,7 +109,7 @@ async fn of_run(
                 snapshot::wait_complete(meta, vec![taken], place.timeout).await?;
                 made.push(make(meta, &repository, &name, &text, rate, place, out).await?);
                 // An attempt that was killed may have left it attached, and the schedule could not delete it then.
-                meta.detach_unused(&text, DETACH_PATIENCE).await?;
+                detach_leftover(meta, &text).await?;
             }
             let newest = repository.backup(&text).await?;
             ensure!(newest.disk.cluster == cluster, "the repository has a backup {text} of another cluster");
@@ -188,8 +188,9 @@ async fn prune_snapshots(meta: &MetaClient, volume: &str, newest: &Backup) -> an
         if is_stamped(&old.name, PREFIX) && !old.protected {
             let old = SnapshotName { volume: volume.into(), snapshot: old.name };
             // A run that was killed may have left it attached.
-            meta.detach_unused(&old.to_string(), DETACH_PATIENCE).await?;
-            meta.delete_snapshot(&old).await?;
+            if detach_leftover(meta, &old.to_string()).await? {
+                meta.delete_snapshot(&old).await?;
+            }
         }
     }
     Ok(())

@@ -24,8 +24,8 @@ pub async fn publish(
     let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
     node_named(&meta, node).await?;
     let mut volume = meta.volume(name).await?;
-    if user(&volume).is_none_or(|user| user.home.is_some()) {
-        volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None }).await?;
+    if user(&volume).is_none_or(|user| user.home.is_some() || user.temporary.is_some()) {
+        volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None, temporary: None }).await?;
     }
     served_on(&meta, &volume, node).await?;
     Ok(ControllerPublishVolumeResponse {})

@@ -92,9 +92,9 @@ def find(client, params):
 
 
 def attachment(volume):
-    """An attachment that the cluster has made for a repair does not count."""
+    """An attachment that the cluster has made for a repair, or a command for its own work, does not count."""
     found = volume.get("attachment") or {}
-    return {} if found.get("repair") else found
+    return {} if found.get("repair") or found.get("temporary") else found
 
 
 def settings(volume):

@@ -1,0 +1,66 @@
+//! Attachments that a command makes for its own work, such as a backup.
+//!
+//! Such an attachment has an owner, and only that owner's release ends it. A user who attaches the volume takes the
+//! attachment over, so the release then changes nothing. Ownership ends with the tenure.
+
+use crate::machine::{Change, OWNERS, State};
+use crate::volumes::attach::{Attach, Detach};
+use levee_proto::api::{Problem, TemporaryUse, VolumeInfo};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// Attaches a volume or a snapshot for a command. A user's attachment stays the user's; that of another command gets
+/// the new owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttachTemporarily {
+    pub attach: Attach,
+    pub temporary: TemporaryUse,
+}
+
+impl Change for AttachTemporarily {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = OWNERS;
+
+    fn weight(&self) -> usize {
+        self.attach.weight()
+    }
+
+    fn volume(&self) -> Option<&str> {
+        self.attach.volume()
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let before = state.volume_named(&self.attach.name)?.attachment;
+        let is_users = before.is_some_and(|found| !found.repair && found.temporary.is_none());
+        let id = self.attach.attach_if_free(state)?.id;
+        if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_users) {
+            volume.temporary = volume.user().map(|user| Box::new((user.tenure(), self.temporary)));
+        }
+        state.volume_named(&self.attach.name)
+    }
+}
+
+/// Detaches a volume or a snapshot if the attachment still belongs to `owner`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DetachOwned {
+    pub name: String,
+    pub owner: Uuid,
+}
+
+impl Change for DetachOwned {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = OWNERS;
+
+    fn volume(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let volume = state.volume_named(&self.name)?;
+        if volume.attachment_owner() != Some(self.owner) {
+            return Ok(volume);
+        }
+        state.check_not_migrating(volume.id, "detached")?;
+        Detach { name: self.name.clone() }.apply(state)
+    }
+}

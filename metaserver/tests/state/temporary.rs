@@ -1,0 +1,67 @@
+//! Attachments that commands make for their own work.
+
+use crate::common::*;
+use levee_meta_state::{Attach, AttachTemporarily, Detach, DetachOwned, OnVolume, State};
+use levee_proto::api::*;
+
+fn unused() -> State {
+    let mut state = golden();
+    state.apply(&Detach { name: "golden".into() }).unwrap();
+    state
+}
+
+fn borrow(state: &mut State, name: &str, owner: u64, movable: bool) -> VolumeInfo {
+    let attach = Attach { name: name.into(), node: Some("n1".into()), alive: everyone(state) };
+    state.apply(&AttachTemporarily { attach, temporary: TemporaryUse { owner: uuid(owner), movable } }).unwrap()
+}
+
+/// The node that the volume stays attached to.
+fn release(state: &mut State, name: &str, owner: u64) -> Option<String> {
+    let volume = state.apply(&DetachOwned { name: name.into(), owner: uuid(owner) }).unwrap();
+    state.check().unwrap();
+    volume.attachment.map(|attachment| attachment.node_name)
+}
+
+#[test]
+fn only_the_owner_ends_a_temporary_attachment() {
+    for name in ["golden", "golden@s"] {
+        let mut state = unused();
+        assert_eq!(borrow(&mut state, name, 1, false).attachment_owner(), Some(uuid(1)));
+        assert_eq!(borrow(&mut state, name, 2, false).attachment_owner(), Some(uuid(2)));
+        assert_eq!(release(&mut state, name, 1).as_deref(), Some("n1"));
+        assert_eq!(release(&mut state, name, 2), None);
+
+        attach(&mut state, name, Some("n1")).unwrap();
+        assert_eq!(release(&mut state, name, 2).as_deref(), Some("n1"));
+        assert_eq!(borrow(&mut state, name, 3, true).attachment_owner(), None, "it is the user's");
+        assert_eq!(release(&mut state, name, 3).as_deref(), Some("n1"));
+    }
+}
+
+#[test]
+fn a_user_takes_a_temporary_attachment_over() {
+    for name in ["golden", "golden@s"] {
+        for (node, movable) in [(None, false), (Some("n1"), false), (Some("n2"), true)] {
+            let mut state = unused();
+            let before = borrow(&mut state, name, 1, movable).attachment.unwrap();
+            let after = attach(&mut state, name, node).unwrap().attachment.unwrap();
+            assert_eq!((after.temporary, after.attachment != before.attachment), (None, movable));
+            assert_eq!(release(&mut state, name, 1).as_deref(), node.or(Some("n1")));
+        }
+    }
+}
+
+#[test]
+fn a_transfer_is_not_moved_and_an_import_is_not_taken_over() {
+    for (job, node) in [(JobKind::Export, "n2"), (JobKind::Import, "n1")] {
+        let mut state = unused();
+        let request = BeginJob { id: uuid(1), kind: job, by: "levee".into(), stream: None };
+        state.apply(&OnVolume { name: "golden".into(), request }).unwrap();
+        borrow(&mut state, "golden", 1, false);
+        let before = state.clone();
+        assert_eq!(kind(attach(&mut state, "golden", Some(node))), ProblemKind::Conflict);
+        assert_eq!(state, before);
+        let taken = attach(&mut state, "golden", None).map(|volume| volume.job);
+        assert_eq!(taken.ok(), (job == JobKind::Export).then_some(None));
+    }
+}

@@ -1,0 +1,145 @@
+//! The attachment that a command works with: it is watched meanwhile, and detached only if it is still the command's.
+//!
+//! Meta servers below level 13 know no owners. There the command compares the attachment just before it detaches it.
+
+use super::job::Marked;
+use super::redundancy::user;
+use crate::client::{ClientError, MetaClient};
+use crate::limits::{ATTACHMENT_POLL, DETACH_PATIENCE};
+use anyhow::Context;
+use levee_proto::api::{AttachVolume, Attachment, ProblemKind, TemporaryUse, VolumeInfo};
+use uuid::Uuid;
+
+/// Somebody else has ended the attachment that a command was using.
+#[derive(Debug, thiserror::Error)]
+#[error("'{name}' was {how} while this command was using it")]
+pub struct Revoked {
+    name: String,
+    how: String,
+}
+
+pub struct Lease<'a> {
+    meta: &'a MetaClient,
+    name: &'a str,
+    /// As it was when the lease began.
+    pub volume: VolumeInfo,
+    ownership: Ownership,
+}
+
+enum Ownership {
+    /// The attachment is somebody else's.
+    None,
+    Recorded(Uuid),
+    /// The meta servers record no owner. A user who takes a volume over ends the job.
+    Assumed {
+        job: Option<Uuid>,
+    },
+}
+
+impl<'a> Lease<'a> {
+    /// Uses the attachment that `volume` has, and leaves it in place.
+    pub fn existing(meta: &'a MetaClient, name: &'a str, volume: VolumeInfo) -> Lease<'a> {
+        Lease { meta, name, volume, ownership: Ownership::None }
+    }
+
+    /// Attaches the volume. See [`TemporaryUse::movable`].
+    pub async fn attach(
+        meta: &'a MetaClient,
+        name: &'a str,
+        node: Option<String>,
+        marked: Option<&Marked<'_>>,
+        movable: bool,
+    ) -> anyhow::Result<Lease<'a>> {
+        let (job, owner) = (marked.map(Marked::id), Uuid::new_v4());
+        let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }) };
+        let (volume, ownership) = match meta.attach(name, &request).await {
+            Ok(volume) if volume.attachment_owner() == Some(owner) => (volume, Ownership::Recorded(owner)),
+            Ok(volume) => (volume, Ownership::None),
+            Err(error) if error.is(ProblemKind::Invalid) => {
+                (meta.attach(name, &AttachVolume { temporary: None, ..request }).await?, Ownership::Assumed { job })
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Lease { meta, name, volume, ownership })
+    }
+
+    /// Whether this command made the attachment.
+    pub fn is_owned(&self) -> bool {
+        !matches!(self.ownership, Ownership::None)
+    }
+
+    /// The volume, if it still has the same attachment. An unreachable meta server proves nothing, so it is an error of
+    /// its own.
+    async fn current(&self) -> Result<Result<VolumeInfo, Revoked>, ClientError> {
+        let revoked = |how: String| Ok(Err(Revoked { name: self.name.into(), how }));
+        let now = match self.meta.volume(self.name).await {
+            Err(error) if error.is(ProblemKind::NotFound) => return revoked("detached and deleted".into()),
+            now => now?,
+        };
+        match user(&now) {
+            None => revoked("detached".into()),
+            Some(other) if Some(other.tenure()) != user(&self.volume).map(Attachment::tenure) => {
+                revoked(format!("attached anew to {}", other.node_name))
+            }
+            Some(_) => Ok(Ok(now)),
+        }
+    }
+
+    /// Completes when the attachment has ended.
+    pub async fn revoked(&self) -> anyhow::Error {
+        loop {
+            tokio::time::sleep(ATTACHMENT_POLL).await;
+            if let Ok(Err(revoked)) = self.current().await {
+                return revoked.into();
+            }
+        }
+    }
+
+    /// Passes on the outcome of work that used the attachment, if that has lasted until now. Sockets and daemons know
+    /// volumes by name, so the work may otherwise have reached another volume or snapshot.
+    pub async fn confirm<T>(&self, outcome: anyhow::Result<T>) -> anyhow::Result<T> {
+        match self.current().await {
+            Ok(Ok(_)) => outcome,
+            Ok(Err(revoked)) => Err(revoked.into()),
+            Err(error) => outcome.and(Err(error.into())),
+        }
+    }
+
+    /// Detaches the volume, unless the attachment is somebody else's by now.
+    pub async fn release(self) -> anyhow::Result<()> {
+        let name = self.name;
+        let released = match self.ownership {
+            Ownership::None => Ok(()),
+            Ownership::Recorded(owner) => self.meta.detach_owned(name, owner, DETACH_PATIENCE).await,
+            Ownership::Assumed { job } => match self.current().await {
+                Ok(Ok(now)) if now.job.as_ref().map(|job| job.id) == job => {
+                    self.meta.detach_unused(name, DETACH_PATIENCE).await.map(drop)
+                }
+                other => other.map(drop),
+            },
+        };
+        released.with_context(|| format!("the command succeeded, but volume '{name}' cannot be detached again"))
+    }
+}
+
+/// Ends the attachment that `volume` shows, which a killed command has left. The caller must have taken over that
+/// command's job.
+pub async fn detach_abandoned(meta: &MetaClient, volume: &VolumeInfo) -> Result<(), ClientError> {
+    match volume.attachment_owner() {
+        Some(owner) => meta.detach_owned(&volume.name, owner, DETACH_PATIENCE).await,
+        None if user(volume).is_some() => meta.detach_unused(&volume.name, DETACH_PATIENCE).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Ends a temporary attachment that a killed command has left on a snapshot. Returns false if a user has attached the
+/// snapshot, which then stays attached.
+pub async fn detach_leftover(meta: &MetaClient, snapshot: &str) -> Result<bool, ClientError> {
+    let owner = meta.volume(snapshot).await?.attachment_owner();
+    match meta.detach_owned(snapshot, owner.unwrap_or_default(), DETACH_PATIENCE).await {
+        // Older meta servers record no owner, so any unused attachment counts as left over.
+        Err(error) if error.is(ProblemKind::Invalid) => drop(meta.detach_unused(snapshot, DETACH_PATIENCE).await?),
+        detached => detached?,
+    }
+    Ok(user(&meta.volume(snapshot).await?).is_none())
+}
