@@ -228,7 +228,8 @@ pub fn command() -> impl Strategy<Value = Command> {
         3 => volume_name().prop_map(|name| Command::Detach(Detach { name })),
         2 => (volume_name(), 0..3u64, 0..3u8).prop_map(|(name, id, kind)| {
             let kind = [JobKind::Import, JobKind::Export, JobKind::Copy][usize::from(kind)];
-            Command::BeginJob(OnVolume { name, request: BeginJob { id: uuid(id), kind, by: "levee".into(), stream: None } })
+            let request = BeginJob { id: uuid(id), kind, by: "levee".into(), stream: None };
+            Command::BeginJob(OnVolume { name, request })
         }),
         3 => (volume_name(), 0..3u64).prop_map(|(name, id)| Command::EndJob(EndJob { name, id: uuid(id) })),
         8 => (volume_name(), 0..4u64, 0..8u64).prop_map(|(name, attachment, incarnation)| {
