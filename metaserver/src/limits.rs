@@ -280,3 +280,5 @@ pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
 pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
 /// How often detaching looks whether that node has reported.
 pub const REPORT_LOOK: Duration = Duration::from_millis(10);
+/// Metadata backups that a member encodes at a time. Each occupies a thread, and memory for the whole file.
+pub const MAX_META_BACKUPS: usize = 1;

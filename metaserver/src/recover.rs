@@ -8,16 +8,20 @@
 //! command by which a new generation begins, for daemons may have seen what is lost
 //! (`state/src/cluster/generations.rs`). Everything before counts as committed from then on. Others are added again as
 //! new ones.
+//!
+//! With `--from`, the log starts with the state of a metadata backup instead (`raft/backup.rs`).
 
 use crate::args::parse_url;
 use crate::clock::now_ms;
-use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots};
+use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots, backup};
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
 use levee_meta_state::{LEVEL, Recover};
-use std::path::PathBuf;
+use levee_proto::units::utc;
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
 
-/// Restore service from one surviving meta server after permanent loss of quorum
+/// Restore service from one surviving meta server, or from a metadata backup, after permanent loss of quorum
 ///
 /// Use it only if no majority will ever come back. The other members must never be started again with their old
 /// directories: they would form a second group. Afterwards start this member, and add others with `levee-metad --join`.
@@ -27,6 +31,10 @@ pub struct Args {
     /// Data directory of the member, which must not be running
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
+
+    /// Restore this file of `levee meta backup` into --dir, which must be empty
+    #[arg(long, value_name = "FILE")]
+    pub from: Option<PathBuf>,
 
     /// Its number
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -43,10 +51,13 @@ pub struct Args {
 
 /// Says what would be done, or does it.
 pub fn run(args: &Args) -> anyhow::Result<()> {
+    if let Some(file) = &args.from {
+        return from_backup(args, file);
+    }
     let dir = args.dir.display();
     ensure!(
         args.dir.join("meta.redb").is_file(),
-        "{dir} is not the data directory of a meta server: it has no meta.redb"
+        "{dir} is not the data directory of a meta server: it has no meta.redb; --from restores a backup"
     );
     let database = Database::open(&args.dir, args.id, LEVEL)?;
     let machine = Machine::load(database.clone(), Snapshots::open(&args.dir)?, LEVEL)?;
@@ -54,8 +65,37 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
     let Some(cluster) = replay.state.cluster() else {
         bail!("{dir} belongs to no cluster: there is nothing to recover")
     };
-    let digits: String = cluster.simple().to_string().chars().take(8).collect();
-    describe(args, &replay, &digits);
+    describe(args, &replay, &short(cluster));
+    if_confirmed(args, cluster, |batch| {
+        database.begin_alone(args.id, &args.url, batch).context("the log could not be changed")
+    })
+}
+
+fn from_backup(args: &Args, file: &Path) -> anyhow::Result<()> {
+    backup::check_empty(&args.dir)?;
+    let (origin, state) = backup::read(file)?;
+    let ([nodes, disks, volumes], dir) = (state.counts(), args.dir.display());
+    println!("Metadata backup {}, cluster {}...:", file.display(), short(origin.cluster));
+    println!("  it was made at {}, at entry {} of the log", utc(origin.created_ms), origin.index);
+    println!("  it has {nodes} nodes, {disks} disks and {volumes} volumes");
+    println!("It would become meta server {} in {dir}, a group of its own at {}:", args.id, args.url);
+    println!("  later changes are lost, unless the disks show them; volumes that may read wrong data are blocked;");
+    println!("  volumes stay offline until every node reports its disks;");
+    println!("  no other meta server may be started again with its present directory: there would be two groups.");
+    if_confirmed(args, origin.cluster, |batch| {
+        let state = state.into_restored(batch.at_ms);
+        backup::install(&args.dir, args.id, &args.url, &origin, &state, batch)
+            .with_context(|| format!("cannot restore the backup into {dir}; empty it before you try again"))
+    })
+}
+
+fn short(cluster: Uuid) -> String {
+    cluster.simple().to_string().chars().take(8).collect()
+}
+
+/// Calls `recover` with the batch that begins a new generation, if the operator has named the cluster.
+fn if_confirmed(args: &Args, cluster: Uuid, recover: impl FnOnce(Batch) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let digits = short(cluster);
     match &args.confirm {
         None => {
             println!("\nNothing was changed. To do it, run this again with --confirm {digits}");
@@ -63,8 +103,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         }
         Some(given) if given.eq_ignore_ascii_case(&digits) => {
             let at_ms = now_ms();
-            let batch = Batch { level: LEVEL, at_ms, commands: vec![Recover { at_ms }.into()] };
-            database.begin_alone(args.id, &args.url, batch).context("the log could not be changed")?;
+            recover(Batch { level: LEVEL, at_ms, commands: vec![Recover { at_ms }.into()] })?;
             println!(
                 "\nDone. Start this member with --id {} and without --peers, then add others with --join.\n\
                  Volumes stay offline until every node reports its disks: `levee doctor` shows which are missing.",

@@ -5,6 +5,7 @@
 pub mod api;
 pub mod callers;
 pub mod ids;
+pub mod meta_backup;
 pub mod readers;
 pub mod units;
 pub mod view;

@@ -21,6 +21,7 @@ mod labels;
 mod load;
 mod maintenance;
 mod members;
+mod meta_backup;
 mod metrics;
 mod middleware;
 mod migration;
@@ -244,6 +245,7 @@ fn read_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(gateways::show))
         .routes(routes!(gateways::parent))
         .routes(routes!(gateways::map))
+        .routes(routes!(meta_backup::create))
         .routes(routes!(certificates::roster))
         .routes(routes!(certificates::grants))
 }

@@ -46,7 +46,7 @@ const MEMBER: &str = "member";
 const FOLDER: &str = "folder";
 
 /// The file's name in the member's directory.
-const NAME: &str = "meta.redb";
+pub const NAME: &str = "meta.redb";
 const COPY: &str = "meta.redb.new";
 
 /// Version of what is in the file.

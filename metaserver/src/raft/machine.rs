@@ -11,6 +11,7 @@ use anyhow::Context;
 use levee_meta_state::{Change, Frozen, Outcome, State, Thing};
 use levee_proto::NodeId;
 use levee_proto::api::{Changes, Intent, StateMark};
+use levee_proto::meta_backup::Origin;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, StorageIOError};
 use std::collections::BTreeMap;
@@ -97,6 +98,13 @@ impl Replicated {
         let mut intent = inner.state.intent(node, known_peers)?;
         intent.state.applied = inner.applied.map_or(0, |id| id.index);
         Some(intent)
+    }
+
+    /// The current state with its log position; none before the cluster is founded.
+    pub fn freeze_for_backup(&self, created_ms: u64) -> Option<(Origin, Frozen)> {
+        let inner = self.lock();
+        let (cluster, last) = (inner.state.cluster()?, inner.applied?);
+        Some((Origin { cluster, created_ms, term: last.leader_id.term, index: last.index }, inner.state.freeze()))
     }
 
     /// Whether a daemon knows of a state that this one does not go on from.

@@ -5,6 +5,7 @@
 //! which directories, so that neither a wrong address nor a directory that was lost mixes promises up. What makes
 //! no sense does not reach openraft (`sense`, `gate`, `receive`).
 
+pub mod backup;
 mod barrier;
 mod batch;
 mod database;

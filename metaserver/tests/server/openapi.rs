@@ -68,6 +68,7 @@ const OPERATIONS: &[&str] = &[
     "post /v1/members",
     "post /v1/members/{id}/lead",
     "post /v1/members/{id}/replace",
+    "post /v1/meta-backup",
     "post /v1/nodes",
     "post /v1/nodes/{id}/heartbeat",
     "post /v1/nodes/{id}/inventory",

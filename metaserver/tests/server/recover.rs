@@ -73,3 +73,51 @@ async fn one_member_of_three_goes_on_alone_and_others_are_added() {
     let refused = run(&["recover", "--dir", &group.base.path().display().to_string(), "--id", "1", "--url", &url]);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("is not the data directory of a meta server"));
 }
+
+#[tokio::test]
+async fn a_group_is_rebuilt_from_a_backup() {
+    let mut group = Group::start(2, &[]).await;
+    let (c, request) = (group.client(0), node(1, 11));
+    patiently("registering", async || c.post::<Registered>("/v1/nodes", &request).await.ok()).await;
+    c.create_in_the_end("known", 1).await;
+    let mut backup = vec![];
+    // The leader and the follower both include what was committed.
+    for member in &group.members {
+        let response = group.http.post(format!("{}/v1/meta-backup", member.url)).send().await.unwrap();
+        backup.push(response.error_for_status().unwrap().bytes().await.unwrap());
+    }
+    c.create_in_the_end("later", 1).await;
+    let later = c.volume("later").await;
+    group.members.iter_mut().for_each(Member::kill);
+
+    let (file, url) = (group.base.path().join("backup").display().to_string(), group.members[0].url.clone());
+    let dir = group.members[0].dir.display().to_string();
+    let recover = |bytes: &[u8], more: &[&str]| {
+        std::fs::write(&file, bytes).unwrap();
+        let ran = run(&[&["recover", "--from", &file, "--dir", &dir, "--id", "1", "--url", &url], more].concat());
+        String::from_utf8(if ran.status.success() { ran.stdout } else { ran.stderr }).unwrap()
+    };
+    assert!(recover(&backup[0], &[]).contains("is not empty"));
+    group.members.iter().for_each(|member| std::fs::remove_dir_all(&member.dir).unwrap());
+    assert!(recover(&backup[0][..100], &[]).contains("is damaged"));
+    assert!(recover(b"{}", &[]).contains("is not a metadata backup"));
+    assert!(recover(&backup[0], &["--confirm", "0"]).contains("nothing was changed"));
+    let shown = backup.iter().map(|bytes| recover(bytes, &[])).collect::<Vec<_>>();
+    assert!(shown.iter().all(|text| text.contains(" 1 volumes")) && !group.members[0].dir.exists(), "{shown:?}");
+    let done = recover(&backup[1], &["--confirm", shown[1].trim().rsplit(' ').next().unwrap()]);
+    assert!(done.contains("Done."), "{done}");
+
+    group.members[0].change_args("--peers", &[]);
+    group.members[0].start();
+    c.create_in_the_end("new", 1).await;
+    assert_eq!(c.names(10).await, ["known", "new"]);
+    assert!(c.volume("new").await.id > later.id);
+    assert_eq!(c.get::<RecoveryInfo>("/v1/recovery").await.unwrap().awaited, [request.name]);
+    group.members[1].change_args("--peers", &["--join", &url]);
+    group.members[1].start();
+    patiently("joining", async || {
+        let now = c.get::<Members>("/v1/members").await.ok()?;
+        (now.members.iter().filter(|m| m.role == MemberRole::Voter).count() == 2).then_some(())
+    })
+    .await;
+}

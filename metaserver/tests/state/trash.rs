@@ -207,3 +207,14 @@ fn what_was_in_the_trash_at_a_recovery_is_not_purged_early() {
     state.apply(&Recover { at_ms: state.clock_ms() + DAY }).unwrap();
     assert_eq!(state.trash_on(&disks, 1).0, []);
 }
+
+#[test]
+fn the_retention_starts_again_when_a_metadata_backup_is_restored() {
+    let mut state = detached();
+    let id = trash(&mut state, "golden");
+    let mut saved = vec![];
+    state.into_restored(10 * DAY).save(&mut saved).unwrap();
+    let restored = State::load(&saved[..]).unwrap();
+    restored.check().unwrap();
+    assert_eq!(restored.volume(id).unwrap().trashed.as_ref().unwrap().since_ms, 10 * DAY);
+}

@@ -88,6 +88,7 @@ pub const FORMATS: &[Format] = &[
         ],
     },
     in_file!("meta-snapshot", released: 1, "metaserver/src/raft/snapshot_file.rs", ["MAGIC", "TRAILER"]),
+    in_file!("meta-backup", released: 0, "common/proto/src/meta_backup.rs", ["MAGIC", "RawOrigin"]),
     in_file!("credentials", released: 1, "common/trust/src/credentials.rs", ["Credentials"]),
     in_file!("token", released: 1, "common/trust/src/token.rs", ["Token", "PREFIX"]),
     Format {

@@ -12,6 +12,7 @@ mod group;
 mod http;
 mod keys;
 mod members;
+mod meta_backup;
 mod name;
 mod operate;
 mod projects;

@@ -6,6 +6,8 @@ use std::time::Duration;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest wait for the whole answer to one request.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the download of a metadata backup may take.
+pub const META_BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
 /// Longest wait for what a meta server says of itself where all are asked.
 pub const SURVEY_TIMEOUT: Duration = Duration::from_millis(1000);
 /// For how long they are asked again while they are choosing a leader, and the pause between.

@@ -12,3 +12,4 @@ pub mod maintenance;
 pub mod meta_servers;
 pub mod missing_copies;
 pub mod registration;
+pub mod restore;

@@ -3,6 +3,7 @@
 use super::Listing;
 use crate::values;
 use clap::{Args, Subcommand};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Subcommand)]
@@ -81,6 +82,17 @@ Examples:
         force: bool,
         #[command(flatten)]
         waiting: Waiting,
+    },
+    /// Save the meta servers' state in a file, while they run
+    #[command(after_help = "\
+If all meta servers are lost, `levee-metad recover --from FILE` restores it. The file holds the private key of the \
+CA: whoever can read it controls the cluster.
+
+Example:
+  levee meta backup /mnt/safe/metadata.backup")]
+    Backup {
+        /// The file; an earlier backup of this cluster is replaced
+        file: PathBuf,
     },
 }
 

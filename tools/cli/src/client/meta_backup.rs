@@ -1,0 +1,28 @@
+//! Downloading a metadata backup, which is larger and slower than other responses.
+
+use super::http::{answered, within};
+use super::{MetaClient, Result};
+use crate::limits::META_BACKUP_TIMEOUT;
+use levee_client::{Failure, reason_of};
+use levee_proto::meta_backup::MAX_LEN;
+
+impl MetaClient {
+    /// The file as the server sent it; the caller verifies it.
+    pub async fn metadata_backup(&self) -> Result<Vec<u8>> {
+        // This waits for a leader, and selects a member that responds.
+        self.members().await?;
+        let url = within(format!("{}/v1/meta-backup", self.urls[self.preferred.get().unwrap_or(0)]), self.project());
+        let download = async {
+            let mut response = levee_client::begin(self.http.post(&url).timeout(META_BACKUP_TIMEOUT)).await?;
+            let mut file = Vec::new();
+            while let Some(part) = response.chunk().await.map_err(|e| Failure::Lost(reason_of(&e)))? {
+                if (file.len() + part.len()) as u64 > MAX_LEN {
+                    return Err(Failure::Unexpected(format!("the response has more than {MAX_LEN} bytes")));
+                }
+                file.extend_from_slice(&part);
+            }
+            Ok(file)
+        };
+        download.await.map_err(|failure| answered(&url, failure))
+    }
+}
