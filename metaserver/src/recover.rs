@@ -17,7 +17,9 @@ use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots, backu
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
 use levee_meta_state::{LEVEL, Recover};
+use levee_proto::api::{Principal, Secret, SecurityStage, Trust};
 use levee_proto::units::utc;
+use levee_trust::{Credentials, Keyring};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -83,10 +85,20 @@ fn from_backup(args: &Args, file: &Path) -> anyhow::Result<()> {
     println!("  volumes stay offline until every node reports its disks;");
     println!("  no other meta server may be started again with its present directory: there would be two groups.");
     if_confirmed(args, origin.cluster, |batch| {
+        let signer = state.signer().ok().filter(|(trust, _)| trust.stage > SecurityStage::Preparing);
         let state = state.into_restored(batch.at_ms);
         backup::install(&args.dir, args.id, &args.url, &origin, &state, batch)
+            .and_then(|()| signer.map_or(Ok(()), |signer| issue_credentials(args, signer)))
             .with_context(|| format!("cannot restore the backup into {dir}; empty it before you try again"))
     })
+}
+
+/// The member's credentials were lost with its directory, and no other member is left to issue new ones.
+fn issue_credentials(args: &Args, (trust, key): (Trust, Secret)) -> anyhow::Result<()> {
+    let url = reqwest::Url::parse(&args.url)?;
+    let hosts = Vec::from_iter(url.host_str().map(|host| host.trim_matches(['[', ']']).to_string()));
+    let credentials = Credentials::issue(&key, trust, Principal::Meta(args.id), &hosts, now_ms())?;
+    Ok(Keyring::open(&args.dir)?.install(credentials)?)
 }
 
 fn short(cluster: Uuid) -> String {

@@ -45,6 +45,8 @@ pub(crate) struct Peer {
     /// Failures found inside `call` are delivered from here.
     later: Later<(Done, LinkError)>,
     pinging: Cell<bool>,
+    /// The protocol version of the current connection.
+    version: Cell<u16>,
     latency: Latency,
     presented: RefCell<Presented>,
     pub upgrade: Upgrade,
@@ -102,6 +104,7 @@ impl Peer {
             state: RefCell::new(state),
             later: Later::default(),
             pinging: Cell::new(false),
+            version: Cell::new(Versions::IMPLIED.newest),
             latency: Latency::default(),
             presented: RefCell::default(),
             upgrade: Upgrade::default(),
@@ -313,7 +316,8 @@ fn transmit_call(
     peer: &Peer,
     call: Waiting,
 ) -> Result<(), (Done, LinkError)> {
-    let Waiting { gateway, request, data, cost, done } = call;
+    let Waiting { gateway, mut request, data, cost, done } = call;
+    request.downgrade(peer.version.get());
     let due = |volume| peer.presented.borrow_mut().due(&peer.config.security.keyring, volume);
     if let Some(grant) = link.certificate().and(gateway).and_then(due) {
         // If it does not fit, the request is denied.
@@ -366,7 +370,8 @@ async fn drive(peer: Rc<Peer>) {
 }
 
 /// Serves one connection to its end.
-async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, mut buf }: Connected) -> Reason {
+async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut buf }: Connected) -> Reason {
+    peer.version.set(version);
     peer.pinging.set(false);
     peer.latency.reset();
     peer.presented.take();
@@ -404,6 +409,7 @@ async fn watch(peer: Rc<Peer>, link: Rc<Link>) {
 
 /// A connection whose hello was taken.
 struct Connected {
+    version: u16,
     link: Rc<Link>,
     credits: Credits,
     ticket: Ticket,
@@ -454,19 +460,19 @@ async fn greet(peer: &Peer, stream: Stream) -> Result<Connected, Reason> {
     link.send_one(label, |out| hello.encode(out)).await?;
     let frame = receive_one(link.stream(), &mut buf).await?;
     buf.set_max_frame(MAX_FRAME);
-    let (credits, ticket) = granted(peer, &hello, frame)?;
-    Ok(Connected { link, credits, ticket, buf })
+    let (credits, ticket, version) = granted(peer, &hello, frame)?;
+    Ok(Connected { link, credits, ticket, version, buf })
 }
 
 /// What the peer's answer to the hello grants.
-fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticket), Reason> {
+fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticket, u16), Reason> {
     if frame.header.kind.get() != hello.kind() | REPLY_BIT {
         return Err("malformed frame: not an answer to the hello".into());
     }
     match Reply::decode(frame.header.kind.get(), frame.header.status.get(), frame.meta, frame.data.len()) {
         Ok(Reply::Hello { max_requests, max_bytes, ticket, version }) if max_requests > 0 => {
             Versions::SUPPORTED.agree(Versions::only(version)).map_err(|e| Reason::from(e.to_string()))?;
-            Ok((Credits::new(max_requests.min(peer.config.limits.max_in_flight.max(1)), max_bytes), ticket))
+            Ok((Credits::new(max_requests.min(peer.config.limits.max_in_flight.max(1)), max_bytes), ticket, version))
         }
         Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),
         Ok(_) => Err("malformed frame: a hello that grants nothing".into()),

@@ -14,6 +14,7 @@ mod groups;
 mod images;
 mod init;
 mod large;
+mod meta_backup;
 mod metas;
 mod mirrors;
 mod names;

@@ -25,6 +25,7 @@ mod limits;
 mod location;
 mod manifest;
 mod map;
+mod metadata;
 mod process;
 mod read;
 mod recent;

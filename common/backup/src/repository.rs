@@ -227,14 +227,14 @@ impl Repository {
         content.await?.with_context(|| format!("{}: {path} is damaged", self.location))
     }
 
-    fn seal(&self, path: &str, bytes: Vec<u8>) -> Result<Vec<u8>> {
+    pub(crate) fn seal(&self, path: &str, bytes: Vec<u8>) -> Result<Vec<u8>> {
         match &self.key {
             Some(key) => key.seal(path, bytes),
             None => Ok(bytes),
         }
     }
 
-    fn unseal(&self, path: &str, bytes: Vec<u8>) -> Option<Vec<u8>> {
+    pub(crate) fn unseal(&self, path: &str, bytes: Vec<u8>) -> Option<Vec<u8>> {
         match &self.key {
             Some(key) => key.open(path, bytes),
             None => Some(bytes),

@@ -14,6 +14,8 @@ pub const BLOCKS_PER_CHUNK: u32 = (CHUNK_SIZE / BLOCK_SIZE as u64) as u32;
 pub const MAX_VOLUME_SIZE: u64 = 64 << 40;
 /// The largest volume that may exist, bytes: Levee 0.1.0 had this limit.
 pub const MAX_EXISTING_VOLUME_SIZE: u64 = 1 << 50;
+/// Chunks of such a volume.
+pub const MAX_CHUNKS: u32 = (MAX_EXISTING_VOLUME_SIZE / CHUNK_SIZE) as u32;
 
 /// How a volume's addresses are spread over its chunks. Recorded when the volume is created.
 ///

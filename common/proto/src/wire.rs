@@ -9,7 +9,8 @@
 //! [`EXTENSION_OPTIONAL`].
 //!
 //! Versions of the protocol: 1, the first. 2: a hello names the caller's process and core, and is followed by the
-//! ticket that it is answered with; fences have an era. The two ends agree on a version: see [`Versions`].
+//! ticket that it is answered with; fences have an era. 3: a creation names the chunk's index. The two ends agree on a
+//! version: see [`Versions`].
 
 mod block;
 mod codec;

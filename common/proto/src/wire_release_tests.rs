@@ -86,3 +86,19 @@ fn a_hello_only_adds_extensions_that_older_releases_skip() {
     assert_eq!(to_hex(&request[BARE_HELLO_LEN..]), "0081040002000500");
     assert_eq!(to_hex(&response[16..]), "0081040004000400");
 }
+
+#[test]
+fn a_creation_names_its_index_only_from_version_3_on() {
+    let create = |index| Request::Create { target: target(), adopted: true, index };
+    let sent = |mut request: Request, version| {
+        let mut meta = vec![];
+        request.downgrade(version);
+        request.encode(&mut meta);
+        meta
+    };
+    assert_eq!(sent(create(Some(5)), 2), sent(create(None), 3));
+    assert_eq!(sent(create(Some(5)), 3), [sent(create(None), 3), vec![5, 0, 0, 0]].concat());
+    let received = |index| Request::decode(kind::CREATE, sent(create(Some(index)), 3).into(), 0);
+    assert_eq!(received(5), Ok(create(Some(5))));
+    assert_eq!(received(1 << 24), Err(Malformed("chunk index")));
+}

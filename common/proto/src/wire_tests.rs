@@ -54,7 +54,7 @@ fn requests() -> Vec<(Request, usize)> {
         (Request::Fence { volume: VolumeId(1), era: Era(0), epoch: Epoch(5), disks: vec![DiskId(7), DiskId(2)] }, 0),
         (Request::Fence { volume: VolumeId(1), era: Era(9), epoch: Epoch::MAX, disks: vec![] }, 0),
         (Request::Replicas { volume: VolumeId(1), epoch: Epoch(5), disk: DiskId(7), after: ChunkId(9), max: 4096 }, 0),
-        (Request::Create { target: target(), adopted: true }, 0),
+        (Request::Create { target: target(), adopted: true, index: None }, 0),
         (write(BlockKind::Data, Crcs::of(&data)), data.len()),
         (write(BlockKind::Zero, Crcs::none()), 0),
         (
@@ -336,7 +336,7 @@ fn what_nobody_can_have_been_given_is_not_decoded() {
         Target { epoch: Epoch(0), ..t },
         Target { epoch: Epoch(Epoch::MAX.0 + 1), ..t },
     ];
-    let absurd = targets.map(|target| Request::Create { target, adopted: true });
+    let absurd = targets.map(|target| Request::Create { target, adopted: true, index: None });
     let fence =
         |volume, epoch| Request::Fence { volume: VolumeId(volume), era: Era(0), epoch: Epoch(epoch), disks: vec![] };
     let write = |version| Request::Write {

@@ -208,6 +208,7 @@ impl Scene {
             replica: ReplicaId(99),
             config: ConfigNo(1),
             version: Version(1),
+            position: None,
         };
         for node in [1, 2, 3, 1, 2, 3] {
             let (generation, fences) = (self.state.generation(), vec![]);

@@ -104,6 +104,12 @@ pub const MAX_OPENS_LOST: u32 = 1 << 20;
 pub const REFUSED_EPOCHS: u32 = 16;
 /// Replicas that the state does not know, which are remembered by their ids.
 pub const MAX_NOTED_REPLICAS: usize = 100_000;
+/// Chunks of the lost part that a recovery considers for one volume: twice those of the largest.
+pub const MAX_FOUND_CHUNKS: usize = 1 << 21;
+/// Epochs that such a chunk may be behind its volume's fence after interrupted takeovers. A recovery leaps farther.
+pub const MAX_EPOCH_LAG: u32 = 32;
+/// Volumes of the lost part that a recovery names in events.
+pub const MAX_UNKNOWN_VOLUMES: usize = 1000;
 /// What each volume of a command that creates or deletes many adds to its weight, as if it were so many bytes.
 pub const VOLUME_WEIGHT: usize = 256;
 

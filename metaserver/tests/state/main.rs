@@ -9,6 +9,7 @@ mod common;
 mod encryption;
 mod failover;
 mod features;
+mod found_chunks;
 mod golden;
 mod groups;
 mod histories;

@@ -21,6 +21,8 @@ pub struct World {
     pub fences: BTreeMap<NodeId, Vec<HeldFence>>,
     /// Nodes that cannot read their disks.
     pub unreadable: Vec<NodeId>,
+    /// New replicas record their chunk's index.
+    pub records_positions: bool,
 }
 
 impl World {
@@ -43,6 +45,7 @@ impl World {
                 replica: place.replica,
                 config: chunk.config,
                 version: Version(version),
+                position: self.records_positions.then_some(HeldPosition { index: chunk.index, adopted: Epoch(1) }),
             };
             let all = self.replicas.entry(place.node).or_default();
             all.retain(|r| r.chunk != chunk.chunk);

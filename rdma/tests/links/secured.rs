@@ -132,7 +132,11 @@ fn a_grant_allows_its_volume_and_ancestors_until_its_attachment_ends() {
                 epoch: Epoch(1),
                 disks: vec![],
             },
-            Request::Create { target: Target { chunk: levee_proto::ChunkId(99), ..target() }, adopted: true },
+            Request::Create {
+                target: Target { chunk: levee_proto::ChunkId(99), ..target() },
+                adopted: true,
+                index: None,
+            },
             shared(8, 4),
             shared(9, 1),
         ];

@@ -75,8 +75,8 @@ fn request_to(frame_version: u16, choice: Option<u16>) -> Result<Reply, LinkErro
 
 #[test]
 fn a_server_chooses_the_newest_common_version() {
-    for offer in [None, Some(Versions::SUPPORTED), Some(Versions { oldest: 1, newest: 9 })] {
-        assert!(matches!(response_to(2, offer), Reply::Hello { version: 2, .. }), "{offer:?}");
+    for (offer, newest) in [(None, 2), (Some(Versions::SUPPORTED), 3), (Some(Versions { oldest: 1, newest: 9 }), 3)] {
+        assert!(matches!(response_to(2, offer), Reply::Hello { version, .. } if version == newest), "{offer:?}");
     }
 }
 
@@ -103,5 +103,26 @@ fn a_client_reports_a_version_mismatch() {
     for (frame_version, choice) in [(2, Some(9)), (9, None), (1, None)] {
         let error = request_to(frame_version, choice).expect_err("no link").to_string();
         assert!(error.contains("version mismatch"), "{error}");
+    }
+}
+
+#[test]
+fn a_server_of_version_2_gets_no_chunk_index() {
+    let create = |index| Request::Create { target: target(), adopted: true, index };
+    for (version, expected) in [(2, None), (3, Some(5))] {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("its address");
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a client");
+            read_frame(&mut stream);
+            let mut meta = vec![];
+            Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version }.encode(&mut meta);
+            stream.write_all(&frame(2, HELLO | REPLY_BIT, 0, &meta)).expect("sent");
+            let mut frames = std::iter::repeat_with(|| read_frame(&mut stream));
+            let (header, meta) = frames.find(|(header, _)| header.kind.get() == create(None).kind()).expect("endless");
+            Request::decode(header.kind.get(), meta, 0)
+        });
+        run(move || async move { drop(Client::remote(config(address)).request(create(Some(5)), Bytes::new()).await) });
+        assert_eq!(server.join().expect("no panic"), Ok(create(expected)));
     }
 }

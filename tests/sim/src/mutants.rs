@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
     "a checkpoint releases another one's segment",
+    "a checkpoint shifts the index of a chunk",
     "a chunk with data is freed",
     "a clone gives a block up unconfirmed",
     "a copy behind in adoption lacks all",
@@ -125,6 +126,10 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    (
+        "a checkpoint shifts the index of a chunk",
+        "store::tests::history::only_a_disk_of_version_2_records_the_index_of_a_chunk",
+    ),
     ("the only source is evicted", "bad_sectors::a_takeover_waits_for_a_slow_disk_that_alone_can_read_a_block"),
     (
         "a copy behind in adoption lacks all",

@@ -44,7 +44,7 @@ pub const FORMATS: &[Format] = &[
             Named("dataplane/core/src/store/layout.rs", &["SegmentUse", "SEGMENT_MAGIC", "BATCH_MAGIC", "PIECE_MAGIC"]),
             Named("dataplane/core/src/store/record.rs", &["kind", "BORN_DAMAGED"]),
             Named("dataplane/core/src/store/pieces.rs", &["FENCES", "DIRECTORY", "ENTRIES", "SEALS", "SEGMENTS"]),
-            Named("dataplane/core/src/store/pieces.rs", &["HISTORIES"]),
+            Named("dataplane/core/src/store/pieces.rs", &["HISTORIES", "INDEX_SHIFT"]),
             Named("dataplane/core/src/store/pieces.rs", &["DAMAGED", "MORE_FOLLOWS", "CONTINUES"]),
             Named("dataplane/core/src/store/packed.rs", &["SKIPS", "OTHER_VERSION"]),
             Named("dataplane/core/src/store/limits.rs", &["SHARDS_START", "ROOT_AREA", "SECOND_ROOT", "PAGE_SLOTS"]),

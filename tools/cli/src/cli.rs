@@ -39,7 +39,7 @@ pub use libvirt::LibvirtHook;
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
 pub use map::{Map, Unmap};
-pub use meta::Meta;
+pub use meta::{FetchMetaBackup, Meta, MetaBackup};
 pub use migrate::Migrate;
 pub use mount::{DockerPlugin, ImageMount, Mount, Unmount};
 pub use nbd::Nbd;

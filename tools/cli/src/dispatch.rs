@@ -50,6 +50,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
             placement::placement(&cluster::connect(global)?, change.change().as_ref(), out).await
         }
         Command::Node(command) => run_node(command, &cli, out).await,
+        Command::Meta(crate::cli::Meta::FetchBackup(args)) => crate::commands::meta_backup::fetch(args, out).await,
         Command::Meta(command) => meta::run(command, &cluster::connect(global)?, out).await,
         Command::Disk(command) => run_disk(command, &cli, out).await,
         Command::Rebalance(command) => run_rebalance(command, &cli, out).await,

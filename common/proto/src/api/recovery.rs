@@ -90,6 +90,17 @@ pub struct HeldReplica {
     pub config: ConfigNo,
     /// The largest version that something was written at, or that may be by what is sealed.
     pub version: Version,
+    /// Present if the replica was created on a disk of format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<HeldPosition>,
+}
+
+/// Where a replica's chunk is in its volume, and when it was last known to be there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct HeldPosition {
+    pub index: u32,
+    /// The epoch that the replica has adopted; 0: it was never filled.
+    pub adopted: Epoch,
 }
 
 /// A volume's fence on a node: [`crate::Fence`].
@@ -179,8 +190,11 @@ pub struct HeldVolume {
     /// Absent for internal volumes.
     #[serde(default)]
     pub name: Option<String>,
-    /// Chunks on disks whose positions in the volume are unknown.
+    /// Chunks on disks that the recovery could not put back into the volume.
     pub lost_chunks: u64,
+    /// Those of them that return if the loss is accepted, although their data may be outdated.
+    #[serde(default)]
+    pub unverified_chunks: u64,
     /// Present if it is blocked for another reason, too, or instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<HoldReason>,
@@ -227,11 +241,17 @@ impl HeldVolume {
     /// Why it is blocked, and what an operator can do.
     pub fn explain(&self) -> (String, String) {
         let lost = format!(
-            "{} of its chunks are on disks, but their positions were lost with the meta servers",
+            "{} of its chunks are on disks, but the recovery of the meta servers could not put them back",
             self.lost_chunks
+        );
+        let partly = format!(
+            "with {} of them, whose data may be outdated; any others read as zeros. If disks were absent, bring them \
+             back and recover again instead",
+            self.unverified_chunks
         );
         let (why, effect) = match self.reason {
             Some(reason) => reason.explain(),
+            None if self.unverified_chunks > 0 => (lost.as_str(), partly.as_str()),
             None => (lost.as_str(), "without them: they read as zeros"),
         };
         let also = if self.reason.is_some() && self.lost_chunks > 0 { format!("; {lost}") } else { String::new() };

@@ -8,7 +8,7 @@ use super::limits::*;
 use super::versions::Versions;
 use crate::callers::{Caller, Ticket};
 use crate::ids::*;
-use crate::units::{BLOCK_SIZE, BLOCKS_PER_CHUNK};
+use crate::units::{BLOCK_SIZE, BLOCKS_PER_CHUNK, MAX_CHUNKS};
 use crate::view::View;
 use levee_buffer::Bytes;
 
@@ -58,8 +58,9 @@ pub enum Request {
     /// Which replicas of the volume are on this core's part of a disk that the epoch has fenced: those of chunks above
     /// `after`, at most `max`, by chunk.
     Replicas { volume: VolumeId, epoch: Epoch, disk: DiskId, after: ChunkId, max: u32 },
-    /// Make an empty replica. `adopted`: it is new with the chunk, so there is nothing to reconcile.
-    Create { target: Target, adopted: bool },
+    /// Make an empty replica. `adopted`: it is new with the chunk, so there is nothing to reconcile. `index`: the
+    /// chunk's position in its volume, from protocol version 3 on.
+    Create { target: Target, adopted: bool, index: Option<u32> },
     /// Write `count` blocks from `block` on, at a version. `Data` carries the blocks and their CRCs, `Zero` none.
     Write { target: Target, kind: BlockKind, version: Version, seq: Seq, block: u32, count: u32, crcs: Crcs },
     /// Read `count` blocks from `block` on, as `view` sees them. `reconcile`: for a takeover, from a replica that has
@@ -161,6 +162,13 @@ impl Request {
         }
     }
 
+    /// Removes what a peer with this protocol version cannot decode.
+    pub fn downgrade(&mut self, version: u16) {
+        if let (Request::Create { index, .. }, ..=2) = (self, version) {
+            *index = None;
+        }
+    }
+
     /// Appends the message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut o = Out(out);
@@ -178,8 +186,9 @@ impl Request {
             Request::Replicas { volume, epoch, disk, after, max } => {
                 o.u64(volume.0).u32(epoch.0).u32(disk.0).u64(after.0).u32(*max);
             }
-            Request::Create { target, adopted } => {
+            Request::Create { target, adopted, index } => {
                 o.target(target).u8(u8::from(*adopted));
+                o.0.extend(index.iter().flat_map(|index| index.to_le_bytes()));
             }
             Request::Write { target, kind, version, seq, block, count, crcs } => {
                 o.target(target).u8(*kind as u8).u32(version.0).u64(seq.0).u32(*block).u32(*count);
@@ -262,7 +271,7 @@ impl Request {
                 after: ChunkId(i.u64()?),
                 max: i.u32()?,
             },
-            kind::CREATE => Request::Create { target: i.target()?, adopted: i.bool()? },
+            kind::CREATE => Request::Create { target: i.target()?, adopted: i.bool()?, index: i.chunk_index()? },
             kind::WRITE => return Self::decode_write(i, data_len),
             kind::READ => {
                 let target = i.target()?;
@@ -405,6 +414,16 @@ impl In {
             epoch: self.real_epoch()?,
             config: ConfigNo(self.u32()?),
         })
+    }
+    /// Absent at the end of a message.
+    fn chunk_index(&mut self) -> Decoded<Option<u32>> {
+        if self.0.is_empty() {
+            return Ok(None);
+        }
+        match self.u32()? {
+            index @ ..MAX_CHUNKS => Ok(Some(index)),
+            _ => Err(Malformed("chunk index")),
+        }
     }
     fn scope(&mut self) -> Decoded<Scope> {
         match self.u8()? {

@@ -2,7 +2,7 @@
 
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
-use levee_proto::api::{HeldFence, HeldHistory, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY};
+use levee_proto::api::{HeldFence, HeldHistory, HeldPosition, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY};
 use levee_proto::{DiskId, Fence, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
@@ -47,6 +47,7 @@ impl Holdings {
             replica: r.replica,
             config: r.config,
             version: shard.newest_version(r.chunk),
+            position: r.index.map(|index| HeldPosition { index, adopted: r.adopted }),
         }));
     }
 

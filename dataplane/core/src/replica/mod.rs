@@ -56,7 +56,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             Request::Replicas { volume, epoch, disk, after, max } => {
                 reply(self.replicas(volume, epoch, disk, after, max), Bytes::new());
             }
-            Request::Create { target, adopted } => self.create(target, adopted, reply),
+            Request::Create { target, adopted, index } => self.create(target, adopted, index, reply),
             Request::List { target, from, from_version, max, above } => {
                 self.list(target, (from, from_version), max, above, reply);
             }
@@ -186,7 +186,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         });
     }
 
-    fn create(&self, target: Target, adopted: bool, reply: impl Respond) {
+    fn create(&self, target: Target, adopted: bool, index: Option<u32>, reply: impl Respond) {
         let shard = match self.admit_volume(&target) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
@@ -199,13 +199,14 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             }
             _ => {}
         }
-        let durable = shard.create_replica(NewReplica {
+        let new = NewReplica {
             volume: target.volume,
             chunk: target.chunk,
             replica: target.replica,
             config: target.config,
             adopted: if adopted { target.epoch } else { Epoch(0) },
-        });
+        };
+        let durable = shard.create_replica_at(new, index);
         if crate::mutant!("replica answered before it is made") {
             return reply(Reply::Done, Bytes::new());
         }

@@ -209,6 +209,7 @@ impl Index {
             Record::Adopt { epoch, chunks } => chunks.iter().for_each(|c| self.adopt(*c, *epoch, number)),
             Record::Fence { volume, fence } => self.set_fence(*volume, *fence),
             Record::History(history) => self.histories.apply(history),
+            Record::Position { chunk, index } => self.with(*chunk, number, |r| r.index = Some(*index)),
             Record::Config { chunk, config } => {
                 self.with(*chunk, number, |r| r.config = r.config.max(*config));
             }

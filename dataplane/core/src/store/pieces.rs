@@ -30,6 +30,8 @@ const DAMAGED: u32 = 1;
 const MORE_FOLLOWS: u32 = 2;
 /// These entries follow others of the same replica.
 const CONTINUES: u32 = 4;
+/// The flags from this bit on hold the chunk's index plus one; 0 if it is unknown, as always in format version 1.
+const INDEX_SHIFT: u32 = 4;
 
 /// Most entries in one part: those of a replica without snapshots are never cut.
 const PART_ENTRIES: usize = BLOCKS_PER_CHUNK as usize;
@@ -99,7 +101,8 @@ pub fn raw_replica(r: &Replica, flags: u32, runs_len: u32) -> impl IntoBytes + I
         config: r.config.0.into(),
         adopted: r.adopted.0.into(),
         commit: r.commit.0.into(),
-        flags: (flags | if r.damaged { DAMAGED } else { 0 }).into(),
+        flags: (flags | r.index.map_or(0, |index| (index + 1) << INDEX_SHIFT) | if r.damaged { DAMAGED } else { 0 })
+            .into(),
         runs_len: runs_len.into(),
     }
 }
@@ -258,6 +261,8 @@ pub fn decode_replicas(mut payload: &[u8], blocks: u32) -> Option<Vec<Part>> {
         };
         let mut r = Replica::new(&new, raw.birth.get());
         r.damaged = raw.flags.get() & DAMAGED != 0;
+        let bias = u32::from(!crate::mutant!("a checkpoint shifts the index of a chunk"));
+        r.index = (raw.flags.get() >> INDEX_SHIFT).checked_sub(bias);
         r.commit = Seq(raw.commit.get());
         decode_runs(&mut r, runs, blocks)?;
         let is = |flag| raw.flags.get() & flag != 0;

@@ -201,6 +201,7 @@ impl Record {
             Record::Repair { chunk, .. } | Record::Delete { chunk, .. } | Record::Prune { chunk, .. } => {
                 Subject::Change(chunk)
             }
+            Record::Position { chunk, .. } => Subject::Change(chunk),
             Record::Create { ref new, .. } => Subject::Change(new.chunk),
             _ => Subject::Other,
         }

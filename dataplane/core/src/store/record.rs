@@ -10,6 +10,7 @@ pub use parts::{CommitPoint, Dropped, Moved, NewReplica, Seal};
 use super::history;
 use super::limits::{BLOCK, PAGE_SLOTS};
 use levee_proto::api::HeldHistory;
+use levee_proto::units::MAX_CHUNKS;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use parts::*;
@@ -94,6 +95,11 @@ pub enum Record {
     },
     /// Only on disks of format version 2.
     History(Box<HeldHistory>),
+    /// The chunk's index in its volume. Only on disks of format version 2.
+    Position {
+        chunk: ChunkId,
+        index: u32,
+    },
 }
 
 mod kind {
@@ -113,6 +119,7 @@ mod kind {
     pub const GONE: u8 = 14;
     pub const PAGE: u8 = 15;
     pub const HISTORY: u8 = 16;
+    pub const POSITION: u8 = 17;
 }
 
 /// `sub` of a Create record.
@@ -164,6 +171,7 @@ impl Record {
                 Record::Seal { seals } => seals.len() * size_of::<RawSeal>(),
                 Record::Page { crcs, .. } => size_of::<RawPage>() + crcs.as_le_bytes().len(),
                 Record::History(history) => history::encoded_len(history),
+                Record::Position { .. } => size_of::<RawPosition>(),
             }
     }
 
@@ -185,6 +193,7 @@ impl Record {
             Record::Seal { .. } => (kind::SEAL, 0),
             Record::Page { .. } => (kind::PAGE, 0),
             Record::History(_) => (kind::HISTORY, 0),
+            Record::Position { .. } => (kind::POSITION, 0),
         }
     }
 
@@ -238,6 +247,7 @@ impl Record {
                 drops.iter().for_each(|d| o.put(&RawDropped::from(d)));
             }
             Record::History(history) => o.bytes(&history::encode(history)),
+            Record::Position { chunk, index } => o.put(&RawPosition { chunk: chunk.0.into(), index: (*index).into() }),
             Record::Seal { seals } => seals.iter().for_each(|s| o.put(&RawSeal::from(s))),
             Record::Page { chunk, first, len, crc, crcs } => {
                 let (chunk, first) = (chunk.0.into(), (*first).into());
@@ -335,6 +345,10 @@ impl Record {
                 Record::Config { chunk: ChunkId(c.chunk.get()), config: ConfigNo(c.config.get()) }
             }
             kind::CLEAR_DAMAGED => Record::ClearDamaged { chunk: ChunkId(U64::ref_from_bytes(body).ok()?.get()) },
+            kind::POSITION => {
+                let p = RawPosition::ref_from_bytes(body).ok().filter(|p| p.index.get() < MAX_CHUNKS)?;
+                Record::Position { chunk: ChunkId(p.chunk.get()), index: p.index.get() }
+            }
             kind::HISTORY => Record::History(Box::new(history::decode(body).filter(|(_, rest)| rest.is_empty())?.0)),
             _ => return None,
         })

@@ -20,6 +20,7 @@ fn samples() -> Vec<Record> {
         Record::Move { blocks: vec![moved] },
         Record::Lost { blocks: vec![moved, moved] },
         Record::Create { new, damaged: true },
+        Record::Position { chunk, index: 9 },
         Record::Commit { points: vec![CommitPoint { chunk, replica: ReplicaId(2), seq }] },
         Record::Prune { chunk, drops: vec![Dropped { block: 7, version, seq }] },
         Record::Seal { seals: vec![Seal { chunk, replica: ReplicaId(2), version }] },

@@ -14,6 +14,8 @@ pub struct ReplicaMeta {
     pub chunk: ChunkId,
     pub replica: ReplicaId,
     pub config: ConfigNo,
+    /// The chunk's index in its volume, if it was recorded.
+    pub index: Option<u32>,
     /// Epoch of the last reconciliation that it completed.
     pub adopted: Epoch,
     /// May have lost entries: says "unknown", never "absent".
@@ -38,6 +40,7 @@ pub struct Replica {
     pub chunk: ChunkId,
     pub replica: ReplicaId,
     pub config: ConfigNo,
+    pub index: Option<u32>,
     pub adopted: Epoch,
     pub damaged: bool,
     /// See [`ReplicaMeta::has_unreported_loss`]. It is not stored: after a restart, gateways list all replicas again.
@@ -61,6 +64,7 @@ impl Replica {
             chunk: n.chunk,
             replica: n.replica,
             config: n.config,
+            index: None,
             adopted: n.adopted,
             damaged: false,
             has_unreported_loss: Cell::new(false),
@@ -78,6 +82,7 @@ impl Replica {
             chunk: self.chunk,
             replica: self.replica,
             config: self.config,
+            index: self.index,
             adopted: self.adopted,
             damaged: self.damaged,
             has_unreported_loss: self.has_unreported_loss.get(),

@@ -194,8 +194,15 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// If the shard may have forgotten replicas, this may be one of them: it is born damaged. Not so with one that is
     /// new with its chunk (adopted from birth): nobody has been acknowledged anything by that one.
     pub fn create_replica(&self, new: NewReplica) -> Ticket {
+        self.create_replica_at(new, None)
+    }
+
+    /// The same; a disk of format version 2 also records the chunk's index in its volume.
+    pub fn create_replica_at(&self, new: NewReplica, index: Option<u32>) -> Ticket {
         let damaged = self.has_log_gap() && new.adopted == Epoch(0);
-        self.enqueue_one(Record::Create { new, damaged })
+        let index = index.filter(|_| self.stores_histories());
+        let position = index.map(|index| Record::Position { chunk: new.chunk, index });
+        self.enqueue([Record::Create { new, damaged }].into_iter().chain(position).map(Item::of))
     }
 
     /// Forgets the chunk, if this replica of it is here.

@@ -10,9 +10,9 @@
 //! - Every daemon reports what its disks hold. **No volume is opened before all have**: an epoch is above every fence
 //!   then, a volume is written at a version at which or below which everything was written, and a chunk has all members
 //!   that can have been in its newest set.
-//! - A chunk that was allocated in the lost part is nowhere in the state: which part of the volume it was is not known
-//!   any more. Its volume is held: not opened, before an operator has accepted the loss. *Else that part would read as
-//!   zeros.*
+//! - A chunk that was allocated in the lost part returns if its replicas prove that it is current
+//!   ([`crate::cluster::found_chunks`]). Otherwise its volume is held: not opened, before an operator has accepted the
+//!   loss. *Else that part would read as zeros.*
 //! - Rollbacks and deletions of snapshots are repeated from what disks have recorded: [`crate::cluster::histories`].
 //! - Replicas that the state does not know are kept. Only what it knows, and has dropped, is ever on a list of
 //!   deletions.
@@ -20,7 +20,7 @@
 //! A daemon that registers with ids that were never given out proves as much as an operator says: a generation begins.
 
 use crate::limits::*;
-use crate::machine::{CALLERS, Change, LastIds, State, conflict, invalid};
+use crate::machine::{CALLERS, Change, HISTORIES, LastIds, State, conflict, invalid};
 use crate::placement::moves::CancelRebalance;
 use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
@@ -124,6 +124,10 @@ impl State {
         let before = self.tables.last.chunk;
         let generation = at_ms.max(self.generation() + 1);
         self.tables.last.leap(seen, generation);
+        if self.level() >= HISTORIES {
+            let in_use = self.tables.disks.iter().filter(|(_, disk)| disk.death.is_none());
+            self.tables.recovery.expected.extend(in_use.map(|(id, _)| *id));
+        }
         let recovery = &mut self.tables.recovery;
         recovery.generation = generation;
         recovery.gaps.push((before + 1, self.tables.last.chunk));

@@ -14,8 +14,13 @@ impl Change for OnNode<Inventory> {
     const TAKES_KEY: bool = false;
 
     fn level(&self) -> u32 {
-        let Inventory { histories, disks, stores_histories, .. } = &self.request;
-        if histories.is_empty() && disks.is_none() && !stores_histories { Self::LEVEL } else { HISTORIES }
+        let Inventory { replicas, histories, disks, stores_histories, .. } = &self.request;
+        let has_positions = replicas.iter().any(|r| r.position.is_some());
+        if histories.is_empty() && disks.is_none() && !stores_histories && !has_positions {
+            Self::LEVEL
+        } else {
+            HISTORIES
+        }
     }
 
     fn validate(&self) -> Result<(), Problem> {
@@ -45,7 +50,8 @@ impl Change for OnNode<Inventory> {
     fn weight(&self) -> usize {
         let histories = self.request.histories.iter().map(|h| 104 + h.head.hidden.len() * 24 + h.snapshots.len() * 11);
         let disks = self.request.disks.as_ref().map_or(0, Vec::len);
-        self.request.replicas.len() * 96 + self.request.fences.len() * 40 + disks * 11 + histories.sum::<usize>()
+        let replicas: usize = self.request.replicas.iter().map(|r| if r.position.is_some() { 144 } else { 96 }).sum();
+        replicas + self.request.fences.len() * 40 + disks * 11 + histories.sum::<usize>()
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
@@ -74,7 +80,13 @@ impl Change for OnNode<Inventory> {
         for replica in request.replicas.iter().filter(here) {
             by_volume.entry(replica.volume).or_default().push(*replica);
         }
-        by_volume.into_iter().for_each(|(volume, held)| state.sort_out(node, volume, &held));
+        for (volume, held) in by_volume {
+            let was_whole = !state.tables.recovery.lost.contains_key(&volume);
+            state.sort_out(node, volume, &held);
+            if was_whole && state.level() >= HISTORIES && state.believes(node, volume) {
+                state.stop_if_lost(volume);
+            }
+        }
         if request.complete {
             state.tables.recovery.awaited.remove(&node);
             state.cover_disks(node, request.disks.as_deref());
@@ -90,7 +102,7 @@ impl State {
         if self.level() >= HISTORIES {
             return Ok(request);
         }
-        if request.stores_histories {
+        if request.stores_histories || request.replicas.iter().any(|r| r.position.is_some()) {
             return Err(unavailable(format!(
                 "these disks need meta level {HISTORIES}, which begins once all meta servers are up and run Levee \
                  0.3.0 or later: see `levee meta list`"
@@ -104,11 +116,20 @@ impl State {
         !self.is_secured() || self.tables.recovery.waiting || self.holders(volume).contains(&node)
     }
 
+    /// Whether reports are collected for [`crate::cluster::found_chunks`].
+    fn is_collecting(&self) -> bool {
+        self.level() >= HISTORIES && self.tables.recovery.waiting
+    }
+
     /// The next epoch is above what a daemon refuses. Whoever was given a lower one by now is replaced. A fence that no
     /// gateway can have set is left behind by another era, as `recover-epochs` does it.
     fn raise_fence(&mut self, held: &HeldFence) {
-        let era = self.era(held.volume);
+        let (era, is_collecting) = (self.era(held.volume), self.is_collecting());
         let Some(volume) = self.tables.volumes.get_mut(&held.volume) else { return };
+        if is_collecting {
+            let highest = self.tables.recovery.fenced.entry(held.volume).or_default();
+            *highest = held.epoch.max(*highest);
+        }
         let fence = Fence::new(held.era, held.epoch);
         if fence <= Fence::new(era, volume.epoch) {
             return;
@@ -133,6 +154,7 @@ impl State {
         if self.believes(node, id) {
             self.raise_version(id, held.iter().map(|r| r.version).max().unwrap_or_default());
         }
+        let (is_collecting, mut found, mut is_new_volume) = (self.is_collecting(), vec![], false);
         let State { tables, .. } = self;
         let (recovery, volume) = (&mut tables.recovery, tables.volumes.get(&id));
         let indexes: BTreeMap<ChunkId, u32> =
@@ -150,14 +172,32 @@ impl State {
                         recovery.held.insert(r.replica);
                     }
                 }
-                (Some(_), None) if recovery.is_of_lost_part(r.chunk) => {
-                    if r.chunk.0 > recovery.settled(id).last_chunk {
-                        recovery.note_lost(id, r.chunk);
+                _ if deleted => {}
+                // If the chunk has returned, this replica was unknown then, and may have newer writes.
+                (Some(_), index) if recovery.is_of_lost_part(r.chunk) && !recovery.superseded.contains(&r.chunk) => {
+                    match index {
+                        _ if r.chunk.0 <= recovery.settled(id).last_chunk => {}
+                        None if is_collecting => found.push(r),
+                        _ => recovery.note_lost(id, r.chunk),
                     }
                 }
-                _ if deleted => {}
-                _ => recovery.note_unknown(r.replica),
+                _ => {
+                    is_new_volume |= is_collecting && volume.is_none() && recovery.is_of_lost_part(r.chunk);
+                    recovery.note_unknown(r.replica);
+                }
             }
+        }
+        found.into_iter().for_each(|r| self.note_found(node, r));
+        if is_new_volume {
+            self.note_unknown_volume(id);
+        }
+    }
+
+    /// A late report has shown that an open volume lacks a chunk.
+    fn stop_if_lost(&mut self, id: VolumeId) {
+        let attachment = self.tables.volumes.get(&id).and_then(|volume| volume.attachment.as_ref());
+        if self.tables.recovery.lost.contains_key(&id) && attachment.is_some_and(|a| a.opened_by.is_some()) {
+            self.reattach(id);
         }
     }
 
@@ -193,7 +233,10 @@ impl State {
         let recovery = &mut self.tables.recovery;
         (recovery.waiting, recovery.second_round) = (false, false);
         recovery.awaited.clear();
-        let mut newer = std::mem::take(&mut recovery.newer);
+        if self.level() >= HISTORIES {
+            self.restore_found_chunks();
+        }
+        let mut newer = std::mem::take(&mut self.tables.recovery.newer);
         if self.level() >= HISTORIES {
             self.hold_for_missing_copies(&newer.iter().map(|r| (r.volume, r.index)).collect());
             self.leap_versions();

@@ -3,6 +3,7 @@
 pub mod clock;
 pub mod conditions;
 pub mod features;
+pub mod found_chunks;
 pub mod founding;
 pub mod generations;
 pub mod histories;

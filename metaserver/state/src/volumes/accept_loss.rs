@@ -41,6 +41,7 @@ impl State {
             recovery.accepted.insert(id);
             recovery.settled.insert(id, Settled { last_chunk, version, parent_deleted });
         }
+        self.restore_unverified_chunks(id, name);
         if self.tables.recovery.blocked.remove(&id).is_some() {
             let text = "is back in use, although its data may be wrong after the loss of the meta servers";
             self.note(EventKind::Volume, Severity::Warning, name, text);
@@ -91,6 +92,7 @@ impl State {
             volume: id,
             name: Some(volume.name.clone()),
             lost_chunks: lost.map_or(0, |chunks| chunks.len() as u64),
+            unverified_chunks: recovery.unverified.get(&id).map_or(0, |chunks| chunks.len() as u64),
             reason,
             kind,
             former_name: volume.trashed.as_ref().map(|trashed| trashed.name.clone()),

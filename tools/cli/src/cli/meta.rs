@@ -1,6 +1,6 @@
 //! The grammar of `levee meta`.
 
-use super::Listing;
+use super::{KeyFile, Listing, Repository};
 use crate::values;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;
@@ -83,17 +83,46 @@ Examples:
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Save the meta servers' state in a file, while they run
+    /// Save the meta servers' state in a file or a repository, while they run
     #[command(after_help = "\
 If all meta servers are lost, `levee-metad recover --from FILE` restores it. The file holds the private key of the \
 CA: whoever can read it controls the cluster.
 
+Examples:
+  levee meta backup /mnt/safe/metadata.backup
+  levee meta backup --repository s3://backups/meta --key-file meta.key")]
+    Backup(MetaBackup),
+    /// Copy a metadata backup from a repository to a file; this needs no cluster
+    #[command(after_help = "\
 Example:
-  levee meta backup /mnt/safe/metadata.backup")]
-    Backup {
-        /// The file; an earlier backup of this cluster is replaced
-        file: PathBuf,
-    },
+  levee meta fetch-backup metadata.backup --repository s3://backups/meta --key-file meta.key")]
+    FetchBackup(FetchMetaBackup),
+}
+
+#[derive(Args)]
+pub struct FetchMetaBackup {
+    /// The file, for `levee-metad recover --from`; it must not exist
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub repository: Repository,
+    /// The cluster's id, if the repository has metadata backups of several
+    #[arg(long, value_name = "UUID")]
+    pub cluster_id: Option<uuid::Uuid>,
+}
+
+#[derive(Args)]
+pub struct MetaBackup {
+    /// The file; an earlier backup of this cluster is replaced
+    #[arg(required_unless_present = "repository", conflicts_with = "repository")]
+    pub file: Option<PathBuf>,
+    /// Save it in this repository instead (see `levee backup init --help`)
+    #[arg(long, value_name = "DIR|URL")]
+    pub repository: Option<String>,
+    #[command(flatten)]
+    pub key: KeyFile,
+    /// Accept a repository that is not encrypted, although its readers could control the cluster
+    #[arg(long)]
+    pub allow_unencrypted: bool,
 }
 
 #[derive(Args)]

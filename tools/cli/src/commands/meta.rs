@@ -24,7 +24,8 @@ pub async fn run(command: &Meta, meta: &MetaClient, out: &Output) -> anyhow::Res
             let members = meta.remove_member(*id, *force).await?;
             out.result(&members, || format!("Meta server {id} was removed; its directory is no longer needed."))
         }
-        Meta::Backup { file } => super::meta_backup::run(file, meta, out).await,
+        Meta::Backup(args) => super::meta_backup::run(args, meta, out).await,
+        Meta::FetchBackup(args) => super::meta_backup::fetch(args, out).await,
         Meta::Lead { id } => {
             let members = meta.lead(*id).await?;
             out.result(&members, || format!("Meta server {id} is the leader."))

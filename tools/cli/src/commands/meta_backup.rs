@@ -1,7 +1,9 @@
-//! `levee meta backup`: saves the meta servers' state in a file.
+//! `levee meta backup` and `fetch-backup`: the meta servers' state in a file or a repository.
 
+use super::backup::open_at;
+use crate::cli;
 use crate::client::MetaClient;
-use crate::output::Output;
+use crate::output::{Output, local};
 use anyhow::{Context, anyhow, bail, ensure};
 use levee_proto::api::ProblemKind;
 use levee_proto::meta_backup::{self, Origin};
@@ -11,18 +13,62 @@ use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
-pub async fn run(path: &Path, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+pub async fn run(args: &cli::MetaBackup, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    let Some(location) = &args.repository else {
+        let path = args.file.as_deref().context("name a file or a repository")?;
+        let (origin, file) = download(meta).await?;
+        check_replaceable(path, &origin)?;
+        return write(path, &origin, &file, out);
+    };
+    let repository = open_at(location, &args.key).await?;
+    ensure!(
+        repository.is_encrypted() || args.allow_unencrypted,
+        "{location} is not encrypted, and a metadata backup holds the cluster's secrets: use a repository with a key, \
+         or add --allow-unencrypted"
+    );
+    let (origin, file) = download(meta).await?;
+    let bytes = file.len() as u64;
+    repository.save_metadata(origin.cluster, file).await?;
+    report("repository", location, &origin, bytes, out)
+}
+
+pub async fn fetch(args: &cli::FetchMetaBackup, out: &Output) -> anyhow::Result<()> {
+    let (path, from) = (&args.file, &args.repository);
+    // An existing file may be a newer backup.
+    ensure!(path.symlink_metadata().is_err(), "{} exists: choose another file", path.display());
+    let (repository, location) = (open_at(&from.location, &from.key).await?, &from.location);
+    let clusters = match args.cluster_id {
+        Some(cluster) => vec![cluster],
+        None => repository.metadata_clusters().await?,
+    };
+    let file = match clusters[..] {
+        [] => bail!("{location} has no metadata backup"),
+        [cluster] => repository.metadata(cluster, meta_backup::MAX_LEN).await?,
+        _ => bail!("{location} has metadata backups of several clusters: choose one of {clusters:?} with --cluster-id"),
+    };
+    let (origin, _) = meta_backup::parse(&file).map_err(|why| anyhow!("the metadata backup in {location} {why}"))?;
+    write(path, &origin, &file, out)
+}
+
+async fn download(meta: &MetaClient) -> anyhow::Result<(Origin, Vec<u8>)> {
     let file = match meta.metadata_backup().await {
         Err(error) if error.is(ProblemKind::NotFound) => bail!("metadata backups need meta servers of 0.3.0 or later"),
         file => file?,
     };
     let (origin, _) = meta_backup::parse(&file).map_err(|why| anyhow!("the meta server's response {why}"))?;
-    check_replaceable(path, &origin)?;
-    levee_file::replace_private(path, &file).with_context(|| format!("cannot write {}", path.display()))?;
-    let (name, bytes) = (path.display().to_string(), file.len() as u64);
-    let document = json!({ "file": name, "bytes": bytes, "cluster": origin.cluster, "log_index": origin.index });
+    Ok((origin, file))
+}
+
+fn write(path: &Path, origin: &Origin, file: &[u8], out: &Output) -> anyhow::Result<()> {
+    levee_file::replace_private(path, file).with_context(|| format!("cannot write {}", path.display()))?;
+    report("file", &path.display().to_string(), origin, file.len() as u64, out)
+}
+
+fn report(kind: &str, name: &str, origin: &Origin, bytes: u64, out: &Output) -> anyhow::Result<()> {
+    let document = json!({ kind: name, "bytes": bytes, "cluster": origin.cluster, "log_index": origin.index });
     out.result(&document, || {
-        format!("Saved the metadata in {name} ({}). Keep it secret, and away from the meta servers.", show_size(bytes))
+        let (time, size) = (local(origin.created_ms), show_size(bytes));
+        format!("Saved the metadata of {time} in {name} ({size}). Keep it secret, and away from the meta servers.")
     })
 }
 

@@ -29,7 +29,7 @@ pub mod loss;
 pub mod maintenance;
 pub mod marks;
 pub mod meta;
-mod meta_backup;
+pub mod meta_backup;
 pub mod migrate;
 pub mod mount;
 pub mod node;

@@ -73,6 +73,7 @@ layout!(RawDelete, 16, { chunk: U64, replica: U64 });
 layout!(RawAdopt, 8, { epoch: U32, count: U32 });
 layout!(RawFence, 12, { volume: U64, fence: U32 });
 layout!(RawConfig, 12, { chunk: U64, config: U32 });
+layout!(RawPosition, 12, { chunk: U64, index: U32 });
 layout!(RawPoint, 24, { chunk: U64, replica: U64, seq: U64 });
 layout!(RawPrune, 16, { chunk: U64, count: U32, reserved: U32 });
 layout!(RawDropped, 16, { seq: U64, version: U32, block: U32 });

@@ -90,3 +90,23 @@ fn a_claim_keeps_the_format_version() {
     assert_eq!(version(&w), FORMAT_VERSION);
     w.rt.abort_all();
 }
+
+#[test]
+fn only_a_disk_of_version_2_records_the_index_of_a_chunk() {
+    let last = levee_proto::units::MAX_CHUNKS - 1;
+    for (is_converted, checkpoint, index) in [(false, true, 0), (true, false, 0), (true, true, 0), (true, true, last)] {
+        let w = World::new(1);
+        let shard = w.open();
+        if is_converted {
+            assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+        }
+        assert_eq!(w.rt.block_on(shard.create_replica_at(new_replica(CHUNK, 1), Some(index))), Ok(()));
+        if checkpoint {
+            assert_eq!(w.rt.block_on(shard.checkpoint()), Ok(()));
+        }
+        w.crash(CrashStyle::Random);
+        let replica = w.open().replica(CHUNK).expect("it is durable");
+        assert_eq!((replica.index, replica.damaged), (is_converted.then_some(index), false));
+        w.rt.abort_all();
+    }
+}

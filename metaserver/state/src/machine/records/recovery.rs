@@ -1,8 +1,9 @@
 //! What is left to do since the state was gone on with as one that may be too old: see [`crate::cluster::generations`].
 
 use crate::limits::MAX_NOTED_REPLICAS;
-use levee_proto::api::HoldReason;
-use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, Version, VolumeId};
+use crate::machine::records::volumes::Chunk;
+use levee_proto::api::{HeldPosition, HoldReason, ReplicaPlace};
+use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +48,32 @@ pub(crate) struct Recovery {
     /// Volumes whose disks have recorded that chunks were freed, for as long as `held` is kept.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub freed: BTreeSet<VolumeId>,
+    /// The replicas of chunks of the lost part, until all have reported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub found: BTreeMap<VolumeId, BTreeMap<ChunkId, Vec<FoundReplica>>>,
+    /// The disks that were not dead when the generation began, until all have reported.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub expected: BTreeSet<DiskId>,
+    /// The highest epoch that each volume's disks are fenced at, until all have reported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub fenced: BTreeMap<VolumeId, Epoch>,
+    /// Volumes of the lost part that have replicas, until all have reported.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unknown_volumes: BTreeSet<VolumeId>,
+    /// Lost chunks that return, at these indexes, when an operator accepts the loss.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unverified: BTreeMap<VolumeId, BTreeMap<u32, Chunk>>,
+    /// Chunks that have left replicas behind, and whose index a newer chunk has taken.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub superseded: BTreeSet<ChunkId>,
+}
+
+/// A replica of a chunk of the lost part: see [`crate::cluster::found_chunks`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FoundReplica {
+    pub place: ReplicaPlace,
+    pub config: ConfigNo,
+    pub position: Option<HeldPosition>,
 }
 
 /// The extent of the losses of a volume that an operator has accepted.
@@ -93,6 +120,9 @@ impl Recovery {
     /// Forgets which copies were reported: all nodes report again.
     pub fn forget_reports(&mut self) {
         self.newer.clear();
+        self.unverified.clear();
+        // The chunks stay, so that one which is not reported again counts as lost.
+        self.found.values_mut().flat_map(BTreeMap::values_mut).for_each(Vec::clear);
         self.held.clear();
         self.covered.clear();
         self.freed.clear();
@@ -111,8 +141,16 @@ impl Recovery {
         }
     }
 
+    pub fn forget_lost(&mut self, volume: VolumeId, chunk: ChunkId) {
+        if self.lost.get_mut(&volume).is_some_and(|chunks| chunks.remove(&chunk) && chunks.is_empty()) {
+            self.lost.remove(&volume);
+        }
+    }
+
     /// The volume no longer exists.
     pub fn forget(&mut self, volume: VolumeId) {
+        self.found.remove(&volume);
+        self.unverified.remove(&volume);
         self.lost.remove(&volume);
         self.written.remove(&volume);
         self.blocked.remove(&volume);

@@ -1,0 +1,200 @@
+//! Chunks that were allocated in the lost part of the state: see [`crate::cluster::generations`].
+//!
+//! Replicas record their chunk's index in its volume. After the final reports, a chunk returns to that index with all
+//! its reported replicas as members, stale ones included. These contain its last replica set, so a takeover finds every
+//! acknowledged write. A chunk for which that is in doubt counts as lost, which holds its volume. If it has enough
+//! replicas to be served, it is *unverified*, and returns when an operator accepts the loss.
+//!
+//! Invariants:
+//! - A chunk returns only while its volume cannot be opened.
+//! - No replica is deleted, so another recovery can do better when absent disks are back.
+
+use crate::cluster::histories::has_user_head;
+use crate::limits::{MAX_COPIES, MAX_EPOCH_LAG, MAX_FOUND_CHUNKS, MAX_NOTED_REPLICAS, MAX_UNKNOWN_VOLUMES};
+use crate::machine::{Chunk, FoundReplica, State, Volume};
+use levee_proto::api::{EventKind, HeldReplica, ReplicaPlace, Severity};
+use levee_proto::units::counted;
+use levee_proto::{ChunkId, NodeId, VolumeId};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl State {
+    /// Notes a replica of the lost part, while nodes report.
+    pub(crate) fn note_found(&mut self, node: NodeId, held: &HeldReplica) {
+        let recovery = &mut self.tables.recovery;
+        let chunks = recovery.found.entry(held.volume).or_default();
+        if chunks.len() >= MAX_FOUND_CHUNKS && !chunks.contains_key(&held.chunk) {
+            return recovery.note_lost(held.volume, held.chunk);
+        }
+        let replicas = chunks.entry(held.chunk).or_default();
+        replicas.retain(|other| other.place.disk != held.disk);
+        // One more than any set has is enough to reject the chunk.
+        if replicas.len() <= usize::from(MAX_COPIES) + 1 {
+            let place = ReplicaPlace { replica: held.replica, node, disk: held.disk };
+            replicas.push(FoundReplica { place, config: held.config, position: held.position });
+        }
+    }
+
+    /// Notes a volume that was created in the lost part.
+    pub(crate) fn note_unknown_volume(&mut self, id: VolumeId) {
+        let volumes = &mut self.tables.recovery.unknown_volumes;
+        if volumes.len() < MAX_UNKNOWN_VOLUMES {
+            volumes.insert(id);
+        }
+    }
+
+    /// Decides about all chunks that were found, and reports the volumes that cannot return.
+    pub(crate) fn restore_found_chunks(&mut self) {
+        let all_reported = self.have_all_disks_reported();
+        for (id, chunks) in std::mem::take(&mut self.tables.recovery.found) {
+            self.restore_chunks(id, chunks, all_reported);
+        }
+        let recovery = &mut self.tables.recovery;
+        recovery.expected.clear();
+        recovery.fenced.clear();
+        for id in std::mem::take(&mut recovery.unknown_volumes) {
+            let text = format!(
+                "the volume with id {id} is newer than the recovered state and cannot return: its copies are kept"
+            );
+            self.note(EventKind::Cluster, Severity::Warning, "cluster", text);
+        }
+    }
+
+    /// An absent disk may have a newer member of a chunk, or a newer chunk at the same index.
+    fn have_all_disks_reported(&self) -> bool {
+        let recovery = &self.tables.recovery;
+        let in_use = self.tables.disks.iter().filter(|(_, disk)| disk.death.is_none()).map(|(id, _)| id);
+        !recovery.expected.is_empty() && in_use.chain(&recovery.expected).all(|disk| recovery.covered.contains(disk))
+    }
+
+    fn restore_chunks(&mut self, id: VolumeId, chunks: BTreeMap<ChunkId, Vec<FoundReplica>>, all_reported: bool) {
+        let (mut restored, mut indexes) = (0, BTreeSet::new());
+        let has_freed_chunks = self.tables.recovery.freed.contains(&id);
+        // Newest first. Ids only grow, and an index is allocated again only after its chunk was dropped.
+        for (chunk, replicas) in chunks.into_iter().rev() {
+            let index = agreed_index(&replicas);
+            if index.is_some_and(|index| !indexes.insert(index)) {
+                self.tables.recovery.forget_lost(id, chunk);
+                self.supersede(chunk, replicas.iter().map(|found| found.place));
+                continue;
+            }
+            let candidate = index.zip(self.candidate(id, chunk, &replicas));
+            match candidate.filter(|(index, new)| self.fits(id, *index, new)) {
+                Some((index, new))
+                    if all_reported && is_complete(&self.tables.volumes[&id], &new, has_freed_chunks) =>
+                {
+                    self.put_chunk(id, index, new);
+                    restored += 1;
+                }
+                Some((index, new)) => {
+                    self.tables.recovery.unverified.entry(id).or_default().insert(index, new);
+                    self.tables.recovery.note_lost(id, chunk);
+                }
+                None => self.tables.recovery.note_lost(id, chunk),
+            }
+        }
+        if let Some(volume) = self.tables.volumes.get(&id).filter(|_| restored > 0) {
+            let (name, chunks) = (volume.name.clone(), counted(restored, "chunk", "chunks"));
+            self.tell(EventKind::Volume, name, format!("has regained {chunks} that the meta servers had lost"));
+        }
+    }
+
+    /// An operator accepts the loss: what may lack some writes is better than zeros.
+    pub(crate) fn restore_unverified_chunks(&mut self, id: VolumeId, name: &str) {
+        let Some(chunks) = self.tables.recovery.unverified.remove(&id) else { return };
+        let mut restored = 0;
+        for (index, chunk) in chunks {
+            if self.fits(id, index, &chunk) {
+                self.put_chunk(id, index, chunk);
+                restored += 1;
+            }
+        }
+        self.trim_reports();
+        let text = format!("has regained {} whose data may be outdated", counted(restored, "chunk", "chunks"));
+        self.note(EventKind::Volume, Severity::Warning, name, text);
+    }
+
+    /// The chunk with these replicas, unless none was ever filled, or the volume was used without it.
+    fn candidate(&self, id: VolumeId, chunk: ChunkId, replicas: &[FoundReplica]) -> Option<Chunk> {
+        let adopted = replicas.iter().filter_map(|found| found.position).map(|position| position.adopted.0).max()?;
+        // A takeover adopts all of a volume's chunks, so one that is far behind was given up in an earlier recovery.
+        let fence = self.tables.recovery.fenced.get(&id).map_or(0, |epoch| epoch.0);
+        let is_current = adopted > 0 && fence <= adopted.saturating_add(MAX_EPOCH_LAG);
+        let config = replicas.iter().map(|found| found.config).max()?.next()?;
+        is_current.then(|| Chunk { id: chunk, config, replicas: replicas.iter().map(|found| found.place).collect() })
+    }
+
+    /// Whether the chunk can be served at this index, and is newer than what the state has there.
+    fn fits(&self, id: VolumeId, index: u32, chunk: &Chunk) -> bool {
+        let Some(volume) = self.tables.volumes.get(&id).filter(|volume| has_user_head(volume)) else { return false };
+        let is_valid = |place: &ReplicaPlace| {
+            (1..=self.tables.last.replica).contains(&place.replica.0)
+                && !self.tables.recovery.held.contains(&place.replica)
+                && self.tables.disks.get(&place.disk).is_some_and(|disk| disk.node == place.node)
+        };
+        index < volume.chunk_count()
+            && volume.chunks.get(&index).is_none_or(|known| known.id < chunk.id)
+            && chunk.replicas.iter().all(is_valid)
+            && count_nodes(chunk) >= usize::from(volume.min_copies)
+            && chunk.replicas.len() <= usize::from(volume.copies) + 1
+    }
+
+    fn put_chunk(&mut self, id: VolumeId, index: u32, new: Chunk) {
+        let tables = &mut self.tables;
+        let Some(volume) = tables.volumes.get_mut(&id) else { return };
+        let mut disks: Vec<_> = new.replicas.iter().map(|place| place.disk).collect();
+        for place in &new.replicas {
+            tables.recovery.held.insert(place.replica);
+            if let Some(disk) = tables.disks.get_mut(&place.disk) {
+                disk.placed += 1;
+            }
+        }
+        tables.recovery.forget_lost(id, new.id);
+        if let Some(old) = volume.chunks.insert(index, new) {
+            // These are replicas of the old chunk, and must not become members of the new one.
+            self.tables.recovery.newer.retain(|replica| (replica.volume, replica.index) != (id, index));
+            for place in &old.replicas {
+                if let Some(disk) = self.tables.disks.get_mut(&place.disk) {
+                    disk.placed -= 1;
+                    disks.push(place.disk);
+                }
+            }
+            self.finish_moves(&old.replicas.iter().map(|place| place.replica).collect::<Vec<_>>());
+            let left = old.replicas.into_iter().filter(|place| self.tables.recovery.held.contains(&place.replica));
+            self.supersede(old.id, left.collect::<Vec<_>>());
+        }
+        self.refresh_evacuation(disks.iter().copied());
+        self.forget_empty_disks(disks);
+    }
+
+    /// A newer chunk has taken the index, so the remaining replicas of this one are no sign of a loss.
+    fn supersede(&mut self, chunk: ChunkId, left: impl IntoIterator<Item = ReplicaPlace>) {
+        let recovery = &mut self.tables.recovery;
+        for place in left {
+            recovery.note_unknown(place.replica);
+            if recovery.superseded.len() < MAX_NOTED_REPLICAS {
+                recovery.superseded.insert(chunk);
+            }
+        }
+    }
+}
+
+/// Replicas that were created before the feature `disk-2` record no index; all others must agree.
+fn agreed_index(replicas: &[FoundReplica]) -> Option<u32> {
+    let mut indexes = replicas.iter().filter_map(|found| found.position).map(|position| position.index);
+    let first = indexes.next()?;
+    indexes.all(|index| index == first).then_some(first)
+}
+
+fn count_nodes(chunk: &Chunk) -> usize {
+    chunk.replicas.iter().map(|place| place.node).collect::<BTreeSet<_>>().len()
+}
+
+/// Whether a takeover with these members misses no acknowledged write.
+fn is_complete(volume: &Volume, chunk: &Chunk, has_freed_chunks: bool) -> bool {
+    let (copies, quorum) = (usize::from(volume.copies), usize::from(volume.min_copies));
+    // The others were never created, or are on disks that the state does not know. They are too few to have
+    // acknowledged a write alone, and a takeover needs all of a set this small. But so few may also be what a freed
+    // chunk has left behind on nodes that were down.
+    let is_quorum = chunk.replicas.len() == quorum && copies < 2 * quorum && !has_freed_chunks;
+    count_nodes(chunk) >= copies || is_quorum
+}

@@ -1,0 +1,99 @@
+//! All meta directories are lost, and a metadata backup is older than the volumes' chunks.
+
+use crate::cluster::Cluster;
+use crate::snapshots::with_guest;
+use levee_harness::command::{Ran, program};
+use levee_harness::guest::Guest;
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+
+const MIB: u64 = 1 << 20;
+
+/// Bytes that are written after the backup: `LEVEE_META_BACKUP_MIB`, at most 2048. The default fills a whole stripe.
+fn bytes_to_write() -> u64 {
+    std::env::var("LEVEE_META_BACKUP_MIB").map_or(8, |text| text.parse().expect("a number of MiB")) * MIB
+}
+
+/// Saves the metadata in a new repository, and returns a file that was fetched from there without a cluster.
+fn through_a_repository(cluster: &Cluster) -> String {
+    let [plain, repository, key, file] =
+        ["plain", "repository", "key", "fetched"].map(|name| cluster.dir.join(name).display().to_string());
+    cluster.ok(&["backup", "init", &plain]);
+    assert!(cluster.refused(&["meta", "backup", "--repository", &plain], 1).contains("is not encrypted"));
+    assert!(cluster.refused(&["meta", "fetch-backup", &file, "--repository", &plain], 1).contains("has no metadata"));
+    cluster.ok(&["meta", "backup", "--repository", &plain, "--allow-unencrypted"]);
+
+    cluster.ok(&["backup", "init", &repository, "--key-file", &key]);
+    let place = ["--repository", &repository, "--key-file", &key];
+    let saved = cluster.ok(&[&["meta", "backup"], &place[..]].concat());
+    // Whether it cleans a repository without volumes or refuses to, the metadata must stay.
+    cluster.run(&[&["backup", "clean"], &place[..]].concat());
+    let fetch = |extra: &[&str]| {
+        let mut command = Command::new(program("levee").unwrap());
+        Ran::of(command.env_clear().args(["meta", "fetch-backup", &file]).args(place).args(extra))
+    };
+    let stored = |id: &str| format!("{repository}/metadata/{id}");
+    let (id, other) = (saved["cluster"].as_str().unwrap(), "00000000-0000-0000-0000-000000000007");
+    assert!(!std::fs::read(stored(id)).unwrap().starts_with(b"LVMETABK"));
+    std::fs::write(stored(other), "damaged").unwrap();
+    assert!(fetch(&[]).expect(1).stderr.contains("several clusters"));
+    assert!(fetch(&["--cluster-id", other]).expect(1).stderr.contains("is damaged"));
+    std::fs::rename(stored(other), stored(".DS_Store")).unwrap();
+    fetch(&[]).expect(0);
+    assert!(fetch(&[]).expect(1).stderr.contains("exists"));
+    file
+}
+
+/// Replaces the stopped meta server's directory with the backup, and waits until volumes can be opened.
+fn recover(cluster: &Cluster, backup: &str, id: &str) {
+    let dir = cluster.dir.join("meta-1");
+    std::fs::remove_dir_all(&dir).unwrap();
+    let mut command = Command::new(program("levee-metad").unwrap());
+    command.args(["recover", "--from", backup, "--id", "1", "--url", &cluster.meta_url(1), "--confirm", &id[..8]]);
+    Ran::of(command.arg("--dir").arg(dir)).expect(0);
+    cluster.up();
+    let is_done = |cluster: &Cluster| cluster.run(&["events"]).stdout.contains("all nodes have reported");
+    cluster.until("the nodes have reported", |cluster| is_done(cluster).then_some(()));
+}
+
+#[test]
+fn volumes_return_with_the_chunks_that_are_newer_than_the_backup() {
+    let written = bytes_to_write();
+    let cluster = Cluster::start(&["--disk-size", &format!("{}M", 1024 + 2 * written / MIB)]);
+    cluster.create("vol", &["--size", "8G"]);
+    let has_format_2 = |cluster: &Cluster| cluster.ok(&["meta", "list"])["features"].to_string().contains("disk-2");
+    cluster.until("disk-2 is enabled", |cluster| has_format_2(cluster).then_some(()));
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    guest.write(0, MIB);
+
+    let backup = cluster.dir.join("metadata.backup").display().to_string();
+    std::fs::write(&backup, "something else").unwrap();
+    assert!(cluster.refused(&["meta", "backup", &backup], 1).contains("is not a metadata backup of this cluster"));
+    std::fs::remove_file(&backup).unwrap();
+    cluster.ok(&["meta", "backup", &backup]);
+    let id = cluster.ok(&["meta", "backup", &backup])["cluster"].as_str().unwrap().to_string();
+    assert_eq!(std::fs::metadata(&backup).unwrap().mode() & 0o777, 0o600);
+    assert!(cluster.run(&["audit"]).expect(0).stdout.contains("/v1/meta-backup"));
+    let fetched = through_a_repository(&cluster);
+
+    guest.write(2048 * MIB, written);
+    cluster.create("later", &["--size", "64M"]);
+    with_guest(&cluster, "later", "node-2", |guest| guest.write(0, MIB));
+    guest.close();
+    cluster.kill("meta-1");
+    recover(&cluster, &backup, &id);
+    assert!(cluster.run(&["events"]).stdout.contains("is newer than the recovered state"));
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    guest.check(2048 * MIB, written);
+    guest.write(6144 * MIB, MIB);
+    guest.close();
+    cluster.verify_equal("vol");
+
+    // An equally old backup, now after a power failure.
+    cluster.kill_all();
+    recover(&cluster, &fetched, &id);
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    [(0, MIB), (2048 * MIB, written), (6144 * MIB, MIB)].into_iter().for_each(|(at, len)| guest.check(at, len));
+    guest.check_zeroes(4096 * MIB, MIB);
+    guest.close();
+}
