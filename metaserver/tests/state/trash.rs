@@ -211,6 +211,7 @@ fn what_was_in_the_trash_at_a_recovery_is_not_purged_early() {
 #[test]
 fn the_retention_starts_again_when_a_metadata_backup_is_restored() {
     let mut state = detached();
+    state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     let id = trash(&mut state, "golden");
     let mut saved = vec![];
     state.into_restored(10 * DAY).save(&mut saved).unwrap();
