@@ -135,7 +135,7 @@ impl Restores {
 
     async fn open(&self, source: &RestoreSource) -> Result<Restore> {
         let key = self.key.as_deref().map(Key::read).transpose()?;
-        Restore::open(&source.repository, key, source.id, self.cache.clone()).await
+        Restore::open(&source.repository, key, source.id, &source.content, self.cache.clone()).await
     }
 
     async fn read(&self, source: &RestoreSource, range: ByteRange) -> Result<Bytes> {

@@ -1,6 +1,6 @@
 # Steps of `make test`.
 
-.PHONY: deps format unit-build unit deb-check levee-sim unit-paths
+.PHONY: deps format unit-build unit deb-check levee-sim unit-paths sim-backups
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -18,6 +18,9 @@ unit: $(if $(BUILT),,unit-build) ## The crates' own tests
 
 deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
 	@packaging/debian/check
+
+sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
+	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --release -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
 
 levee-sim:
 	$(CARGO) build --release -q $(MARKED)

@@ -1,63 +1,249 @@
-//! Removes objects that no backup needs.
+//! Deletes objects that no backup needs, in two runs.
+//!
+//! A run marks what it finds unreferenced in `garbage.json`. It deletes only what an earlier run has marked at least a
+//! grace period ago, and every run since has found unreferenced too. A run that cannot read every manifest and map
+//! changes nothing, because it cannot know what they refer to.
 
+use crate::backups::Inventory;
+use crate::catalog::{Catalog, Event};
+use crate::crew;
+use crate::document::Versions;
 use crate::hash::Hash;
-use crate::location::UNNAMED;
-use crate::repository::{Kind, Repository};
-use crate::users::User;
-use anyhow::Result;
-use std::collections::BTreeSet;
+use crate::host::Moment;
+use crate::limits::{DELETE_BATCH, GRACE, MARKED_FILE_BYTES, MAX_MARKED, STALE};
+use crate::manifest::Backup;
+use crate::objects::{DATA, MAPS};
+use crate::repository::{Repository, is_damage, unless_damaged};
+use crate::store::UNNAMED;
+use crate::users::{Purpose, User};
+use anyhow::{Result, bail};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-/// Objects that are deleted with one request, at most.
-const BATCH: usize = 1000;
+const GARBAGE: &str = "garbage.json";
+const FORMAT: u32 = 1;
+const VERSIONS: Versions = Versions { newest: FORMAT, checked_from: 1 };
 
-/// What was removed.
+#[derive(Clone, Copy, Debug)]
+pub struct CleanOptions {
+    /// The least time between marking an object and deleting it.
+    pub grace: Duration,
+    /// Clean although the repository has no backups.
+    pub allow_empty: bool,
+    /// Count backups that have disappeared as deleted.
+    pub allow_missing: bool,
+}
+
+impl Default for CleanOptions {
+    fn default() -> CleanOptions {
+        CleanOptions { grace: GRACE, allow_empty: false, allow_missing: false }
+    }
+}
+
+/// Files, and their bytes as far as the store reports them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Cleaned {
+pub struct Amount {
     pub objects: u64,
-    /// As far as the repository tells their sizes.
     pub bytes: u64,
 }
 
+impl Amount {
+    fn add(&mut self, bytes: u64) {
+        (self.objects, self.bytes) = (self.objects + 1, self.bytes.saturating_add(bytes));
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Cleaned {
+    pub deleted: Amount,
+    /// What a later run may delete.
+    pub marked: Amount,
+    /// Nothing was done, because the repository has no backups.
+    pub skipped: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Garbage {
+    runs: Vec<Marked>,
+}
+
+/// The files that one run was the first to find unreferenced.
+#[derive(Clone, Serialize, Deserialize)]
+struct Marked {
+    at: Moment,
+    paths: Vec<String>,
+}
+
 impl Repository {
-    /// Removes what deleted backups and broken attempts have left. Nobody may work here meanwhile.
-    pub async fn clean(&self) -> Result<Cleaned> {
-        self.work(true, async |user| self.remove_needless(user).await).await
+    /// Fails while a backup is being written.
+    pub async fn clean(&self, options: CleanOptions) -> Result<Cleaned> {
+        let (user, catalog) = self.with_reserve(|| self.enter(Purpose::CleanUp)).await?;
+        let cleaned = self.clean_locked(&user, catalog, options).await;
+        user.leave().await;
+        // If there is no room for it yet, the next backup tries again.
+        let _ = self.keep_reserve().await;
+        cleaned
     }
 
-    async fn remove_needless(&self, user: &User) -> Result<Cleaned> {
-        // If a backup cannot be read, nothing is removed.
-        let (mut maps, mut data) = (BTreeSet::new(), BTreeSet::new());
-        let mut backups = self.backups().await?;
-        backups.extend(self.restores(user.now().await?).await?);
+    async fn clean_locked(&self, user: &User, mut catalog: Catalog, options: CleanOptions) -> Result<Cleaned> {
+        let mut backups = self.live_backups(&mut catalog, options).await?;
+        if backups.is_empty() && !options.allow_empty {
+            return Ok(Cleaned { skipped: true, ..Cleaned::default() });
+        }
+        // After the backups: one that was deleted meanwhile has its restores by now.
+        let now = user.now().await?;
+        let restores = self.restores(now, &mut catalog).await?;
+        backups.extend(restores.running);
         // A deleted backup must not come back after a power failure, without its objects.
-        self.settle().await?;
-        for backup in backups {
-            for hash in backup.maps.values() {
-                if maps.insert(*hash) {
-                    data.extend(self.map(*hash).await?.objects());
+        self.store.sync().await?;
+        let needed = self.referenced(&backups).await?;
+        let mut unreferenced = self.unreferenced(&needed).await?;
+        unreferenced.extend(restores.expired.into_iter().map(|path| (path, 0)));
+
+        let earlier = self.read_json::<Garbage>(GARBAGE, MAX_MARKED * MARKED_FILE_BYTES * 2, VERSIONS).await;
+        // The lost part of a catalog may have named a backup, so the marks start over.
+        let earlier = unless_damaged(earlier)?.flatten().filter(|_| !catalog.has_gaps).unwrap_or_default();
+        let (due, garbage) = earlier.advance(&unreferenced, now, options.grace);
+        let mut cleaned = Cleaned::default();
+        for batch in due.chunks(DELETE_BATCH) {
+            user.check().await?;
+            self.store.delete(batch).await?;
+            batch.iter().for_each(|path| cleaned.deleted.add(unreferenced[path]));
+        }
+        let saved = self.save_garbage(garbage).await?;
+        saved.runs.iter().flat_map(|run| &run.paths).for_each(|path| cleaned.marked.add(unreferenced[path]));
+        self.delete_leftovers(now).await?;
+        self.forget_deleted_damage(&mut catalog, &needed).await?;
+        user.check().await?;
+        // A full repository may have no room for it before its second run.
+        let compacted = self.with_reserve(|| self.compact(&catalog)).await;
+        compacted.or_else(|error| if cleaned.marked.objects > 0 { Ok(()) } else { Err(error) })?;
+        Ok(cleaned)
+    }
+
+    /// Reads all manifests, and leaves exactly their names in the catalog.
+    async fn live_backups(&self, catalog: &mut Catalog, options: CleanOptions) -> Result<Vec<Backup>> {
+        let Inventory { backups, unreadable } = self.inventory_by(catalog).await?;
+        let mut forgotten = vec![];
+        for backup in unreadable {
+            let name = backup.name;
+            if backup.is_missing && options.allow_missing {
+                forgotten.push(Event::Deleting(name));
+            } else if backup.is_missing {
+                bail!(
+                    "nothing was deleted: {}. If its disk is not mounted, mount it; otherwise run `levee backup \
+                     delete {name}`, or clean with --allow-missing",
+                    backup.error
+                );
+            } else if !mutant!("unreadable backups count as deleted") {
+                return Err(refusal(&name, backup.error));
+            }
+        }
+        for event in forgotten {
+            self.with_reserve(|| self.record(vec![event.clone()])).await?;
+        }
+        // Names that are new to the catalog are of 0.2.0.
+        let is_expected = |name: &String| catalog.backups.get(name).copied().unwrap_or(true);
+        catalog.backups = backups.iter().map(|backup| (backup.name.clone(), is_expected(&backup.name))).collect();
+        Ok(backups)
+    }
+
+    /// The maps and data objects of these backups.
+    async fn referenced(&self, backups: &[Backup]) -> Result<BTreeSet<Hash>> {
+        let maps: BTreeMap<Hash, &String> =
+            backups.iter().flat_map(|backup| backup.maps.values().map(|map| (*map, &backup.name))).collect();
+        let (mut needed, mut crew) = (maps.keys().copied().collect::<BTreeSet<_>>(), crew::Crew::downloads());
+        for (map, name) in maps {
+            let (repository, name) = (self.clone(), name.clone());
+            let read = async move { repository.map(map).await.map(|map| map.objects()).map_err(|e| refusal(&name, e)) };
+            needed.extend(crew.start(read).await?.into_iter().flatten());
+        }
+        while let Some(objects) = crew.next().await? {
+            needed.extend(objects);
+        }
+        Ok(needed)
+    }
+
+    /// Paths and sizes.
+    async fn unreferenced(&self, needed: &BTreeSet<Hash>) -> Result<BTreeMap<String, u64>> {
+        let mut found = BTreeMap::new();
+        for directory in [MAPS, DATA] {
+            for entry in self.store.list(directory).await? {
+                if Hash::try_from(entry.name.clone()).is_ok_and(|hash| !needed.contains(&hash)) {
+                    found.insert(format!("{directory}{}", entry.name), entry.len);
                 }
             }
         }
-        let broken = self.operator.list(UNNAMED).await.map_err(|e| self.failed(&e))?;
-        let broken: Vec<String> =
-            broken.iter().map(|entry| entry.path().to_string()).filter(|p| p != UNNAMED).collect();
-        self.operator.delete_iter(broken).await.map_err(|e| self.failed(&e))?;
-        let mut cleaned = Cleaned::default();
-        for (kind, needed) in [(Kind::Map, maps), (Kind::Data, data)] {
-            let found = self.operator.list(kind.folder()).await.map_err(|e| self.failed(&e))?;
-            let is_needless = |path: &str| {
-                let name = path.strip_prefix(kind.folder()).and_then(|name| Hash::try_from(name.to_string()).ok());
-                name.is_some_and(|hash| !needed.contains(&hash))
-            };
-            let needless: Vec<_> = found.into_iter().filter(|entry| is_needless(entry.path())).collect();
-            for batch in needless.chunks(BATCH) {
-                user.check().await?;
-                let paths: Vec<String> = batch.iter().map(|entry| entry.path().to_string()).collect();
-                self.operator.delete_iter(paths).await.map_err(|e| self.failed(&e))?;
-                cleaned.objects += batch.len() as u64;
-                cleaned.bytes += batch.iter().map(|entry| entry.metadata().content_length()).sum::<u64>();
+        Ok(found)
+    }
+
+    /// Returns what was saved. In a full repository, that is only what fits into part of the reserve.
+    async fn save_garbage(&self, mut garbage: Garbage) -> Result<Garbage> {
+        garbage.truncate(MAX_MARKED);
+        let has_room = self.keep_reserve().await.is_ok();
+        if !has_room || self.store.write(GARBAGE, self.encode(GARBAGE, &garbage, VERSIONS)?).await.is_err() {
+            garbage.truncate(self.reserve / 4 / MARKED_FILE_BYTES);
+            let bytes = self.encode(GARBAGE, &garbage, VERSIONS)?;
+            self.with_reserve(|| self.store.write(GARBAGE, bytes.clone())).await?;
+        }
+        Ok(garbage)
+    }
+
+    /// Deletes the files of interrupted writes. Recent ones may belong to commands that need no lock.
+    async fn delete_leftovers(&self, now: Moment) -> Result<()> {
+        for entry in self.store.list(UNNAMED).await? {
+            let path = format!("{UNNAMED}{}", entry.name);
+            let is_old = |store_ms| now.is_apart(&Moment { store_ms, host_ms: None }, STALE);
+            if !entry.name.starts_with(['.', '@']) && self.modified_ms(&path).await?.is_some_and(is_old) {
+                self.remove(&path).await?;
             }
         }
-        Ok(cleaned)
+        Ok(())
+    }
+
+    async fn forget_deleted_damage(&self, catalog: &mut Catalog, needed: &BTreeSet<Hash>) -> Result<()> {
+        let if_gone = |(repository, object): (Repository, Hash)| async move {
+            let map = repository.store.stat(&format!("{MAPS}{object}")).await?;
+            let data = repository.store.stat(&format!("{DATA}{object}")).await?;
+            Ok(map.or(data).is_none().then_some(object))
+        };
+        let checks: Vec<_> =
+            catalog.damaged.difference(needed).map(|object| if_gone((self.clone(), *object))).collect();
+        for object in crew::all(checks).await?.into_iter().flatten() {
+            catalog.damaged.remove(&object);
+        }
+        Ok(())
+    }
+}
+
+fn refusal(name: &str, error: anyhow::Error) -> anyhow::Error {
+    let advice = if is_damage(&error) { format!(" (`levee backup delete {name}` gives it up)") } else { String::new() };
+    error.context(format!("nothing was deleted, because it is unknown what backup {name} needs{advice}"))
+}
+
+impl Garbage {
+    /// Returns the paths to delete now, and the marks for the next run.
+    fn advance(self, unreferenced: &BTreeMap<String, u64>, now: Moment, grace: Duration) -> (Vec<String>, Garbage) {
+        let (mut fresh, mut due, mut runs) = (unreferenced.keys().collect::<BTreeSet<_>>(), vec![], vec![]);
+        for Marked { at, mut paths } in self.runs {
+            paths.retain(|path| fresh.remove(path));
+            if now.is_apart(&at, grace) || mutant!("there is no grace period") {
+                due.extend(paths);
+            } else {
+                runs.push(Marked { at, paths });
+            }
+        }
+        runs.push(Marked { at: now, paths: fresh.into_iter().cloned().collect() });
+        (due, Garbage { runs })
+    }
+
+    /// Keeps the oldest marks.
+    fn truncate(&mut self, mut most: usize) {
+        for run in &mut self.runs {
+            run.paths.truncate(most);
+            most -= run.paths.len();
+        }
+        self.runs.retain(|run| !run.paths.is_empty());
     }
 }

@@ -1,5 +1,6 @@
 //! Tasks that go on side by side, a few at a time.
 
+use crate::limits::DOWNLOADS;
 use anyhow::{Context, Result};
 use tokio::task::JoinSet;
 
@@ -12,6 +13,10 @@ pub struct Crew<T> {
 impl<T: Send + 'static> Crew<T> {
     pub fn new(most: usize) -> Crew<T> {
         Crew { tasks: JoinSet::new(), most }
+    }
+
+    pub fn downloads() -> Crew<T> {
+        Crew::new(DOWNLOADS)
     }
 
     /// Begins a task. If there were too many, what the one has done that ended first.
@@ -28,4 +33,21 @@ impl<T: Send + 'static> Crew<T> {
             None => Ok(None),
         }
     }
+}
+
+/// Runs requests a few at a time. The results are in any order.
+pub async fn all<T: Send + 'static>(
+    mut requests: Vec<impl Future<Output = Result<T>> + Send + 'static>,
+) -> Result<Vec<T>> {
+    if requests.len() == 1 {
+        return Ok(vec![requests.remove(0).await?]);
+    }
+    let (mut crew, mut results) = (Crew::downloads(), vec![]);
+    for request in requests {
+        results.extend(crew.start(request).await?);
+    }
+    while let Some(result) = crew.next().await? {
+        results.push(result);
+    }
+    Ok(results)
 }

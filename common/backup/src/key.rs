@@ -22,20 +22,21 @@ const FORMAT: u32 = 1;
 const MAX_KEY_FILE: u64 = 64 << 10;
 
 pub struct Key {
-    cipher: LessSafeKey,
+    cipher: Cipher,
     names: hmac::Key,
+    objects: hmac::Key,
     /// Tells whether a repository has this key.
     pub check: String,
 }
 
 impl Key {
     /// Each purpose has a key of its own.
-    fn new(master: Hash) -> Result<Key> {
+    pub(crate) fn new(master: Hash) -> Result<Key> {
         let master = hmac::Key::new(hmac::HMAC_SHA256, master.bytes());
         let derived = |purpose: &str| hmac::sign(&master, purpose.as_bytes());
-        let cipher = UnboundKey::new(&AES_256_GCM, derived("encryption").as_ref());
         Ok(Key {
-            cipher: LessSafeKey::new(cipher.ok().context("the key cannot be used")?),
+            cipher: Cipher::new(derived("encryption"))?,
+            objects: hmac::Key::new(hmac::HMAC_SHA256, derived("objects").as_ref()),
             names: hmac::Key::new(hmac::HMAC_SHA256, derived("names").as_ref()),
             check: Hash::from_tag(derived("check").as_ref())?.to_string(),
         })
@@ -71,21 +72,48 @@ impl Key {
     }
 
     /// Encrypts what will lie at `path`.
+    pub fn seal(&self, path: &str, bytes: Vec<u8>) -> Result<Vec<u8>> {
+        self.cipher.seal(path, bytes)
+    }
+
+    /// Decrypts what lies at `path`; none: it is not what was written there.
+    pub fn open(&self, path: &str, bytes: Vec<u8>) -> Option<Vec<u8>> {
+        self.cipher.open(path, bytes)
+    }
+
+    /// Each data object has its own key: one key with random nonces is safe for only 2^32 frames, or 256 TiB.
+    pub(crate) fn for_object(&self, name: Hash) -> Result<Cipher> {
+        Cipher::new(hmac::sign(&self.objects, name.bytes()))
+    }
+}
+
+/// With a key, only who has it knows the name of some content.
+pub fn name(key: Option<&Key>, content: &[u8]) -> Result<Hash> {
+    key.map_or_else(|| Ok(Hash::of(content)), |key| key.name(content))
+}
+
+pub struct Cipher(LessSafeKey);
+
+impl Cipher {
+    fn new(key: hmac::Tag) -> Result<Cipher> {
+        let key = UnboundKey::new(&AES_256_GCM, key.as_ref());
+        Ok(Cipher(LessSafeKey::new(key.ok().context("the key cannot be used")?)))
+    }
+
     pub fn seal(&self, path: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
         ensure!(SystemRandom::new().fill(&mut nonce).is_ok(), "the system gives no random numbers");
         let unique = Nonce::assume_unique_for_key(nonce);
-        let sealed = self.cipher.seal_in_place_append_tag(unique, Aad::from(path), &mut bytes);
+        let sealed = self.0.seal_in_place_append_tag(unique, Aad::from(path), &mut bytes);
         ensure!(sealed.is_ok(), "{path} cannot be encrypted");
         bytes.extend_from_slice(&nonce);
         Ok(bytes)
     }
 
-    /// Decrypts what lies at `path`; none: it is not what was written there.
     pub fn open(&self, path: &str, mut bytes: Vec<u8>) -> Option<Vec<u8>> {
         let nonce = bytes.split_off(bytes.len().checked_sub(NONCE_LEN)?);
         let nonce = Nonce::try_assume_unique_for_key(&nonce).ok()?;
-        let len = self.cipher.open_in_place(nonce, Aad::from(path), &mut bytes).ok()?.len();
+        let len = self.0.open_in_place(nonce, Aad::from(path), &mut bytes).ok()?.len();
         bytes.truncate(len);
         Some(bytes)
     }

@@ -10,6 +10,11 @@ pub const REGION_BLOCKS: u16 = 1024;
 pub const REGION: u64 = REGION_BLOCKS as u64 * BLOCK as u64;
 /// Regions of a map.
 pub const MAP_REGIONS: u64 = 256;
+/// The part of a data object that is compressed, fetched and verified by itself, bytes.
+pub const FRAME: usize = 64 << 10;
+pub const MAX_FRAMES: usize = REGION as usize / FRAME;
+/// Level of zstd: faster ones hardly compress, slower ones take longer than the network.
+pub const COMPRESSION: i32 = 3;
 
 /// Largest object with blocks, bytes before compression.
 pub const MAX_DATA: usize = REGION as usize;
@@ -19,13 +24,26 @@ pub const MAX_MAP: usize = 48 << 20;
 pub const MAX_MANIFEST: usize = 16 << 20;
 /// Largest mark of a user.
 pub const MAX_MARK: usize = 4096;
+pub const MAX_DESCRIPTION: usize = 64 << 10;
+/// Longest name of a backup.
+pub const MAX_NAME: usize = 300;
+/// Largest checkpoint of the catalog, and largest entry of its log with the objects that it may name.
+pub const MAX_CATALOG: usize = 1 << 30;
+pub const MAX_ENTRY: usize = 1 << 20;
+pub const MAX_ENTRY_OBJECTS: usize = 10_000;
+/// How often a command may lose the race for an entry of the log.
+pub const CATALOG_ATTEMPTS: usize = 1000;
+/// Objects up to this size are decoded without a thread of their own, bytes.
+pub const MAX_INLINE: usize = 256 << 10;
 
 /// A region whose blocks are in more objects is stored as a whole when it changes again: reading it takes a request for
 /// each of them.
 pub const MAX_OBJECTS: usize = 16;
 
-/// Regions and maps that are kept in memory for volumes that are being restored, beside those that are in use.
-pub const KEPT_REGIONS: usize = 32;
+/// What is kept in memory for volumes that are being restored, unless more is in use: bytes of complete and of partly
+/// fetched objects, and maps.
+pub const CACHED_COMPLETE: usize = 128 << 20;
+pub const CACHED_PARTIAL: usize = 256 << 20;
 pub const KEPT_MAPS: usize = 16;
 /// Most that is read of a backup at once, bytes.
 pub const MAX_READ: u64 = 4 * REGION;
@@ -36,7 +54,14 @@ pub const DOWNLOADS: usize = 32;
 
 /// Wait for one answer of an object store, and how often a request is repeated.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-pub const RETRIES: usize = 5;
+pub const RETRIES: u32 = 5;
+/// Before the first retry. It doubles with each one.
+pub const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The slowest uplink on which uploads do not time out, bytes per second.
+pub const MIN_UPLOAD_RATE: usize = 32 << 10;
+pub const OBJECT_STORE_REQUESTS: usize = 256;
+/// Objects that the store may fail to return before a verification gives up.
+pub const MAX_UNREACHABLE: usize = 100;
 /// Requests to an SFTP server at the same time: each has a connection, and servers refuse some where many begin.
 pub const SFTP_REQUESTS: usize = 8;
 
@@ -49,5 +74,17 @@ pub const STALE: Duration = Duration::from_secs(30 * 60);
 
 /// How often whoever restores a volume says that it still needs its backup.
 pub const RESTORE_RENEWAL: Duration = Duration::from_secs(3600);
-/// A restore of which nothing was heard for so long has ended. Much longer than a cluster is ever down.
+/// A restore that was not renewed for so long no longer keeps the data of a deleted backup.
 pub const RESTORE_STALE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// The default time between marking an object and deleting it. With less than a day, daily runs follow each other.
+pub const GRACE: Duration = Duration::from_secs(12 * 3600);
+/// Objects that one clean-up marks, and about how many bytes each takes in its record.
+pub const MAX_MARKED: usize = 2_000_000;
+pub const MARKED_FILE_BYTES: usize = 80;
+/// Objects that are deleted between two checks of the lock.
+pub const DELETE_BATCH: usize = 100;
+/// Space that is held for the records of deletions and clean-ups in a full repository, bytes.
+pub const RESERVE: usize = 4 << 20;
+/// A snapshot that is dated further into the future has a wrong time.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(3600);

@@ -1,7 +1,7 @@
 //! Where the blocks of a GiB are. What no run covers is zero.
 
 use crate::hash::Hash;
-use crate::limits::{MAP_REGIONS, MAX_OBJECTS, REGION_BLOCKS};
+use crate::limits::{BLOCK, MAP_REGIONS, MAX_OBJECTS, REGION, REGION_BLOCKS};
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,9 +16,27 @@ pub struct Run {
     /// Where they begin in the object, blocks.
     pub at: u16,
     pub object: Hash,
+    /// How many the object has, which gives the length of its header. Objects of 0.2.0 have none.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub frames: u8,
+}
+
+fn is_zero(number: &u8) -> bool {
+    *number == 0
 }
 
 impl Run {
+    /// Its bytes in the object's content.
+    pub fn in_object(&self) -> Range<usize> {
+        usize::from(self.at) * BLOCK..usize::from(self.at + self.count) * BLOCK
+    }
+
+    /// Its bytes on the disk, if it is a run of this region.
+    pub fn on_disk(&self, region: u64) -> Range<u64> {
+        let at = |block: u16| region * REGION + u64::from(block) * BLOCK as u64;
+        at(self.block)..at(self.end())
+    }
+
     pub fn end(&self) -> u16 {
         self.block + self.count
     }

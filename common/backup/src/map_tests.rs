@@ -28,7 +28,7 @@ proptest! {
         for (number, (start, len, is_zero)) in changes.into_iter().enumerate() {
             let end = (start + len).min(REGION_BLOCKS);
             let object = object(number as u8);
-            let fresh = (!is_zero).then_some(Run { block: start, count: end - start, at: 3, object });
+            let fresh = (!is_zero).then_some(Run { block: start, count: end - start, at: 3, object, frames: 0 });
             map.clear(7, start..end);
             map.put(7, fresh);
             for block in start..end {
@@ -43,7 +43,7 @@ proptest! {
 
 #[test]
 fn maps_that_contradict_themselves_are_refused() {
-    let run = |block, count, at| Run { block, count, at, object: object(1) };
+    let run = |block, count, at| Run { block, count, at, object: object(1), frames: 0 };
     let decoded = |region, runs: &[Run]| Map::decode(&Map([(region, runs.to_vec())].into()).encode().unwrap());
     assert!(decoded(255, &[run(0, 10, 0), run(10, 1014, 10)]).is_ok());
     assert!(decoded(256, &[run(0, 10, 0)]).is_err());
@@ -59,7 +59,7 @@ fn a_region_in_many_objects_is_scattered() {
     let mut map = Map::default();
     for number in 0..MAX_OBJECTS as u16 {
         assert!(!map.is_scattered(3));
-        map.put(3, [Run { block: number, count: 1, at: 0, object: object(number as u8) }]);
+        map.put(3, [Run { block: number, count: 1, at: 0, object: object(number as u8), frames: 0 }]);
     }
     assert!(map.is_scattered(3) && !map.is_scattered(4));
 }

@@ -12,14 +12,14 @@ impl Repository {
     /// Replaces the cluster's metadata backup atomically.
     pub async fn save_metadata(&self, cluster: Uuid, file: Vec<u8>) -> Result<()> {
         let path = format!("{DIRECTORY}{cluster}");
-        self.save(&path, self.seal(&path, file)?).await?;
-        self.settle().await
+        self.store.write(&path, self.seal(&path, file)?.into()).await?;
+        self.store.sync().await
     }
 
     /// The clusters that have a metadata backup here.
     pub async fn metadata_clusters(&self) -> Result<Vec<Uuid>> {
-        let entries = self.operator.list(DIRECTORY).await.map_err(|e| self.failed(&e))?;
-        Ok(entries.iter().filter_map(|entry| entry.name().parse().ok()).collect())
+        let entries = self.store.list(DIRECTORY).await?;
+        Ok(entries.iter().filter_map(|entry| entry.name.parse().ok()).collect())
     }
 
     /// The file as it was saved; the caller verifies its checksum.

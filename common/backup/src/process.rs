@@ -30,13 +30,14 @@ impl Process {
         Some(Process { boot, namespace, pid, started: started(pid)? })
     }
 
-    /// Whether it is known from here that it has.
-    pub fn has_ended(&self) -> bool {
-        let is_here =
-            Process::own().is_some_and(|own| (own.boot, own.namespace) == (self.boot.clone(), self.namespace.clone()));
+    /// `None` if that cannot be known from here.
+    pub fn has_ended(&self) -> Option<bool> {
+        Process::own().filter(|own| own.boot == self.boot && own.namespace == self.namespace)?;
+        if kill(Pid::from_raw(self.pid), None) == Err(Errno::ESRCH) {
+            return Some(true);
+        }
         // The number may be another's by now.
-        let is_another = || started(self.pid).is_some_and(|started| started != self.started);
-        is_here && (kill(Pid::from_raw(self.pid), None) == Err(Errno::ESRCH) || is_another())
+        started(self.pid).map(|started| started != self.started)
     }
 }
 
@@ -44,7 +45,9 @@ fn started(pid: i32) -> Option<String> {
     let stat = read_to_string(format!("/proc/{pid}/stat")).ok()?;
     // Its name stands in brackets, and may have spaces and brackets.
     let (_, after_name) = stat.rsplit_once(')')?;
-    after_name.split_whitespace().nth(19).map(String::from)
+    let mut fields = after_name.split_whitespace();
+    // A zombie has ended, so it must not match the time at which it started.
+    if fields.next()? == "Z" { Some(String::new()) } else { fields.nth(18).map(String::from) }
 }
 
 #[cfg(test)]
@@ -55,14 +58,14 @@ mod tests {
     #[test]
     fn who_was_killed_has_ended_and_who_is_elsewhere_may_be_there() {
         let own = Process::own().expect("it runs");
-        assert!(!own.has_ended());
-        assert!(Process { started: "1".into(), ..own.clone() }.has_ended());
+        assert_eq!(own.has_ended(), Some(false));
+        assert_eq!(Process { started: "1".into(), ..own.clone() }.has_ended(), Some(true));
         let mut child = Command::new("sleep").arg("60").spawn().expect("starts");
         let process = Process::of(child.id() as i32).expect("it runs");
-        assert!(!process.has_ended());
+        assert_eq!(process.has_ended(), Some(false));
         child.kill().expect("it ends");
         child.wait().expect("it ends");
-        assert!(process.has_ended());
-        assert!(!Process { boot: "another".into(), ..process }.has_ended());
+        assert_eq!(process.has_ended(), Some(true));
+        assert_eq!(Process { boot: "another".into(), ..process }.has_ended(), None);
     }
 }

@@ -1,13 +1,18 @@
-//! What a backup holds.
+//! Reads a whole backup. That needs no lock and no write access. If the backup is deleted and cleaned up meanwhile, the
+//! read fails.
 
+use crate::catalog::Event;
 use crate::crew::Crew;
+use crate::frames::Decoded;
 use crate::hash::Hash;
-use crate::limits::{BLOCK, DOWNLOADS, MAP_REGIONS, REGION};
+use crate::limits::{BLOCK, MAP_REGIONS, REGION};
 use crate::manifest::Backup;
 use crate::map::Run;
-use crate::repository::{Kind, Repository};
+use crate::repository::Repository;
+use crate::store::Damaged;
 use anyhow::{Context, Result};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use tokio::sync::mpsc::Sender;
 
 /// Whole blocks of a disk that are not zero.
@@ -18,73 +23,130 @@ pub struct Piece {
     pub bytes: Vec<u8>,
 }
 
+/// What a damaged or missing object does to a restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    Fail,
+    Skip,
+}
+
+/// Whether an error is about a damaged or missing object, rather than an unreachable store.
+pub fn is_lost(error: &anyhow::Error) -> bool {
+    Damaged::caused(error)
+}
+
+/// Bytes of the disk that a damaged object takes with it. They may be none, if only its unused frames are damaged.
+struct Loss {
+    object: Hash,
+    ranges: Vec<Range<u64>>,
+    error: anyhow::Error,
+}
+
 impl Repository {
-    /// Hands over all that is not zero, in any order. It ends early if nobody wants the rest.
-    pub async fn read_backup(&self, backup: &Backup, pieces: Sender<Piece>) -> Result<()> {
-        let work = async |_: &_| {
-            let mut crew = Crew::new(DOWNLOADS);
-            for (number, hash) in &backup.maps {
-                for (region, runs) in self.map(*hash).await?.regions() {
-                    let start = (number * MAP_REGIONS + u64::from(region)) * REGION;
-                    crew.start(self.clone().read_region(start, runs.to_vec(), pieces.clone())).await?;
+    /// Sends all that is not zero, in any order, and returns the ranges that were skipped, in order. It ends early if
+    /// the receiver is dropped.
+    pub async fn read_backup(
+        &self,
+        backup: &Backup,
+        on_damage: OnDamage,
+        pieces: Sender<Piece>,
+    ) -> Result<Vec<Range<u64>>> {
+        let (mut damaged, mut skipped) = (BTreeSet::new(), vec![]);
+        let note = |losses: Vec<Loss>| {
+            for Loss { object, ranges, error } in losses {
+                damaged.insert(object);
+                if on_damage == OnDamage::Fail && !ranges.is_empty() {
+                    return Err(error);
                 }
+                skipped.extend(ranges);
             }
-            while crew.next().await?.is_some() {}
             Ok(())
         };
-        self.work(false, work).await
+        let outcome = self.read_regions(backup, &pieces, note).await;
+        // The next backup heals them. The repository may be read-only.
+        let _ = self.record_objects(Event::Damaged, &Vec::from_iter(damaged)).await;
+        outcome.map(|()| merged(skipped))
     }
 
-    async fn read_region(self, start: u64, runs: Vec<Run>, pieces: Sender<Piece>) -> Result<()> {
-        let mut by_object: BTreeMap<Hash, Vec<Run>> = BTreeMap::new();
-        runs.into_iter().for_each(|run| by_object.entry(run.object).or_default().push(run));
-        for (object, runs) in by_object {
-            let content = self.get(Kind::Data, object).await?;
-            for run in runs {
-                let from = usize::from(run.at) * BLOCK;
-                let bytes = content.get(from..from + usize::from(run.count) * BLOCK);
-                let bytes = bytes.with_context(|| format!("object {object} is shorter than a map says"))?.to_vec();
-                let offset = start + u64::from(run.block) * BLOCK as u64;
-                if pieces.send(Piece { offset, bytes }).await.is_err() {
-                    return Ok(());
+    async fn read_regions(
+        &self,
+        backup: &Backup,
+        pieces: &Sender<Piece>,
+        mut note: impl FnMut(Vec<Loss>) -> Result<()>,
+    ) -> Result<()> {
+        let mut crew = Crew::downloads();
+        for (number, hash) in &backup.maps {
+            let first = number * MAP_REGIONS;
+            let map = match self.map(*hash).await {
+                Err(error) if Damaged::caused(&error) => {
+                    let range = first * REGION..backup.disk.size.min((first + MAP_REGIONS) * REGION);
+                    note(vec![Loss { object: *hash, ranges: vec![range], error }])?;
+                    continue;
                 }
+                map => map?,
+            };
+            for (region, runs) in map.regions().take_while(|_| !pieces.is_closed()).collect::<Vec<_>>() {
+                let read = self.clone().read_region(first + u64::from(region), runs.to_vec(), pieces.clone());
+                note(crew.start(read).await?.unwrap_or_default())?;
             }
+        }
+        while let Some(losses) = crew.next().await? {
+            note(losses)?;
         }
         Ok(())
     }
 
-    /// Reads all that backups consist of, once. What is wrong, one line each.
-    pub async fn verify(&self, backups: &[Backup]) -> Result<Vec<String>> {
-        self.work(false, async |_| self.find_damage(backups).await).await
-    }
-
-    async fn find_damage(&self, backups: &[Backup]) -> Result<Vec<String>> {
-        let (mut wrong, mut seen) = (vec![], BTreeSet::new());
-        let mut crew = Crew::new(DOWNLOADS);
-        for backup in backups {
-            for hash in backup.maps.values() {
-                let map = match self.map(*hash).await {
-                    Ok(map) => map,
-                    Err(e) => {
-                        wrong.push(format!("{}: {e:#}", backup.name));
-                        continue;
-                    }
-                };
-                for object in map.objects() {
-                    if seen.insert(object) {
-                        let (repository, name) = (self.clone(), backup.name.clone());
-                        let look = async move {
-                            let found = repository.get(Kind::Data, object).await;
-                            Ok(found.err().map(|e| format!("{name}: {e:#}")))
-                        };
-                        wrong.extend(crew.start(look).await?.flatten());
-                    }
-                }
+    async fn read_region(self, region: u64, runs: Vec<Run>, pieces: Sender<Piece>) -> Result<Vec<Loss>> {
+        let (mut by_object, mut losses) = (BTreeMap::<Hash, Vec<Run>>::new(), vec![]);
+        runs.into_iter().for_each(|run| by_object.entry(run.object).or_default().push(run));
+        for (object, runs) in by_object {
+            if pieces.is_closed() {
+                break;
             }
+            let Decoded { content, lost } = match self.salvage_data(object).await {
+                Err(error) if Damaged::caused(&error) => {
+                    losses.push(Loss { object, ranges: runs.iter().map(|run| run.on_disk(region)).collect(), error });
+                    continue;
+                }
+                decoded => decoded?,
+            };
+            let mut ranges = vec![];
+            for (run, is_lost) in runs.iter().flat_map(|run| split(run, &lost)).collect::<Vec<_>>() {
+                if is_lost {
+                    ranges.push(run.on_disk(region));
+                    continue;
+                }
+                let bytes = content.get(run.in_object());
+                let bytes = bytes.with_context(|| format!("object {object} is shorter than a map says"))?.to_vec();
+                // The receiver knows why it has stopped.
+                let _ = pieces.send(Piece { offset: run.on_disk(region).start, bytes }).await;
+            }
+            losses.extend((!lost.is_empty()).then(|| Loss { object, ranges, error: self.damaged_data(object) }));
         }
-        while let Some(found) = crew.next().await? {
-            wrong.extend(found);
-        }
-        Ok(wrong)
+        Ok(losses)
     }
+}
+
+/// The parts of a run, and whether each lies in a lost part of its object.
+pub(crate) fn split(run: &Run, lost: &[Range<usize>]) -> Vec<(Run, bool)> {
+    let is_lost = |block: u16| {
+        let at = usize::from(run.at + (block - run.block)) * BLOCK;
+        lost.iter().any(|range| range.contains(&at))
+    };
+    let blocks: Vec<u16> = (run.block..run.end()).collect();
+    let part = |same: &[u16]| Some((run.part(same[0], same[0] + same.len() as u16)?, is_lost(same[0])));
+    blocks.chunk_by(|a, b| is_lost(*a) == is_lost(*b)).filter_map(part).collect()
+}
+
+/// In order, with those that touch or overlap as one.
+pub(crate) fn merged(mut ranges: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    ranges.sort_unstable_by_key(|range| range.start);
+    let mut all: Vec<Range<u64>> = vec![];
+    for range in ranges.into_iter().filter(|range| !range.is_empty()) {
+        match all.last_mut().filter(|last| last.end >= range.start) {
+            Some(last) => last.end = last.end.max(range.end),
+            None => all.push(range),
+        }
+    }
+    all
 }

@@ -1,52 +1,26 @@
 //! Restoring volumes that are in use already: whoever serves them reads from a backup what is needed, when it is.
-//!
-//! For each such volume the backup is described once more, in `restores/`. So it can be deleted meanwhile, and a
-//! clean-up leaves what the volume needs.
 
-use crate::crew::Crew;
+use crate::cache::{Cache, Object, Shared};
+use crate::catalog::Event;
+use crate::crew;
+use crate::frames::{Header, header_len};
 use crate::hash::Hash;
 use crate::key::Key;
 use crate::limits::*;
 use crate::manifest::Backup;
-use crate::map::{Map, Run};
-use crate::recent::Recent;
-use crate::repository::{Kind, Repository};
-use anyhow::{Context, Result, ensure};
+use crate::map::Run;
+use crate::objects::{DATA, compute};
+use crate::repository::Repository;
+use crate::store::{Damaged, Extent};
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
-
-const RESTORES: &str = "restores/";
-
-fn path_of(id: Uuid) -> String {
-    format!("{RESTORES}{id}")
-}
-
-/// What was read last, of all repositories: what has the same name has the same content.
-pub struct Cache {
-    maps: Recent<Map>,
-    regions: Recent<Vec<u8>>,
-}
-
-impl Default for Cache {
-    fn default() -> Cache {
-        Cache { maps: Recent::new(KEPT_MAPS), regions: Recent::new(KEPT_REGIONS) }
-    }
-}
-
-/// A region that is in use.
-struct Cached(Arc<Vec<u8>>);
-
-impl AsRef<[u8]> for Cached {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
 
 /// A backup from which a volume is being restored.
 pub struct Restore {
@@ -54,57 +28,81 @@ pub struct Restore {
     id: Uuid,
     backup: Backup,
     cache: Arc<Cache>,
-    /// When the repository was last told that the backup is needed, and the task that tells it.
-    renewal: Mutex<Option<(Instant, Option<JoinHandle<()>>)>>,
+    /// The uptime at which its record was last renewed, and the task that does it.
+    renewal: Mutex<Option<(Duration, Option<JoinHandle<()>>)>>,
+    /// The objects that it has reported as damaged.
+    reported: std::sync::Mutex<BTreeSet<Hash>>,
 }
 
+/// Keeps its objects in the cache.
+struct InUse {
+    bytes: Bytes,
+    _objects: Vec<Shared>,
+}
+
+impl AsRef<[u8]> for InUse {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Bytes of an object's content, and their offset in the result of a read.
+type Wanted = (Range<usize>, usize);
+
 impl Repository {
-    /// Keeps what a volume needs that is about to be restored from a backup.
-    pub async fn begin_restore(&self, name: &str) -> Result<(Uuid, Backup)> {
-        let id = Uuid::new_v4();
-        let keep = async |_: &_| {
-            // Nobody cleans up from here on, so a backup that is found has all of its objects.
-            let backup = self.backup(name).await?;
-            self.describe(&path_of(id), &backup).await?;
-            Ok((id, backup))
-        };
-        self.work(false, keep).await
+    /// `content` is the backup's [`Backup::content`].
+    pub async fn restore(&self, id: Uuid, content: &str, cache: Arc<Cache>) -> Result<Restore> {
+        let (repository, backup) = (self.clone(), self.restored_backup(id, content).await?);
+        Ok(Restore { repository, id, backup, cache, renewal: Mutex::default(), reported: Default::default() })
     }
 
-    /// The volume has everything, or was never made.
-    pub async fn end_restore(&self, id: Uuid) -> Result<()> {
-        self.operator.delete(&path_of(id)).await.map_err(|e| self.failed(&e))
-    }
-
-    pub async fn restore(&self, id: Uuid, cache: Arc<Cache>) -> Result<Restore> {
-        let backup = self.described(&path_of(id)).await?;
-        let backup = backup.with_context(|| format!("{} has forgotten the restore {id}", self.address()))?;
-        Ok(Restore { repository: self.clone(), id, backup, cache, renewal: Mutex::default() })
-    }
-
-    /// The backups that volumes are being restored from.
-    pub(crate) async fn restores(&self, now: SystemTime) -> Result<Vec<Backup>> {
-        let (mut needed, mut stale) = (vec![], vec![]);
-        for entry in self.operator.list(RESTORES).await.map_err(|e| self.failed(&e))? {
-            let path = entry.path();
-            let Some(at) = self.marked_at(path).await?.filter(|_| !path.ends_with('/')) else { continue };
-            if now.duration_since(at).is_ok_and(|age| age > RESTORE_STALE) {
-                self.check_deletable(path).await?;
-                stale.push(path.to_string());
-            } else {
-                needed.extend(self.described(path).await?);
-            }
+    /// Fetches what the cache lacks of these frames.
+    async fn fetch(&self, name: Hash, count: usize, frames: &BTreeSet<usize>, object: &mut Object) -> Result<()> {
+        let missing: Vec<usize> = frames.iter().copied().filter(|frame| object.at(frame * FRAME).is_none()).collect();
+        if missing.is_empty() || object.is_complete {
+            return Ok(());
         }
-        self.operator.delete_iter(stale).await.map_err(|e| self.failed(&e))?;
-        Ok(needed)
+        // Objects of 0.2.0 have no frames. For a tiny one, a second round trip would cost more than it saves.
+        if count == 0 || object.segments.is_empty() && count <= missing.len() + 1 {
+            (object.segments, object.is_complete) = ([(0, self.data_object(name).await?.into())].into(), true);
+            return Ok(());
+        }
+        // It is kept only after a success: an object that was healed may have another one.
+        let header = match object.header.take() {
+            Some(header) => header,
+            None => {
+                let stored = self.read_range(name, 0..header_len(self.key.as_deref(), count)).await?;
+                Arc::new(Header::decode(self.key.as_deref(), name, &stored).ok_or_else(|| self.damaged_data(name))?)
+            }
+        };
+        let runs = missing.chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..run[0] + run.len());
+        let reads: Vec<_> = runs.map(|frames| self.clone().fetch_frames(name, header.clone(), frames)).collect();
+        object.segments.extend(crew::all(reads).await?);
+        object.is_complete = (0..header.frames()).all(|frame| object.at(frame * FRAME).is_some());
+        object.header = Some(header);
+        Ok(())
+    }
+
+    /// Returns their offset in the content, too.
+    async fn fetch_frames(self, name: Hash, header: Arc<Header>, frames: Range<usize>) -> Result<(usize, Bytes)> {
+        let place = header.locate(&frames).filter(|place| !place.is_empty()).ok_or_else(|| self.damaged_data(name))?;
+        let (stored, key, offset) = (self.read_range(name, place).await?, self.key.clone(), frames.start * FRAME);
+        let decoded = compute(stored.len(), move || header.decode_frames(key.as_deref(), frames, &stored)).await??;
+        if decoded.lost.is_empty() { Ok((offset, decoded.content.into())) } else { Err(self.damaged_data(name)) }
+    }
+
+    async fn read_range(&self, name: Hash, range: Range<usize>) -> Result<Vec<u8>> {
+        let path = format!("{DATA}{name}");
+        let found = self.store.read(&path, Extent::Range(range.start as u64..range.end as u64)).await?;
+        found.ok_or_else(|| self.damaged(&path, "is missing"))
     }
 }
 
 impl Restore {
     /// Opens a repository and a restore in it, both at once: a guest may be waiting.
-    pub async fn open(location: &str, key: Option<Key>, id: Uuid, cache: Arc<Cache>) -> Result<Restore> {
-        let repository = Repository::existing(location, key)?;
-        let (checked, restore) = tokio::join!(repository.check(), repository.restore(id, cache));
+    pub async fn open(location: &str, key: Option<Key>, id: Uuid, content: &str, cache: Arc<Cache>) -> Result<Restore> {
+        let repository = Repository::at(location, key)?;
+        let (checked, restore) = tokio::join!(repository.check(), repository.restore(id, content, cache));
         checked.and(restore)
     }
 
@@ -114,79 +112,66 @@ impl Restore {
         let is_whole = offset.is_multiple_of(BLOCK as u64) && len.is_multiple_of(BLOCK as u64);
         let end = end.filter(|_| is_whole).context("a backup cannot be read like that")?;
         self.renew().await;
-        let mut bytes = vec![];
-        for region in offset / REGION..end.div_ceil(REGION) {
-            let start = region * REGION;
-            let part = offset.saturating_sub(start) as usize..(end - start).min(REGION) as usize;
-            let Some(found) = self.read_region(region, part).await? else { continue };
-            if found.len() as u64 == len {
-                return Ok(found);
+        let mut reads = vec![];
+        for ((name, count), wanted) in self.locate(offset..end).await? {
+            let (repository, cache) = (self.repository.clone(), self.cache.clone());
+            reads.push(async move { Ok((name, read_object(&repository, &cache, name, count, wanted).await)) });
+        }
+        let (mut parts, mut objects) = (vec![], vec![]);
+        for (name, read) in crew::all(reads).await? {
+            let (object, found) = read.inspect_err(|error| self.report(name, error))?;
+            parts.extend(found);
+            objects.push(object);
+        }
+        let bytes = match &parts[..] {
+            [] => return Ok(Bytes::new()),
+            [(_, only)] if only.len() as u64 == len => only.clone(),
+            parts => {
+                let mut bytes = vec![0; len as usize];
+                parts.iter().for_each(|(at, part)| bytes[*at..][..part.len()].copy_from_slice(part));
+                bytes.into()
             }
-            bytes.resize(len as usize, 0);
-            bytes[start.saturating_sub(offset) as usize..][..found.len()].copy_from_slice(&found);
-        }
-        Ok(bytes.into())
-    }
-
-    /// Bytes of a region, which stays in the cache as long as they are used; none: they are zeros.
-    async fn read_region(&self, region: u64, part: Range<usize>) -> Result<Option<Bytes>> {
-        let Some(map) = self.map(region / MAP_REGIONS).await? else { return Ok(None) };
-        let runs = map.runs((region % MAP_REGIONS) as u16);
-        let overlaps =
-            |run: &Run| usize::from(run.block) * BLOCK < part.end && part.start < usize::from(run.end()) * BLOCK;
-        if !runs.iter().any(overlaps) {
-            return Ok(None);
-        }
-        let content = self.cache.regions.get(name_of(runs), self.assemble(runs)).await?;
-        Ok(Some(Bytes::from_owner(Cached(content)).slice(part)))
-    }
-
-    /// Downloads the objects of a region, several at a time, and puts their blocks in place.
-    async fn assemble(&self, runs: &[Run]) -> Result<Vec<u8>> {
-        let too_short = |object: Hash| format!("object {object} is shorter than a map says");
-        if let [Run { count: REGION_BLOCKS, object, .. }] = *runs {
-            let content = self.repository.get(Kind::Data, object).await?;
-            ensure!(content.len() as u64 == REGION, too_short(object));
-            return Ok(content);
-        }
-        let (mut crew, mut region) = (Crew::new(MAX_OBJECTS), vec![0; REGION as usize]);
-        let mut place = |(object, content): (Hash, Vec<u8>)| {
-            for run in runs.iter().filter(|run| run.object == object) {
-                let [from, to, len] = [run.at, run.block, run.count].map(|blocks| usize::from(blocks) * BLOCK);
-                region[to..to + len].copy_from_slice(content.get(from..from + len).with_context(|| too_short(object))?);
-            }
-            anyhow::Ok(())
         };
-        for object in runs.iter().map(|run| run.object).collect::<BTreeSet<_>>() {
+        Ok(Bytes::from_owner(InUse { bytes, _objects: objects }))
+    }
+
+    /// What a range of the disk needs of each object, by its name and number of frames.
+    async fn locate(&self, range: Range<u64>) -> Result<BTreeMap<(Hash, u8), Vec<Wanted>>> {
+        let mut found = BTreeMap::<_, Vec<Wanted>>::new();
+        for region in range.start / REGION..range.end.div_ceil(REGION) {
+            let Some(name) = self.backup.maps.get(&(region / MAP_REGIONS)) else { continue };
+            let map = self.cache.maps.get(*name, self.repository.map(*name)).await;
+            let map = map.inspect_err(|error| self.report(*name, error))?;
+            let block = |at: u64| (at.saturating_sub(region * REGION).min(REGION) / BLOCK as u64) as u16;
+            let overlap = |run: &Run| run.part(run.block.max(block(range.start)), run.end().min(block(range.end)));
+            for run in map.runs((region % MAP_REGIONS) as u16).iter().filter_map(overlap) {
+                let target = (run.on_disk(region).start - range.start) as usize;
+                found.entry((run.object, run.frames)).or_default().push((run.in_object(), target));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Records damage once, so that the next backup heals it.
+    fn report(&self, object: Hash, error: &anyhow::Error) {
+        if Damaged::caused(error) && self.reported.lock().unwrap_or_else(PoisonError::into_inner).insert(object) {
             let repository = self.repository.clone();
-            let read = async move { Ok((object, repository.get(Kind::Data, object).await?)) };
-            crew.start(read).await?.map(&mut place).transpose()?;
+            tokio::spawn(async move { repository.record_objects(Event::Damaged, &[object]).await });
         }
-        while let Some(read) = crew.next().await? {
-            place(read)?;
-        }
-        Ok(region)
     }
 
-    async fn map(&self, number: u64) -> Result<Option<Arc<Map>>> {
-        let Some(hash) = self.backup.maps.get(&number) else { return Ok(None) };
-        self.cache.maps.get(*hash, self.repository.map(*hash)).await.map(Some)
-    }
-
-    /// Says now and then that it goes on. No read waits for the repository to take that in.
+    /// Renews its record now and then. No read waits for that, and a read-only repository does without.
     async fn renew(&self) {
-        let mut renewal = self.renewal.lock().await;
-        if renewal.as_ref().is_none_or(|(begun, _)| begun.elapsed() >= RESTORE_RENEWAL) {
-            let (repository, path, backup) = (self.repository.clone(), path_of(self.id), self.backup.clone());
-            // Whoever may only read the repository has thirty days to read all of it.
-            let task = tokio::spawn(async move { drop(repository.describe(&path, &backup).await) });
-            *renewal = Some((Instant::now(), Some(task)));
+        let (mut renewal, now) = (self.renewal.lock().await, self.repository.host.uptime());
+        if renewal.as_ref().is_none_or(|(begun, _)| now.saturating_sub(*begun) >= RESTORE_RENEWAL) {
+            let (repository, id, backup) = (self.repository.clone(), self.id, self.backup.clone());
+            *renewal = Some((now, Some(tokio::spawn(async move { drop(repository.pin(id, &backup).await) }))));
         }
     }
 
     /// The volume has everything.
     pub async fn end(&self) -> Result<()> {
-        let renewal = self.renewal.lock().await.replace((Instant::now(), None));
+        let renewal = self.renewal.lock().await.replace((self.repository.host.uptime(), None));
         if let Some((_, Some(task))) = renewal {
             task.await?;
         }
@@ -194,12 +179,27 @@ impl Restore {
     }
 }
 
-/// Regions with the same name have the same content.
-fn name_of(runs: &[Run]) -> Hash {
-    let mut bytes = vec![];
-    for run in runs {
-        bytes.extend([run.block, run.count, run.at].map(u16::to_le_bytes).as_flattened());
-        bytes.extend(run.object.bytes());
+/// Returns the cached object, and the wanted bytes by their offset in the result.
+async fn read_object(
+    repository: &Repository,
+    cache: &Cache,
+    name: Hash,
+    count: u8,
+    wanted: Vec<Wanted>,
+) -> Result<(Shared, Vec<(usize, Bytes)>)> {
+    let frames = wanted.iter().flat_map(|(range, _)| range.start / FRAME..range.end.div_ceil(FRAME)).collect();
+    let shared = cache.object(name);
+    let mut object = shared.lock().await;
+    let fetched = repository.fetch(name, count.into(), &frames, &mut object).await;
+    cache.account(name, &object);
+    fetched?;
+    let mut found = vec![];
+    for (range, mut target) in wanted {
+        for part in object.parts(range).with_context(|| format!("object {name} is shorter than a map says"))? {
+            target += part.len();
+            found.push((target - part.len(), part));
+        }
     }
-    Hash::of(&bytes)
+    drop(object);
+    Ok((shared, found))
 }

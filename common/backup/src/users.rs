@@ -1,24 +1,27 @@
-//! Who works on a repository: several at a time, but nobody beside a clean-up.
+//! Locks: several backups are written at a time, but none during a clean-up. Readers take no lock.
 //!
-//! Everybody leaves a mark before looking for the marks of others, so of two that exclude each other at least one sees
-//! the other. Marks are renewed; the repository's own clock tells how old they are. Whoever was stopped for so long
-//! that his may count as stale does not complete his work. Of a process that was killed on this machine it is known at
-//! once that it has gone.
+//! Everybody writes and announces a lock before looking for others, so of two that exclude each other at least one sees
+//! the other. Locks are renewed. A holder that could not renew its lock in time does not complete its work, long before
+//! others count the lock as stale. The lock of a process on this machine is stale exactly when the process has ended.
 
+use crate::catalog::{Catalog, Event};
+use crate::crew;
+use crate::document::{self, Versions};
+use crate::host::Moment;
 use crate::limits::{MAX_MARK, RENEWAL, STALE, VALID};
 use crate::process::Process;
-use crate::repository::Repository;
+use crate::repository::{Repository, is_damage};
 use anyhow::{Context, Result, ensure};
-use nix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 const MARKS: &str = "users/";
 const FORMAT: u32 = 1;
+const VERSIONS: Versions = Versions { newest: FORMAT, checked_from: FORMAT + 1 };
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Mark {
@@ -28,38 +31,50 @@ struct Mark {
     alone: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     process: Option<Process>,
+    /// By the holder's clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    renewed_ms: Option<u64>,
 }
 
-/// Somebody at work. Who does not [leave](User::leave) counts as gone after a while.
+/// What a lock is taken for.
+#[derive(Clone, Copy)]
+pub enum Purpose<'a> {
+    Backup(&'a str),
+    CleanUp,
+}
+
+/// A lock that is held. Without [`User::leave`], it stays until it is stale.
 pub struct User {
     repository: Repository,
-    path: String,
+    id: Uuid,
+    /// Seconds of uptime at which the last successful renewal began.
     renewed: Arc<AtomicU64>,
     renewal: JoinHandle<()>,
 }
 
-/// Seconds of a clock that goes on while the machine sleeps.
-fn now() -> u64 {
-    clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(0, |time| time.tv_sec().unsigned_abs())
-}
-
-fn age(renewed: &AtomicU64) -> Duration {
-    Duration::from_secs(now().saturating_sub(renewed.load(Ordering::Relaxed)))
+fn path_of(id: Uuid) -> String {
+    format!("{MARKS}{id}")
 }
 
 impl Repository {
-    pub(crate) async fn enter(&self, alone: bool) -> Result<User> {
-        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let mark =
-            Mark { by: format!("process {} on {}", std::process::id(), host.trim()), alone, process: Process::own() };
-        let path = format!("{MARKS}{}", Uuid::new_v4());
-        let bytes = serde_json::to_vec(&levee_format::versioned(&mark, FORMAT))?;
-        let renewed = Arc::new(AtomicU64::new(now()));
-        self.save(&path, bytes.clone()).await?;
-        let renewal = tokio::spawn(renew(self.clone(), path.clone(), bytes, renewed.clone()));
-        let user = User { repository: self.clone(), path, renewed, renewal };
-        match user.others(alone).await {
-            Ok(()) => Ok(user),
+    /// Takes a lock. The catalog is as of a moment at which no conflicting lock was left.
+    pub(crate) async fn enter(&self, purpose: Purpose<'_>) -> Result<(User, Catalog)> {
+        let (id, alone) = (self.host.new_id(), matches!(purpose, Purpose::CleanUp));
+        let mark = Mark { by: self.host.name(), alone, process: self.host.process(), renewed_ms: None };
+        let renewed = Arc::new(AtomicU64::new(self.host.uptime().as_secs()));
+        let renewal = tokio::spawn(self.clone().renew(id, mark.clone(), renewed.clone()));
+        let user = User { repository: self.clone(), id, renewed, renewal };
+        let mut events = vec![Event::Locked { lock: id, exclusive: alone }];
+        if let Purpose::Backup(name) = purpose {
+            events.push(Event::Writing(name.into()));
+        }
+        let entered = async {
+            self.write_mark(id, mark).await?;
+            self.record(events).await?;
+            user.check_others(alone).await
+        };
+        match entered.await {
+            Ok(catalog) => Ok((user, catalog)),
             Err(e) => {
                 user.leave().await;
                 Err(e)
@@ -67,85 +82,99 @@ impl Repository {
         }
     }
 
-    /// Works on the repository, and leaves it whatever comes of that.
-    pub(crate) async fn work<T>(&self, alone: bool, work: impl AsyncFnOnce(&User) -> Result<T>) -> Result<T> {
-        let user = self.enter(alone).await?;
-        let outcome = work(&user).await;
-        user.leave().await;
-        outcome
+    async fn write_mark(&self, id: Uuid, mark: Mark) -> Result<()> {
+        let mark = Mark { renewed_ms: Some(self.host.now_ms()), ..mark };
+        self.store.write(&path_of(id), document::encode(&mark, FORMAT)?.into()).await
     }
 
-    pub(crate) async fn marked_at(&self, path: &str) -> Result<Option<SystemTime>> {
-        match self.operator.stat(path).await {
-            Ok(found) => {
-                Ok(Some(found.last_modified().context("the repository does not tell when it was written")?.into()))
+    async fn renew(self, id: Uuid, mark: Mark, renewed: Arc<AtomicU64>) {
+        loop {
+            self.host.sleep(RENEWAL).await;
+            let begun = self.host.uptime().as_secs();
+            // A lock that has expired stays so: a clean-up may have run meanwhile.
+            if self.is_valid(&renewed) && self.write_mark(id, mark.clone()).await.is_ok() && self.is_valid(&renewed) {
+                renewed.store(begun, Ordering::Relaxed);
             }
-            Err(e) if e.kind() == opendal::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(self.failed(&e)),
         }
     }
-}
 
-async fn renew(repository: Repository, path: String, bytes: Vec<u8>, renewed: Arc<AtomicU64>) {
-    loop {
-        tokio::time::sleep(RENEWAL).await;
-        let begun = now();
-        // A mark that has expired stays so: a clean-up may have run meanwhile.
-        if repository.save(&path, bytes.clone()).await.is_ok() && age(&renewed) < VALID {
-            renewed.store(begun, Ordering::Relaxed);
+    fn is_valid(&self, renewed: &AtomicU64) -> bool {
+        self.host.uptime().as_secs().saturating_sub(renewed.load(Ordering::Relaxed)) < VALID.as_secs()
+    }
+
+    /// By the store's clock. `None`: there is no such file.
+    pub(crate) async fn modified_ms(&self, path: &str) -> Result<Option<u64>> {
+        let Some(found) = self.store.stat(path).await? else { return Ok(None) };
+        found.modified_ms.context("the repository does not report when files were written").map(Some)
+    }
+
+    /// Fails if this lock conflicts with the caller's, and removes it if it is stale. Returns its id if it is gone.
+    async fn check_lock(self, id: Uuid, now: Moment, alone: bool) -> Result<Option<Uuid>> {
+        let path = path_of(id);
+        let Some(store_ms) = self.modified_ms(&path).await? else { return Ok(Some(id)) };
+        let mark = match self.read(&path, MAX_MARK).await {
+            Ok(None) => return Ok(Some(id)),
+            Ok(Some(bytes)) => document::decode::<Mark>(&self.shown(&path), &bytes, VERSIONS).map_err(Into::into),
+            Err(error) => Err(error),
+        };
+        let mark = match mark {
+            // A newer release may have other rules for expiry.
+            Err(error) if !is_damage(&error) => return Err(error),
+            mark => mark,
+        };
+        let renewed = Moment { store_ms, host_ms: mark.as_ref().ok().and_then(|mark| mark.renewed_ms) };
+        let has_ended = mark.as_ref().ok().and_then(|mark| mark.process.as_ref()?.has_ended());
+        if has_ended.unwrap_or_else(|| now.is_apart(&renewed, STALE)) {
+            return self.remove(&path).await.map(|()| Some(id));
         }
+        let mark = mark.context("a lock of the repository cannot be read")?;
+        ensure!(!mark.alone, "the repository is being cleaned up (by {}): try again later", mark.by);
+        ensure!(!alone, "the repository is in use (by {}): try again later", mark.by);
+        Ok(None)
     }
 }
 
 impl User {
-    /// Looks for somebody beside whom one cannot work, and takes away the marks of those who are gone.
-    async fn others(&self, alone: bool) -> Result<()> {
+    /// Returns the catalog, without the locks that are gone.
+    async fn check_others(&self, alone: bool) -> Result<Catalog> {
         let repository = &self.repository;
-        let marks = async { repository.operator.list(MARKS).await.map_err(|e| repository.failed(&e)) };
-        let (now, marks) = tokio::try_join!(self.now(), marks)?;
-        for entry in marks {
-            let path = entry.path();
-            if path == self.path || path.ends_with('/') {
-                continue;
-            }
-            let Some(at) = repository.marked_at(path).await? else { continue };
-            let Some(bytes) = repository.read(path, MAX_MARK).await? else { continue };
-            let mark = match levee_format::from_json::<Mark>(repository.shown(path), &bytes, FORMAT) {
-                // A newer release may have other rules for expiry.
-                Err(error) if error.is_newer() => return Err(error.into()),
-                mark => mark,
-            };
-            let process = mark.as_ref().ok().and_then(|mark| mark.process.as_ref());
-            if now.duration_since(at).is_ok_and(|age| age > STALE) || process.is_some_and(Process::has_ended) {
-                repository.operator.delete(path).await.map_err(|e| repository.failed(&e))?;
-                continue;
-            }
-            let mark = mark.context("a lock of the repository cannot be read")?;
-            ensure!(!mark.alone, "the repository is being cleaned up (by {}): try again later", mark.by);
-            ensure!(!alone, "the repository is in use (by {}): try again later", mark.by);
+        let (now, mut catalog, listed) =
+            tokio::try_join!(biased; self.now(), repository.catalog(), repository.store.list(MARKS))?;
+        let known = catalog.locks.iter().filter(|(_, exclusive)| alone || **exclusive).map(|(id, _)| *id);
+        let known = known.filter(|_| !mutant!("the listing of locks is trusted"));
+        let mut others: BTreeSet<Uuid> =
+            listed.iter().filter_map(|entry| entry.name.parse().ok()).chain(known).collect();
+        others.remove(&self.id);
+        let checks: Vec<_> = others.into_iter().map(|id| repository.clone().check_lock(id, now, alone)).collect();
+        for gone in crew::all(checks).await?.into_iter().flatten() {
+            catalog.locks.remove(&gone);
         }
-        Ok(())
+        Ok(catalog)
     }
 
-    /// The time, by the repository's clock.
-    pub async fn now(&self) -> Result<SystemTime> {
-        self.repository
-            .marked_at(&self.path)
-            .await?
-            .context("this command's lock on the repository was removed: try again")
+    /// The store's time is that of the last renewal.
+    pub async fn now(&self) -> Result<Moment> {
+        let store_ms = self.repository.modified_ms(&path_of(self.id)).await?;
+        let store_ms = store_ms.context("this command's lock on the repository was removed: try again")?;
+        Ok(Moment { store_ms, host_ms: Some(self.repository.host.now_ms()) })
     }
 
-    /// Fails if the mark was removed, or may have counted as stale at any time.
+    /// Whether nobody can have counted the lock as stale so far.
+    pub fn is_valid(&self) -> bool {
+        self.repository.is_valid(&self.renewed)
+    }
+
+    /// Fails if the lock was removed, or may have counted as stale at any time.
     pub async fn check(&self) -> Result<()> {
         self.now().await?;
-        ensure!(age(&self.renewed) < VALID, "the repository was unreachable for over {} s: try again", VALID.as_secs());
+        ensure!(self.is_valid(), "the repository was unreachable for over {} s: try again", VALID.as_secs());
         Ok(())
     }
 
     pub async fn leave(self) {
         self.renewal.abort();
         // It becomes stale otherwise.
-        let _ = self.repository.operator.delete(&self.path).await;
+        let _ = self.repository.remove(&path_of(self.id)).await;
     }
 }
 

@@ -58,10 +58,11 @@ pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
-    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace, Frozen, Group,
-    HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode,
-    OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey, ProviderKey,
-    RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
+    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace,
+    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT,
+    OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey,
+    ProviderKey, RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment,
+    VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;

@@ -1,6 +1,7 @@
 //! The grammar of `levee backup`.
 
-use super::{Kept, Listing, Place};
+use super::node::Class;
+use super::{Kept, Listing, Marks, Place};
 use crate::values;
 use clap::{Args, Subcommand};
 use levee_proto::api::SnapshotName;
@@ -30,9 +31,10 @@ pub enum Backup {
     /// Create a repository for backups, in an empty directory or under an unused prefix of an object store
     #[command(after_help = "\
 Credentials come from the usual environment variables:
-  s3://BUCKET/PREFIX        AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY; or ~/.aws
+  s3://BUCKET/PREFIX        AWS_ENDPOINT_URL, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
+                            AWS_CA_BUNDLE; or ~/.aws and AWS_PROFILE
   oss://BUCKET/PREFIX       OSS_ENDPOINT, ALIBABA_CLOUD_ACCESS_KEY_ID, ALIBABA_CLOUD_ACCESS_KEY_SECRET
-  swift://CONTAINER/PREFIX  OS_STORAGE_URL, OS_AUTH_TOKEN: `swift auth` prints them
+  swift://CONTAINER/PREFIX  OS_STORAGE_URL, OS_AUTH_TOKEN (`swift auth` prints them), OS_CACERT
   sftp://USER@HOST/PATH     none: `ssh USER@HOST` must work without a password prompt
 
 With --key-file, backups are encrypted before they leave this machine. The file is created if it is missing. Keep a \
@@ -65,6 +67,9 @@ Examples:
         /// Store it as an image template, under the name IMAGE@image
         #[arg(long, value_name = "IMAGE", value_parser = values::volume)]
         as_image: Option<String>,
+        /// Read and upload everything, relying on nothing that the repository holds
+        #[arg(long)]
+        full: bool,
         /// Read at most this much of the volume per second [default: as fast as possible]
         #[arg(long, value_name = "SIZE", value_parser = levee_proto::units::parse_size)]
         rate: Option<u64>,
@@ -75,8 +80,8 @@ Examples:
     },
     /// Take snapshots of volumes, back them up, and delete those that no --keep option selects; for timers
     #[command(after_help = "\
-Other backups and snapshots are not deleted. The snapshot of the newest backup is kept, so that the next one reads \
-only the changes. `levee backup clean` frees space in the repository.
+Other backups and snapshots are not deleted. The snapshot of each repository's newest backup is kept, so that the next \
+one reads only the changes. `levee backup clean` frees space in the repository.
 
 With --scheduled, it makes the backups that are due for schedules (`levee schedule create --backup`), and reports the \
 result to the cluster. levee-backup.timer runs this every minute.
@@ -123,12 +128,18 @@ With --lazy, the volume can be used at once: data is fetched when it is read, th
 daemons then read the repository: it must be an object store for which they have credentials \
 (/etc/levee/repository.env), or a directory shared by all hosts.
 
+The volume gets the type and encryption of the original; --same-settings adds the rest. --all rebuilds a site: it \
+creates missing projects and types too, and skips volumes that exist.
+
+Exit status: 1 if anything is not restored, also with --partial.
+
 Examples:
   levee backup restore vm1@monday vm2 --repository /srv/backups
   levee backup restore vm1@monday vm2 --lazy --repository s3://backups/levee
   levee backup restore vm1@monday test-{} --lazy --count 100
-  levee backup restore vm1@monday test --copies 1")]
-    Restore(Restore),
+  levee backup restore vm1@monday test --copies 1
+  levee backup restore --all --lazy")]
+    Restore(Box<Restore>),
     /// Restore a backup to an image in advance
     #[command(after_help = "\
 The image can be cloned at once; with --wait, the command ends when all of its data is in the cluster. To copy an \
@@ -142,6 +153,8 @@ Examples:
     Preheat(Preheat),
     /// Check backups for missing or damaged data
     #[command(after_help = "\
+Damage is recorded in the repository, so that the next backup of each volume stores that data again.
+
 Exit status: 0 all can be restored, 1 data is missing or damaged.
 
 Examples:
@@ -169,11 +182,22 @@ Example:
     },
     /// Delete data that no backup references
     #[command(after_help = "\
-Needs exclusive use of the repository.
+A run marks unreferenced data. A later run deletes it, if the grace period has passed and it is still unreferenced. No \
+backup can be made meanwhile.
 
-Example:
-  levee backup clean --repository /srv/backups")]
+Examples:
+  levee backup clean --repository /srv/backups
+  levee backup clean --grace 0s; levee backup clean --grace 0s     frees the space now")]
     Clean {
+        /// Least time between marking data and deleting it
+        #[arg(long, value_parser = values::duration, default_value = "12h")]
+        grace: Duration,
+        /// Clean even if the repository lists no backups
+        #[arg(long)]
+        allow_empty: bool,
+        /// Count backups as deleted whose files have disappeared
+        #[arg(long)]
+        allow_missing: bool,
         #[command(flatten)]
         repository: Repository,
     },
@@ -203,14 +227,26 @@ pub struct Preheat {
 #[derive(Args)]
 pub struct Restore {
     /// Volume and name of the snapshot that was backed up
-    #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
-    pub name: SnapshotName,
+    #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot, required_unless_present = "all")]
+    pub name: Option<SnapshotName>,
     /// Name of the new volume
-    #[arg(value_parser = values::family_name)]
-    pub volume: String,
-    /// Copies of every block
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=5))]
-    pub copies: u8,
+    #[arg(value_parser = values::family_name, required_unless_present = "all")]
+    pub volume: Option<String>,
+    /// Restore the newest backup of every volume and image, under its name and with its settings
+    #[arg(long, conflicts_with_all = ["name", "volume", "count", "size"])]
+    pub all: bool,
+    /// Take copies, class, labels, protection, failover and limits from the backup, unless an option sets them
+    #[arg(long)]
+    pub same_settings: bool,
+    /// Restore what is left of a damaged backup, and list the ranges that are zeros instead
+    #[arg(long, conflicts_with = "lazy")]
+    pub partial: bool,
+    /// Size of the volume [default: that of the backup, which is also the least]
+    #[arg(long, value_parser = levee_proto::units::parse_size)]
+    pub size: Option<u64>,
+    /// Copies of every block [default: 3]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub copies: Option<u8>,
     /// Copies that must be durable before a write is acknowledged [default: 2, or 1 with a single copy]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
     pub min_copies: Option<u8>,
@@ -220,6 +256,23 @@ pub struct Restore {
     /// Number of volumes, for which the backup is fetched once; `{}` in the name stands for the number
     #[arg(long, requires = "lazy")]
     pub count: Option<u32>,
+    /// First number
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "count")]
+    pub first: u32,
+    /// Place data only on disks of this class [default: all disks]
+    #[arg(long, conflicts_with = "lazy")]
+    pub class: Option<Class>,
+    /// Encrypt the volume; it always is if the original was
+    #[arg(long)]
+    pub encrypt: bool,
+    /// Volume type [default: that of the original if this cluster has it, else the project's default]
+    #[arg(long = "type", value_name = "TYPE", value_parser = values::name)]
+    pub volume_type: Option<String>,
+    /// Who takes over when its node is down: any, none, or nodes, zones and racks, separated by commas [default: none]
+    #[arg(long, value_name = "any|GROUP|none")]
+    pub failover: Option<String>,
+    #[command(flatten)]
+    pub marks: Marks,
     #[command(flatten)]
     pub repository: Repository,
     #[command(flatten)]

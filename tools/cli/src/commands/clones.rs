@@ -31,7 +31,7 @@ pub async fn create(meta: &MetaClient, args: &Create, from: &SnapshotName, out: 
         options: args.options(),
     };
     if let Some(location) = &args.repository {
-        return backup::lazily(meta, &backup::open_at(location, &args.key).await?, request, out).await;
+        return backup::lazily(meta, &backup::open_at(location, &args.key, out).await?, request, out).await;
     }
     let created = match meta.create_clones(&request).await {
         Err(e) if e.is(ProblemKind::NotFound) && from.snapshot == IMAGE_SNAPSHOT => {

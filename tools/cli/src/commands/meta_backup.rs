@@ -20,7 +20,7 @@ pub async fn run(args: &cli::MetaBackup, meta: &MetaClient, out: &Output) -> any
         check_replaceable(path, &origin)?;
         return write(path, &origin, &file, out);
     };
-    let repository = open_at(location, &args.key).await?;
+    let repository = open_at(location, &args.key, out).await?;
     ensure!(
         repository.is_encrypted() || args.allow_unencrypted,
         "{location} is not encrypted, and a metadata backup holds the cluster's secrets: use a repository with a key, \
@@ -36,7 +36,7 @@ pub async fn fetch(args: &cli::FetchMetaBackup, out: &Output) -> anyhow::Result<
     let (path, from) = (&args.file, &args.repository);
     // An existing file may be a newer backup.
     ensure!(path.symlink_metadata().is_err(), "{} exists: choose another file", path.display());
-    let (repository, location) = (open_at(&from.location, &from.key).await?, &from.location);
+    let (repository, location) = (open_at(&from.location, &from.key, out).await?, &from.location);
     let clusters = match args.cluster_id {
         Some(cluster) => vec![cluster],
         None => repository.metadata_clusters().await?,

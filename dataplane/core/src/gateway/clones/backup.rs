@@ -1,18 +1,18 @@
 //! The backup that a volume is restored from, and the order in which its pieces are copied into the volume
 //! (`gateway/upkeep/restore.rs`). Until then it is read like an ancestor.
 //!
-//! Every piece is taken once: first those that guests wait for, then those ahead of a sequential reader, and the rest
-//! in the background. The daemon keeps a piece in memory while it is copied, so a guest that waits until its piece is
-//! taken causes no second download. Nothing but speed depends on that wait.
+//! A guest reads only what it needs from the repository. Every piece is copied once: first those of which guests have
+//! read much, then those ahead of a sequential reader, and the rest in the background. The daemon keeps what it has
+//! fetched, so a copy downloads only the rest. Nothing but speed depends on this order.
 //!
-//! Background downloads share the repository's bandwidth with those of guests. So their number begins at one, grows
-//! while the repository is the bottleneck, and returns to one whenever a guest needs another piece.
+//! Background downloads share the repository's bandwidth with those of guests. They pause while a guest boots. Their
+//! number begins at one, grows while the repository is the bottleneck, and returns to one whenever a guest needs more.
 
 use crate::ports::Runtime;
 use crate::sync::{Event, timeout};
 use levee_proto::api::RestoreSource;
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,10 +26,16 @@ pub const IN_BACKGROUND: usize = 64;
 const BACKLOG: usize = 8;
 /// Most pieces that are copied ahead of a sequential reader. They are never more than half of what it has read.
 const READ_AHEAD: u64 = 8;
-/// Most pieces that guests wait for. Further ones are read from the repository without being copied.
+/// A piece is copied for guests once they have read so many bytes of it.
+const HOT: u64 = PIECE / 4;
+/// Most pieces that are queued for guests, and for which their reads are counted.
 const MAX_WANTED: usize = 1024;
-/// If no piece was taken for so long, the volume may be unable to write: guests read from the repository instead.
-const PATIENCE: Duration = Duration::from_secs(2);
+const MAX_COUNTED: usize = 1 << 16;
+/// The background pauses for this long after each read of a guest, but only during the first `BOOT` of each `CYCLE`: a
+/// guest that never rests must not keep the restore from ending.
+const QUIET: Duration = Duration::from_secs(2);
+const BOOT: Duration = Duration::from_secs(30);
+const CYCLE: Duration = Duration::from_secs(600);
 
 /// For whom a piece is copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,16 +56,10 @@ impl Backup {
         Rc::new(Backup { source: source.clone(), order, changed: Event::new() })
     }
 
-    /// A guest needs what is at this byte. Waits until that is being copied.
-    pub async fn want(&self, rt: &impl Runtime, at: u64) {
-        let piece = at / PIECE;
-        self.update(|order| order.want(piece, rt.now()));
-        loop {
-            let patience = self.order.borrow().patience(piece, rt.now());
-            if patience.is_zero() {
-                return;
-            }
-            timeout(rt, patience, self.changed.listen()).await;
+    /// A guest is about to read these bytes from the repository.
+    pub fn note_read(&self, rt: &impl Runtime, at: u64, len: u64) {
+        if self.order.borrow_mut().note_read(at / PIECE, len, rt.now()) {
+            self.changed.notify();
         }
     }
 
@@ -74,7 +74,12 @@ impl Backup {
             if self.order.borrow().rest.is_empty() {
                 return None;
             }
-            self.changed.listen().await;
+            let pause = self.order.borrow().paused_until.saturating_sub(rt.now());
+            if pause.is_zero() || priority == Priority::Guest {
+                self.changed.listen().await;
+            } else {
+                timeout(rt, pause, self.changed.listen()).await;
+            }
         }
     }
 
@@ -109,9 +114,13 @@ struct Order {
     /// From the first one that is not taken to the end, and those among them that are.
     rest: Range<u64>,
     taken: BTreeSet<u64>,
-    /// Those that guests wait for, and when that queue last moved.
+    /// Bytes that guests have read of pieces that are not hot yet.
+    read: BTreeMap<u64, u64>,
+    /// The hot ones.
     wanted: VecDeque<u64>,
-    moved: Duration,
+    /// When the first read of this cycle came, and until when the background pauses.
+    cycle: Option<Duration>,
+    paused_until: Duration,
     /// What the latest sequential reader has read, and what is still to be copied ahead of it.
     stream: Range<u64>,
     ahead: Range<u64>,
@@ -131,7 +140,23 @@ impl Order {
         self.rest.contains(&piece) && !self.taken.contains(&piece)
     }
 
-    fn want(&mut self, piece: u64, now: Duration) {
+    /// Returns whether the piece has become hot.
+    fn note_read(&mut self, piece: u64, len: u64, now: Duration) -> bool {
+        let cycle = *self.cycle.insert(self.cycle.filter(|begun| now < *begun + CYCLE).unwrap_or(now));
+        (self.paused_until, self.window) = ((now + QUIET).min(cycle + BOOT), 1);
+        if self.read.len() == MAX_COUNTED {
+            self.read.clear();
+        }
+        let read = self.read.remove(&piece).unwrap_or(0) + len;
+        if read < HOT {
+            self.read.insert(piece, read);
+        } else {
+            self.want(piece);
+        }
+        read >= HOT
+    }
+
+    fn want(&mut self, piece: u64) {
         if !self.stream.contains(&piece) {
             // Reads of what was copied in time are not seen here.
             let goes_on = (self.stream.end..=self.ahead.end).contains(&piece);
@@ -139,28 +164,20 @@ impl Order {
             (self.stream, self.ahead) = (start..end, end..end + ((end - start) / 2).min(READ_AHEAD));
         }
         if self.is_left(piece) && self.wanted.len() < MAX_WANTED && !self.wanted.contains(&piece) {
-            if self.wanted.is_empty() {
-                self.moved = now;
-            }
             self.wanted.push_back(piece);
         }
-    }
-
-    /// How much longer a guest waits for a piece to be taken.
-    fn patience(&self, piece: u64, now: Duration) -> Duration {
-        if self.wanted.contains(&piece) { (self.moved + PATIENCE).saturating_sub(now) } else { Duration::ZERO }
     }
 
     fn take(&mut self, priority: Priority, now: Duration) -> Option<u64> {
         let piece = match priority {
             Priority::Guest => {
                 let piece = self.wanted.pop_front().or_else(|| self.ahead.clone().find(|p| self.is_left(*p)))?;
-                (self.moved, self.window) = (now, 1);
+                self.window = 1;
                 piece
             }
             Priority::Background => {
                 let has_room = self.wanted.is_empty() && self.in_background < self.window && self.backlog < BACKLOG;
-                let piece = self.rest.clone().next().filter(|_| has_room)?;
+                let piece = self.rest.clone().next().filter(|_| has_room && now >= self.paused_until)?;
                 self.in_background += 1;
                 piece
             }
@@ -212,7 +229,7 @@ mod tests {
     }
 
     fn read(order: &mut Order, piece: u64) -> Vec<u64> {
-        order.want(piece, NOW);
+        order.want(piece);
         take_all(order, Guest)
     }
 
@@ -236,7 +253,7 @@ mod tests {
     #[test]
     fn each_piece_is_taken_once_and_wanted_ones_first() {
         let mut order = Order::new(6);
-        [4, 1, 4, 9].into_iter().for_each(|piece| order.want(piece, NOW));
+        [4, 1, 4, 9].into_iter().for_each(|piece| order.want(piece));
         assert_eq!(order.take(Background, NOW), None);
         assert_eq!(take_all(&mut order, Guest), [4, 1]);
         assert_eq!([take_all(&mut order, Background), advance(&mut order), advance(&mut order)].concat(), [0, 2, 3, 5]);
@@ -260,13 +277,24 @@ mod tests {
     }
 
     #[test]
-    fn guests_wait_only_while_pieces_are_taken() {
-        let (mut order, later) = (Order::new(9), NOW + PATIENCE);
-        order.want(3, NOW);
-        assert_eq!(order.patience(3, NOW), PATIENCE);
-        order.want(7, later);
-        assert_eq!([order.patience(3, later), order.patience(7, later)], [Duration::ZERO; 2]);
-        assert_eq!(order.take(Guest, later), Some(3));
-        assert_eq!([order.patience(3, later), order.patience(7, later)], [Duration::ZERO, PATIENCE]);
+    fn a_piece_is_copied_for_guests_only_once_they_have_read_much_of_it() {
+        let mut order = Order::new(9);
+        assert!(!order.note_read(3, HOT - 4096, NOW) && !order.note_read(7, 4096, NOW));
+        assert!(take_all(&mut order, Guest).is_empty());
+        assert!(order.note_read(3, 4096, NOW));
+        assert_eq!(take_all(&mut order, Guest), [3]);
+    }
+
+    #[test]
+    fn the_background_pauses_for_guests_but_not_for_ever() {
+        let mut order = Order::new(9);
+        let mut read_then_take = |at: Duration, later: Duration| {
+            order.note_read(8, 4096, NOW + at);
+            order.take(Background, NOW + at + later).inspect(|_| order.fetched(Background, false))
+        };
+        assert_eq!(read_then_take(Duration::ZERO, QUIET / 2), None);
+        assert_eq!(read_then_take(QUIET, QUIET), Some(0));
+        assert_eq!(read_then_take(BOOT, Duration::ZERO), Some(1));
+        assert_eq!(read_then_take(CYCLE, Duration::ZERO), None);
     }
 }

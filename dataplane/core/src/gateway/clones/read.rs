@@ -42,8 +42,9 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let first = found.blocks.start;
         for run in found.runs(&within(backup.source.size, at, &found.blocks)) {
             let offset = at + u64::from(run.start - first) * BLOCK_SIZE as u64;
-            backup.want(&self.volume.rt, offset).await;
-            let data = self.fetch(&backup, offset, run.len() as u64 * BLOCK_SIZE as u64).await?;
+            let len = run.len() as u64 * BLOCK_SIZE as u64;
+            backup.note_read(&self.volume.rt, offset, len);
+            let data = self.fetch(&backup, offset, len).await?;
             found.take_run(run, &data);
         }
         Ok(())

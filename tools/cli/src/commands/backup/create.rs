@@ -1,5 +1,6 @@
 //! `levee backup create`: copies a snapshot into a repository.
 
+use super::settings::Settings;
 use crate::cli::Place;
 use crate::client::MetaClient;
 use crate::commands::temporary_attach::Borrow;
@@ -8,8 +9,10 @@ use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::{self, Job};
 use anyhow::ensure;
-use levee_backup::{Backup, Change, Disk, Repository};
-use levee_proto::api::{ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo};
+use levee_backup::{Backup, Change, Disk, NewBackup, Owner, Repository, Written};
+use levee_proto::api::{
+    ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, snapshot_uuid, volume_uuid,
+};
 use levee_proto::units::show_size;
 use serde::Serialize;
 use tokio::sync::mpsc::{Sender, channel};
@@ -41,16 +44,26 @@ pub fn describe(backup: &Backup) -> String {
     format!("Backup {} of {size} is complete: {what}; {added} added to the repository.", backup.name)
 }
 
+/// How to make a backup.
+#[derive(Clone)]
+pub struct Options<'a> {
+    pub owner: Option<Owner>,
+    /// Use no base, and no object of the repository.
+    pub full: bool,
+    pub rate: Option<u64>,
+    pub place: &'a Place,
+}
+
 /// Backs a snapshot up.
 pub async fn make(
     meta: &MetaClient,
     repository: &Repository,
     name: &SnapshotName,
     stored_as: &str,
-    rate: Option<u64>,
-    place: &Place,
+    options: &Options<'_>,
     out: &Output,
 ) -> anyhow::Result<Backup> {
+    let Options { owner, full, rate, place } = options.clone();
     let stored_as = &meta.full_name(stored_as).await?;
     ensure!(!repository.has(stored_as).await?, "the repository has a backup {stored_as} already");
     let snapshot = snapshot::complete(meta, name).await?;
@@ -61,22 +74,41 @@ pub async fn make(
         "volume '{}' is encrypted, and the repository is not: create one with `levee backup init --key-file FILE`",
         volume.name
     );
+    let cluster = meta.cluster().await?.cluster;
     let disk = Disk {
         encrypted,
-        cluster: meta.cluster().await?.cluster,
+        cluster,
         volume: volume.id.0,
         version: snapshot.version.0.into(),
         size: snapshot.size,
         created_ms: snapshot.created_ms,
+        volume_uuid: Some(volume_uuid(cluster, volume.id)),
+        snapshot_uuid: Some(snapshot_uuid(cluster, volume.id, snapshot.version, snapshot.created_ms)),
     };
-    let base = base(meta, repository, &volume, &disk).await?;
-    let mut parts = None;
-    if let Some((since, from)) = &base {
-        let changed = changed(meta, name, from, &snapshot, place, out).await?;
-        parts = Some(repository.widen(since, &changed).await?);
+    let (mut since, mut parts) = (None, None);
+    if !full && let Some((base, from)) = base(meta, repository, &volume, &disk).await? {
+        parts = repository.widen(&base, &changed(meta, name, &from, &snapshot, place, out).await?).await?;
+        since = parts.is_some().then_some(base);
     }
-    let since = base.as_ref().map(|(since, _)| since);
-    store(meta, repository, (&name.to_string(), stored_as, disk), since, (parts, rate), place, out).await
+    let settings = serde_json::to_value(Settings::of_volume(meta, &volume).await?)?;
+    let new = NewBackup { name: stored_as.clone(), disk, owner, settings, rewrite: full };
+    let written = store(meta, repository, (&name.to_string(), new), since.as_ref(), (parts, rate), place, out).await?;
+    // It was read by name, and the name may have been given to another snapshot meanwhile.
+    let is_same = async {
+        let (now, of) = (meta.snapshot(name).await?, meta.volume(&name.volume).await?.id);
+        let is_same = (of, now.version, now.created_ms) == (volume.id, snapshot.version, snapshot.created_ms);
+        ensure!(is_same, "{name} was replaced while it was backed up");
+        Ok(())
+    };
+    if let Err(error) = is_same.await {
+        written.abandon().await;
+        return Err(error);
+    }
+    let backup = written.commit().await?;
+    if let Err(error) = meta.record_backup(&snapshot).await {
+        out.note(&format!("levee: backup {} is complete, but the cluster does not show it: {error}", backup.name));
+    }
+    Ok(backup)
 }
 
 /// The newest backup of an earlier snapshot that is still there, and that snapshot.
@@ -88,11 +120,13 @@ async fn base(
 ) -> anyhow::Result<Option<(Backup, SnapshotInfo)>> {
     let snapshots = meta.snapshots(Some(&volume.name)).await?;
     // Any readable backup is a valid base.
-    let (mut backups, _) = repository.readable_backups().await?;
-    backups.retain(|b| (b.disk.cluster, b.disk.volume) == (disk.cluster, disk.volume) && b.disk.version < disk.version);
+    let mut backups = repository.inventory().await?.backups;
+    backups.retain(|backup| backup.disk.is_of_same_volume(disk) && backup.disk.version < disk.version);
+    backups.sort_by_key(|backup| backup.disk.version);
     Ok(backups.into_iter().rev().find_map(|backup| {
-        let is_its = |snapshot: &&SnapshotInfo| u64::from(snapshot.version.0) == backup.disk.version;
-        let snapshot = snapshots.iter().find(is_its)?.clone();
+        // These are what a snapshot's UUID is derived from, and backups of 0.2.0 have them too.
+        let identity = (backup.disk.version, backup.disk.created_ms);
+        let snapshot = snapshots.iter().find(|it| (it.version.0.into(), it.created_ms) == identity)?.clone();
         Some((backup, snapshot))
     }))
 }
@@ -117,12 +151,12 @@ async fn changed(
 async fn store(
     meta: &MetaClient,
     repository: &Repository,
-    (name, stored_as, disk): (&str, &str, Disk),
+    (name, new): (&str, NewBackup),
     since: Option<&Backup>,
     (parts, rate): (Option<Vec<std::ops::Range<u64>>>, Option<u64>),
     place: &Place,
     out: &Output,
-) -> anyhow::Result<Backup> {
+) -> anyhow::Result<Written> {
     let mut signals = Signals::install()?;
     let title = format!("backing up {name}");
     let job = Job::new(out.spinner(&title), title);
@@ -135,7 +169,7 @@ async fn store(
         timeout: place.timeout,
     };
     let (sender, changes) = channel(QUEUE);
-    let (inner, everything) = (job.clone(), vec![ByteRange { offset: 0, length: disk.size }]);
+    let (inner, everything) = (job.clone(), vec![ByteRange { offset: 0, length: new.disk.size }]);
     let parts =
         parts.map(|parts| parts.iter().map(|p| ByteRange { offset: p.start, length: p.end - p.start }).collect());
     let read = borrow.run(&mut signals, &job, move |borrowed| {
@@ -144,12 +178,12 @@ async fn store(
         let sender: Sender<Change> = sender;
         transfer::read_changes(&borrowed.socket, &parts, rate, &sender, &inner)
     });
-    let (read, written) = tokio::join!(read, repository.write(stored_as, disk, since, changes));
+    let (read, written) = tokio::join!(read, repository.write(new, since, changes));
     job.bar.finish_and_clear();
     // Where writing has failed, reading has come to an early end.
     let written = written?;
     match read {
-        Ok(()) => written.commit().await,
+        Ok(()) => Ok(written),
         Err(e) => {
             written.abandon().await;
             Err(e.context(format!("{name} is not backed up; the next attempt resumes from what was stored")))

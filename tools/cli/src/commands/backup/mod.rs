@@ -1,24 +1,26 @@
 //! `levee backup`: snapshots in a repository, and volumes made of them.
 
 mod create;
+mod maintain;
 mod open;
 mod restore;
+mod retention;
 mod run;
+mod settings;
+mod site;
 
 pub use open::open_at;
 pub use restore::lazily;
 
 use super::lists::shown;
 use crate::cli::{self, Backup as Command};
-use crate::errors::Found;
 use crate::output::{Output, local};
 use crate::table::Columns;
-use anyhow::Context;
-use create::{Shown, describe, make};
-use levee_backup::{Key, Repository};
+use create::{Options, Shown, describe, make};
+use levee_backup::{CleanOptions, Inventory, Key, Repository};
 use levee_proto::api::{IMAGE_SNAPSHOT, Scope, SnapshotName};
 use levee_proto::units::show_size;
-use open::open;
+use maintain::{clean, delete, report_unreadable, verify};
 use serde_json::json;
 
 pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyhow::Result<()> {
@@ -26,11 +28,13 @@ pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyho
     let full = |names: &[SnapshotName]| -> Vec<SnapshotName> {
         names.iter().map(|name| SnapshotName { volume: scope.full_name(&name.volume), ..name.clone() }).collect()
     };
+    let open = |repository| open::open(repository, out);
     match command {
         Command::Init { location, key } => init(location, key, out).await,
-        Command::Create { name, as_image, rate, repository, place } => {
+        Command::Create { name, as_image, full, rate, repository, place } => {
             let stored_as = as_image.as_ref().map_or(name.to_string(), |image| format!("{image}@{IMAGE_SNAPSHOT}"));
-            let backup = make(&connect()?, &open(repository).await?, name, &stored_as, *rate, place, out).await?;
+            let options = Options { owner: None, full: *full, rate: *rate, place };
+            let backup = make(&connect()?, &open(repository).await?, name, &stored_as, &options, out).await?;
             out.result(&Shown::of(&backup), || describe(&backup))
         }
         Command::Run { scheduled: true, rate, repository, place, .. } => {
@@ -44,10 +48,16 @@ pub async fn run(command: &Command, global: &cli::Global, out: &Output) -> anyho
             shown(how, async || list(&repository, scope, how, out).await).await
         }
         Command::Preheat(args) => restore::preheat(&connect()?, &open(&args.repository).await?, args, out).await,
+        Command::Restore(args) if args.all => {
+            site::restore_all(&connect()?, &open(&args.repository).await?, args, out).await
+        }
         Command::Restore(args) => restore::restore(&connect()?, &open(&args.repository).await?, args, out).await,
         Command::Verify { names, repository } => verify(&open(repository).await?, &full(names), out).await,
         Command::Delete { names, repository } => delete(&open(repository).await?, &full(names), out).await,
-        Command::Clean { repository } => clean(&open(repository).await?, out).await,
+        Command::Clean { grace, allow_empty, allow_missing, repository } => {
+            let options = CleanOptions { grace: *grace, allow_empty: *allow_empty, allow_missing: *allow_missing };
+            clean(&open(repository).await?, options, out).await
+        }
     }
 }
 
@@ -56,8 +66,10 @@ async fn init(location: &str, key_file: &cli::KeyFile, out: &Output) -> anyhow::
     let is_new = path.is_some_and(|path| !path.exists());
     let key = path.map(|path| if is_new { Key::create(path) } else { Key::read(path) }).transpose()?;
     let created = Repository::create(location, key).await;
-    if let (Err(_), Some(path), true) = (&created, path, is_new) {
-        // Nothing is encrypted with it.
+    // After a lost response, the repository may exist and need the key.
+    if let (Err(_), Some(path), true) = (&created, path, is_new)
+        && Repository::open(location, Some(Key::read(path)?)).await.is_err()
+    {
         let _ = std::fs::remove_file(path);
     }
     created?;
@@ -79,65 +91,9 @@ async fn list(repository: &Repository, scope: Scope<'_>, how: &cli::Listing, out
             local(backup.disk.created_ms),
         ]
     };
-    let (mut backups, unreadable) = repository.readable_backups().await?;
+    let Inventory { mut backups, mut unreadable } = repository.inventory().await?;
+    unreadable.retain(|backup| scope.covers(&backup.name));
     backups.retain(|backup| scope.covers(&backup.name));
     out.list(how, &backups.iter().map(Shown::of).collect::<Vec<_>>(), &columns, row, none)?;
     report_unreadable(&unreadable)
-}
-
-/// Fails after the readable backups have been shown.
-fn report_unreadable(errors: &[levee_format::Error]) -> anyhow::Result<()> {
-    if errors.is_empty() {
-        return Ok(());
-    }
-    let errors: Vec<String> = errors.iter().map(ToString::to_string).collect();
-    Err(Found::after_document(anyhow::anyhow!(errors.join("; "))))
-}
-
-async fn verify(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
-    let (mut backups, mut unreadable) = (vec![], vec![]);
-    for name in names {
-        backups.push(repository.backup(&name.to_string()).await?);
-    }
-    if names.is_empty() {
-        (backups, unreadable) = repository.readable_backups().await?;
-    }
-    let bar = out.spinner(format!("reading {} backups", backups.len()));
-    let wrong = repository.verify(&backups).await;
-    bar.finish_and_clear();
-    let mut wrong = wrong?;
-    wrong.extend(unreadable.iter().map(ToString::to_string));
-    let checked: Vec<&str> = backups.iter().map(|backup| backup.name.as_str()).collect();
-    out.result(&json!({ "backups": checked, "wrong": wrong }), || match wrong.as_slice() {
-        [] => format!("No data is missing or damaged; backups checked: {}.", backups.len()),
-        wrong => wrong.join("\n"),
-    })?;
-    report_unreadable(&unreadable)?;
-    let found = || anyhow::anyhow!("{} objects are missing or damaged", wrong.len());
-    if wrong.is_empty() { Ok(()) } else { Err(Found::after_document(found())) }
-}
-
-async fn delete(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
-    let loss = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    out.confirm(async { Ok(format!("This deletes the backups {loss}")) }).await?;
-    let mut deleted = vec![];
-    for name in names {
-        let so_far =
-            || format!("deleted before: {}", if deleted.is_empty() { "none".into() } else { deleted.join(", ") });
-        repository.delete(&name.to_string()).await.with_context(so_far)?;
-        deleted.push(name.to_string());
-    }
-    out.result(&json!({ "deleted": deleted }), || {
-        format!("{} deleted; `levee backup clean` frees their space.", deleted.join(", "))
-    })
-}
-
-async fn clean(repository: &Repository, out: &Output) -> anyhow::Result<()> {
-    let bar = out.spinner("looking for unreferenced data");
-    let cleaned = repository.clean().await;
-    bar.finish_and_clear();
-    let cleaned = cleaned?;
-    out.result(&json!({ "objects": cleaned.objects, "bytes": cleaned.bytes }), || {
-        format!("{} freed; objects deleted: {}.", show_size(cleaned.bytes), cleaned.objects)
-    })
 }

@@ -1,20 +1,19 @@
 //! `levee backup restore` and `preheat`: volumes and images made of backups.
 
 use super::create::QUEUE;
+use super::settings::{Settings, has_type};
 use crate::cli::{Place, Preheat, Restore};
 use crate::client::{MetaClient, wait_for};
 use crate::commands::image;
 use crate::commands::temporary_attach::Borrow;
-use crate::commands::volume::{family, min_copies_for};
+use crate::commands::volume::{DEFAULT_COPIES, family, min_copies_for};
+use crate::errors::{Found, Usage};
 use crate::output::Output;
 use crate::signals::Signals;
 use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
-use levee_backup::{Backup, Repository};
-use levee_proto::api::{
-    CreateClones, CreateVolume, CreatedClones, Family, IMAGE_SNAPSHOT, ImageInfo, JobKind, ProblemKind, RestoreSource,
-    SnapshotName, VolumeInfo, VolumeOptions, plain_name,
-};
+use levee_backup::{Backup, BegunRestore, OnDamage, Repository};
+use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
 use std::sync::Arc;
@@ -25,30 +24,146 @@ use tokio::sync::mpsc::channel;
 /// How long the snapshot of an image takes at most: nothing is written to it.
 const SEAL_PATIENCE: Duration = Duration::from_secs(60);
 
+/// The volumes to create: the command's options, and else the backup's settings.
+pub struct Plan {
+    names: Family,
+    copies: u8,
+    min_copies: u8,
+    class: Option<DiskClass>,
+    options: VolumeOptions,
+    limits: IoPolicy,
+}
+
+impl Plan {
+    pub async fn new(
+        meta: &MetaClient,
+        args: &Restore,
+        stored: &Settings,
+        names: Family,
+        out: &Output,
+    ) -> anyhow::Result<Plan> {
+        // A copy beside the original must not get its labels and protection unasked: programs act on them.
+        let mut settings = if args.all || args.same_settings { stored.clone() } else { Settings::default() };
+        let copies = args.copies.or(settings.copies).unwrap_or(DEFAULT_COPIES);
+        let min_copies = min_copies_for(copies, args.min_copies.or(settings.min_copies.map(|min| min.min(copies))))?;
+        settings.labels.extend(args.marks.labels());
+        if args.lazy && settings.class.is_some() {
+            out.note(&format!(
+                "levee: {} is not restricted to its class of disks: that needs a full restore",
+                names.name
+            ));
+        }
+        if args.failover.is_none()
+            && let Some(policy) = &settings.failover
+            && !is_known_group(meta, policy).await?
+        {
+            out.note(&format!("levee: {} has no failover: this cluster lacks the group '{policy}'", names.name));
+            settings.failover = None;
+        }
+        let options = VolumeOptions {
+            encrypt: args.encrypt,
+            labels: settings.labels,
+            protected: settings.protected || args.marks.protect,
+            volume_type: volume_type(meta, args.volume_type.clone(), stored).await?,
+            failover: args.failover.clone().or(settings.failover),
+        };
+        let class = args.class.map(Into::into).or(settings.class);
+        Ok(Plan { names, copies, min_copies, class, options, limits: settings.own_limits })
+    }
+}
+
+/// The one that is asked for, or else that of the backup if this cluster has it.
+async fn volume_type(meta: &MetaClient, asked: Option<String>, stored: &Settings) -> anyhow::Result<Option<String>> {
+    match (asked, &stored.volume_type) {
+        (None, Some(stored)) => Ok(has_type(meta, &stored.name).await?.then(|| stored.name.clone())),
+        (asked, _) => Ok(asked),
+    }
+}
+
+async fn is_known_group(meta: &MetaClient, policy: &str) -> anyhow::Result<bool> {
+    let nodes = meta.nodes().await?;
+    let names = |node: &NodeInfo| [Some(node.name.clone()), node.zone.clone(), node.rack.clone()];
+    let known: Vec<String> = nodes.iter().flat_map(names).flatten().collect();
+    Ok(policy == FAILOVER_ANY || policy.split(',').all(|name| known.iter().any(|it| it == name)))
+}
+
+pub enum Restored {
+    Lazily(CreatedClones),
+    /// With the ranges that are zeros in place of lost data.
+    Fully(Box<VolumeInfo>, Vec<ByteRange>),
+}
+
+impl Restored {
+    pub fn check_complete(&self) -> anyhow::Result<()> {
+        let Restored::Fully(volume, missing) = self else { return Ok(()) };
+        let lost = show_size(missing.iter().map(|range| range.length).sum());
+        ensure!(missing.is_empty(), "volume {} has zeros in place of {lost} that the backup has lost", volume.name);
+        Ok(())
+    }
+}
+
 pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore, out: &Output) -> anyhow::Result<()> {
-    let (min_copies, names) = (min_copies_for(args.copies, args.min_copies)?, family(&args.volume, args.count, 1)?);
-    if args.lazy {
-        return lazily(meta, repository, clones(&args.name, names, args.copies, min_copies), out).await;
-    }
-    let backup = repository.backup(&meta.full_name(&args.name.to_string()).await?).await?;
-    let name = args.volume.as_str();
-    let (size, copies) = (backup.disk.size, args.copies);
-    let request = CreateVolume {
-        name: name.into(),
-        size,
-        copies,
-        min_copies,
-        class: None,
-        options: VolumeOptions { encrypt: backup.disk.encrypted, ..Default::default() },
+    let (Some(name), Some(volume)) = (&args.name, &args.volume) else {
+        return Err(Usage("name a backup and a volume, or use --all".into()).into());
     };
-    let volume = meta.create_volume(&request).await?;
-    if let Err(e) = fill(meta, repository, &backup, &volume, &args.place, out).await {
-        let left = meta.discard_volume(name).await.err().map(|_| format!(", and volume {name} is left: delete it"));
-        return Err(e.context(format!("{} is not restored{}", backup.name, left.unwrap_or_default())));
+    let names = family(volume, args.count, args.first)?;
+    min_copies_for(args.copies.unwrap_or(if args.same_settings { u8::MAX } else { DEFAULT_COPIES }), args.min_copies)?;
+    let backup = repository.backup(&meta.full_name(&name.to_string()).await?).await?;
+    let plan = Plan::new(meta, args, &Settings::of_backup(&backup)?, names, out).await?;
+    let restored = carry_out(meta, repository, &backup, plan, args, out).await?;
+    match &restored {
+        Restored::Lazily(created) => out.result(created, || told(created, args.count.is_some()))?,
+        Restored::Fully(info, missing) => {
+            out.result(&json!({ "backup": backup.name, "volume": info, "missing": missing }), || {
+                let done = format!("Volume {volume} of {} is restored from {}", show_size(info.size), backup.name);
+                let ranges: String = missing.iter().map(|it| format!("\n{} {}", it.offset, it.length)).collect();
+                if missing.is_empty() { done + "." } else { format!("{done}, except for (offset, length):{ranges}") }
+            })?;
+        }
     }
-    out.result(&json!({ "backup": backup.name, "volume": volume }), || {
-        format!("Volume {name} of {} is restored from {}.", show_size(volume.size), backup.name)
-    })
+    restored.check_complete().map_err(Found::after_document)
+}
+
+pub async fn carry_out(
+    meta: &MetaClient,
+    repository: &Repository,
+    backup: &Backup,
+    plan: Plan,
+    args: &Restore,
+    out: &Output,
+) -> anyhow::Result<Restored> {
+    let Plan { names, copies, min_copies, class, mut options, limits } = plan;
+    let (size, all_names) = (args.size.unwrap_or(backup.disk.size), names.clone());
+    ensure!(size >= backup.disk.size, "--size is below the {} of backup {}", show_size(backup.disk.size), backup.name);
+    let restored = if args.lazy {
+        let from = SnapshotName::parse(&backup.name).context("the backup's name is not valid")?;
+        let request = CreateClones { size: args.size, options, ..clones(&from, names, copies, min_copies) };
+        Restored::Lazily(begin(meta, repository, request, out).await?)
+    } else {
+        // A protected volume could not be discarded after a failure.
+        let (name, protected) = (names.name, std::mem::take(&mut options.protected));
+        options.encrypt |= backup.disk.encrypted;
+        let request = CreateVolume { name: name.clone(), size, copies, min_copies, class, options };
+        let mut volume = meta.create_volume(&request).await?;
+        let on_damage = if args.partial { OnDamage::Skip } else { OnDamage::Fail };
+        let missing = match fill(meta, repository, (backup, on_damage), &volume, &args.place, out).await {
+            Ok(missing) => missing,
+            Err(e) => {
+                let left =
+                    meta.discard_volume(&name).await.err().map(|_| format!(", and volume {name} is left: delete it"));
+                let hint = if levee_backup::is_lost(&e) { " (--partial restores what is left)" } else { "" };
+                return Err(e.context(format!("{} is not restored{hint}{}", backup.name, left.unwrap_or_default())));
+            }
+        };
+        if protected {
+            volume = meta.update_volume(&name, &UpdateVolume { protected: Some(true), ..Default::default() }).await?;
+        }
+        Restored::Fully(Box::new(volume), missing)
+    };
+    for name in all_names.names().filter(|_| limits != IoPolicy::default()) {
+        meta.set_volume_qos(&name, &limits).await.with_context(|| format!("{name} is restored, but not its limits"))?;
+    }
+    Ok(restored)
 }
 
 fn clones(from: &SnapshotName, names: Family, copies: u8, min_copies: u8) -> CreateClones {
@@ -72,12 +187,23 @@ pub async fn lazily(
     out: &Output,
 ) -> anyhow::Result<()> {
     let are_many = request.names.count.is_some();
-    let created = begin(meta, repository, request).await?;
+    let created = begin(meta, repository, request, out).await?;
     out.result(&created, || told(&created, are_many))
 }
 
-async fn begin(meta: &MetaClient, repository: &Repository, mut request: CreateClones) -> anyhow::Result<CreatedClones> {
-    let (id, backup) = repository.begin_restore(&meta.full_name(&request.from.to_string()).await?).await?;
+async fn begin(
+    meta: &MetaClient,
+    repository: &Repository,
+    mut request: CreateClones,
+    out: &Output,
+) -> anyhow::Result<CreatedClones> {
+    let name = meta.full_name(&request.from.to_string()).await?;
+    let BegunRestore { id, backup, unrecorded } = repository.begin_restore(&name).await?;
+    if let Some(error) = unrecorded {
+        out.note(&format!("levee: keep backup {name} until the restore is complete; it cannot be recorded: {error:#}"));
+    }
+    let asked = request.options.volume_type.take();
+    request.options.volume_type = volume_type(meta, asked, &Settings::of_backup(&backup)?).await?;
     // The cluster only shows this name, and the backup may be of another project.
     request.from.volume = plain_name(&request.from.volume).into();
     let (content, size) = (backup.content()?, backup.disk.size);
@@ -97,7 +223,8 @@ async fn begin(meta: &MetaClient, repository: &Repository, mut request: CreateCl
         Err(e) => refusals.iter().any(|kind| e.is(*kind)),
     };
     if is_needless {
-        repository.end_restore(id).await?;
+        // It expires otherwise.
+        let _ = repository.end_restore(id).await;
     }
     Ok(created?)
 }
@@ -122,14 +249,9 @@ pub async fn preheat(meta: &MetaClient, repository: &Repository, args: &Preheat,
         true => volume.clone(),
         false => format!("{volume}-{snapshot}"),
     });
-    let data = repository.data(&backup).await?;
-    let made_of = ImageInfo { format: "backup".into(), disk_size: backup.disk.size, data, crc32c: None };
     let request = clones(&args.name, Family::single(&name), args.copies, min_copies_for(args.copies, None)?);
-    begin(meta, repository, request).await?;
-    let made = meta.volume(&name).await?;
-    if let Err(e) = image::seal(meta, &name, made_of, SEAL_PATIENCE).await {
-        return Err(image::remove_half_made(meta, &made, e).await);
-    }
+    begin(meta, repository, request, out).await?;
+    seal(meta, repository, &backup, &name).await?;
     if args.wait {
         let bar = out.spinner("fetching the backup");
         let fetched = wait_for(args.timeout, async || {
@@ -147,14 +269,29 @@ pub async fn preheat(meta: &MetaClient, repository: &Repository, args: &Preheat,
     })
 }
 
+/// Makes an image of a volume that was just created from a backup.
+pub async fn seal(meta: &MetaClient, repository: &Repository, backup: &Backup, name: &str) -> anyhow::Result<()> {
+    let made = meta.volume(name).await?;
+    let sealed = async {
+        let data = repository.data(backup).await?;
+        let made_of = ImageInfo { format: "backup".into(), disk_size: backup.disk.size, data, crc32c: None };
+        image::seal(meta, name, made_of, SEAL_PATIENCE).await
+    };
+    match sealed.await {
+        Ok(_) => Ok(()),
+        Err(e) => Err(image::remove_half_made(meta, &made, e).await),
+    }
+}
+
+/// Returns the ranges that were skipped.
 async fn fill(
     meta: &MetaClient,
     repository: &Repository,
-    backup: &Backup,
+    (backup, on_damage): (&Backup, OnDamage),
     volume: &VolumeInfo,
     place: &Place,
     out: &Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Vec<ByteRange>> {
     let mut signals = Signals::install()?;
     let title = format!("restoring {}", volume.name);
     let job = Job::new(out.spinner(&title), title);
@@ -177,12 +314,13 @@ async fn fill(
     let read = async {
         // Writing ends only when it is known whether everything was read.
         let last = sender.clone();
-        let read = repository.read_backup(backup, sender).await;
+        let read = repository.read_backup(backup, on_damage, sender).await;
         is_whole.store(read.is_ok(), Ordering::Release);
         drop(last);
         read
     };
     let (written, read) = tokio::join!(written, read);
     job.bar.finish_and_clear();
-    read.and(written)
+    let missing = read?;
+    written.map(|()| missing.into_iter().map(ByteRange::from).collect())
 }

@@ -1,7 +1,8 @@
 //! `levee backup run`: all that a timer has to do for backups.
 
-use super::create::{Shown, describe, make};
+use super::create::{Options, Shown, describe, make};
 use super::open::open;
+use super::retention::{PREFIX, base_label, is_base, prune_backups, prune_snapshots};
 use crate::cli::{self, Place};
 use crate::client::MetaClient;
 use crate::commands::lease::detach_leftover;
@@ -9,15 +10,13 @@ use crate::commands::snapshot;
 use crate::errors::Found;
 use crate::output::Output;
 use anyhow::{Context, ensure};
-use levee_backup::{Backup, Repository};
+use levee_backup::{Backup, Owner, Repository};
 use levee_proto::api::*;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
-/// What its snapshots are named after.
-const PREFIX: &str = "backup";
 /// Characters of a failure that are reported to the cluster.
 const MAX_REPORTED: usize = 250;
 
@@ -34,9 +33,12 @@ pub async fn run(
     let (mut made, mut failed) = (vec![], vec![]);
     for volume in volumes {
         let done = async {
-            let backup = one(meta, repository, volume, rate, place, out).await?;
-            prune_backups(meta, repository, PREFIX, keep, &backup).await.context("old backups are left")?;
-            prune_snapshots(meta, volume, &backup).await.context("old snapshots are left")?;
+            let options = Options { owner: Some(Owner::Run), full: false, rate, place };
+            let backup = one(meta, repository, volume, &options, out).await?;
+            // First, because it recognizes the snapshots of 0.2.0 by their backups.
+            let snapshots = prune_snapshots(meta, repository, volume, &backup).await;
+            prune_backups(meta, repository, &Owner::Run, keep, &backup).await.context("old backups are left")?;
+            snapshots.context("old snapshots are left")?;
             Ok::<_, anyhow::Error>(backup)
         };
         match done.await {
@@ -98,16 +100,19 @@ async fn of_run(
     made: &mut Vec<Backup>,
     out: &Output,
 ) -> anyhow::Result<()> {
-    let (repository, cluster) = (open(repository).await?, meta.cluster().await?.cluster);
+    let (repository, cluster) = (open(repository, out).await?, meta.cluster().await?.cluster);
+    let owner = Owner::Schedule(meta.full_name(&schedule.name).await?);
+    let options = Options { owner: Some(owner.clone()), full: false, rate, place };
     let (stamp, mut failed) = (stamped(&schedule.name, run_ms), vec![]);
     let is_its = |taken: &SnapshotInfo| taken.name == stamp && owner_of(&taken.volume) == owner_of(&schedule.name);
     for taken in meta.snapshots(None).await?.into_iter().filter(is_its) {
         let name = SnapshotName { volume: taken.volume.clone(), snapshot: stamp.clone() };
         let done = async {
             let text = meta.full_name(&name.to_string()).await?;
+            let version = u64::from(taken.version.0);
             if !repository.has(&text).await? {
                 snapshot::wait_complete(meta, vec![taken], place.timeout).await?;
-                made.push(make(meta, &repository, &name, &text, rate, place, out).await?);
+                made.push(make(meta, &repository, &name, &text, &options, out).await?);
                 // An attempt that was killed may have left it attached, and the schedule could not delete it then.
                 detach_leftover(meta, &text).await?;
             }
@@ -115,7 +120,8 @@ async fn of_run(
             ensure!(newest.disk.cluster == cluster, "the repository has a backup {text} of another cluster");
             let is_its_own = newest.disk.volume == meta.volume(&name.volume).await?.id.0;
             ensure!(is_its_own, "the repository has a backup {text} of a volume that had this name before");
-            prune_backups(meta, &repository, &schedule.name, &schedule.keep, &newest).await
+            ensure!(newest.disk.version == version, "the repository has a backup {text} of another snapshot");
+            prune_backups(meta, &repository, &owner, &schedule.keep, &newest).await
         };
         failed.extend(done.await.err().map(|e| format!("volume {}: {e:#}", name.volume)));
     }
@@ -139,59 +145,20 @@ async fn one(
     meta: &MetaClient,
     repository: &Repository,
     volume: &str,
-    rate: Option<u64>,
-    place: &Place,
+    options: &Options<'_>,
     out: &Output,
 ) -> anyhow::Result<Backup> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let name = SnapshotName { volume: volume.into(), snapshot: stamped(PREFIX, now.as_millis() as u64) };
-    let request = CreateSnapshots { snapshots: vec![name.clone()], ..Default::default() };
-    if let Err(e) = snapshot::take(meta, &request, place.timeout).await {
-        // One that is there is left of an attempt in this minute.
-        meta.snapshot(&name).await.map_err(|_| e)?;
-    }
-    make(meta, repository, &name, &name.to_string(), rate, place, out).await
-}
-
-/// Deletes the backups of the same volume as `newest` that are named after `prefix`, and that no rule keeps.
-/// They include those under its former names, and those of deleted volumes that had its name.
-async fn prune_backups(
-    meta: &MetaClient,
-    repository: &Repository,
-    prefix: &str,
-    keep: &Keep,
-    newest: &Backup,
-) -> anyhow::Result<()> {
-    let volume = newest.name.split('@').next().unwrap_or_default();
-    let is_of_run = |name: &str| SnapshotName::parse(name).is_some_and(|s| is_stamped(&s.snapshot, prefix));
-    // Unreadable backups are neither deleted nor counted as kept.
-    let (mut backups, _) = repository.readable_backups().await?;
-    backups.retain(|b| b.disk.cluster == newest.disk.cluster && is_of_run(&b.name));
-    let is_own = |backup: &Backup| backup.disk.volume == newest.disk.volume;
-    backups.retain(|b| is_own(b) || SnapshotName::parse(&b.name).is_some_and(|name| name.volume == volume));
-    if !backups.iter().all(is_own) {
-        let existing: BTreeSet<u64> = meta.volumes().await?.iter().map(|volume| volume.id.0).collect();
-        backups.retain(|b| is_own(b) || !existing.contains(&b.disk.volume));
-    }
-    backups.sort_by_key(|b| std::cmp::Reverse(b.disk.created_ms));
-    let times: Vec<u64> = backups.iter().map(|b| b.disk.created_ms).collect();
-    for (old, _) in backups.iter().zip(keep.choose(&times)).filter(|(_, kept)| !kept) {
-        repository.delete(&old.name).await?;
-    }
-    Ok(())
-}
-
-/// Deletes the snapshots of earlier runs: the next backup does not need them.
-async fn prune_snapshots(meta: &MetaClient, volume: &str, newest: &Backup) -> anyhow::Result<()> {
-    let is_old = |s: &SnapshotInfo| u64::from(s.version.0) < newest.disk.version && s.state != SnapshotState::Deleting;
-    for old in meta.snapshots(Some(volume)).await?.into_iter().filter(is_old) {
-        if is_stamped(&old.name, PREFIX) && !old.protected {
-            let old = SnapshotName { volume: volume.into(), snapshot: old.name };
-            // A run that was killed may have left it attached.
-            if detach_leftover(meta, &old.to_string()).await? {
-                meta.delete_snapshot(&old).await?;
-            }
+    let (key, value) = (base_label(repository), String::from("run"));
+    let labels = BTreeMap::from([(key.clone(), value.clone())]);
+    let request = CreateSnapshots { snapshots: vec![name.clone()], labels, ..Default::default() };
+    if let Err(e) = snapshot::take(meta, &request, options.place.timeout).await {
+        // One that is there is of a run in this minute, perhaps into another repository, or else a schedule's own.
+        if is_base(&meta.snapshot(&name).await.map_err(|_| e)?) {
+            let labels = BTreeMap::from([(key, Some(value))]);
+            meta.update_snapshot(&name, &UpdateVolume { labels, ..Default::default() }).await?;
         }
     }
-    Ok(())
+    make(meta, repository, &name, &name.to_string(), options, out).await
 }

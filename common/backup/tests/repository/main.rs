@@ -1,13 +1,16 @@
 //! Backups of disks that only exist as a model, in a folder.
 
-use levee_backup::{BLOCK, Backup, Cache, Change, Disk, Key, Piece, REGION, REGION_BLOCKS, Repository, Written};
+use levee_backup::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::mpsc::channel;
 use uuid::Uuid;
+
+mod failures;
 
 const GIB: u64 = 1 << 30;
 const SIZE: u64 = 2 * GIB + 2 * REGION;
@@ -27,7 +30,7 @@ async fn place() -> Place {
 }
 
 fn disk(version: u64, size: u64) -> Disk {
-    Disk { cluster: Uuid::nil(), volume: 1, version, size, created_ms: version, encrypted: false }
+    Disk { volume: 1, version, size, created_ms: version, ..Disk::default() }
 }
 
 /// Changes as a volume would tell them: of whole regions, or of the blocks in `parts`.
@@ -53,7 +56,7 @@ async fn write(repository: &Repository, name: &str, disk: Disk, since: Option<&B
         }
         drop(sender);
     };
-    tokio::join!(repository.write(name, disk, since, receiver), sending).0.unwrap()
+    tokio::join!(repository.write(NewBackup::plain(name, disk), since, receiver), sending).0.unwrap()
 }
 
 async fn read(repository: &Repository, backup: &Backup) -> Model {
@@ -68,9 +71,39 @@ async fn read(repository: &Repository, backup: &Backup) -> Model {
         }
         model
     };
-    let (read, model) = tokio::join!(repository.read_backup(backup, sender), reading);
+    let (read, model) = tokio::join!(repository.read_backup(backup, OnDamage::Fail, sender), reading);
     read.unwrap();
     model
+}
+
+const AT_ONCE: CleanOptions = CleanOptions { grace: Duration::ZERO, allow_empty: true, allow_missing: false };
+
+/// Marks and deletes. Returns how many objects are deleted.
+async fn clean(repository: &Repository) -> anyhow::Result<u64> {
+    Ok(repository.clean(AT_ONCE).await?.deleted.objects + repository.clean(AT_ONCE).await?.deleted.objects)
+}
+
+async fn backups(repository: &Repository) -> Vec<Backup> {
+    let inventory = repository.inventory().await.unwrap();
+    assert!(inventory.unreadable.is_empty(), "{:?}", inventory.unreadable);
+    inventory.backups
+}
+
+async fn problems(repository: &Repository, backup: &Backup) -> Vec<String> {
+    repository.verify(std::slice::from_ref(backup)).await.unwrap().findings.into_iter().map(|it| it.problem).collect()
+}
+
+async fn begin_restore(repository: &Repository, name: &str) -> Restore {
+    let BegunRestore { id, backup, unrecorded } = repository.begin_restore(name).await.unwrap();
+    assert!(unrecorded.is_none());
+    repository.restore(id, &backup.content().unwrap(), Arc::default()).await.unwrap()
+}
+
+/// A manifest as 0.2.0 wrote it, without a version and a checksum.
+fn unversioned(manifest: &str) -> String {
+    let mut fields: serde_json::Map<_, _> = serde_json::from_str(manifest).unwrap();
+    fields.retain(|name, _| name != "format" && name != "sha256");
+    serde_json::to_string(&fields).unwrap()
 }
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
@@ -92,7 +125,7 @@ async fn every_backup_of_a_chain_holds_what_the_disk_held() {
             parts.push(blocks.start * BLOCK as u64..blocks.end * BLOCK as u64);
         }
         let parts = match &since {
-            Some(since) => repository.widen(since, &parts).await.unwrap(),
+            Some(since) => repository.widen(since, &parts).await.unwrap().unwrap(),
             None => parts,
         };
         let name = format!("vol@{version}");
@@ -101,7 +134,7 @@ async fn every_backup_of_a_chain_holds_what_the_disk_held() {
         kept.push((backup.clone(), model.clone()));
         since = Some(backup);
     }
-    assert_eq!(repository.backups().await.unwrap(), kept.iter().map(|(backup, _)| backup.clone()).collect::<Vec<_>>());
+    assert_eq!(self::backups(repository).await, kept.iter().map(|(backup, _)| backup.clone()).collect::<Vec<_>>());
     for (backup, model) in &kept {
         assert!(read(repository, backup).await == *model, "{}", backup.name);
     }
@@ -109,8 +142,8 @@ async fn every_backup_of_a_chain_holds_what_the_disk_held() {
     for (backup, _) in kept.iter().filter(|(backup, _)| backup.disk.version % 3 != 0) {
         repository.delete(&backup.name).await.unwrap();
     }
-    assert!(repository.clean().await.unwrap().objects > 10);
-    assert_eq!(repository.clean().await.unwrap().objects, 0);
+    assert!(clean(repository).await.unwrap() > 10);
+    assert_eq!(clean(repository).await.unwrap(), 0);
     for (backup, model) in kept.iter().filter(|(backup, _)| backup.disk.version % 3 == 0) {
         assert!(read(repository, backup).await == *model, "{}", backup.name);
     }
@@ -122,7 +155,7 @@ async fn equal_content_is_stored_once_and_an_attempt_that_broke_off_is_of_use() 
     let model: Model = (0..2000).map(|number| (number, number as u8 | 1)).collect();
     let all = || changes(&model, Some(0..2 * REGION));
     write(repository, "a@1", disk(1, SIZE), None, all()).await.abandon().await;
-    assert_eq!(repository.names().await.unwrap(), [""; 0]);
+    assert_eq!(backups(repository).await, []);
     let first = write(repository, "a@1", disk(1, SIZE), None, all()).await.commit().await.unwrap();
     let second = write(repository, "b@1", disk(1, SIZE), None, all()).await.commit().await.unwrap();
     assert_eq!((first.added, second.added, second.read), (0, 0, 2 * REGION));
@@ -153,20 +186,21 @@ async fn what_is_missing_or_damaged_is_found() {
     let model: Model = (0..3000).map(|number| (number, number as u8 | 1)).collect();
     let all = changes(&model, Some(0..3 * REGION));
     let backup = write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
-    assert_eq!(repository.verify(std::slice::from_ref(&backup)).await.unwrap(), [""; 0]);
+    assert_eq!(problems(repository, &backup).await, [""; 0]);
     let objects = files(&dir.path().join("backups/data"));
     std::fs::remove_file(&objects[0]).unwrap();
     let mut bytes = std::fs::read(&objects[1]).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&objects[1], bytes).unwrap();
-    let mut wrong = repository.verify(std::slice::from_ref(&backup)).await.unwrap();
+    let mut wrong = problems(repository, &backup).await;
     wrong.sort_by_key(|line| line.ends_with("damaged"));
     assert_eq!(wrong.len(), 2, "{wrong:?}");
     assert!(wrong[0].ends_with("is missing") && wrong[1].ends_with("is damaged"), "{wrong:?}");
     let (sender, mut receiver) = channel(4);
-    let (read, ()) =
-        tokio::join!(repository.read_backup(&backup, sender), async { while receiver.recv().await.is_some() {} });
+    let (read, ()) = tokio::join!(repository.read_backup(&backup, OnDamage::Fail, sender), async {
+        while receiver.recv().await.is_some() {}
+    });
     assert!(read.is_err());
 }
 
@@ -174,10 +208,10 @@ async fn what_is_missing_or_damaged_is_found() {
 async fn nothing_is_removed_while_somebody_works() {
     let Place { dir, repository } = &place().await;
     let written = write(repository, "a@1", disk(1, SIZE), None, changes(&[(5, 5)].into(), Some(0..REGION))).await;
-    let refused = repository.clean().await.unwrap_err().to_string();
+    let refused = clean(repository).await.unwrap_err().to_string();
     assert!(refused.contains("the repository is in use"), "{refused}");
     let backup = written.commit().await.unwrap();
-    assert_eq!(repository.clean().await.unwrap().objects, 0);
+    assert_eq!(clean(repository).await.unwrap(), 0);
     assert!(read(repository, &backup).await == [(5, 5)].into());
     assert_eq!(files(&dir.path().join("backups/users")), [""; 0].map(std::path::PathBuf::from));
 }
@@ -189,10 +223,11 @@ async fn nothing_builds_on_a_backup_that_was_deleted() {
     let all = changes(&[(5, 5)].into(), Some(0..REGION));
     let first = write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
     repository.delete("a@1").await.unwrap();
-    repository.clean().await.unwrap();
-    let refused = repository.write("a@2", disk(2, SIZE), Some(&first), channel(1).1).await.err().unwrap();
+    clean(repository).await.unwrap();
+    let refused =
+        repository.write(NewBackup::plain("a@2", disk(2, SIZE)), Some(&first), channel(1).1).await.err().unwrap();
     assert!(refused.to_string().contains("was deleted meanwhile"), "{refused}");
-    assert_eq!(repository.clean().await.unwrap().objects, 0);
+    assert_eq!(clean(repository).await.unwrap(), 0);
 }
 
 #[tokio::test]
@@ -205,6 +240,8 @@ async fn only_repositories_are_opened_and_only_new_ones_are_made() {
     assert!(!dir.path().join("other").exists());
     assert!(said(Repository::open("ftp://somewhere", None).await).contains("is not known"));
     std::fs::write(dir.path().join("backups/levee.json"), "{}").unwrap();
+    assert!(Repository::open(&at("backups"), None).await.is_ok());
+    std::fs::write(dir.path().join("backups/levee.json.copy"), "{}").unwrap();
     assert!(!said(Repository::open(&at("backups"), None).await).is_empty());
 }
 
@@ -221,9 +258,9 @@ async fn an_encrypted_repository_tells_nothing_without_its_key() {
     let again = Repository::open(&location, Some(Key::read(&file).unwrap())).await.unwrap();
     assert!(read(&again, &again.backup("secret@1").await.unwrap()).await == model);
     assert_eq!(write(&again, "secret@2", disk(2, SIZE), None, all).await.commit().await.unwrap().added, 0);
-    assert_eq!(again.verify(&[backup]).await.unwrap(), [""; 0]);
+    assert_eq!(problems(&again, &backup).await, [""; 0]);
     // Neither contents nor what is known of the disk can be read.
-    for folder in ["backups", "maps", "data"] {
+    for folder in ["backups", "maps", "data", "log"] {
         for file in files(&path.join(folder)) {
             let bytes = std::fs::read(&file).unwrap();
             assert!(zstd::bulk::decompress(&bytes, 16 << 20).is_err(), "{file:?}: {:?}", &bytes[..20]);
@@ -250,12 +287,12 @@ async fn a_backup_can_be_read_anywhere_as_long_as_a_volume_is_restored_from_it()
         since = Some(written.commit().await.unwrap());
     }
     let backup = since.unwrap();
-    let (id, _) = repository.begin_restore(&backup.name).await.unwrap();
+    let (id, content) = (repository.begin_restore(&backup.name).await.unwrap().id, backup.content().unwrap());
     for version in 1..=3 {
         repository.delete(&format!("vol@{version}")).await.unwrap();
     }
-    repository.clean().await.unwrap();
-    let restore = repository.restore(id, Arc::new(Cache::default())).await.unwrap();
+    clean(repository).await.unwrap();
+    let restore = repository.restore(id, &content, Arc::new(Cache::default())).await.unwrap();
     for (first, count) in [(0, 1), (1000, 100), (1023, 2), (0, 4096), (4990, 20), (SIZE / BLOCK as u64 - 1, 1)] {
         let mut bytes = restore.read(first * BLOCK as u64, count * BLOCK as u64).await.unwrap().to_vec();
         assert_eq!(bytes.is_empty(), (first..first + count).all(|block| !model.contains_key(&block)));
@@ -269,8 +306,8 @@ async fn a_backup_can_be_read_anywhere_as_long_as_a_volume_is_restored_from_it()
         assert!(restore.read(offset, len).await.is_err(), "{len} at {offset}");
     }
     restore.end().await.unwrap();
-    assert!(repository.clean().await.unwrap().objects > 0);
-    assert!(repository.restore(id, Arc::default()).await.is_err());
+    assert!(clean(repository).await.unwrap() > 0);
+    assert!(repository.restore(id, &content, Arc::default()).await.is_err());
 }
 
 /// Reads of a volume complete in any order.
@@ -289,14 +326,13 @@ async fn equal_content_is_stored_once_in_whatever_order_it_was_read() {
 #[tokio::test]
 async fn a_region_is_not_fetched_again_while_it_is_in_use() {
     let Place { dir, repository } = &place().await;
-    let model: Model = (0..50).map(|region| (region * u64::from(REGION_BLOCKS), region as u8 + 1)).collect();
-    let all = changes(&model, (0..50).map(|region| region * REGION..region * REGION + BLOCK as u64));
-    let backup = write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
-    let restore =
-        repository.restore(repository.begin_restore(&backup.name).await.unwrap().0, Arc::default()).await.unwrap();
+    let model: Model = (0..36 * 1024).map(|number| (number, (number / 1024) as u8 + 1)).collect();
+    let all = changes(&model, Some(0..36 * REGION));
+    write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
+    let restore = begin_restore(repository, "a@1").await;
     let in_use = restore.read(0, REGION).await.unwrap();
-    for region in 1..50 {
-        restore.read(region * REGION, BLOCK as u64).await.unwrap();
+    for region in 1..36 {
+        restore.read(region * REGION, REGION).await.unwrap();
     }
     std::fs::remove_dir_all(dir.path().join("backups/data")).unwrap();
     assert_eq!(restore.read(0, BLOCK as u64).await.unwrap(), in_use[..BLOCK]);
@@ -309,7 +345,7 @@ async fn a_manifest_with_absurd_numbers_is_refused() {
     let all = changes(&[(5, 5)].into(), Some(0..REGION));
     write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
     let path = dir.path().join("backups/backups/a@1.json");
-    let text = std::fs::read_to_string(&path).unwrap();
+    let text = unversioned(&std::fs::read_to_string(&path).unwrap());
     std::fs::write(&path, text.replace("\"0\":", &format!("\"{}\":", u64::MAX))).unwrap();
     assert!(repository.backup("a@1").await.is_err());
 }
@@ -319,9 +355,10 @@ async fn a_manifest_with_absurd_numbers_is_refused() {
 async fn a_backup_that_has_lost_its_mark_is_not_completed() {
     let Place { dir, repository } = &place().await;
     let written = write(repository, "a@1", disk(1, SIZE), None, changes(&[(5, 5)].into(), Some(0..REGION))).await;
-    let mark = std::fs::File::open(&files(&dir.path().join("backups/users"))[0]).unwrap();
-    mark.set_modified(std::time::UNIX_EPOCH).unwrap();
-    assert!(repository.clean().await.unwrap().objects > 0);
+    let mark = &files(&dir.path().join("backups/users"))[0];
+    std::fs::write(mark, r#"{"by":"a process on another host","alone":false,"renewed_ms":0}"#).unwrap();
+    std::fs::File::open(mark).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(clean(repository).await.unwrap() > 0);
     assert!(written.commit().await.is_err());
 }
 
@@ -349,31 +386,33 @@ async fn files_of_a_newer_release_are_refused_and_nothing_is_deleted() {
     }
     // This leaves objects for a clean-up to delete.
     repository.delete("a@3").await.unwrap();
-    let text = |path| std::fs::read_to_string(root.join(path)).unwrap();
-    let (manifest, newer) = (text("backups/a@2.json"), r#"{"format":2}"#);
+    let text = |path: &str| std::fs::read_to_string(root.join(path)).unwrap();
+    let (manifest, newer) = (text("backups/a@2.json"), r#"{"format":3}"#);
     let objects = || (files(&root.join("maps")).len(), files(&root.join("data")).len());
 
     std::fs::create_dir_all(root.join("restores")).unwrap();
-    for path in ["restores/x", "users/x", "backups/a@2.json"] {
+    std::fs::create_dir_all(root.join("users")).unwrap();
+    for path in
+        [&format!("restores/{}", Uuid::nil()), &format!("users/{}", Uuid::nil()), "garbage.json", "backups/a@2.json"]
+    {
         std::fs::write(root.join(path), newer).unwrap();
         std::fs::File::open(root.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        assert_newer(repository.clean().await.unwrap_err(), path);
+        assert_newer(clean(repository).await.unwrap_err(), path);
         assert_eq!((text(path).as_str(), objects()), (newer, (3, 3)));
         std::fs::remove_file(root.join(path)).unwrap();
     }
 
     std::fs::write(root.join("backups/a@2.json"), newer).unwrap();
     assert_newer(repository.delete("a@2").await.unwrap_err(), "a@2.json");
-    let (readable, unreadable) = repository.readable_backups().await.unwrap();
+    let Inventory { backups: readable, unreadable } = repository.inventory().await.unwrap();
     assert_eq!((&readable[..], unreadable.len()), (&backups[..1], 1));
-    assert_newer(&unreadable[0], "a@2.json");
+    assert_newer(&unreadable[0].error, "a@2.json");
 
     // A damaged manifest can be deleted, and 0.2.0 wrote no version.
     std::fs::write(root.join("backups/a@2.json"), &manifest[..20]).unwrap();
     repository.delete("a@2").await.unwrap();
-    let unversioned = manifest.strip_prefix(r#"{"format":1,"#).unwrap();
-    std::fs::write(root.join("backups/a@2.json"), format!("{{{unversioned}")).unwrap();
-    assert_eq!(repository.backups().await.unwrap(), backups[..2]);
+    std::fs::write(root.join("backups/a@2.json"), unversioned(&manifest)).unwrap();
+    assert_eq!(self::backups(repository).await, backups[..2]);
 
     std::fs::write(root.join("levee.json"), newer).unwrap();
     assert_newer(Repository::open(&root.to_string_lossy(), None).await.err().unwrap(), "levee.json");
@@ -387,15 +426,16 @@ async fn a_flipped_bit_in_a_key_does_not_block_the_repository() {
     write(repository, "a@1", disk(1, SIZE), None, all).await.commit().await.unwrap();
     let manifest = std::fs::read_to_string(root.join("backups/a@1.json")).unwrap().replace("\"added\"", "\"addee\"");
     std::fs::write(root.join("backups/a@1.json"), &manifest).unwrap();
-    assert!(repository.clean().await.is_err());
+    assert!(clean(repository).await.is_err());
     repository.delete("a@1").await.unwrap();
 
     std::fs::create_dir_all(root.join("restores")).unwrap();
-    for (path, text) in [("restores/x", manifest.as_str()), ("users/x", r#"{"by":"a process","alond":false}"#)] {
+    for (directory, text) in [("restores", manifest.as_str()), ("users", r#"{"by":"a process","alond":false}"#)] {
+        let path = &format!("{directory}/{}", Uuid::nil());
         std::fs::write(root.join(path), text).unwrap();
-        assert!(repository.clean().await.is_err(), "{path} may still be in use");
+        assert!(clean(repository).await.is_err(), "{path} may still be in use");
         std::fs::File::open(root.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
-        repository.clean().await.unwrap();
+        clean(repository).await.unwrap();
         assert!(!root.join(path).exists());
     }
 }

@@ -1,0 +1,91 @@
+//! The files of a repository, wherever they are.
+//!
+//! A store may fail any request, also after carrying it out. Requests for a named file see all earlier writes. Listings
+//! may be late or incomplete, so nothing is deleted on their word alone: see `catalog.rs`.
+
+mod connect;
+mod directory;
+mod remote;
+
+pub use connect::connect;
+
+use anyhow::Result;
+use bytes::Bytes;
+use std::fmt;
+use std::ops::Range;
+use std::pin::Pin;
+
+/// Files are written here, and renamed when they are complete.
+pub const UNNAMED: &str = ".unnamed/";
+/// The file that marks a repository.
+pub const DESCRIPTION: &str = "levee.json";
+
+pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
+
+/// What to read of a file.
+#[derive(Clone, Debug)]
+pub enum Extent {
+    /// All of it. Of a file above this size, only enough to show that.
+    UpTo(usize),
+    /// The result is shorter if the file is.
+    Range(Range<u64>),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Stat {
+    pub len: u64,
+    /// By the store's clock.
+    pub modified_ms: Option<u64>,
+}
+
+/// A file or subdirectory in a listing.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub name: String,
+    pub len: u64,
+}
+
+pub trait Store: Send + Sync {
+    /// `None`: there is no such file.
+    fn read<'a>(&'a self, path: &'a str, extent: Extent) -> Call<'a, Option<Vec<u8>>>;
+
+    fn stat<'a>(&'a self, path: &'a str) -> Call<'a, Option<Stat>>;
+
+    /// Creates or replaces a file atomically.
+    fn write<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()>;
+
+    /// Writes a file unless it exists. Only reading it tells which: a retry may find the file of its own first attempt.
+    /// Where the store has no conditional writes, the last of two simultaneous writers wins.
+    fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()>;
+
+    /// `directory` ends with a slash, or is empty for the root.
+    fn list<'a>(&'a self, directory: &'a str) -> Call<'a, Vec<Entry>>;
+
+    /// Missing files are no error.
+    fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()>;
+
+    /// Makes earlier changes durable.
+    fn sync(&self) -> Call<'_, ()>;
+}
+
+/// A file is lost: unlike after other errors, a retry will not help.
+#[derive(Debug)]
+pub struct Damaged {
+    pub file: String,
+    /// Completes a sentence about the file.
+    pub how: &'static str,
+}
+
+impl Damaged {
+    pub fn caused(error: &anyhow::Error) -> bool {
+        error.is::<Damaged>()
+    }
+}
+
+impl fmt::Display for Damaged {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.file, self.how)
+    }
+}
+
+impl std::error::Error for Damaged {}

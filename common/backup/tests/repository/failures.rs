@@ -1,0 +1,112 @@
+//! What only a real directory shows. The simulation covers the failures of stores in general.
+
+use super::*;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+async fn back_up(repository: &Repository, name: &str, model: &Model) -> Backup {
+    write(repository, name, disk(1, SIZE), None, changes(model, Some(0..REGION))).await.commit().await.unwrap()
+}
+
+fn flip_last_bit(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn an_unmounted_disk_does_not_look_like_deleted_backups() {
+    let Place { dir, repository } = &place().await;
+    let (manifests, away) = (dir.path().join("backups/backups"), dir.path().join("away"));
+    let first = back_up(repository, "a@1", &[(5, 5)].into()).await;
+    fs::rename(&manifests, &away).unwrap();
+    std::os::unix::fs::symlink("/nonexistent", &manifests).unwrap();
+    assert!(format!("{:#}", clean(repository).await.unwrap_err()).contains("is it mounted?"));
+
+    // An empty mount point even takes new backups.
+    fs::remove_file(&manifests).unwrap();
+    back_up(repository, "b@1", &[(6, 6)].into()).await;
+    assert!(clean(repository).await.unwrap_err().to_string().contains("a@1.json is missing"));
+    assert_eq!(repository.inventory().await.unwrap().unreadable[0].name, "a@1");
+    assert!(read(repository, &first).await == [(5, 5)].into());
+
+    assert_eq!(repository.clean(CleanOptions { allow_missing: true, ..AT_ONCE }).await.unwrap().marked.objects, 2);
+    assert_eq!(backups(repository).await.len(), 1);
+}
+
+#[tokio::test]
+async fn deletion_takes_two_runs_a_grace_period_and_a_backup_or_an_option() {
+    let Place { repository, .. } = &place().await;
+    back_up(repository, "a@1", &[(5, 5)].into()).await;
+    repository.delete("a@1").await.unwrap();
+    let counts = async |options| {
+        let Cleaned { deleted, marked, skipped } = repository.clean(options).await.unwrap();
+        (deleted.objects, marked.objects, skipped)
+    };
+    assert_eq!(counts(CleanOptions { allow_empty: false, ..AT_ONCE }).await, (0, 0, true));
+    assert_eq!(counts(AT_ONCE).await, (0, 2, false));
+    assert_eq!(counts(CleanOptions { grace: Duration::from_secs(3600), ..AT_ONCE }).await, (0, 2, false));
+    assert_eq!(counts(AT_ONCE).await, (2, 0, false));
+}
+
+#[tokio::test]
+async fn foreign_files_are_ignored_and_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("lost+found")).unwrap();
+    let repository = &Repository::create(dir.path().to_str().unwrap(), None).await.unwrap();
+    back_up(repository, "a@1", &[(5, 5)].into()).await;
+    let mut foreign = vec![];
+    for directory in ["backups", "maps", "data", "users", "restores", "log"].map(|name| dir.path().join(name)) {
+        fs::create_dir_all(directory.join("lost+found")).unwrap();
+        foreign.extend([".DS_Store", "._a@1.json", "notes.json"].map(|name| directory.join(name)));
+    }
+    foreign.iter().for_each(|path| fs::write(path, [0; 5000]).unwrap());
+    let second = back_up(repository, "b@1", &[(6, 6)].into()).await;
+    repository.delete("a@1").await.unwrap();
+    assert_eq!((clean(repository).await.unwrap(), backups(repository).await), (2, vec![second]));
+    assert!(foreign.iter().all(|path| path.exists()));
+}
+
+#[tokio::test]
+async fn files_are_private_until_the_description_is_shared() {
+    let Place { dir, repository } = &place().await;
+    let (root, mode) =
+        (dir.path().join("backups"), |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777);
+    back_up(repository, "a@1", &[(5, 5)].into()).await;
+    assert_eq!([mode(&root), mode(&root.join("data")), mode(&files(&root.join("data"))[0])], [0o700, 0o700, 0o600]);
+    fs::set_permissions(root.join("levee.json"), fs::Permissions::from_mode(0o640)).unwrap();
+    begin_restore(repository, "a@1").await;
+    assert_eq!([mode(&root.join("restores")), mode(&files(&root.join("restores"))[0])], [0o750, 0o640]);
+}
+
+#[tokio::test]
+async fn a_flipped_bit_costs_one_frame_and_the_next_backup_heals_all_that_share_it() {
+    let Place { dir, repository } = &place().await;
+    let model: Model = (0..1024).map(|number| (number, number as u8 | 1)).collect();
+    let first = back_up(repository, "a@1", &model).await;
+    flip_last_bit(&files(&dir.path().join("backups/data"))[0]);
+
+    // A lazy restore fetches only the frames that it needs.
+    let restore = begin_restore(repository, "a@1").await;
+    assert_eq!(restore.read(20 * BLOCK as u64, BLOCK as u64).await.unwrap(), vec![21; BLOCK]);
+    let (sender, _pieces) = channel(4);
+    let skipped = repository.read_backup(&first, OnDamage::Skip, sender).await.unwrap();
+    assert_eq!(skipped, [Range { start: REGION - (64 << 10), end: REGION }]);
+
+    let parts = repository.widen(&first, &[]).await.unwrap().unwrap();
+    write(repository, "a@2", disk(2, SIZE), Some(&first), changes(&model, parts)).await.commit().await.unwrap();
+    assert!(read(repository, &first).await == model);
+    assert_eq!(restore.read(0, REGION).await.unwrap().last(), Some(&255));
+    assert_eq!(repository.widen(&first, &[]).await.unwrap(), Some(vec![]));
+}
+
+#[tokio::test]
+async fn a_restore_without_its_record_goes_on_while_the_backup_exists() {
+    let Place { dir, repository } = &place().await;
+    let content = back_up(repository, "a@1", &[(5, 5)].into()).await.content().unwrap();
+    let id = repository.begin_restore("a@1").await.unwrap().id;
+    fs::remove_dir_all(dir.path().join("backups/restores")).unwrap();
+    let restore = repository.restore(id, &content, Arc::default()).await.unwrap();
+    assert_eq!(restore.read(5 * BLOCK as u64, BLOCK as u64).await.unwrap(), vec![5; BLOCK]);
+    assert!(repository.restore(id, "another content", Arc::default()).await.is_err());
+}

@@ -1,0 +1,123 @@
+//! `levee backup verify`, `delete` and `clean`.
+
+use crate::errors::Found;
+use crate::output::Output;
+use anyhow::Context;
+use levee_backup::{CleanOptions, Cleaned, Finding, Inventory, Repository, Unreadable};
+use levee_proto::api::SnapshotName;
+use levee_proto::units::{counted, show_size, show_time};
+use serde_json::json;
+use std::collections::BTreeSet;
+
+/// Problems of one backup that are shown to a person.
+const MAX_SHOWN: usize = 3;
+
+/// Fails after the readable backups have been shown.
+pub fn report_unreadable(backups: &[Unreadable]) -> anyhow::Result<()> {
+    if backups.is_empty() {
+        return Ok(());
+    }
+    let errors: Vec<String> = backups.iter().map(|backup| format!("{:#}", backup.error)).collect();
+    Err(Found::after_document(anyhow::anyhow!(errors.join("; "))))
+}
+
+async fn named(repository: &Repository, names: &[SnapshotName]) -> anyhow::Result<Inventory> {
+    let mut inventory = Inventory::default();
+    for name in names.iter().map(ToString::to_string) {
+        match repository.find(&name).await {
+            Ok(Some(backup)) => inventory.backups.push(backup),
+            Ok(None) => inventory.backups.push(repository.backup(&name).await?),
+            Err(error) => inventory.unreadable.push(Unreadable { name, error, is_missing: false }),
+        }
+    }
+    Ok(inventory)
+}
+
+pub async fn verify(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
+    let Inventory { backups, unreadable } =
+        if names.is_empty() { repository.inventory().await? } else { named(repository, names).await? };
+    let bar = out.spinner(format!("reading {} backups", backups.len()));
+    let verified = repository.verify(&backups).await;
+    bar.finish_and_clear();
+    let mut verified = verified?;
+    let finding =
+        |it: &Unreadable| Finding { backup: it.name.clone(), problem: format!("{:#}", it.error), is_certain: true };
+    verified.findings.extend(unreadable.iter().map(finding));
+    let findings = &verified.findings;
+    let checked: Vec<&str> = backups.iter().map(|backup| backup.name.as_str()).collect();
+    let affected: BTreeSet<&str> = findings.iter().map(|finding| finding.backup.as_str()).collect();
+    let wrong: Vec<String> = findings.iter().map(line).collect();
+    out.result(&json!({ "backups": checked, "wrong": wrong, "affected": affected }), || match &findings[..] {
+        [] => format!("No data is missing or damaged; backups checked: {}.", backups.len()),
+        findings => findings.chunk_by(|a, b| a.backup == b.backup).map(lines).collect::<Vec<_>>().join("\n"),
+    })?;
+    report_unreadable(&unreadable)?;
+    if findings.is_empty() {
+        return Ok(());
+    }
+    let outlook = match &verified.unrecorded {
+        None => "the next backup of each volume stores its data again".into(),
+        Some(error) => format!("use `levee backup create --full` next, because this could not be recorded ({error:#})"),
+    };
+    let (objects, backups) = (verified.bad_objects, counted(affected.len() as u64, "backup", "backups"));
+    let found = anyhow::anyhow!("{objects} objects are missing or damaged, which affects {backups}: {outlook}");
+    Err(Found::after_document(found))
+}
+
+fn line(finding: &Finding) -> String {
+    let doubt = if finding.is_certain { "" } else { "not checked: " };
+    format!("{}: {doubt}{}", finding.backup, finding.problem)
+}
+
+/// Of one backup.
+fn lines(findings: &[Finding]) -> String {
+    let more = findings.get(MAX_SHOWN).map(|next| format!("{}: and {} more", next.backup, findings.len() - MAX_SHOWN));
+    findings.iter().take(MAX_SHOWN).map(line).chain(more).collect::<Vec<_>>().join("\n")
+}
+
+pub async fn delete(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
+    let loss = names.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    out.confirm(async { Ok(format!("This deletes the backups {loss}")) }).await?;
+    let mut deleted = vec![];
+    for name in names {
+        let so_far =
+            || format!("deleted before: {}", if deleted.is_empty() { "none".into() } else { deleted.join(", ") });
+        repository.delete(&name.to_string()).await.with_context(so_far)?;
+        deleted.push(name.to_string());
+    }
+    out.result(&json!({ "deleted": deleted }), || {
+        format!("{} deleted; `levee backup clean` frees their space.", deleted.join(", "))
+    })
+}
+
+pub async fn clean(repository: &Repository, options: CleanOptions, out: &Output) -> anyhow::Result<()> {
+    let bar = out.spinner("looking for unreferenced data");
+    let cleaned = repository.clean(options).await;
+    bar.finish_and_clear();
+    let Cleaned { deleted, marked, skipped } = cleaned?;
+    let document = json!({
+        "objects": deleted.objects,
+        "bytes": deleted.bytes,
+        "marked_objects": marked.objects,
+        "marked_bytes": marked.bytes,
+        "skipped": skipped,
+    });
+    out.result(&document, || {
+        let freed = format!("{} freed; objects deleted: {}.", show_size(deleted.bytes), deleted.objects);
+        let (size, grace) = (show_size(marked.bytes), show_time(options.grace.as_secs()));
+        match (skipped, marked.objects) {
+            (true, _) => {
+                "Nothing was deleted: the repository lists no backups. If that is right, add --allow-empty.".into()
+            }
+            (false, 0) => freed,
+            (false, _) if options.grace.is_zero() => {
+                format!("{freed}\n{size} are marked: run this again to free them.")
+            }
+            (false, _) => {
+                format!(
+                    "{freed}\n{size} are marked: a run {grace} after the marking frees them; --grace shortens that."
+                )
+            }
+        }
+    })
+}

@@ -1,0 +1,142 @@
+//! The settings of a volume and its project, as a manifest holds them.
+//!
+//! They are part of the format `backup-manifest`.
+
+use crate::client::{ClientError, MetaClient};
+use anyhow::Context;
+use levee_backup::Backup;
+use levee_proto::api::*;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    pub copies: Option<u8>,
+    pub min_copies: Option<u8>,
+    pub class: Option<DiskClass>,
+    pub labels: BTreeMap<String, String>,
+    pub protected: bool,
+    pub failover: Option<String>,
+    pub volume_type: Option<VolumeType>,
+    /// The volume's limits beyond those of its type.
+    pub own_limits: IoPolicy,
+    pub project: ProjectSettings,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProjectSettings {
+    quotas: BTreeMap<Resource, u64>,
+    qos: ProjectQos,
+    default_type: Option<VolumeType>,
+    encrypt_by_default: bool,
+}
+
+/// A project may have no key, and a token may not see everything.
+fn if_visible<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.is(ProblemKind::NotFound) || error.is(ProblemKind::Forbidden) => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+impl Settings {
+    /// Those of a backup of 0.2.0 are all defaults.
+    pub fn of_backup(backup: &Backup) -> anyhow::Result<Settings> {
+        let settings = Option::<Settings>::deserialize(&backup.settings);
+        Ok(settings
+            .with_context(|| format!("the settings of backup {} are not valid", backup.name))?
+            .unwrap_or_default())
+    }
+
+    pub async fn of_volume(meta: &MetaClient, volume: &VolumeInfo) -> anyhow::Result<Settings> {
+        let full_name = meta.full_name(&volume.name).await?;
+        let (project, types) = (owner_of(&full_name), if_visible(meta.volume_types().await)?.unwrap_or_default());
+        let type_named = |name: &Option<String>| types.iter().find(|it| Some(&it.name) == name.as_ref()).cloned();
+        let qos = if_visible(meta.project_qos(project).await)?.unwrap_or_default();
+        let project = ProjectSettings {
+            quotas: if_visible(meta.project_named(project).await)?.map(|it| it.quotas).unwrap_or_default(),
+            encrypt_by_default: if_visible(meta.key(project).await)?.is_some_and(|key| key.encrypt_by_default),
+            default_type: type_named(&qos.default_type),
+            qos,
+        };
+        let effective = volume.qos.as_deref().cloned().unwrap_or_default();
+        let volume_type = type_named(&effective.volume_type);
+        Ok(Settings {
+            copies: Some(volume.copies),
+            min_copies: Some(volume.min_copies),
+            class: volume.class,
+            labels: volume.labels.clone(),
+            protected: volume.protected,
+            failover: volume.failover.clone(),
+            own_limits: beyond(&effective, &volume_type.as_ref().map(|it| it.policy).unwrap_or_default(), volume.size),
+            volume_type,
+            project,
+        })
+    }
+
+    /// Creates the project and the volume type if the cluster lacks them.
+    pub async fn create_prerequisites(&self, meta: &MetaClient, project: &str) -> anyhow::Result<()> {
+        create_type(meta, self.volume_type.as_ref()).await?;
+        if project != DEFAULT_PROJECT && if_visible(meta.project_named(project).await)?.is_none() {
+            // Its quotas come last: they may be below what it uses.
+            meta.create_project(&CreateProject { name: project.into(), quotas: BTreeMap::new() }).await?;
+        }
+        Ok(())
+    }
+}
+
+impl ProjectSettings {
+    /// Changes only what is still at its default.
+    pub async fn apply(&self, meta: &MetaClient, project: &str) -> anyhow::Result<()> {
+        if self.qos != ProjectQos::default() && meta.project_qos(project).await? == ProjectQos::default() {
+            create_type(meta, self.default_type.as_ref()).await?;
+            meta.set_project_qos(project, &self.qos).await?;
+        }
+        if !self.quotas.is_empty() && meta.project_named(project).await?.quotas.is_empty() {
+            let quotas = self.quotas.iter().map(|(resource, quota)| (*resource, Some(*quota))).collect();
+            meta.update_project(project, &UpdateProject { quotas }).await?;
+        }
+        if self.encrypt_by_default {
+            let key = match if_visible(meta.key(project).await)? {
+                Some(key) => key,
+                None => meta.create_key(project, None).await?,
+            };
+            if !key.encrypt_by_default {
+                meta.update_key(project, true).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub async fn has_type(meta: &MetaClient, name: &str) -> anyhow::Result<bool> {
+    Ok(if_visible(meta.volume_types().await)?.into_iter().flatten().any(|it| it.name == name))
+}
+
+async fn create_type(meta: &MetaClient, wanted: Option<&VolumeType>) -> anyhow::Result<()> {
+    if let Some(wanted) = wanted
+        && !has_type(meta, &wanted.name).await?
+    {
+        meta.create_volume_type(wanted).await.with_context(|| format!("volume type '{}' is missing", wanted.name))?;
+    }
+    Ok(())
+}
+
+/// The API reports only a volume's effective limits. Its own are those that its type does not explain.
+fn beyond(effective: &VolumeQos, of_type: &IoPolicy, size: u64) -> IoPolicy {
+    let scaled = |per_gib: Option<u64>| Some(per_gib?.saturating_mul(size.div_ceil(1 << 30)));
+    let by_size = IoRates {
+        iops: scaled(of_type.iops_per_gib),
+        bandwidth: scaled(of_type.bandwidth_per_gib),
+        ..IoRates::default()
+    };
+    let (rates, of_type_rates) = (effective.limits.each(), of_type.limits.lower(&by_size).each());
+    IoPolicy {
+        limits: IoRates::from_fn(|at| rates[at].filter(|rate| of_type_rates[at].is_none_or(|most| *rate < most))),
+        burst: effective.burst.filter(|burst| Some(*burst) != of_type.burst),
+        weight: effective.weight.filter(|weight| Some(*weight) != of_type.weight),
+        ..IoPolicy::default()
+    }
+}
