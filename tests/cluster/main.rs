@@ -29,6 +29,7 @@ mod resize;
 mod salvage;
 mod security;
 mod shared_reads;
+mod site_restore;
 mod slips;
 mod snapshots;
 mod space;

@@ -26,7 +26,7 @@ pub struct Repository {
     pub(crate) key: Option<Arc<Key>>,
     /// As the user has written it, for messages.
     pub(crate) location: Arc<str>,
-    address: Arc<str>,
+    pub(crate) address: Arc<str>,
     /// Known once the description is read.
     pub(crate) id: Arc<OnceLock<Uuid>>,
     /// The entries of the log that were read, by number. They never change.
