@@ -252,6 +252,9 @@ pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
 pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
 
+/// How long a recovery waits for nodes that the state does not know: twice a daemon's longest pause between retries.
+pub const REGISTRATION_GRACE: Duration = Duration::from_secs(2);
+
 /// Clocks agree if they differ by at most this much. A larger change of the wall clock is a step.
 pub const CLOCK_TOLERANCE_MS: u64 = 60_000;
 /// At start-up, a wall clock that is further ahead of the state needs confirmation.

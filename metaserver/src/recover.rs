@@ -12,11 +12,12 @@
 //! With `--from`, the log starts with the state of a metadata backup instead (`raft/backup.rs`).
 
 use crate::args::parse_url;
-use crate::clock::now_ms;
+use crate::clock::guard::{Guard, Reading};
+use crate::clock::{self, now_ms};
 use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots, backup};
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
-use levee_meta_state::{LEVEL, Recover};
+use levee_meta_state::{Command, CorrectClock, LEVEL, Recover};
 use levee_proto::api::{Principal, Secret, SecurityStage, Trust};
 use levee_proto::units::utc;
 use levee_trust::{Credentials, Keyring};
@@ -68,7 +69,7 @@ pub fn run(args: &Args) -> anyhow::Result<()> {
         bail!("{dir} belongs to no cluster: there is nothing to recover")
     };
     describe(args, &replay, &short(cluster));
-    if_confirmed(args, cluster, |batch| {
+    if_confirmed(args, cluster, replay.state.confirmed_clock_ms(), |batch| {
         database.begin_alone(args.id, &args.url, batch).context("the log could not be changed")
     })
 }
@@ -84,7 +85,7 @@ fn from_backup(args: &Args, file: &Path) -> anyhow::Result<()> {
     println!("  later changes are lost, unless the disks show them; volumes that may read wrong data are blocked;");
     println!("  volumes stay offline until every node reports its disks;");
     println!("  no other meta server may be started again with its present directory: there would be two groups.");
-    if_confirmed(args, origin.cluster, |batch| {
+    if_confirmed(args, origin.cluster, state.confirmed_clock_ms(), |batch| {
         let signer = state.signer().ok().filter(|(trust, _)| trust.stage > SecurityStage::Preparing);
         let state = state.into_restored(batch.at_ms);
         backup::install(&args.dir, args.id, &args.url, &origin, &state, batch)
@@ -105,17 +106,33 @@ fn short(cluster: Uuid) -> String {
     cluster.simple().to_string().chars().take(8).collect()
 }
 
+/// The batch that begins a new generation. A time that does not fit the state's stays unconfirmed, as at a start.
+fn first_batch(now: Reading, recorded_ms: u64) -> Batch {
+    let (at_ms, mut commands) = (now.wall_ms, Vec::<Command>::new());
+    if recorded_ms > 0 && !Guard::new(now, Some(recorded_ms)).is_confirmed(now) {
+        commands.push(CorrectClock { now_ms: at_ms, last_confirmed_ms: Some(recorded_ms) }.into());
+    }
+    commands.push(Recover { at_ms }.into());
+    Batch { level: LEVEL, at_ms, commands }
+}
+
 /// Calls `recover` with the batch that begins a new generation, if the operator has named the cluster.
-fn if_confirmed(args: &Args, cluster: Uuid, recover: impl FnOnce(Batch) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let digits = short(cluster);
+fn if_confirmed(
+    args: &Args,
+    cluster: Uuid,
+    recorded_ms: u64,
+    recover: impl FnOnce(Batch) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let (digits, batch) = (short(cluster), first_batch(clock::read(), recorded_ms));
+    println!("This host's clock shows {}; the state's last confirmed time is {}.", utc(batch.at_ms), utc(recorded_ms));
+    println!("If the clock is wrong, correct it before you recover.");
     match &args.confirm {
         None => {
             println!("\nNothing was changed. To do it, run this again with --confirm {digits}");
             Ok(())
         }
         Some(given) if given.eq_ignore_ascii_case(&digits) => {
-            let at_ms = now_ms();
-            recover(Batch { level: LEVEL, at_ms, commands: vec![Recover { at_ms }.into()] })?;
+            recover(batch)?;
             println!(
                 "\nDone. Start this member with --id {} and without --peers, then add others with --join.\n\
                  Volumes stay offline until every node reports its disks: `levee doctor` shows which are missing.",
@@ -146,4 +163,19 @@ fn describe(args: &Args, replay: &Replay, digits: &str) {
     println!("  rollbacks and deletions of snapshots that have reached the disks are repeated;");
     println!("  volumes stay offline until every node reports its disks;");
     println!("  the others must never be started again with their present directories: there would be two groups.");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_implausible_time_stays_unconfirmed() {
+        let (recorded_ms, day_ms) = (1_800_000_000_000, 86_400_000);
+        let first = |wall_ms| first_batch(Reading { wall_ms, boot_ms: 0 }, recorded_ms).commands.remove(0);
+        assert_eq!(first(recorded_ms + 1), Command::from(Recover { at_ms: recorded_ms + 1 }));
+        for now_ms in [recorded_ms - day_ms, recorded_ms + day_ms] {
+            assert_eq!(first(now_ms), Command::from(CorrectClock { now_ms, last_confirmed_ms: Some(recorded_ms) }));
+        }
+    }
 }

@@ -5,9 +5,10 @@ use super::extract::{Answer, Body, Path};
 use super::volumes::change;
 use crate::clock::now_ms;
 use crate::error::Error;
+use crate::limits::REGISTRATION_GRACE;
 use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, CALLERS, Note, OnNode, Recover};
+use levee_meta_state::{AcceptLoss, CALLERS, Note, OnNode, Recover, State};
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
@@ -72,6 +73,10 @@ pub async fn inventory(
 ) -> Result<StatusCode, Error> {
     call.check_node(node).await?;
     let request = call.replicated.read(|state| state.fit_inventory(request))?;
+    // The state cannot wait for nodes that it does not know, so they get time to register before the round ends.
+    if request.complete && call.replicated.read(State::is_in_first_round) {
+        tokio::time::sleep(REGISTRATION_GRACE).await;
+    }
     call.propose(OnNode { node, request }).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -143,9 +143,7 @@ impl Guard {
         let clocks = self.clocks(now);
         let votes = |offset: i64| clocks.iter().filter(|other| agree(offset, **other)).count();
         if let Some(offset) = clocks.iter().find(|offset| votes(**offset) > (clocks.len() / 2).max(1)) {
-            self.adopt(now, *offset);
-            (self.basis, self.unsupported_ms) = (Basis::Confirmed, None);
-            return;
+            return self.follow_majority(now, *offset);
         }
         self.unsupported_ms = (votes(self.offset) == 0).then(|| self.unsupported_ms.unwrap_or(now.boot_ms));
         if self.unsupported_ms.is_some_and(|since_ms| now.boot_ms.saturating_sub(since_ms) >= CLOCK_HOLD_MS) {
@@ -211,6 +209,22 @@ impl Guard {
             }
         }
         [now.offset()].into_iter().chain(others.into_iter().map(|(_, offset)| offset)).collect()
+    }
+
+    /// One host with several addresses can be a majority, so a jump is confirmed only if the wall clock makes it too.
+    fn follow_majority(&mut self, now: Reading, offset: i64) {
+        let is_foreign = !agree(offset, now.offset());
+        if is_foreign && !agree(offset, self.offset) && !matches!(self.basis, Basis::Unconfirmed { .. }) {
+            self.doubt(now, self.now_ms(now));
+        }
+        self.adopt(now, offset);
+        self.unsupported_ms = None;
+        self.basis = match self.basis {
+            Basis::Unconfirmed { .. } if is_foreign && !self.is_plausible(now) => {
+                Basis::Unconfirmed { since_ms: now.boot_ms }
+            }
+            _ => Basis::Confirmed,
+        };
     }
 
     /// Prefers the wall clock, and then the time in use, because samples are only precise to a second.

@@ -177,3 +177,16 @@ fn a_date_that_stands_still_is_ignored() {
     host.round(0, &[(1, DAY - 5000)]);
     assert_eq!(host.status(), Status::default());
 }
+
+#[test]
+fn a_jump_that_only_other_hosts_make_is_unconfirmed() {
+    for error in ERRORS {
+        let mut host = Host::start(0, 0);
+        for pause_ms in [5000, DAY.unsigned_abs()] {
+            host.after(pause_ms, &[(1, error), (2, error)]);
+            assert_eq!((host.result(), host.status().is_unconfirmed), ((error, false), true));
+        }
+        host.round(0, &[(1, 0), (2, 0)]);
+        assert_eq!(host.result(), (0, true));
+    }
+}

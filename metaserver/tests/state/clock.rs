@@ -124,7 +124,26 @@ fn schedules_keep_earlier_snapshots_while_the_clock_is_unconfirmed() {
         run(&mut state, wrong_ms + 2 * HOUR);
 
         correct(&mut state, NOW + 2 * HOUR, None);
-        assert_eq!(run(&mut state, NOW + 3 * HOUR), [wrong_ms + 2 * HOUR, NOW + HOUR].map(|ms| stamped("s", ms)));
+        let named_ms = (wrong_ms + 2 * HOUR).min(NOW + 2 * HOUR - 60_000);
+        assert_eq!(run(&mut state, NOW + 3 * HOUR), [named_ms, NOW + HOUR].map(|ms| stamped("s", ms)));
         assert_eq!(run(&mut state, NOW + 4 * HOUR), [stamped("s", NOW + 3 * HOUR)]);
     }
+}
+
+#[test]
+fn a_snapshot_from_the_future_does_not_take_the_name_of_a_real_run() {
+    let mut state = scene();
+    let (volumes, keep) = (vec!["v".into()], Keep { last: 9, ..Keep::default() });
+    let schedule = Schedule { name: "s".into(), volumes, at: "@daily".into(), keep, backup: false };
+    state.apply(&schedule).unwrap();
+    for _ in 0..2 {
+        state.set_clock(NOW + 3 * DAY);
+        state.apply(&state.due(&schedule, NOW + 3 * DAY)).unwrap();
+        assert_eq!(state.scheduled("s").unwrap().problem, None);
+        correct(&mut state, NOW + HOUR, Some(NOW + 3 * DAY));
+        correct(&mut state, NOW + HOUR, None);
+    }
+    let snapshots = state.snapshots_after(None, Default::default(), 9).unwrap();
+    let names: Vec<_> = snapshots.into_iter().map(|(_, snapshot)| snapshot.name).collect();
+    assert_eq!(names, [1, 2].map(|minutes| stamped("s", NOW + HOUR - minutes * 60_000)));
 }

@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use crate::recovery::{World, apply, recover, recovered, with_volume};
-use levee_meta_state::{AcceptLoss, Decider, State};
+use levee_meta_state::{AcceptLoss, Decider, Detach, InTrash, State, TrashVolume};
 use levee_proto::api::*;
 use levee_proto::*;
 use proptest::prelude::*;
@@ -260,18 +260,41 @@ fn a_chunk_that_only_the_first_reports_have_is_lost() {
 }
 
 #[test]
-fn a_replica_that_is_reported_late_stops_the_volume() {
-    for index in [5, 6] {
+fn late_replicas_stop_the_volume_if_they_may_have_other_writes() {
+    for (index, has_second, is_stopped) in [(5, false, false), (5, true, true), (6, false, true)] {
         let mut scene = Scene::new();
         let new = scene.write(5);
         scene.delete(&new.replicas[2]);
         let mut state = scene.recovered();
         let epoch = open(&mut state, "v", 101).unwrap().epoch;
         scene.write(index);
+        if has_second {
+            let moved = change(&mut scene.lost, "v", scene.opened.epoch, &[(&new, &[new.replicas[0].replica], 1)]);
+            let moved = moved.unwrap().chunks.remove(0);
+            scene.world.hold(scene.opened.id, &moved, 1);
+        }
         scene.world.all_tell(&mut state);
-        assert_eq!(lost_chunks(&state), [1]);
-        assert_eq!(kind(allocate(&mut state, "v", epoch, &[9])), ProblemKind::Fenced);
+        if is_stopped {
+            assert_eq!(lost_chunks(&state), [1]);
+            assert_eq!(kind(allocate(&mut state, "v", epoch, &[9])), ProblemKind::Fenced);
+        } else {
+            assert_eq!((lost_chunks(&state), state.recovery_info().unknown_replicas), (vec![], 1));
+            allocate(&mut state, "v", epoch, &[9]).unwrap();
+        }
     }
+}
+
+#[test]
+fn a_volume_in_the_trash_with_new_chunks_does_not_expire() {
+    let mut scene = Scene::new();
+    scene.backup.apply(&Detach { name: "v".into() }).unwrap();
+    scene.backup.apply(&TrashVolume { name: "v".into() }).unwrap();
+    let new = scene.write(5);
+    let mut state = scene.recovered();
+    assert_eq!((state.expired_trash(u64::MAX), lost_chunks(&state)), (vec![], vec![1]));
+    state.apply(&InTrash { project: None, request: UndeleteVolume { id: scene.opened.id, name: None } }).unwrap();
+    accept(&mut state);
+    assert_eq!((scene.chunk(&state, 5), lost_chunks(&state)), (Some((new.chunk, new.replicas)), vec![]));
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! What commands do to whole volumes, and what is left of those that died.
 
 use crate::common::*;
+use crate::recovery::{World, recovered};
 use levee_meta_state::{
-    BeginSnapshots, CleanUpJob, Command, ConditionChange, DeleteVolume, Detach, EndJob, Note, OnVolume, State,
+    AcceptLoss, BeginSnapshots, CleanUpJob, Command, ConditionChange, DeleteVolume, Detach, EndJob, Note, OnVolume,
+    State, TrashVolume,
 };
 use levee_proto::api::*;
 
@@ -178,4 +180,24 @@ fn a_snapshot_has_its_own_identity_or_that_of_a_whole_stream() {
         assert_eq!(take(&mut state, name, passed).unwrap().content, content);
         assert_eq!(job(&state), None);
     }
+}
+
+#[test]
+fn an_import_that_may_have_ended_in_a_lost_state_waits_for_an_operator() {
+    let mut backup = cluster(&[100, 100, 100]);
+    let id = create(&mut backup, "v", GIB, 3).unwrap().id;
+    begin(&mut backup, "v", 1, JobKind::Import).unwrap();
+    let mut state = recovered(&backup, &World::default());
+    assert!(state.check_filled(id).unwrap_err().detail.contains("accept-loss v"));
+    let (mut deleted, mut resumed) = (state.clone(), state.clone());
+
+    state.apply(&AcceptLoss { name: "v".into() }).unwrap();
+    state.check_filled(id).unwrap();
+
+    deleted.apply(&TrashVolume { name: "v".into() }).unwrap();
+    assert_eq!(deleted.trash().len(), 1);
+
+    begin(&mut resumed, "v", 1, JobKind::Import).unwrap();
+    resumed.apply(&AcceptLoss { name: "v".into() }).unwrap();
+    assert!(resumed.check_filled(id).unwrap_err().detail.contains("is incomplete"));
 }

@@ -8,10 +8,12 @@
 //! numbers must never decrease.
 
 use crate::limits::{CLOCK_SLACK_MS, CLOCK_WARNING_MS, JOIN_TOKEN_LIFE_S};
-use crate::machine::{CLOCK_CORRECTION, Change, State};
-use levee_proto::api::{EventKind, MAX_MAINTENANCE_S, Problem, Severity};
-use levee_proto::units::utc;
+use crate::machine::{CLOCK_CORRECTION, Change, Parent, State};
+use levee_proto::VolumeId;
+use levee_proto::api::{EventKind, MAX_MAINTENANCE_S, Problem, Severity, is_stamped, stamped};
+use levee_proto::units::{counted, utc};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The leader states its time, and whether that is confirmed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +46,7 @@ impl Change for CorrectClock {
             state.note(EventKind::Cluster, Severity::Warning, "clocks", text);
         }
         if state.is_clock_confirmed() {
+            state.rewind_snapshot_names();
             state.rewind_trash();
             state.rewind_usage();
             state.rewind_tokens();
@@ -60,6 +63,42 @@ impl State {
             (scheduled.done_ms, scheduled.backups_due) = (now_ms, None);
             scheduled.backed_up_ms.take_if(|run_ms| *run_ms > now_ms);
         }
+    }
+
+    /// Frees the names of runs that are still to come.
+    fn rewind_snapshot_names(&mut self) {
+        let schedules: Vec<_> = self.schedules().map(|s| (s.schedule.clone(), s.done_ms)).collect();
+        for (schedule, done_ms) in schedules {
+            let mut renamed = 0;
+            for volume in self.scheduled_volumes(&schedule) {
+                let Ok(id) = self.user_volume_id(&volume) else { continue };
+                renamed += self.rename_future_snapshots(id, &schedule.name, done_ms);
+            }
+            if renamed > 0 {
+                let snapshots = counted(renamed, "snapshot", "snapshots");
+                let text = format!("were wrong: renamed {snapshots} of schedule '{}' to past times", schedule.name);
+                self.note(EventKind::Cluster, Severity::Warning, "clocks", text);
+            }
+        }
+    }
+
+    /// They get unused minutes before the last run, so that the schedule still prunes them. Returns their number.
+    fn rename_future_snapshots(&mut self, volume: VolumeId, schedule: &str, done_ms: u64) -> u64 {
+        let latest = stamped(schedule, self.clock_ms().max(done_ms));
+        let snapshots = &self.tables.volumes[&volume].history().snapshots;
+        let used: BTreeSet<&String> = snapshots.values().map(|snapshot| &snapshot.name).collect();
+        // An attached snapshot is in use under its name.
+        let future = snapshots.iter().rev().filter(|(_, s)| s.reader.is_none() && is_stamped(&s.name, schedule));
+        let future = future.filter(|(_, snapshot)| snapshot.name > latest).map(|(version, _)| *version);
+        let minutes = (0..self.clock_ms().min(done_ms) / 60_000).rev().take(2 * snapshots.len());
+        let free = minutes.map(|minute| stamped(schedule, minute * 60_000)).filter(|name| !used.contains(name));
+        let renames: Vec<_> = future.zip(free).collect();
+        for (version, name) in &renames {
+            if let Some(snapshot) = self.snapshot_mut(Parent { volume, version: *version }) {
+                snapshot.name.clone_from(name);
+            }
+        }
+        renames.len() as u64
     }
 
     fn rewind_activities(&mut self) {

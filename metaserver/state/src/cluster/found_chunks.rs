@@ -69,6 +69,8 @@ impl State {
     fn restore_chunks(&mut self, id: VolumeId, chunks: BTreeMap<ChunkId, Vec<FoundReplica>>, all_reported: bool) {
         let (mut restored, mut indexes) = (0, BTreeSet::new());
         let has_freed_chunks = self.tables.recovery.freed.contains(&id);
+        // A volume with new chunks was undeleted in the lost part. Holding it keeps it from expiring.
+        let is_trashed = self.tables.volumes.get(&id).is_some_and(|volume| volume.trashed.is_some());
         // Newest first. Ids only grow, and an index is allocated again only after its chunk was dropped.
         for (chunk, replicas) in chunks.into_iter().rev() {
             let index = agreed_index(&replicas);
@@ -80,8 +82,13 @@ impl State {
             let candidate = index.zip(self.candidate(id, chunk, &replicas));
             match candidate.filter(|(index, new)| self.fits(id, *index, new)) {
                 Some((index, new))
-                    if all_reported && is_complete(&self.tables.volumes[&id], &new, has_freed_chunks) =>
+                    if all_reported
+                        && !is_trashed
+                        && is_complete(&self.tables.volumes[&id], &new, has_freed_chunks) =>
                 {
+                    if new.replicas.len() == usize::from(self.tables.volumes[&id].min_copies) {
+                        self.tables.recovery.late.entry(id).or_default().entry(chunk).or_default();
+                    }
                     self.put_chunk(id, index, new);
                     restored += 1;
                 }

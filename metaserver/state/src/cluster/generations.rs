@@ -127,6 +127,8 @@ impl State {
         if self.level() >= HISTORIES {
             let in_use = self.tables.disks.iter().filter(|(_, disk)| disk.death.is_none());
             self.tables.recovery.expected.extend(in_use.map(|(id, _)| *id));
+            let imports = self.jobs().filter(|(_, job)| job.kind == JobKind::Import);
+            self.tables.recovery.imports = imports.map(|(id, _)| id).collect();
         }
         let recovery = &mut self.tables.recovery;
         recovery.generation = generation;

@@ -116,6 +116,11 @@ impl State {
         !self.is_secured() || self.tables.recovery.waiting || self.holders(volume).contains(&node)
     }
 
+    /// Whether nodes are making the first of their two reports.
+    pub fn is_in_first_round(&self) -> bool {
+        self.is_collecting() && !self.tables.recovery.second_round
+    }
+
     /// Whether reports are collected for [`crate::cluster::found_chunks`].
     fn is_collecting(&self) -> bool {
         self.level() >= HISTORIES && self.tables.recovery.waiting
@@ -174,9 +179,11 @@ impl State {
                 }
                 _ if deleted => {}
                 // If the chunk has returned, this replica was unknown then, and may have newer writes.
-                (Some(_), index) if recovery.is_of_lost_part(r.chunk) && !recovery.superseded.contains(&r.chunk) => {
+                (Some(v), index) if recovery.is_of_lost_part(r.chunk) && !recovery.superseded.contains(&r.chunk) => {
+                    let is_harmless = recovery.tolerate_late(r, v.min_copies);
                     match index {
                         _ if r.chunk.0 <= recovery.settled(id).last_chunk => {}
+                        _ if is_harmless => recovery.note_unknown(r.replica),
                         None if is_collecting => found.push(r),
                         _ => recovery.note_lost(id, r.chunk),
                     }

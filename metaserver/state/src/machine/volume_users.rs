@@ -161,8 +161,25 @@ impl State {
         self.tables.jobs.iter().map(|(id, job)| (*id, job))
     }
 
+    /// Whether the volume's import may have ended in a lost part of the state, so that guests may have used it since.
+    pub(crate) fn has_doubtful_import(&self, id: VolumeId) -> bool {
+        self.tables.recovery.imports.contains(&id) && self.job(id).is_some_and(|job| job.kind == JobKind::Import)
+    }
+
+    /// If such an import blocks the volume: why, and what an operator can do.
+    pub fn explain_doubtful_import(&self, id: VolumeId) -> Option<(String, String)> {
+        let name = &self.volume(id).filter(|_| self.has_doubtful_import(id))?.name;
+        Some((
+            format!("volume '{name}' is blocked: the recovered meta servers do not know whether its import finished"),
+            format!("if it did, run `levee volume accept-loss {name}`; otherwise import again"),
+        ))
+    }
+
     /// Refuses what makes no sense for a volume that is only filled in part.
     pub fn check_filled(&self, id: VolumeId) -> Result<(), Problem> {
+        if let Some((why, advice)) = self.explain_doubtful_import(id) {
+            return Err(conflict(format!("{why}; {advice}")));
+        }
         match self.tables.jobs.get(&id) {
             Some(VolumeJob { kind: JobKind::Import, by, .. }) => Err(conflict(format!(
                 "volume '{0}' is incomplete: an import by {by} has not finished. If that command is gone, import \

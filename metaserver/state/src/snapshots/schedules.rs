@@ -282,7 +282,7 @@ impl State {
         history.snapshots.values().rev().skip_while(|s| !is_older(s.created_ms)).any(|s| s.name == name.snapshot)
     }
 
-    fn scheduled_volumes(&self, schedule: &Schedule) -> BTreeSet<String> {
+    pub(crate) fn scheduled_volumes(&self, schedule: &Schedule) -> BTreeSet<String> {
         let mut found = BTreeSet::new();
         for wanted in &schedule.volumes {
             let Some(beginning) = wanted.strip_suffix('*') else {

@@ -26,6 +26,11 @@ impl Change for AcceptLoss {
         let is_deleted = |other: &VolumeId| state.level() >= HISTORIES && state.tables.volumes[other].is_hidden();
         let ancestors: Vec<VolumeId> = state.with_ancestors(id).skip(1).map(|(id, _)| id).filter(is_deleted).collect();
         ancestors.into_iter().chain([id]).for_each(|id| state.accept_loss(id, &self.name));
+        if state.has_doubtful_import(id) {
+            state.filled(id);
+            let text = "is back in use, although the end of its import was not recorded";
+            state.note(EventKind::Volume, Severity::Warning, &self.name, text);
+        }
         state.volume_info(id)
     }
 }

@@ -56,6 +56,7 @@ impl Change for OnVolume<BeginJob> {
         let renewed_ms = state.clock_ms();
         let before = state.tables.jobs.get(&id).filter(|before| before.id == job);
         let since_ms = before.map_or(renewed_ms, |before| before.since_ms);
+        state.tables.recovery.imports.remove(&id);
         state.tables.jobs.insert(id, VolumeJob { id: job, kind, by, since_ms, renewed_ms, stream });
         state.volume_info(id)
     }

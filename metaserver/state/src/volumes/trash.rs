@@ -238,7 +238,9 @@ impl State {
     fn trash_one(&mut self, name: &str) -> Result<(), Problem> {
         let id = self.deletable(name)?;
         // Nobody wants an incomplete import or a temporary clone back.
-        let is_worthless = self.tables.jobs.remove(&id).is_some_and(|job| job.kind != JobKind::Export);
+        let may_be_complete = self.has_doubtful_import(id);
+        let is_worthless =
+            self.tables.jobs.remove(&id).is_some_and(|job| job.kind != JobKind::Export && !may_be_complete);
         if is_worthless || self.trash_policy().retention_seconds == 0 {
             self.destroy(id);
             return Ok(());

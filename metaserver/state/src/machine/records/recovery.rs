@@ -2,7 +2,7 @@
 
 use crate::limits::MAX_NOTED_REPLICAS;
 use crate::machine::records::volumes::Chunk;
-use levee_proto::api::{HeldPosition, HoldReason, ReplicaPlace};
+use levee_proto::api::{HeldPosition, HeldReplica, HoldReason, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +66,12 @@ pub(crate) struct Recovery {
     /// Chunks that have left replicas behind, and whose index a newer chunk has taken.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub superseded: BTreeSet<ChunkId>,
+    /// Chunks that have returned with only a write quorum of members, and their replicas that were reported later.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub late: BTreeMap<VolumeId, BTreeMap<ChunkId, BTreeSet<ReplicaId>>>,
+    /// Volumes whose import may have ended in the lost part.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub imports: BTreeSet<VolumeId>,
 }
 
 /// A replica of a chunk of the lost part: see [`crate::cluster::found_chunks`].
@@ -147,6 +153,18 @@ impl Recovery {
         }
     }
 
+    /// Notes a further replica of a chunk that has returned, if it is harmless: the takeover has read all members, and
+    /// the late replicas are too few to have acknowledged a write alone.
+    pub fn tolerate_late(&mut self, held: &HeldReplica, quorum: u8) -> bool {
+        let Some(late) = self.late.get_mut(&held.volume).and_then(|chunks| chunks.get_mut(&held.chunk)) else {
+            return false;
+        };
+        if late.len() + 1 < usize::from(quorum) {
+            late.insert(held.replica);
+        }
+        late.contains(&held.replica)
+    }
+
     /// The volume no longer exists.
     pub fn forget(&mut self, volume: VolumeId) {
         self.found.remove(&volume);
@@ -157,6 +175,8 @@ impl Recovery {
         self.accepted.remove(&volume);
         self.settled.remove(&volume);
         self.freed.remove(&volume);
+        self.late.remove(&volume);
+        self.imports.remove(&volume);
     }
 
     pub fn note_unknown(&mut self, replica: ReplicaId) {
