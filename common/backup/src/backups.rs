@@ -126,12 +126,16 @@ impl Repository {
         if let Some(None) = unless_damaged(self.find(name).await)? {
             ensure!(self.catalog().await?.expects(name), "there is no backup {name} in {}", self.location);
         }
-        let recorded = self.with_reserve(|| self.record(vec![Event::Deleting(name.into())])).await;
+        // A full repository of 0.2.0 has no reserve, and a needless entry would take the room that the deletion makes.
+        let is_needed = self.has_reserve().await? || self.catalog().await?.expects(name);
+        let record = || self.record(vec![Event::Deleting(name.into())]);
+        let is_recorded = is_needed && self.with_reserve(record).await.is_ok();
         // A repository without any room gets some this way.
         self.remove(&path_of(name)?).await?;
-        if recorded.is_err() {
-            let again = self.record(vec![Event::Deleting(name.into())]).await;
-            again.with_context(|| format!("{name} is deleted, but that could not be recorded: delete it again"))?;
+        if !is_recorded && self.catalog().await?.expects(name) {
+            record()
+                .await
+                .with_context(|| format!("{name} is deleted, but that could not be recorded: delete it again"))?;
         }
         Ok(())
     }

@@ -78,9 +78,13 @@ struct Marked {
 impl Repository {
     /// Fails while a backup is being written.
     pub async fn clean(&self, options: CleanOptions) -> Result<Cleaned> {
-        let (user, catalog) = self.with_reserve(|| self.enter(Purpose::CleanUp)).await?;
-        let cleaned = self.clean_locked(&user, catalog, options).await;
-        user.leave().await;
+        let cleaned = async {
+            let (user, catalog) = self.enter(Purpose::CleanUp).await?;
+            let cleaned = self.clean_locked(&user, catalog, options).await;
+            user.leave().await;
+            cleaned
+        };
+        let cleaned = cleaned.await;
         // If there is no room for it yet, the next backup tries again.
         let _ = self.keep_reserve().await;
         cleaned

@@ -16,21 +16,6 @@ use std::collections::BTreeSet;
 pub const MAPS: &str = "maps/";
 pub const DATA: &str = "data/";
 
-/// Which existing objects a backup must write again.
-pub enum Rewrite {
-    All,
-    Damaged(BTreeSet<Hash>),
-}
-
-impl Rewrite {
-    pub fn includes(&self, name: Hash) -> bool {
-        match self {
-            Rewrite::All => true,
-            Rewrite::Damaged(damaged) => damaged.contains(&name) && !mutant!("damaged objects are reused"),
-        }
-    }
-}
-
 /// An object that is in the repository now.
 pub struct Put {
     pub name: Hash,
@@ -44,9 +29,9 @@ pub async fn compute<T: Send + 'static>(len: usize, work: impl FnOnce() -> T + S
 }
 
 impl Repository {
-    async fn is_reusable(&self, path: &str, name: Hash, rewrite: &Rewrite) -> Result<bool> {
+    async fn is_reusable(&self, path: &str, rewrite: bool) -> Result<bool> {
         // A crash of a file server leaves empty files.
-        Ok(!rewrite.includes(name) && self.store.stat(path).await?.is_some_and(|found| found.len > 0))
+        Ok(!rewrite && self.store.stat(path).await?.is_some_and(|found| found.len > 0))
     }
 
     async fn upload(&self, path: &str, name: Hash, stored: Vec<u8>) -> Result<Put> {
@@ -55,11 +40,11 @@ impl Repository {
         Ok(Put { name, added })
     }
 
-    pub(crate) async fn put_data(&self, content: bytes::Bytes, rewrite: &Rewrite) -> Result<Put> {
+    pub(crate) async fn put_data(&self, content: bytes::Bytes, rewrite: bool) -> Result<Put> {
         let (key, copy) = (self.key.clone(), content.clone());
         let named = compute(content.len(), move || Named::of(key.as_deref(), &copy)).await??;
         let (name, path, key) = (named.name, format!("{DATA}{}", named.name), self.key.clone());
-        if self.is_reusable(&path, name, rewrite).await? {
+        if self.is_reusable(&path, rewrite).await? {
             return Ok(Put { name, added: 0 });
         }
         let stored = compute(content.len(), move || named.encode(key.as_deref(), &content)).await??;
@@ -76,11 +61,11 @@ impl Repository {
         self.put_unframed(&format!("{DATA}{name}"), name, content).await.map(Some)
     }
 
-    pub(crate) async fn put_map(&self, map: &Map, rewrite: &Rewrite) -> Result<Put> {
+    pub(crate) async fn put_map(&self, map: &Map, rewrite: bool) -> Result<Put> {
         let content = map.encode()?;
         let name = key::name(self.key.as_deref(), &content)?;
         let path = format!("{MAPS}{name}");
-        if self.is_reusable(&path, name, rewrite).await? {
+        if self.is_reusable(&path, rewrite).await? {
             return Ok(Put { name, added: 0 });
         }
         self.put_unframed(&path, name, content.into()).await

@@ -1,6 +1,7 @@
 //! A repository, and how its files are read and written.
 
 use crate::document::{self, Versions};
+use crate::hash::Hash;
 use crate::host::{Host, System};
 use crate::key::Key;
 use crate::limits::RESERVE;
@@ -50,9 +51,11 @@ impl Repository {
         Repository { store, host, key, location, address, id: Arc::default(), log: Arc::default(), reserve: RESERVE }
     }
 
-    /// The same in all copies of the repository.
-    pub fn id(&self) -> Uuid {
-        self.id.get().copied().unwrap_or_default()
+    /// Distinguishes it from other repositories, and from its copies at other addresses.
+    pub fn fingerprint(&self) -> String {
+        let id = self.id.get().copied().unwrap_or_default();
+        let both = [id.as_bytes(), self.address.trim_end_matches('/').as_bytes()].concat();
+        Hash::of(&both).to_string()[..16].into()
     }
 
     pub fn is_encrypted(&self) -> bool {
@@ -128,9 +131,13 @@ impl Repository {
         self.read(path, most).await?.map(|bytes| self.decode(path, bytes, versions)).transpose()
     }
 
+    pub(crate) async fn has_reserve(&self) -> Result<bool> {
+        Ok(self.store.stat(RESERVE_FILE).await?.is_some())
+    }
+
     /// Backups call this first, so that they never take the space of a released reserve.
     pub(crate) async fn keep_reserve(&self) -> Result<()> {
-        if self.store.stat(RESERVE_FILE).await?.is_some() {
+        if self.has_reserve().await? {
             return Ok(());
         }
         // Zeros would take no space on a file system that compresses.

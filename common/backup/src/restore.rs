@@ -64,8 +64,14 @@ impl Repository {
         }
         // Objects of 0.2.0 have no frames. For a tiny one, a second round trip would cost more than it saves.
         if count == 0 || object.segments.is_empty() && count <= missing.len() + 1 {
-            (object.segments, object.is_complete) = ([(0, self.data_object(name).await?.into())].into(), true);
-            return Ok(());
+            match self.data_object(name).await {
+                // The damage may be in the one frame that is not needed.
+                Err(error) if count > missing.len() && Damaged::caused(&error) => {}
+                content => {
+                    (object.segments, object.is_complete) = ([(0, content?.into())].into(), true);
+                    return Ok(());
+                }
+            }
         }
         // It is kept only after a success: an object that was healed may have another one.
         let header = match object.header.take() {

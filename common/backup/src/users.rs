@@ -69,8 +69,11 @@ impl Repository {
             events.push(Event::Writing(name.into()));
         }
         let entered = async {
-            self.write_mark(id, mark).await?;
-            self.record(events).await?;
+            let announce = || async {
+                self.write_mark(id, mark.clone()).await?;
+                self.record(events.clone()).await
+            };
+            if alone { self.with_reserve(announce).await } else { announce().await }?;
             user.check_others(alone).await
         };
         match entered.await {

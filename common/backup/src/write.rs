@@ -8,7 +8,7 @@ use crate::hash::Hash;
 use crate::limits::{BLOCK, FRAME, MAP_REGIONS, REGION, REGION_BLOCKS, UPLOADS};
 use crate::manifest::{Backup, Disk, Owner};
 use crate::map::{Map, Run};
-use crate::objects::{Put, Rewrite};
+use crate::objects::Put;
 use crate::repository::Repository;
 use crate::store::Damaged;
 use crate::users::{Purpose, User};
@@ -101,7 +101,7 @@ struct Stored {
 /// What the uploads of one backup share.
 struct Uploads {
     repository: Repository,
-    rewrite: Rewrite,
+    rewrite: bool,
     damaged: BTreeSet<Hash>,
 }
 
@@ -135,7 +135,8 @@ impl Repository {
         self.repair_description().await?;
         self.keep_reserve().await?;
         let (user, catalog) = self.enter(Purpose::Backup(&new.name)).await?;
-        let rewrite = if new.rewrite { Rewrite::All } else { Rewrite::Damaged(catalog.damaged.clone()) };
+        // A damaged map hides the damage of its objects from `verify`, so no object is trusted while any is damaged.
+        let rewrite = new.rewrite || !catalog.damaged.is_empty() && !mutant!("damaged objects are reused");
         let uploads = Arc::new(Uploads { repository: self.clone(), rewrite, damaged: catalog.damaged });
         match self.store_all(&uploads, new, since, changes).await {
             Ok((backup, healed)) => Ok(Written { repository: self.clone(), user, backup, healed }),
@@ -179,7 +180,7 @@ impl Repository {
         for (number, map) in std::mem::take(&mut progress.maps) {
             maps.remove(&number);
             if !map.is_empty() {
-                let put = self.put_map(&map, &uploads.rewrite).await?;
+                let put = self.put_map(&map, uploads.rewrite).await?;
                 progress.count(&put, &uploads.damaged);
                 maps.insert(number, put.name);
             }
@@ -232,7 +233,7 @@ impl Uploads {
         if content.is_empty() {
             return Ok(Stored { region, changed, runs, objects: vec![] });
         }
-        let mut objects = vec![self.repository.put_data(content.clone(), &self.rewrite).await?];
+        let mut objects = vec![self.repository.put_data(content.clone(), self.rewrite).await?];
         if !self.damaged.is_empty() {
             objects.extend(self.repository.heal_unframed(content, &self.damaged).await?);
         }

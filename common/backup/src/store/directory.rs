@@ -108,10 +108,9 @@ fn list(path: &Path) -> io::Result<Vec<Entry>> {
     let mut found = vec![];
     for entry in entries {
         let entry = entry?;
-        // It may have been deleted since.
-        if let Some(metadata) = if_found(entry.metadata())? {
-            found.push(Entry { name: entry.file_name().to_string_lossy().into(), len: metadata.len() });
-        }
+        // One bad inode must not hide the other files. Reading it reports the error.
+        let len = entry.metadata().map_or(0, |metadata| metadata.len());
+        found.push(Entry { name: entry.file_name().to_string_lossy().into(), len });
     }
     Ok(found)
 }

@@ -110,3 +110,34 @@ async fn a_restore_without_its_record_goes_on_while_the_backup_exists() {
     assert_eq!(restore.read(5 * BLOCK as u64, BLOCK as u64).await.unwrap(), vec![5; BLOCK]);
     assert!(repository.restore(id, "another content", Arc::default()).await.is_err());
 }
+
+#[tokio::test]
+async fn damage_below_a_damaged_map_is_not_reused() {
+    let Place { dir, repository } = &place().await;
+    let first = back_up(repository, "a@1", &[(5, 5)].into()).await;
+    for directory in ["backups/maps", "backups/data"] {
+        flip_last_bit(&files(&dir.path().join(directory))[0]);
+    }
+    assert_eq!(repository.verify(&[first]).await.unwrap().bad_objects, 1);
+    let second = back_up(repository, "a@2", &[(5, 5)].into()).await;
+    assert!(read(repository, &second).await == [(5, 5)].into());
+}
+
+#[tokio::test]
+async fn a_lazy_restore_ignores_damage_in_a_frame_that_it_does_not_need() {
+    let Place { dir, repository } = &place().await;
+    back_up(repository, "a@1", &(0..32).map(|number| (number, 3)).collect()).await;
+    flip_last_bit(&files(&dir.path().join("backups/data"))[0]);
+    assert_eq!(begin_restore(repository, "a@1").await.read(0, BLOCK as u64).await.unwrap(), vec![3; BLOCK]);
+}
+
+#[tokio::test]
+async fn a_refused_clean_up_keeps_the_reserve() {
+    let Place { dir, repository } = &place().await;
+    let running = write(repository, "a@1", disk(1, SIZE), None, vec![]).await;
+    let reserve = || fs::read(dir.path().join("backups/reserve")).unwrap();
+    let before = reserve();
+    assert!(clean(repository).await.unwrap_err().to_string().contains("in use"));
+    assert!(reserve() == before);
+    running.abandon().await;
+}

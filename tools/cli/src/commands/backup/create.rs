@@ -9,7 +9,7 @@ use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::{self, Job};
 use anyhow::ensure;
-use levee_backup::{Backup, Change, Disk, NewBackup, Owner, Repository, Written};
+use levee_backup::{Backup, Change, Disk, Inventory, NewBackup, Owner, Repository, Written};
 use levee_proto::api::{
     ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, snapshot_uuid, volume_uuid,
 };
@@ -86,12 +86,14 @@ pub async fn make(
         snapshot_uuid: Some(snapshot_uuid(cluster, volume.id, snapshot.version, snapshot.created_ms)),
     };
     let (mut since, mut parts) = (None, None);
-    if !full && let Some((base, from)) = base(meta, repository, &volume, &disk).await? {
+    let Inventory { backups, unreadable } = if full { Inventory::default() } else { repository.inventory().await? };
+    if let Some((base, from)) = base(meta, backups, &volume, &disk).await? {
         parts = repository.widen(&base, &changed(meta, name, &from, &snapshot, place, out).await?).await?;
         since = parts.is_some().then_some(base);
     }
     let settings = serde_json::to_value(Settings::of_volume(meta, &volume).await?)?;
-    let new = NewBackup { name: stored_as.clone(), disk, owner, settings, rewrite: full };
+    // `verify` cannot check the objects of an unreadable backup.
+    let new = NewBackup { name: stored_as.clone(), disk, owner, settings, rewrite: full || !unreadable.is_empty() };
     let written = store(meta, repository, (&name.to_string(), new), since.as_ref(), (parts, rate), place, out).await?;
     // It was read by name, and the name may have been given to another snapshot meanwhile.
     let is_same = async {
@@ -114,13 +116,11 @@ pub async fn make(
 /// The newest backup of an earlier snapshot that is still there, and that snapshot.
 async fn base(
     meta: &MetaClient,
-    repository: &Repository,
+    mut backups: Vec<Backup>,
     volume: &VolumeInfo,
     disk: &Disk,
 ) -> anyhow::Result<Option<(Backup, SnapshotInfo)>> {
     let snapshots = meta.snapshots(Some(&volume.name)).await?;
-    // Any readable backup is a valid base.
-    let mut backups = repository.inventory().await?.backups;
     backups.retain(|backup| backup.disk.is_of_same_volume(disk) && backup.disk.version < disk.version);
     backups.sort_by_key(|backup| backup.disk.version);
     Ok(backups.into_iter().rev().find_map(|backup| {

@@ -11,7 +11,7 @@ pub const PREFIX: &str = "backup";
 
 /// The label of the snapshots that the runs into a repository need or will delete.
 pub fn base_label(repository: &Repository) -> String {
-    format!("{BACKUP_BASE_LABEL}{}", repository.id())
+    format!("{BACKUP_BASE_LABEL}{}", repository.fingerprint())
 }
 
 pub fn is_base(snapshot: &SnapshotInfo) -> bool {

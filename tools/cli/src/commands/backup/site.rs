@@ -36,15 +36,22 @@ pub async fn restore_all(
     backups.retain(|backup| scope.covers(&backup.name));
     let (chosen, superseded) = newest(backups);
     let unreadable = unreadable.iter().filter(|backup| scope.covers(&backup.name));
-    let failed = unreadable.map(|backup| format!("{}: {:#}", backup.name, backup.error)).collect();
+    let unreadable: Vec<_> = unreadable.collect();
+    let failed = unreadable.iter().map(|backup| format!("{}: {:#}", backup.name, backup.error)).collect();
     let (mut report, mut projects) = (Report { superseded, failed, ..Report::default() }, BTreeMap::new());
     for (name, backup) in chosen {
+        // A repetition would take a volume with older data for done.
+        if unreadable.iter().any(|it| SnapshotName::parse(&it.name).is_some_and(|it| it.volume == name.volume)) {
+            let (name, volume) = (&backup.name, &name.volume);
+            report.failed.push(format!("{name} may not be the newest backup of {volume}: restore it by its name"));
+            continue;
+        }
         match restore_one(meta, repository, &name, &backup, args, out).await {
-            Ok(Some(settings)) => {
+            Ok((settings, is_new)) => {
+                // An earlier run may have ended before it applied them.
                 projects.insert(owner_of(&name.volume).to_string(), settings);
-                report.restored.push(backup.name);
+                if is_new { &mut report.restored } else { &mut report.existing }.push(backup.name);
             }
-            Ok(None) => report.existing.push(backup.name),
             Err(error) => {
                 let text = format!("{}: {error:#}", backup.name);
                 // Otherwise each volume would need a signal of its own.
@@ -64,7 +71,7 @@ pub async fn restore_all(
     }
 }
 
-/// Returns the settings of its project, or `None` if the volume exists.
+/// Returns the settings of its project, and false if the volume exists.
 async fn restore_one(
     meta: &MetaClient,
     repository: &Repository,
@@ -72,7 +79,7 @@ async fn restore_one(
     backup: &Backup,
     args: &Restore,
     out: &Output,
-) -> anyhow::Result<Option<ProjectSettings>> {
+) -> anyhow::Result<(ProjectSettings, bool)> {
     let (settings, volume) = (Settings::of_backup(backup)?, &name.volume);
     settings.create_prerequisites(meta, owner_of(volume)).await?;
     match meta.volume(volume).await {
@@ -81,7 +88,10 @@ async fn restore_one(
                 "volume {volume} is not completely written: unless that is under way, delete it and try again"
             )
         }
-        Ok(_) => return Ok(None),
+        Ok(found) if name.snapshot == IMAGE_SNAPSHOT && !found.image => {
+            anyhow::bail!("volume {volume} exists, but is no image: if an interrupted restore left it, delete it")
+        }
+        Ok(_) => return Ok((settings.project, false)),
         Err(error) if error.is(ProblemKind::NotFound) => {}
         Err(error) => return Err(error.into()),
     }
@@ -90,7 +100,7 @@ async fn restore_one(
     if name.snapshot == IMAGE_SNAPSHOT {
         restore::seal(meta, repository, backup, volume).await?;
     }
-    Ok(Some(settings.project))
+    Ok((settings.project, true))
 }
 
 /// The backups to restore, oldest first, and the names of those that would be but for a newer namesake.
