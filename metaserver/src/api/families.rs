@@ -8,10 +8,11 @@ use super::keys;
 use super::volumes::Purging;
 use crate::error::Error;
 use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
-use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, TrashVolumes};
-use levee_proto::VolumeId;
+use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, RestoreReports, TrashVolumes};
 use levee_proto::api::*;
-use std::collections::BTreeSet;
+
+/// The words by which a gateway's report says that its repository fails; it has no field for that.
+const REPOSITORY_FAILS: &str = "what is not restored yet cannot be read";
 
 /// Clone a snapshot, an image or a backup; no data is copied
 #[utoipa::path(post, path = "/v1/clones", tag = "volumes", request_body = CreateClones,
@@ -32,12 +33,12 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
         call.replicated.read(|state| state.check_room_for(&request))?;
     }
     let mut created: Option<CreatedClones> = None;
-    let damaged = request.restore.as_ref().map(|source| damaged_backups(&call, source)).unwrap_or_default();
+    let reports = request.restore.as_ref().map(|source| restore_reports(&call, source)).unwrap_or_default();
     for names in pieces(&all) {
         let request = CreateClones { names, ..request.clone() };
-        let more = match damaged.is_empty() {
+        let more = match reports == RestoreReports::default() {
             true => call.propose(request).await,
-            false => call.propose(RestoreBackup { request, damaged: damaged.clone() }).await,
+            false => call.propose(RestoreBackup { request, reports: reports.clone() }).await,
         };
         let more = more.map_err(|problem| half_done(problem, created.as_ref(), &all))?;
         created = Some(join(created, more));
@@ -49,14 +50,18 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
     Ok(Created(format!("/v1/volumes/{}", created.first), created))
 }
 
-/// Earlier restores of the same content in which nodes report damaged or lost data.
-fn damaged_backups(call: &Call, source: &RestoreSource) -> BTreeSet<VolumeId> {
+/// Earlier restores of the same content of which nodes report trouble.
+fn restore_reports(call: &Call, source: &RestoreSource) -> RestoreReports {
     call.observed(|observed, now| {
         call.replicated.read(|state| {
             let damage = observed.damage(state, now);
             let has_loss = |id| observed.report(state, id).is_some_and(|report| !report.lost.is_empty());
-            let backups = state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
-            backups.filter(|id| damage.contains_key(id) || has_loss(*id)).collect()
+            let detail = |id| observed.report(state, id).and_then(|report| report.detail.as_deref());
+            let backups = || state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
+            RestoreReports {
+                damaged: backups().filter(|id| damage.contains_key(id) || has_loss(*id)).collect(),
+                stuck: backups().filter(|id| detail(*id).is_some_and(|text| text.contains(REPOSITORY_FAILS))).collect(),
+            }
         })
     })
 }

@@ -95,6 +95,7 @@ pub use volumes::jobs::{CleanUpJob, EndJob};
 pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 pub use volumes::reassign::{Reassign, Reassignment};
+pub use volumes::restore::RestoreReports;
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};

@@ -1,7 +1,7 @@
 //! Volumes that begin with a backup, which the cluster fetches once.
 
 use crate::common::*;
-use levee_meta_state::{AttachRepair, Decider, DeleteVolume, Flatten, OnVolume, RestoreBackup, State};
+use levee_meta_state::{AttachRepair, Decider, DeleteVolume, Flatten, OnVolume, RestoreBackup, RestoreReports, State};
 use levee_proto::api::*;
 use levee_proto::*;
 
@@ -32,12 +32,17 @@ fn request(name: &str, copies: u8, content: char) -> CreateClones {
     }
 }
 
-/// Restores content `1` from another repository.
-fn restore_offsite(state: &mut State, name: &str) -> CreatedClones {
-    let mut request = request(name, 1, '1');
+/// Content `1` from another repository.
+fn offsite(name: &str, copies: u8) -> CreateClones {
+    let mut request = request(name, copies, '1');
     let source = request.restore.as_mut().unwrap();
     (source.repository, source.id) = ("/offsite".into(), uuid(7));
-    let created = state.apply(&request).unwrap();
+    request
+}
+
+fn restore_with_stuck(state: &mut State, request: CreateClones, stuck: &[VolumeId]) -> CreatedClones {
+    let reports = RestoreReports { stuck: stuck.iter().copied().collect(), ..Default::default() };
+    let created = state.apply(&RestoreBackup { request, reports }).unwrap();
     state.check().unwrap();
     created
 }
@@ -123,17 +128,53 @@ fn what_names_no_backup_is_refused() {
 }
 
 #[test]
-fn a_restore_continues_from_the_newest_source_from_level_13_on() {
-    for (level, id, repository) in [(12, uuid(u64::from('1')), "s3://backups/levee"), (13, uuid(7), "/offsite")] {
+fn a_healthy_restore_is_left_alone_and_shared_across_repositories_only_below_level_13() {
+    for (level, id) in [(12, uuid(u64::from('1'))), (13, uuid(7))] {
         let mut state = cluster_at(level, &[100, 100]);
         restore(&mut state, "a", 1, '1').unwrap();
         let backup = backup_of(&state, "a");
         serve(&mut state, backup);
-        assert_eq!(restore_offsite(&mut state, "b").restore, Some(id));
-        assert_eq!(backup_of(&state, "b"), backup);
-        assert_eq!(state.volume_named("a").unwrap().restoring.as_deref(), Some(repository));
-        let is_reopened = state.volume(backup).unwrap().attachment.as_ref().unwrap().opened_by.is_none();
-        assert_eq!(is_reopened, level == 13);
+        let attachment = state.volume(backup).unwrap().attachment.clone();
+        assert_eq!(state.apply(&offsite("b", 1)).unwrap().restore, Some(id));
+        state.check().unwrap();
+        assert_eq!(backup_of(&state, "b") == backup, level == 12);
+        assert_eq!(state.volume_named("a").unwrap().restoring.as_deref(), Some("s3://backups/levee"));
+        assert_eq!(state.volume(backup).unwrap().attachment, attachment);
+    }
+}
+
+#[test]
+fn another_restore_from_the_same_repository_restarts_nothing() {
+    let mut state = cluster(&[100, 100]);
+    let first = restore(&mut state, "a", 1, '1').unwrap();
+    let backup = backup_of(&state, "a");
+    serve(&mut state, backup);
+    let attachment = state.volume(backup).unwrap().attachment.clone();
+    for (name, stuck) in [("b", vec![]), ("c", vec![backup])] {
+        let mut request = request(name, 1, '1');
+        request.restore.as_mut().unwrap().id = uuid(7);
+        assert_eq!(restore_with_stuck(&mut state, request, &stuck).restore, first.restore);
+        assert_eq!(state.volume(backup).unwrap().attachment, attachment);
+    }
+}
+
+#[test]
+fn all_stuck_restores_of_the_content_continue_from_another_repository() {
+    for copies in [1, 3] {
+        let mut state = cluster(&[100, 100, 100]);
+        let stuck = [("one", 1, '1'), ("two", 2, '1'), ("other", 1, '2')].map(|(name, copies, content)| {
+            restore(&mut state, name, copies, content).unwrap();
+            let backup = backup_of(&state, name);
+            serve(&mut state, backup);
+            backup
+        });
+        assert_eq!(restore_with_stuck(&mut state, offsite("b", copies), &stuck).restore, Some(uuid(7)));
+        assert_eq!(stuck.contains(&backup_of(&state, "b")), copies == 1);
+        for (name, is_redirected) in [("one", true), ("two", true), ("other", false)] {
+            assert_eq!(state.volume_named(name).unwrap().restoring.unwrap() == "/offsite", is_redirected);
+            let attachment = state.volume(backup_of(&state, name)).unwrap().attachment.as_ref().unwrap();
+            assert_eq!(attachment.opened_by.is_none(), is_redirected);
+        }
     }
 }
 
@@ -153,8 +194,9 @@ fn a_backup_that_is_damaged_or_complete_from_elsewhere_is_not_shared() {
     };
     let again = |state: &mut State| drop(restore(state, "b", 1, '1').unwrap());
     assert!(is_shared(&again));
-    assert!(!is_shared(&|state| drop(restore_offsite(state, "b"))));
-    let reported = RestoreBackup { request: request("b", 1, '1'), damaged: [backup].into() };
+    assert!(!is_shared(&|state| drop(restore_with_stuck(state, offsite("b", 1), &[backup]))));
+    let reports = RestoreReports { damaged: [backup].into(), ..Default::default() };
+    let reported = RestoreBackup { request: request("b", 1, '1'), reports };
     assert!(!is_shared(&|state| drop(state.apply(&reported).unwrap())));
     assert!(!is_shared(&|state| {
         set_disk(state, disk.0, DiskState::Dead, Decider::Operator);

@@ -10,11 +10,9 @@ use crate::machine::{
     invalid, no_space, snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
-use crate::volumes::restore::validate_source;
-use levee_proto::VolumeId;
+use crate::volumes::restore::{RestoreReports, validate_source};
 use levee_proto::api::{ChangeKind, CreateClones, CreatedClones, EventKind, Family, Problem, ThingKind};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 
 /// At most [`MAX_FAMILY_PER_COMMAND`] at a time; all of them, or none.
 impl Change for CreateClones {
@@ -55,7 +53,7 @@ impl Change for CreateClones {
     }
 
     fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
-        create(self, &BTreeSet::new(), state)
+        create(self, &RestoreReports::default(), state)
     }
 
     fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
@@ -65,12 +63,12 @@ impl Change for CreateClones {
     }
 }
 
-/// [`CreateClones`] of a backup that must not share certain earlier restores.
+/// [`CreateClones`] of a backup whose earlier restores are in trouble.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreBackup {
     pub request: CreateClones,
-    /// Hidden volumes with damaged or lost data, which only their nodes know of.
-    pub damaged: BTreeSet<VolumeId>,
+    #[serde(flatten)]
+    pub reports: RestoreReports,
 }
 
 impl Change for RestoreBackup {
@@ -86,11 +84,11 @@ impl Change for RestoreBackup {
     }
 
     fn weight(&self) -> usize {
-        self.request.weight().saturating_add(self.damaged.len() * 6)
+        self.request.weight().saturating_add((self.reports.damaged.len() + self.reports.stuck.len()) * 6)
     }
 
     fn apply(&self, state: &mut State) -> Result<CreatedClones, Problem> {
-        create(&self.request, &self.damaged, state)
+        create(&self.request, &self.reports, state)
     }
 
     fn things(&self, answer: &Answer, state: &State) -> Vec<Thing> {
@@ -98,8 +96,8 @@ impl Change for RestoreBackup {
     }
 }
 
-fn create(request: &CreateClones, damaged: &BTreeSet<VolumeId>, state: &mut State) -> Result<CreatedClones, Problem> {
-    let (mut pattern, parent) = state.pattern(request, damaged)?;
+fn create(request: &CreateClones, reports: &RestoreReports, state: &mut State) -> Result<CreatedClones, Problem> {
+    let (mut pattern, parent) = state.pattern(request, reports)?;
     let failover = state.new_failover(request.options.failover.as_deref())?;
     let family = &request.names;
     if let Some(taken) = family.names().find(|name| state.index.volume_by_name.contains_key(name)) {
@@ -116,7 +114,7 @@ fn create(request: &CreateClones, damaged: &BTreeSet<VolumeId>, state: &mut Stat
     state.index.provisioned += promise;
     let parent = parent.unwrap_or_else(|| state.add_backup(request, &pattern));
     if let Some(source) = &request.restore {
-        state.redirect_restore(parent.volume, source);
+        state.redirect_restores(source, &pattern, reports);
     }
     pattern.parent = Some(parent);
     pattern.failover = failover;
@@ -163,7 +161,7 @@ fn cannot_be_cloned(request: &CreateClones) -> String {
 impl State {
     /// Refuses clones that are more than may be promised: for requests that take several commands.
     pub fn check_room_for(&self, request: &CreateClones) -> Result<(), Problem> {
-        self.check_room_for_clones(request, &self.pattern(request, &BTreeSet::new())?.0)
+        self.check_room_for_clones(request, &self.pattern(request, &RestoreReports::default())?.0)
     }
 
     fn check_room_for_clones(&self, request: &CreateClones, pattern: &Volume) -> Result<(), Problem> {
@@ -174,14 +172,10 @@ impl State {
 
     /// What all of the clones are but for their names and their parent, and what they continue from; none: it is a
     /// backup that the cluster does not have.
-    fn pattern(
-        &self,
-        request: &CreateClones,
-        damaged: &BTreeSet<VolumeId>,
-    ) -> Result<(Volume, Option<Parent>), Problem> {
+    fn pattern(&self, request: &CreateClones, reports: &RestoreReports) -> Result<(Volume, Option<Parent>), Problem> {
         let from = &request.from;
         if let Some(source) = &request.restore {
-            return self.pattern_of_backup(request, source, damaged);
+            return self.pattern_of_backup(request, source, reports);
         }
         let id = self.user_volume_id(&from.volume)?;
         validate_same_project(&from.volume, &request.names.name)?;

@@ -4,14 +4,16 @@
 //! it goes when the last of them is gone or independent. Its gateway, which the cluster opens as for any chore, copies
 //! everything from the repository, and reads for clones meanwhile. When all of it is there, it is frozen.
 //!
-//! Restores of the same content share that volume. The newest one decides from which repository it is read, so that
-//! restoring again from a good copy also rescues the volumes that wait for a lost one.
+//! Restores of the same content from the same repository share that volume. One whose repository fails is redirected by
+//! the next restore from another repository, so a good copy also rescues the volumes that wait for a lost one. A
+//! healthy one is never redirected: its gateway may be unable to read the other repository.
 
 use crate::limits::MAX_ADDRESS;
 use crate::machine::{BACKUPS, History, Parent, RESTORE_SOURCES, Snapshot, State, Volume, hidden_name, invalid};
 use crate::volumes::create::{validate_copies, validate_size};
 use levee_proto::api::{CreateClones, Encryption, Problem, RestoreSource, SnapshotState};
 use levee_proto::{Version, VolumeId};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -19,6 +21,16 @@ use uuid::Uuid;
 const CONTENT_LEN: usize = 64;
 const COPIES: u8 = 3;
 const MIN_COPIES: u8 = 2;
+
+/// What only the nodes know of the hidden volumes of earlier restores.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreReports {
+    /// They have damaged or lost data.
+    pub damaged: BTreeSet<VolumeId>,
+    /// Their repository cannot be read.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub stuck: BTreeSet<VolumeId>,
+}
 
 pub(crate) fn validate_source(source: &RestoreSource) -> Result<(), Problem> {
     let RestoreSource { repository, content, size, .. } = source;
@@ -38,7 +50,7 @@ impl State {
         &self,
         request: &CreateClones,
         source: &RestoreSource,
-        damaged: &BTreeSet<VolumeId>,
+        reports: &RestoreReports,
     ) -> Result<(Volume, Option<Parent>), Problem> {
         let name = request.names.name_at(0);
         let size = request.size.unwrap_or(source.size);
@@ -55,12 +67,12 @@ impl State {
             qos: self.qos_of_new(&name, &request.options, None)?,
             ..Volume::new(name, size, copies, min_copies)
         };
-        let found = self.find_backup(source, &pattern, damaged);
+        let found = self.find_backup(source, &pattern, reports);
         Ok((pattern, found))
     }
 
     /// The same backup, with at least as many copies. Projects share none: knowing its hash must not give access to it.
-    fn find_backup(&self, source: &RestoreSource, pattern: &Volume, damaged: &BTreeSet<VolumeId>) -> Option<Parent> {
+    fn find_backup(&self, source: &RestoreSource, pattern: &Volume, reports: &RestoreReports) -> Option<Parent> {
         let Volume { copies, min_copies, .. } = *pattern;
         let is_it = |id: &&VolumeId| {
             let volume = &self.tables.volumes[*id];
@@ -70,36 +82,38 @@ impl State {
                 && volume.project == pattern.project
                 && self.encryption(**id) == pattern.key.as_ref().map(|_| Encryption::Encrypted)
                 && (has_more || (volume.copies, volume.min_copies) == (copies, min_copies))
-                && (self.level() < RESTORE_SOURCES || !damaged.contains(id) && self.may_share(**id, source))
+                && (self.level() < RESTORE_SOURCES || self.may_share(**id, source, reports))
         };
         let found = self.index.backups.iter().find(is_it);
         found.map(|id| Parent { volume: *id, version: Version::FIRST })
     }
 
     /// Whoever restores from another repository may distrust what came from the first one.
-    fn may_share(&self, id: VolumeId, source: &RestoreSource) -> bool {
+    fn may_share(&self, id: VolumeId, source: &RestoreSource, reports: &RestoreReports) -> bool {
         let (volume, recovery) = (&self.tables.volumes[&id], &self.tables.recovery);
-        let has_loss = self.is_blocked(id)
+        let has_loss = reports.damaged.contains(&id)
+            || self.is_blocked(id)
             || recovery.settled.contains_key(&id)
             || volume.salvage.is_some()
             || self.has_lost_quorum(volume);
         let history = volume.history();
-        !has_loss
-            && (history.flatten || history.restore.as_ref().is_some_and(|has| has.repository == source.repository))
+        let is_redirected = history.flatten && reports.stuck.contains(&id);
+        !has_loss && (is_redirected || history.restore.as_ref().is_some_and(|has| has.repository == source.repository))
     }
 
-    /// Makes a backup that is still being restored read from `source`.
-    pub(crate) fn redirect_restore(&mut self, id: VolumeId, source: &RestoreSource) {
-        if self.level() < RESTORE_SOURCES {
-            return;
-        }
-        let history = self.tables.volumes.get_mut(&id).map(Volume::history_mut).filter(|history| history.flatten);
-        if let Some(current) = history.and_then(|history| history.restore.as_deref_mut())
-            && current != source
-        {
-            current.clone_from(source);
-            // A gateway learns its source when it opens the volume.
-            self.reattach(id);
+    /// Makes the project's stuck restores of the same content read from `source`.
+    pub(crate) fn redirect_restores(&mut self, source: &RestoreSource, pattern: &Volume, reports: &RestoreReports) {
+        let stuck: Vec<VolumeId> = self.backups_of(source).filter(|id| reports.stuck.contains(id)).collect();
+        for id in stuck {
+            let volume = self.tables.volumes.get_mut(&id).filter(|volume| volume.project == pattern.project);
+            let history = volume.map(Volume::history_mut).filter(|history| history.flatten);
+            if let Some(current) = history.and_then(|history| history.restore.as_deref_mut())
+                && current.repository != source.repository
+            {
+                current.clone_from(source);
+                // A gateway learns its source when it opens the volume.
+                self.reattach(id);
+            }
         }
     }
 
