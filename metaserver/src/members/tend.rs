@@ -46,15 +46,23 @@ async fn promote(app: &App) {
     let last = metrics.last_log_index.unwrap_or(0);
     let matched =
         |id: u64| metrics.replication.as_ref()?.get(&id).copied().flatten().map(|matched| matched.index + LEARNER_LAG);
-    let Some(id) = membership.learner_ids().find(|id| matched(*id).is_some_and(|reach| reach >= last)) else { return };
+    for id in membership.learner_ids().filter(|id| matched(*id).is_some_and(|reach| reach >= last)) {
+        if may_vote(app, id).await {
+            return add_voter(app, id).await;
+        }
+    }
+}
+
+async fn may_vote(app: &App, id: u64) -> bool {
     if app.directory().trouble_of(id).is_some() || !app.directory().is_alive(id, ALIVE_WITHIN) {
-        return;
+        return false;
     }
     let mut voters = status(app).members;
     voters.retain(|m| m.role == MemberRole::Voter || m.id == id);
-    if answering(app, &voters).await.len() * 2 <= voters.len() || !keys::has_all(app, id).await {
-        return;
-    }
+    answering(app, &voters).await.len() * 2 > voters.len() && keys::has_all(app, id).await
+}
+
+async fn add_voter(app: &App, id: u64) {
     match change(app, ChangeMembers::AddVoterIds(BTreeSet::from([id]))).await {
         Ok(()) => tell(app, &Origin::default(), id, "is a voter").await,
         Err(problem) => tracing::warn!("meta server {id} has the log and is not a voter yet: {problem}"),
