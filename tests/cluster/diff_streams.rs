@@ -138,6 +138,21 @@ fn a_repeated_import_keeps_the_size_of_the_stream() {
 }
 
 #[test]
+fn a_whole_stream_is_repeated_if_no_progress_was_recorded() {
+    let dir = tempfile::tempdir().unwrap();
+    let stream = dir.path().join("stream");
+    let cluster = replicated(&stream);
+    cluster.create("new", &["--size", "16M", "--copies", "1"]);
+    let whole = std::fs::read(&stream).unwrap();
+    std::fs::write(&stream, &whole[..whole.len() - 1]).unwrap();
+    let why = import_with(&cluster, &["new"], &stream).unwrap_err();
+    assert!(why.contains("--after 0`"), "{why}");
+    std::fs::write(&stream, whole).unwrap();
+    import_with(&cluster, &["new"], &stream).unwrap();
+    assert!(exported(&cluster, "new@a") == exported(&cluster, "vol@a"));
+}
+
+#[test]
 fn a_transfer_ends_when_its_attachment_does_and_leaves_that_of_a_user() {
     let dir = tempfile::tempdir().unwrap();
     let stream = dir.path().join("stream");

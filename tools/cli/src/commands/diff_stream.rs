@@ -179,7 +179,7 @@ pub async fn import(
         timeout: place.timeout,
     };
     let taken = SnapshotName { volume: name.into(), snapshot: header.to.clone() };
-    let (inner, content) = (job.clone(), header.to_content.unwrap_or_default());
+    let (inner, content) = (job.clone(), header.to_content.or(header.to_uuid).unwrap_or_default());
     let (is_resumed, is_identified) = (header.after > 0, header.to_uuid.is_some());
     let progress = StreamProgress { id: header.id(), complete: header.after };
     let received = borrow.run_stream(Some(progress), &mut signals, &job, move |borrowed| {
@@ -218,7 +218,7 @@ async fn prepare(
     let Some(from) = &header.from else {
         // Where the stream brings nothing, whatever is there would stay.
         ensure!(
-            is_fresh(volume),
+            is_fresh(volume) || resumes_at_zero(volume, header),
             "volume '{name}' holds data already: the stream of a single snapshot needs a new volume"
         );
         return check_name_is_free(meta, name, header).await;
@@ -242,9 +242,15 @@ async fn prepare(
     check_name_is_free(meta, name, header).await
 }
 
+/// Whether an import of this very stream has ended before it recorded any progress. All that it wrote is written again.
+fn resumes_at_zero(volume: &VolumeInfo, header: &Header) -> bool {
+    let recorded = volume.job.as_ref().and_then(|job| job.stream.as_ref());
+    header.to_uuid.is_some() && recorded.is_some_and(|stream| stream.complete == 0 && stream.id == header.id())
+}
+
 /// Refuses a base that has only the name in common with the stream's.
 fn check_base(name: &SnapshotName, base: &SnapshotInfo, header: &Header, out: &Output) -> anyhow::Result<()> {
-    match base.content.zip(header.from_content) {
+    match base.content.zip(header.from_content.or(header.from_uuid)) {
         Some((has, needs)) => ensure!(
             has == needs,
             "{name} is not the snapshot that the stream continues from (its content is {has}, not {needs}): send a \

@@ -29,11 +29,13 @@ pub struct Lease<'a> {
 enum Ownership {
     /// The attachment is somebody else's.
     None,
-    Recorded(Uuid),
-    /// The meta servers record no owner. A user who takes a volume over ends the job.
-    Assumed {
-        job: Option<Uuid>,
+    Recorded {
+        owner: Uuid,
+        /// The command reads or writes the volume, so nobody else may write to it meanwhile.
+        is_exclusive: bool,
     },
+    /// The meta servers record no owner. A user who takes a volume over ends the job.
+    Assumed { job: Option<Uuid> },
 }
 
 impl<'a> Lease<'a> {
@@ -53,7 +55,10 @@ impl<'a> Lease<'a> {
         let (job, owner) = (marked.map(Marked::id), Uuid::new_v4());
         let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }) };
         let (volume, ownership) = match meta.attach(name, &request).await {
-            Ok(volume) if volume.attachment_owner() == Some(owner) => (volume, Ownership::Recorded(owner)),
+            Ok(volume) if volume.attachment_owner() == Some(owner) => {
+                let is_exclusive = !movable && !volume.read_only;
+                (volume, Ownership::Recorded { owner, is_exclusive })
+            }
             Ok(volume) => (volume, Ownership::None),
             Err(error) if error.is(ProblemKind::Invalid) => {
                 (meta.attach(name, &AttachVolume { temporary: None, ..request }).await?, Ownership::Assumed { job })
@@ -81,7 +86,12 @@ impl<'a> Lease<'a> {
             Some(other) if Some(other.tenure()) != user(&self.volume).map(Attachment::tenure) => {
                 revoked(format!("attached anew to {}", other.node_name))
             }
-            Some(_) => Ok(Ok(now)),
+            Some(_) => match self.ownership {
+                Ownership::Recorded { owner, is_exclusive: true } if now.attachment_owner() != Some(owner) => {
+                    revoked("attached by somebody else".into())
+                }
+                _ => Ok(Ok(now)),
+            },
         }
     }
 
@@ -110,7 +120,7 @@ impl<'a> Lease<'a> {
         let name = self.name;
         let released = match self.ownership {
             Ownership::None => Ok(()),
-            Ownership::Recorded(owner) => self.meta.detach_owned(name, owner, DETACH_PATIENCE).await,
+            Ownership::Recorded { owner, .. } => self.meta.detach_owned(name, owner, DETACH_PATIENCE).await,
             Ownership::Assumed { job } => match self.current().await {
                 Ok(Ok(now)) if now.job.as_ref().map(|job| job.id) == job => {
                     self.meta.detach_unused(name, DETACH_PATIENCE).await.map(drop)

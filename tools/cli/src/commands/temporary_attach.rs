@@ -8,7 +8,7 @@ use super::{data_map, gateway, redundancy};
 use crate::client::MetaClient;
 use crate::limits::CANCEL_TIMEOUT;
 use crate::signals::Signals;
-use crate::transfer::Job;
+use crate::transfer::{Job, Socket};
 use anyhow::Context;
 use levee_proto::api::{ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, StreamProgress, VolumeInfo};
 use std::cell::Cell;
@@ -140,7 +140,8 @@ impl Borrow<'_> {
     }
 
     async fn borrowed(&self, volume: &VolumeInfo, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
-        let socket = self.socket(volume, job).await?;
+        // Before the mapping, which may take long: the connection tells other commands that this one is alive.
+        let socket = Socket::connect(self.socket(volume, job).await?).await?;
         let gateway = gateway::find(self.meta, self.volume).await?;
         let mapped = match self.kind {
             JobKind::Import => None,
@@ -168,7 +169,7 @@ impl Borrow<'_> {
 
 /// A volume that is served to us.
 pub struct Borrowed {
-    pub socket: PathBuf,
+    pub socket: Socket,
     /// Where it may hold anything, in order; `None`: anywhere.
     pub mapped: Option<Vec<ByteRange>>,
     /// It has never held anything.

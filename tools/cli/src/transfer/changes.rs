@@ -1,7 +1,7 @@
 //! From a volume into a backup: only what has changed.
 
 use super::Job;
-use super::device::Device;
+use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use levee_backup::{BLOCK, Change, REGION};
 use levee_image::is_zero;
@@ -9,7 +9,6 @@ use levee_proto::api::ByteRange;
 use std::collections::BTreeMap;
 use std::iter::successors;
 use std::ops::Range;
-use std::path::Path;
 use std::time::Instant;
 use tokio::sync::mpsc::Sender;
 
@@ -22,13 +21,13 @@ struct Partial {
 /// Reads parts of a volume, in order and whole blocks each, and hands on every region once; at most `rate` bytes per
 /// second. It ends early if nobody wants the rest.
 pub fn read_changes(
-    socket: &Path,
+    socket: &Socket,
     parts: &[ByteRange],
     rate: Option<u64>,
     changes: &Sender<Change>,
     job: &Job,
 ) -> anyhow::Result<()> {
-    let (mut device, begun, mut asked) = (Device::connect(socket, job)?, Instant::now(), 0);
+    let (mut device, begun, mut asked) = (Device::new(socket, job)?, Instant::now(), 0);
     let mut pieces = pieces(parts, device.capacity()).peekable();
     let (mut partial, mut lengths) = (BTreeMap::<u64, Partial>::new(), BTreeMap::new());
     while pieces.peek().is_some() || !device.is_idle() {

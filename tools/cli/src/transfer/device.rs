@@ -5,8 +5,24 @@ use crate::limits::{STALL_NOTICE, TRANSFER_PIECE, TRANSFER_TICK};
 use anyhow::{Context, ensure};
 use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Tag};
-use std::path::Path;
+use std::cell::Cell;
+use std::path::PathBuf;
 use std::time::Instant;
+use tokio::sync::oneshot;
+
+/// A connection to a volume's socket, which is held until a transfer takes it.
+pub struct Socket(Cell<Option<FrontEnd>>);
+
+impl Socket {
+    pub async fn connect(socket: PathBuf) -> anyhow::Result<Socket> {
+        let options = FrontEndOptions { socket, queues: 1, max_data: TRANSFER_PIECE };
+        let (sender, connected) = oneshot::channel();
+        // Not a thread of the runtime, which would wait for it at exit.
+        std::thread::Builder::new().spawn(move || drop(sender.send(FrontEnd::connect(options))))?;
+        let front = connected.await?.context("the volume's socket cannot be used")?;
+        Ok(Socket(Cell::new(Some(front))))
+    }
+}
 
 pub struct Device {
     front: FrontEnd,
@@ -19,9 +35,8 @@ pub struct Device {
 }
 
 impl Device {
-    pub fn connect(socket: &Path, job: &Job) -> anyhow::Result<Device> {
-        let options = FrontEndOptions { socket: socket.to_owned(), queues: 1, max_data: TRANSFER_PIECE };
-        let front = FrontEnd::connect(options).context("the volume's socket cannot be used")?;
+    pub fn new(socket: &Socket, job: &Job) -> anyhow::Result<Device> {
+        let front = socket.0.take().context("the volume's connection was used already")?;
         Ok(Device { front, offsets: [0; SLOTS_PER_QUEUE], in_flight: 0, job: job.clone(), answered: Instant::now() })
     }
 

@@ -1,6 +1,6 @@
 //! From a volume into a file.
 
-use super::device::Device;
+use super::device::{Device, Socket};
 use super::{Job, Moved};
 use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_WINDOW};
 use levee_image::{Checksum, Format, Writer, is_zero};
@@ -16,13 +16,13 @@ type Piece = (u64, Vec<u8>);
 /// Writes what a volume holds to a file that is new and open for writing; `path` is for messages. Only what is `mapped`
 /// is read, if that is known: ranges in order, of which the rest is zeros.
 pub fn drain(
-    socket: &Path,
+    socket: &Socket,
     mapped: Option<Vec<ByteRange>>,
     (file, path): (File, &Path),
     format: Format,
     job: &Job,
 ) -> anyhow::Result<Moved> {
-    let mut device = Device::connect(socket, job)?;
+    let mut device = Device::new(socket, job)?;
     let size = device.capacity();
     let mut writer = Writer::create(file, path, format, size)?;
     let (sender, pieces) = sync_channel(TRANSFER_QUEUE);

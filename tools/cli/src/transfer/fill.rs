@@ -1,13 +1,12 @@
 //! From a file into a volume.
 
-use super::device::Device;
+use super::device::{Device, Socket};
 use super::{Job, Moved};
 use crate::limits::{TRANSFER_GRAIN, TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_TICK};
 use anyhow::ensure;
 use levee_image::{Checksum, Image, data_runs};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::units::show_size;
-use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 
 /// Bytes of the disk that are not all zero: whole blocks, at most [`TRANSFER_PIECE`].
@@ -18,8 +17,8 @@ struct Piece {
 
 /// Makes a volume hold what an image holds, and zeros behind it. What is zero is not written to a volume that is
 /// `fresh`: that has never held anything.
-pub fn fill(image: Image, socket: &Path, fresh: bool, job: &Job) -> anyhow::Result<Moved> {
-    let mut device = Device::connect(socket, job)?;
+pub fn fill(image: Image, socket: &Socket, fresh: bool, job: &Job) -> anyhow::Result<Moved> {
+    let mut device = Device::new(socket, job)?;
     let size = device.capacity();
     let needed = image.size();
     ensure!(needed <= size, "the image's disk of {} does not fit a volume of {}", show_size(needed), show_size(size));

@@ -1,15 +1,15 @@
 //! From a backup into a volume that has never held anything.
 
 use super::Job;
-use super::device::Device;
+use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use levee_backup::Piece;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::mpsc::error::TryRecvError;
 
 /// Writes pieces, in any order, until there are no more.
-pub fn write_pieces(socket: &std::path::Path, mut pieces: Receiver<Piece>, job: &Job) -> anyhow::Result<()> {
-    let mut device = Device::connect(socket, job)?;
+pub fn write_pieces(socket: &Socket, mut pieces: Receiver<Piece>, job: &Job) -> anyhow::Result<()> {
+    let mut device = Device::new(socket, job)?;
     loop {
         // The repository is waited for only while the volume has nothing to do.
         let next =

@@ -5,7 +5,7 @@
 //! there.
 
 use super::Job;
-use super::device::Device;
+use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use anyhow::{Context, Result, bail, ensure};
 use levee_backup::{BLOCK, Change, REGION};
@@ -13,7 +13,6 @@ use levee_proto::api::is_valid_name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::path::Path;
 use tokio::sync::mpsc::Receiver;
 use uuid::Uuid;
 
@@ -182,8 +181,8 @@ fn next(from: &mut impl Read, size: u64) -> Result<(Record, Vec<u8>)> {
 
 /// Writes what a stream brings to a volume. Where it ends early, what was complete before is durable, and
 /// [`Job::durable`] says how far that goes.
-pub fn receive(from: &mut impl Read, header: &Header, socket: &Path, job: &Job) -> Result<()> {
-    let mut device = Device::connect(socket, job)?;
+pub fn receive(from: &mut impl Read, header: &Header, socket: &Socket, job: &Job) -> Result<()> {
+    let mut device = Device::new(socket, job)?;
     let mut complete = header.after;
     let outcome = loop {
         let (record, data) = match next(from, header.size) {
