@@ -52,7 +52,8 @@ fn one_command_restores_every_volume_with_its_settings() {
     assert_eq!((&db["copies"], &db["protected"], &db["labels"]), (&json!(2), &json!(true), &json!({"team": "db"})));
     assert_eq!(db["qos"]["volume_type"], "gold");
     assert_eq!(levee(&cluster, "volume show web --project acme")["copies"], 1);
-    assert_eq!(levee(&cluster, "project show acme")["quotas"]["volumes"], 7);
+    let projects = levee(&cluster, "project list");
+    assert_eq!(projects.as_array().unwrap().iter().find(|it| it["name"] == "acme").unwrap()["quotas"]["volumes"], 7);
     Guest::connect(&cluster.attach("db", "node-2")).check(0, 3 * MIB);
     assert_eq!(levee(&cluster, &format!("backup restore --all {at}"))["existing"], report["restored"]);
 

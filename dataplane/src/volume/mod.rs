@@ -14,8 +14,8 @@ use levee_buffer::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{
-    AttachIntent, Claimed, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, STALLED_MS, ServeState,
-    StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
+    AttachIntent, Claimed, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, REPOSITORY_FAILS,
+    STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
 };
 use levee_proto::wire::Reply;
 use levee_proto::{NodeId, VolumeId};
@@ -396,7 +396,7 @@ fn what_waits(gateway: &GatewayReport) -> Option<String> {
         format!("{chunks} chunks wait for copies that cannot be reached{nodes}")
     });
     let space = gateway.full.then(|| "writes wait because disks are full".to_string());
-    let backup = gateway.backup_problem.as_ref().map(|why| format!("what is not restored yet cannot be read: {why}"));
+    let backup = gateway.backup_problem.as_ref().map(|why| format!("{REPOSITORY_FAILS}: {why}"));
     let all: Vec<String> = [copies, space, backup].into_iter().flatten().collect();
     (!all.is_empty()).then(|| all.join("; "))
 }

@@ -11,9 +11,6 @@ use levee_meta_state::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS};
 use levee_meta_state::{AttachRepair, RESTORE_SOURCES, RestoreBackup, RestoreReports, TrashVolumes};
 use levee_proto::api::*;
 
-/// The words by which a gateway's report says that its repository fails; it has no field for that.
-const REPOSITORY_FAILS: &str = "what is not restored yet cannot be read";
-
 /// Clone a snapshot, an image or a backup; no data is copied
 #[utoipa::path(post, path = "/v1/clones", tag = "volumes", request_body = CreateClones,
     operation_id = "create_clones",

@@ -431,17 +431,6 @@ fn a_restart_in_order_is_no_partition_and_no_flapping() {
 }
 
 #[test]
-fn a_repository_that_is_away_is_told() {
-    let mut scene = Scene::well();
-    scene.repair();
-    scene.report().detail = Some("what is not restored yet cannot be read: the bucket is closed".into());
-    scene.pass(DOWN);
-    let all = derive(&scene.view(), &scene.members);
-    let found = all.iter().find(|c| c.word == W::Waiting).expect("it is told");
-    assert!(found.text.ends_with("the bucket is closed") && found.doing[0].contains("n1"), "{found:?}");
-}
-
-#[test]
 fn one_cause_is_told_once() {
     let mut scene = Scene::well();
     scene.beats.remove(&2);

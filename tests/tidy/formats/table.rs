@@ -124,6 +124,7 @@ pub const FORMATS: &[Format] = &[
             Named("common/backup/src/map.rs", &["Map"]),
             Named("common/backup/src/limits.rs", &["BLOCK", "REGION", "MAP_REGIONS", "FRAME"]),
             Named("common/backup/src/frames.rs", &["MAGIC", "TABLE_ROW"]),
+            Named("common/backup/src/document.rs", &["FIELD"]),
             Named("common/backup/src/pins.rs", &["Renewal"]),
             Named("tools/cli/src/commands/backup/settings.rs", &["Settings"]),
         ],

@@ -170,6 +170,9 @@ pub struct CreateClones {
     pub options: VolumeOptions,
 }
 
+/// The words by which a gateway's report says that its repository fails. The meta servers look for them.
+pub const REPOSITORY_FAILS: &str = "what is not restored yet cannot be read";
+
 /// A backup that can be read while volumes that begin with it are in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoreSource {

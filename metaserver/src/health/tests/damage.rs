@@ -99,3 +99,14 @@ fn salvage_is_refused_while_a_copy_is_on_a_daemon_of_0_2_0() {
     scene.observed.software.insert(NodeId(2), (Uuid::from_u128(2), Software::release_0_2()));
     assert!(salvage::plan(&scene.view(), "v").unwrap_err().detail.contains("upgrade node 'n2'"));
 }
+
+#[test]
+fn a_repository_that_is_away_is_told() {
+    let mut scene = Scene::well();
+    scene.repair();
+    scene.report().detail = Some("what is not restored yet cannot be read: the bucket is closed".into());
+    scene.pass(DOWN);
+    let all = derive(&scene.view(), &scene.members);
+    let found = all.iter().find(|c| c.word == W::Waiting).expect("it is told");
+    assert!(found.text.ends_with("the bucket is closed") && found.doing[0].contains("n1"), "{found:?}");
+}
