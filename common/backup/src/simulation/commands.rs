@@ -147,9 +147,14 @@ impl Run {
     }
 
     pub async fn restore_lazily(&self) -> Result<()> {
-        let (repository, of) = (self.client(false).0, self.any_complete().context("nothing to restore")?);
+        let ((repository, client), of) = (self.client(false), self.any_complete().context("nothing to restore")?);
         let since_ms = self.world.state().now_ms;
-        let begun = repository.begin_restore(&of.backup.name).await?;
+        let pause_ms = self.world.pick(&[0, 0, HOUR]);
+        let suspend = async {
+            self.world.sleep(self.world.below(100)).await;
+            *client.resumes_ms.lock().unwrap() = since_ms + pause_ms;
+        };
+        let begun = tokio::join!(biased; repository.begin_restore(&of.backup.name), suspend).0?;
         if begun.unrecorded.is_none() {
             self.model().pinned.push(Pinned { id: begun.id, of: of.clone(), since_ms });
         }

@@ -1,7 +1,7 @@
 //! `levee backup restore` and `preheat`: volumes and images made of backups.
 
 use super::create::QUEUE;
-use super::settings::{Settings, has_type};
+use super::settings::{Settings, has_type, is_missing_project};
 use crate::cli::{Place, Preheat, Restore};
 use crate::client::{MetaClient, wait_for};
 use crate::commands::image;
@@ -109,8 +109,20 @@ pub async fn restore(meta: &MetaClient, repository: &Repository, args: &Restore,
     let names = family(volume, args.count, args.first)?;
     min_copies_for(args.copies.unwrap_or(if args.same_settings { u8::MAX } else { DEFAULT_COPIES }), args.min_copies)?;
     let backup = repository.backup(&meta.full_name(&name.to_string()).await?).await?;
-    let plan = Plan::new(meta, args, &Settings::of_backup(&backup)?, names, out).await?;
+    let settings = Settings::of_backup(&backup)?;
+    let project = owner_of(&backup.name);
+    let is_its_project = owner_of(&meta.full_name(volume).await?) == project;
+    let is_new_project = is_its_project && is_missing_project(meta, project).await?;
+    if is_new_project {
+        settings.create_prerequisites(meta, project).await?;
+        out.note(&format!("levee: project {project} is created with the settings in the backup"));
+    }
+    let plan = Plan::new(meta, args, &settings, names, out).await?;
     let restored = carry_out(meta, repository, &backup, plan, args, out).await?;
+    if is_new_project {
+        let applied = settings.project.apply(meta, project).await;
+        applied.with_context(|| format!("{volume} is restored, but not the settings of its project"))?;
+    }
     match &restored {
         Restored::Lazily(created) => out.result(created, || told(created, args.count.is_some()))?,
         Restored::Fully(info, missing) => {

@@ -79,7 +79,7 @@ impl Settings {
     /// Creates the project and the volume type if the cluster lacks them.
     pub async fn create_prerequisites(&self, meta: &MetaClient, project: &str) -> anyhow::Result<()> {
         create_type(meta, self.volume_type.as_ref()).await?;
-        if project != DEFAULT_PROJECT && if_visible(meta.project_named(project).await)?.is_none() {
+        if is_missing_project(meta, project).await? {
             // Its quotas come last: they may be below what it uses.
             meta.create_project(&CreateProject { name: project.into(), quotas: BTreeMap::new() }).await?;
         }
@@ -109,6 +109,10 @@ impl ProjectSettings {
         }
         Ok(())
     }
+}
+
+pub async fn is_missing_project(meta: &MetaClient, project: &str) -> anyhow::Result<bool> {
+    Ok(project != DEFAULT_PROJECT && if_visible(meta.project_named(project).await)?.is_none())
 }
 
 pub async fn has_type(meta: &MetaClient, name: &str) -> anyhow::Result<bool> {
