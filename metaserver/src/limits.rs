@@ -252,7 +252,7 @@ pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
 pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
 
-/// How long a recovery waits for nodes that the state does not know: twice a daemon's longest pause between retries.
+/// How long a recovery from a backup waits for unknown nodes: twice a daemon's longest pause between retries.
 pub const REGISTRATION_GRACE: Duration = Duration::from_secs(2);
 
 /// Clocks agree if they differ by at most this much. A larger change of the wall clock is a step.

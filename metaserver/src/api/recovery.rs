@@ -74,7 +74,7 @@ pub async fn inventory(
     call.check_node(node).await?;
     let request = call.replicated.read(|state| state.fit_inventory(request))?;
     // The state cannot wait for nodes that it does not know, so they get time to register before the round ends.
-    if request.complete && call.replicated.read(State::is_in_first_round) {
+    if request.complete && call.replicated.read(State::may_lack_nodes) {
         tokio::time::sleep(REGISTRATION_GRACE).await;
     }
     call.propose(OnNode { node, request }).await?;

@@ -116,9 +116,9 @@ impl State {
         !self.is_secured() || self.tables.recovery.waiting || self.holders(volume).contains(&node)
     }
 
-    /// Whether nodes are making the first of their two reports.
-    pub fn is_in_first_round(&self) -> bool {
-        self.is_collecting() && !self.tables.recovery.second_round
+    /// Whether nodes are making the first of their two reports to a state from a backup, which may lack some nodes.
+    pub fn may_lack_nodes(&self) -> bool {
+        self.is_collecting() && self.tables.recovery.from_backup
     }
 
     /// Whether reports are collected for [`crate::cluster::found_chunks`].
@@ -260,7 +260,7 @@ impl State {
     /// All have stopped now, so the second reports are final. Daemons report once for each generation.
     fn begin_second_round(&mut self) {
         let recovery = &mut self.tables.recovery;
-        recovery.second_round = true;
+        (recovery.second_round, recovery.from_backup) = (true, false);
         recovery.generation += 1;
         recovery.forget_reports();
         recovery.awaited = self.tables.nodes.keys().copied().collect();

@@ -8,6 +8,7 @@ impl State {
     /// Forgets the directories of the lost members, and restarts the retention period of the trash.
     pub fn into_restored(mut self, now_ms: u64) -> Frozen {
         self.tables.members.clear();
+        self.tables.recovery.from_backup = true;
         // A volume may have been undeleted since the backup, and would otherwise be purged at once.
         let trash: Vec<VolumeId> = self.index.trash.iter().map(|(_, id)| *id).collect();
         for id in trash {

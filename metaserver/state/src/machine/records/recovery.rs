@@ -30,6 +30,9 @@ pub(crate) struct Recovery {
     /// All nodes have reported once, and are reporting again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub second_round: bool,
+    /// The state is from a metadata backup, and the first round has not ended.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub from_backup: bool,
     /// The highest version on disks, where it is above the volume's, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub written: BTreeMap<VolumeId, Version>,
