@@ -20,12 +20,12 @@ fn samples() -> Vec<Record> {
         Record::Move { blocks: vec![moved] },
         Record::Lost { blocks: vec![moved, moved] },
         Record::Create { new, damaged: true },
-        Record::Position { chunk, index: 9 },
         Record::Commit { points: vec![CommitPoint { chunk, replica: ReplicaId(2), seq }] },
         Record::Prune { chunk, drops: vec![Dropped { block: 7, version, seq }] },
         Record::Seal { seals: vec![Seal { chunk, replica: ReplicaId(2), version }] },
         Record::Gone { chunk, epoch: Epoch(4), entries: vec![entry] },
         Record::Page { chunk, first: 512, len: 5000, crc: 0xdead_beef, crcs: Crcs::of(&[1; 8192]) },
+        Record::Position { chunk, index: 9 },
     ]
 }
 
@@ -43,9 +43,9 @@ fn encoded(records: &[Record]) -> Vec<u8> {
 fn records_survive_encoding() {
     let records = samples();
     let buf = encoded(&records);
-    assert_eq!(Record::decode_all(&buf, 17, 6), Some(records));
-    assert_eq!(Record::decode_all(&buf, 16, 6), None);
-    assert_eq!(Record::decode_all(&buf, 17, 7), None);
+    assert_eq!(Record::decode_all(&buf, 18, 6), Some(records));
+    assert_eq!(Record::decode_all(&buf, 17, 6), None);
+    assert_eq!(Record::decode_all(&buf, 18, 7), None);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn golden_commit() {
 
 #[test]
 fn golden_page() {
-    let hex: String = encoded(&samples()[16..]).iter().map(|b| format!("{b:02x}")).collect();
+    let hex: String = encoded(&samples()[16..17]).iter().map(|b| format!("{b:02x}")).collect();
     let expected = [
         "0f000000",
         "1c000000", // kind Page, 28 bytes
@@ -146,4 +146,11 @@ fn golden_prune_and_seal() {
         "05000000", // chunk, replica, version
     ];
     assert_eq!(hex, expected.concat());
+}
+
+#[test]
+fn golden_position() {
+    let hex: String = encoded(&samples()[17..]).iter().map(|b| format!("{b:02x}")).collect();
+    // Kind Position, 12 bytes, chunk, index.
+    assert_eq!(hex, ["11000000", "0c000000", "0807060504030201", "09000000"].concat());
 }
