@@ -13,6 +13,8 @@ pub const MAP_REGIONS: u64 = 256;
 /// The part of a data object that is compressed, fetched and verified by itself, bytes.
 pub const FRAME: usize = 64 << 10;
 pub const MAX_FRAMES: usize = REGION as usize / FRAME;
+/// Frames that a lazy restore fetches from a missing one on: guests read on, and each request is a round trip.
+pub const FETCHED_FRAMES: usize = 8;
 /// Level of zstd: faster ones hardly compress, slower ones take longer than the network.
 pub const COMPRESSION: i32 = 3;
 

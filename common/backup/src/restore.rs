@@ -193,10 +193,18 @@ async fn read_object(
     count: u8,
     wanted: Vec<Wanted>,
 ) -> Result<(Shared, Vec<(usize, Bytes)>)> {
-    let frames = wanted.iter().flat_map(|(range, _)| range.start / FRAME..range.end.div_ceil(FRAME)).collect();
+    let frames: BTreeSet<usize> =
+        wanted.iter().flat_map(|(range, _)| range.start / FRAME..range.end.div_ceil(FRAME)).collect();
     let shared = cache.object(name);
     let mut object = shared.lock().await;
-    let fetched = repository.fetch(name, count.into(), &frames, &mut object).await;
+    let missing = frames.iter().filter(|frame| object.at(*frame * FRAME).is_none());
+    let ahead =
+        missing.flat_map(|frame| *frame..usize::from(count).min(frame + FETCHED_FRAMES).max(frame + 1)).collect();
+    let mut fetched = repository.fetch(name, count.into(), &ahead, &mut object).await;
+    if fetched.as_ref().is_err_and(Damaged::caused) {
+        // The damage may be in a frame that is not needed.
+        fetched = repository.fetch(name, count.into(), &frames, &mut object).await;
+    }
     cache.account(name, &object);
     fetched?;
     let mut found = vec![];
