@@ -4,6 +4,7 @@ pub mod guard;
 #[cfg(test)]
 mod tests;
 
+use crate::limits::PROBATION_STEP_MS;
 use guard::{Guard, Reading, Status};
 use levee_meta_state::limits::CLOCK_SLACK_MS;
 use levee_meta_state::{CLOCK_CORRECTION, CorrectClock, State};
@@ -38,7 +39,12 @@ pub fn with_guard<T>(work: impl FnOnce(&mut Guard, Reading) -> T) -> T {
 /// Compares the wall clock with the stored state, if there is one. Certificates use the guarded time from now on.
 pub fn start(state: Option<&State>) {
     let recorded_ms = state.map(State::confirmed_clock_ms).filter(|ms| *ms > 0);
-    with_guard(|guard, reading| *guard = Guard::new(reading, recorded_ms));
+    with_guard(|guard, reading| {
+        *guard = Guard::new(reading, recorded_ms);
+        if let Some((state, left_ms)) = state.zip(state.and_then(State::probation_left_ms)) {
+            guard.resume(reading, state.clock_ms(), left_ms);
+        }
+    });
     levee_trust::clock::install(|| with_guard(|guard, reading| guard.estimate(reading)));
 }
 
@@ -54,11 +60,16 @@ pub fn status() -> Status {
 /// The command that must precede all others, if the state disagrees with this process about the time.
 pub fn correction(state: &State) -> Option<CorrectClock> {
     let recorded_ms = state.confirmed_clock_ms();
-    let (now_ms, is_confirmed) = with_guard(|guard, reading| {
+    let (now_ms, is_confirmed, probation_left_ms) = with_guard(|guard, reading| {
         guard.compare(reading, recorded_ms);
-        (guard.now_ms(reading), guard.is_confirmed(reading))
+        (guard.now_ms(reading), guard.is_confirmed(reading), guard.probation_left_ms(reading))
     });
     let is_due = is_confirmed != state.is_clock_confirmed() || state.clock_ms() > now_ms.saturating_add(CLOCK_SLACK_MS);
-    (is_due && state.cluster().is_some() && state.level() >= CLOCK_CORRECTION)
-        .then_some(CorrectClock { now_ms, last_confirmed_ms: (!is_confirmed).then_some(recorded_ms) })
+    let has_progressed = match (probation_left_ms, state.probation_left_ms()) {
+        (Some(left_ms), Some(stored_ms)) => left_ms.abs_diff(stored_ms) >= PROBATION_STEP_MS,
+        (left_ms, stored_ms) => left_ms != stored_ms,
+    };
+    let last_confirmed_ms = (!is_confirmed).then_some(recorded_ms);
+    ((is_due || has_progressed) && state.cluster().is_some() && state.level() >= CLOCK_CORRECTION)
+        .then_some(CorrectClock { now_ms, last_confirmed_ms, probation_left_ms })
 }

@@ -264,6 +264,8 @@ pub const CLOCK_HOLD_MS: u64 = 3_600_000;
 /// An undisputed time counts as confirmed after this fraction of its gap, or after the maximum.
 pub const PROBATION_DIVISOR: u64 = 4;
 pub const MAX_PROBATION_MS: u64 = 7 * 86_400_000;
+/// How often the progress of a probation is stored; a restart loses at most this much of it.
+pub const PROBATION_STEP_MS: u64 = 60_000;
 /// The pause between two comparisons of clocks, normally and while the own one is in doubt.
 pub const WITNESS_INTERVAL: Duration = Duration::from_secs(5);
 pub const WITNESS_RETRY: Duration = Duration::from_secs(1);
@@ -283,5 +285,7 @@ pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
 pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
 /// How often detaching looks whether that node has reported.
 pub const REPORT_LOOK: Duration = Duration::from_millis(10);
+/// The age at which the last metadata backup is overdue. A daily backup that is a little late stays below it.
+pub const META_BACKUP_OVERDUE_S: u64 = 26 * 3600;
 /// Metadata backups that a member encodes at a time. Each occupies a thread, and memory for the whole file.
 pub const MAX_META_BACKUPS: usize = 1;

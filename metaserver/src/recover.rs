@@ -17,7 +17,7 @@ use crate::clock::{self, now_ms};
 use crate::raft::{Batch, Database, Machine, Membership, Replay, Snapshots, backup};
 use anyhow::{Context, bail, ensure};
 use clap::Parser;
-use levee_meta_state::{Command, CorrectClock, LEVEL, Recover};
+use levee_meta_state::{Change, Command, CorrectClock, ExpectNodes, LEVEL, Recover};
 use levee_proto::api::{Principal, Secret, SecurityStage, Trust};
 use levee_proto::units::utc;
 use levee_trust::{Credentials, Keyring};
@@ -39,7 +39,15 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
 
-    /// Its number
+    /// Also wait for these nodes: all that have joined, or got disks, since the state was saved
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub added_nodes: Vec<String>,
+
+    /// There are no such nodes; with --from and neither option, volumes wait for `levee meta confirm-nodes`
+    #[arg(long, conflicts_with = "added_nodes")]
+    pub no_added_nodes: bool,
+
+    /// Number of the member
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub id: u64,
 
@@ -81,13 +89,15 @@ fn from_backup(args: &Args, file: &Path) -> anyhow::Result<()> {
     println!("Metadata backup {}, cluster {}...:", file.display(), short(origin.cluster));
     println!("  it was made at {}, at entry {} of the log", utc(origin.created_ms), origin.index);
     println!("  it has {nodes} nodes, {disks} disks and {volumes} volumes");
+    let names: Vec<_> = state.node_ids().filter_map(|id| Some(state.node(id)?.name.as_str())).collect();
+    println!("  its nodes are: {}", names.join(", "));
     println!("It would become meta server {} in {dir}, a group of its own at {}:", args.id, args.url);
     println!("  later changes are lost, unless the disks show them; volumes that may read wrong data are blocked;");
     println!("  volumes stay offline until every node reports its disks;");
     println!("  no other meta server may be started again with its present directory: there would be two groups.");
     if_confirmed(args, origin.cluster, state.confirmed_clock_ms(), |batch| {
         let signer = state.signer().ok().filter(|(trust, _)| trust.stage > SecurityStage::Preparing);
-        let state = state.into_restored(batch.at_ms);
+        let state = state.into_restored(origin.created_ms, batch.at_ms);
         backup::install(&args.dir, args.id, &args.url, &origin, &state, batch)
             .and_then(|()| signer.map_or(Ok(()), |signer| issue_credentials(args, signer)))
             .with_context(|| format!("cannot restore the backup into {dir}; empty it before you try again"))
@@ -106,12 +116,24 @@ fn short(cluster: Uuid) -> String {
     cluster.simple().to_string().chars().take(8).collect()
 }
 
+/// What the operator has said about nodes that the state lacks. A backup may be of any age, so it needs a statement.
+fn expected_nodes(args: &Args) -> anyhow::Result<Option<ExpectNodes>> {
+    let is_stated = args.no_added_nodes || !args.added_nodes.is_empty();
+    let expected = ExpectNodes { names: args.added_nodes.iter().cloned().collect(), needs_confirmation: !is_stated };
+    // The log would refuse the command unnoticed, and the recovery would not wait.
+    expected.validate().context("--added-nodes is invalid")?;
+    Ok((is_stated || args.from.is_some()).then_some(expected))
+}
+
 /// The batch that begins a new generation. A time that does not fit the state's stays unconfirmed, as at a start.
-fn first_batch(now: Reading, recorded_ms: u64) -> Batch {
+fn first_batch(now: Reading, recorded_ms: u64, expected: Option<ExpectNodes>) -> Batch {
     let (at_ms, mut commands) = (now.wall_ms, Vec::<Command>::new());
     if recorded_ms > 0 && !Guard::new(now, Some(recorded_ms)).is_confirmed(now) {
-        commands.push(CorrectClock { now_ms: at_ms, last_confirmed_ms: Some(recorded_ms) }.into());
+        let last_confirmed_ms = Some(recorded_ms);
+        commands.push(CorrectClock { now_ms: at_ms, last_confirmed_ms, probation_left_ms: None }.into());
     }
+    // It comes first, because a recovery that awaits no node ends at once.
+    commands.extend(expected.map(Command::from));
     commands.push(Recover { at_ms }.into());
     Batch { level: LEVEL, at_ms, commands }
 }
@@ -123,7 +145,12 @@ fn if_confirmed(
     recorded_ms: u64,
     recover: impl FnOnce(Batch) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let (digits, batch) = (short(cluster), first_batch(clock::read(), recorded_ms));
+    let expected = expected_nodes(args)?;
+    if expected.as_ref().is_some_and(|expected| expected.needs_confirmation) {
+        println!("Nodes that have joined since may hold data. Name them with --added-nodes, or pass --no-added-nodes.");
+        println!("Otherwise volumes stay offline until you start all nodes and run `levee meta confirm-nodes`.");
+    }
+    let (digits, batch) = (short(cluster), first_batch(clock::read(), recorded_ms, expected));
     println!("This host's clock shows {}; the state's last confirmed time is {}.", utc(batch.at_ms), utc(recorded_ms));
     println!("If the clock is wrong, correct it before you recover.");
     match &args.confirm {
@@ -172,10 +199,11 @@ mod tests {
     #[test]
     fn an_implausible_time_stays_unconfirmed() {
         let (recorded_ms, day_ms) = (1_800_000_000_000, 86_400_000);
-        let first = |wall_ms| first_batch(Reading { wall_ms, boot_ms: 0 }, recorded_ms).commands.remove(0);
+        let first = |wall_ms| first_batch(Reading { wall_ms, boot_ms: 0 }, recorded_ms, None).commands.remove(0);
         assert_eq!(first(recorded_ms + 1), Command::from(Recover { at_ms: recorded_ms + 1 }));
         for now_ms in [recorded_ms - day_ms, recorded_ms + day_ms] {
-            assert_eq!(first(now_ms), Command::from(CorrectClock { now_ms, last_confirmed_ms: Some(recorded_ms) }));
+            let unconfirmed = CorrectClock { now_ms, last_confirmed_ms: Some(recorded_ms), probation_left_ms: None };
+            assert_eq!(first(now_ms), Command::from(unconfirmed));
         }
     }
 }

@@ -215,6 +215,25 @@ groups:
           description: It followed a renamed volume, and nothing protects the volume that has the name now. Create the schedule again.
           page: snapshots.md
 
+      - alert: LeveeMetaBackupOverdue
+        # The limit of `levee doctor`, 26 hours. Lower it to fit your timer.
+        expr: max(levee_meta_backup_age_seconds) > 93600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last metadata backup was saved {{ $value | humanizeDuration }} ago"
+          description: If all meta servers are lost, so are newer volumes. Check levee-meta-backup.service and its token.
+          page: quorum-loss.md
+
+      - alert: LeveeMetaBackupMissing
+        expr: max(levee_meta_volumes) > 0 unless on() levee_meta_backup_age_seconds
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster has volumes, but no metadata backup
+          description: If all meta servers are lost, so are the volumes. Enable levee-meta-backup.timer.
+          page: quorum-loss.md
+
   - name: levee-meta
     rules:
       - alert: LeveeKeysFailing

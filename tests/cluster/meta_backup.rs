@@ -44,14 +44,23 @@ fn through_a_repository(cluster: &Cluster) -> String {
     file
 }
 
-/// Replaces the stopped meta server's directory with the backup, and waits until volumes can be opened.
-fn recover(cluster: &Cluster, backup: &str, id: &str) {
+/// Replaces the stopped meta server's directory with the backup.
+fn restore(cluster: &Cluster, backup: &str, id: &str, options: &[&str]) {
     let dir = cluster.dir.join("meta-1");
     std::fs::remove_dir_all(&dir).unwrap();
     let mut command = Command::new(program("levee-metad").unwrap());
     command.args(["recover", "--from", backup, "--id", "1", "--url", &cluster.meta_url(1), "--confirm", &id[..8]]);
-    Ran::of(command.arg("--dir").arg(dir)).expect(0);
+    Ran::of(command.arg("--dir").arg(dir).args(options)).expect(0);
+}
+
+/// Restores a backup that knows all nodes, and waits until volumes can be opened.
+fn recover(cluster: &Cluster, backup: &str, id: &str) {
+    restore(cluster, backup, id, &["--no-added-nodes"]);
     cluster.up();
+    wait_for_reports(cluster);
+}
+
+fn wait_for_reports(cluster: &Cluster) {
     let is_done = |cluster: &Cluster| cluster.run(&["events"]).stdout.contains("all nodes have reported");
     cluster.until("the nodes have reported", |cluster| is_done(cluster).then_some(()));
 }
@@ -70,7 +79,12 @@ fn volumes_return_with_the_chunks_that_are_newer_than_the_backup() {
     std::fs::write(&backup, "something else").unwrap();
     assert!(cluster.refused(&["meta", "backup", &backup], 1).contains("is not a metadata backup of this cluster"));
     std::fs::remove_file(&backup).unwrap();
+    let is_recorded = || cluster.metrics(None).contains("\nlevee_meta_backup_age_seconds ");
+    assert!(!is_recorded(), "a download is not a backup");
     cluster.ok(&["meta", "backup", &backup]);
+    assert!(is_recorded());
+    cluster.ok(&["meta", "forget-backup"]);
+    assert!(!is_recorded());
     let id = cluster.ok(&["meta", "backup", &backup])["cluster"].as_str().unwrap().to_string();
     assert_eq!(std::fs::metadata(&backup).unwrap().mode() & 0o777, 0o600);
     assert!(cluster.run(&["audit"]).expect(0).stdout.contains("/v1/meta-backup"));
@@ -83,6 +97,7 @@ fn volumes_return_with_the_chunks_that_are_newer_than_the_backup() {
     cluster.kill("meta-1");
     recover(&cluster, &backup, &id);
     assert!(cluster.run(&["events"]).stdout.contains("is newer than the recovered state"));
+    assert!(is_recorded());
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.check(2048 * MIB, written);
     guest.write(6144 * MIB, MIB);
@@ -96,4 +111,40 @@ fn volumes_return_with_the_chunks_that_are_newer_than_the_backup() {
     [(0, MIB), (2048 * MIB, written), (6144 * MIB, MIB)].into_iter().for_each(|(at, len)| guest.check(at, len));
     guest.check_zeroes(4096 * MIB, MIB);
     guest.close();
+}
+
+#[test]
+fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "1G"]);
+    cluster.create("vol", &["--size", "1G", "--copies", "1"]);
+    let has_format_2 = |cluster: &Cluster| cluster.ok(&["meta", "list"])["features"].to_string().contains("disk-2");
+    cluster.until("disk-2 is enabled", |cluster| has_format_2(cluster).then_some(()));
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    let backup = cluster.dir.join("metadata.backup").display().to_string();
+    let id = cluster.ok(&["meta", "backup", &backup])["cluster"].as_str().unwrap().to_string();
+    // The only copy goes to the new node.
+    cluster.ok(&["up", "--detach", "--nodes", "2"]);
+    cluster.ok(&["node", "drain", "node-1"]);
+    guest.write(0, MIB);
+    guest.close();
+
+    for (options, reason) in [(&["--added-nodes", "node-2"][..], "node 'node-2' reports"), (&[], "may have joined")] {
+        cluster.kill_all();
+        restore(&cluster, &backup, &id, options);
+        cluster.ok(&["up", "--detach", "meta-1", "node-1"]);
+        let doctor = || cluster.run(&["doctor"]).expect(1).stdout;
+        cluster.until("node-1 has reported", |_| (!doctor().contains("node 'node-1' reports")).then_some(()));
+        assert!(doctor().contains(reason), "{}", doctor());
+        assert!(cluster.run(&["snapshot", "create", "vol@early"]).expect(1).stdout.contains(reason));
+
+        cluster.up();
+        if options.is_empty() {
+            assert!(cluster.careful(&["meta", "confirm-nodes"]).expect(2).stderr.contains("node-1, node-2"));
+            cluster.ok(&["meta", "confirm-nodes"]);
+        }
+        wait_for_reports(&cluster);
+        let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+        guest.check(0, MIB);
+        guest.close();
+    }
 }

@@ -12,6 +12,8 @@
 //! | `GET /v1/nodes/{id}/intent?after=REV&wait_ms=N&peers=MARK` | | [`Intent`] |
 //! | `POST /v1/nodes/{id}/inventory` | [`Inventory`] | 204 |
 //! | `GET /v1/recovery` | | [`RecoveryInfo`] |
+//! | `POST /v1/recovery/confirm-nodes` | | [`RecoveryInfo`] |
+//! | `POST`, `DELETE /v1/meta-backup/record` | | [`MetaBackupStatus`] |
 //! | `POST /v1/volumes/{name}/accept-loss` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes` | [`CreateVolume`] | [`VolumeInfo`] (201) |
 //! | `POST /v1/volumes/batch` | [`CreateVolumes`] | [`CreatedVolumes`] |

@@ -1,13 +1,15 @@
 //! Online backups of the replicated state.
 
 use super::call::Call;
+use super::extract::Answer;
 use crate::clock::now_ms;
 use crate::error::{Error, unavailable};
 use crate::limits::MAX_META_BACKUPS;
 use crate::raft::backup;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use levee_proto::api::ProblemKind;
+use levee_meta_state::{META_BACKUPS, RecordMetaBackup, State};
+use levee_proto::api::{MetaBackupStatus, ProblemKind};
 use tokio::sync::Semaphore;
 
 static ENCODERS: Semaphore = Semaphore::const_new(MAX_META_BACKUPS);
@@ -31,4 +33,29 @@ pub async fn create(call: Call) -> Result<Response, Error> {
     let file = encoded.await.map_err(|_| unavailable("this member is stopping"))?;
     let file = file.map_err(|e| Error::new(ProblemKind::Conflict, "the backup could not be made").caused_by(e))?;
     Ok(([(CONTENT_TYPE, "application/octet-stream"), (CACHE_CONTROL, "no-store")], file).into_response())
+}
+
+/// Record that a metadata backup was just saved
+///
+/// From then on, the health has a warning whenever the last one is overdue.
+#[utoipa::path(post, path = "/v1/meta-backup/record", tag = "cluster", operation_id = "record_metadata_backup",
+    responses((status = 200, body = MetaBackupStatus)))]
+pub async fn record(call: Call) -> Result<Answer<MetaBackupStatus>, Error> {
+    set_record(&call, true).await
+}
+
+/// Forget the last metadata backup, so that no further one is expected
+#[utoipa::path(delete, path = "/v1/meta-backup/record", tag = "cluster", operation_id = "forget_metadata_backup",
+    responses((status = 200, body = MetaBackupStatus)))]
+pub async fn forget(call: Call) -> Result<Answer<MetaBackupStatus>, Error> {
+    set_record(&call, false).await
+}
+
+async fn set_record(call: &Call, is_saved: bool) -> Result<Answer<MetaBackupStatus>, Error> {
+    call.barrier.pass().await?;
+    // Backups also work during an upgrade, while the state cannot hold the record yet.
+    if call.replicated.read(State::level) >= META_BACKUPS {
+        call.propose(RecordMetaBackup { is_saved }).await?;
+    }
+    Ok(Answer(call.replicated.read(|state| state.meta_backup_status(now_ms()))))
 }

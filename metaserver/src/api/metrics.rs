@@ -189,6 +189,8 @@ fn backups(view: &View<'_>, text: &mut String) {
         Some((format!("{{volume=\"{}\"}}", volume.name), seconds))
     });
     family(text, "levee_volume_last_backup_timestamp_seconds", "gauge", last);
+    let age = state.meta_backup_status(view.now_ms).age_seconds;
+    family(text, "levee_meta_backup_age_seconds", "gauge", age.map(|age| (String::new(), age)));
 }
 
 type Number = fn(&VolumeReport) -> u64;

@@ -132,6 +132,7 @@ fn recovery_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
         .routes(routes!(recovery::inventory))
         .routes(routes!(recovery::show))
+        .routes(routes!(recovery::confirm_nodes))
         .routes(routes!(recovery::accept_loss))
         .routes(routes!(salvage::plan, salvage::salvage))
         .routes(routes!(salvage::status))
@@ -246,6 +247,7 @@ fn read_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(gateways::parent))
         .routes(routes!(gateways::map))
         .routes(routes!(meta_backup::create))
+        .routes(routes!(meta_backup::record, meta_backup::forget))
         .routes(routes!(certificates::roster))
         .routes(routes!(certificates::grants))
 }

@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::limits::REGISTRATION_GRACE;
 use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, CALLERS, Note, OnNode, Recover, State};
+use levee_meta_state::{AcceptLoss, CALLERS, ConfirmNodes, Note, OnNode, Recover, State};
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
@@ -73,7 +73,7 @@ pub async fn inventory(
 ) -> Result<StatusCode, Error> {
     call.check_node(node).await?;
     let request = call.replicated.read(|state| state.fit_inventory(request))?;
-    // The state cannot wait for nodes that it does not know, so they get time to register before the round ends.
+    // Running nodes that the operator has forgotten to name get time to register before the round ends.
     if request.complete && call.replicated.read(State::may_lack_nodes) {
         tokio::time::sleep(REGISTRATION_GRACE).await;
     }
@@ -87,6 +87,16 @@ pub async fn inventory(
 pub async fn show(call: Call) -> Result<Answer<RecoveryInfo>, Error> {
     call.barrier.pass().await?;
     Ok(Answer(call.replicated.read(|state| state.recovery_info())))
+}
+
+/// Confirm that a recovery need not wait for nodes that have not registered
+///
+/// Chunks that only such nodes hold read as zeros afterwards.
+#[utoipa::path(post, path = "/v1/recovery/confirm-nodes", tag = "cluster", operation_id = "confirm_nodes",
+    responses((status = 200, body = RecoveryInfo)))]
+pub async fn confirm_nodes(call: Call) -> Result<Answer<RecoveryInfo>, Error> {
+    call.propose(ConfirmNodes).await?;
+    show(call).await
 }
 
 /// Put a volume back into use without the data that was lost with the meta servers

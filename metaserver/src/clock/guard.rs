@@ -67,12 +67,19 @@ impl Witness {
 /// Why the time is believed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Basis {
-    /// It has been in use since this reading of the boot clock, and nothing supports it.
-    Unconfirmed { since_ms: u64 },
+    /// It has been in use since this reading of the boot clock, and nothing supports it. Earlier processes have served
+    /// `credit_ms` of its probation.
+    Unconfirmed { since_ms: u64, credit_ms: u64 },
     /// It is close to the time in the state.
     Plausible,
     /// A majority has agreed, or it has outlasted its probation.
     Confirmed,
+}
+
+impl Basis {
+    fn unconfirmed(now: Reading) -> Basis {
+        Basis::Unconfirmed { since_ms: now.boot_ms, credit_ms: 0 }
+    }
 }
 
 /// What health and metrics show.
@@ -114,9 +121,31 @@ impl Guard {
             witnesses: BTreeMap::new(),
         };
         if !guard.is_plausible(now) {
-            guard.basis = Basis::Unconfirmed { since_ms: now.boot_ms };
+            guard.basis = Basis::unconfirmed(now);
         }
         guard
+    }
+
+    /// Continues the probation of an earlier process, which had `left_ms` to go at the time `last_ms`. The pause since
+    /// then may be an error too, so it needs at least its own probation.
+    pub fn resume(&mut self, now: Reading, last_ms: u64, left_ms: u64) {
+        let pause_ms = difference(self.now_ms(now), last_ms);
+        if self.probation_left_ms(now).is_none() || pause_ms < -CLOCK_SLACK_MS.cast_signed() {
+            return;
+        }
+        let own_ms = if pause_ms > CLOCK_GAP_MS { probation_ms(pause_ms.unsigned_abs()) } else { 0 };
+        let credit_ms = self.full_probation_ms().saturating_sub(left_ms.max(own_ms));
+        self.basis = Basis::Unconfirmed { since_ms: now.boot_ms, credit_ms };
+    }
+
+    /// How much longer the time must stay undisputed to count as confirmed, if it is on probation.
+    pub fn probation_left_ms(&self, now: Reading) -> Option<u64> {
+        let Basis::Unconfirmed { since_ms, credit_ms } = self.basis else { return None };
+        Some(self.full_probation_ms().saturating_sub(credit_ms).saturating_sub(now.boot_ms.saturating_sub(since_ms)))
+    }
+
+    fn full_probation_ms(&self) -> u64 {
+        probation_ms(self.offset.abs_diff(self.recorded.offset()))
     }
 
     pub fn now_ms(&self, now: Reading) -> u64 {
@@ -149,8 +178,8 @@ impl Guard {
         if self.unsupported_ms.is_some_and(|since_ms| now.boot_ms.saturating_sub(since_ms) >= CLOCK_HOLD_MS) {
             self.doubt(now, self.now_ms(now));
         }
-        if let Basis::Unconfirmed { since_ms } = self.basis {
-            self.guess(now, &clocks, since_ms);
+        if matches!(self.basis, Basis::Unconfirmed { .. }) {
+            self.guess(now, &clocks);
         }
     }
 
@@ -220,9 +249,7 @@ impl Guard {
         self.adopt(now, offset);
         self.unsupported_ms = None;
         self.basis = match self.basis {
-            Basis::Unconfirmed { .. } if is_foreign && !self.is_plausible(now) => {
-                Basis::Unconfirmed { since_ms: now.boot_ms }
-            }
+            Basis::Unconfirmed { .. } if is_foreign && !self.is_plausible(now) => Basis::unconfirmed(now),
             _ => Basis::Confirmed,
         };
     }
@@ -234,21 +261,19 @@ impl Guard {
 
     fn doubt(&mut self, now: Reading, recorded_ms: u64) {
         self.recorded = Reading { wall_ms: recorded_ms, ..now };
-        (self.basis, self.unsupported_ms) = (Basis::Unconfirmed { since_ms: now.boot_ms }, None);
+        (self.basis, self.unsupported_ms) = (Basis::unconfirmed(now), None);
     }
 
     /// Without a majority, takes the earliest clock that is not before the recorded time.
-    fn guess(&mut self, now: Reading, clocks: &[i64], since_ms: u64) {
+    fn guess(&mut self, now: Reading, clocks: &[i64]) {
         let (before, earliest_ms) = (self.offset, self.recorded.wall_ms.saturating_sub(CLOCK_SLACK_MS));
         let possible = clocks.iter().filter(|offset| now.boot_ms.saturating_add_signed(**offset) >= earliest_ms);
         self.adopt(now, possible.min().copied().unwrap_or(now.offset()));
-        // The larger the gap, the more harm it would do if it were an error.
-        let probation_ms = (self.offset.abs_diff(self.recorded.offset()) / PROBATION_DIVISOR).min(MAX_PROBATION_MS);
         self.basis = if self.is_plausible(now) {
             Basis::Plausible
         } else if !agree(before, self.offset) || clocks.iter().any(|offset| !agree(*offset, self.offset)) {
-            Basis::Unconfirmed { since_ms: now.boot_ms }
-        } else if now.boot_ms.saturating_sub(since_ms) >= probation_ms {
+            Basis::unconfirmed(now)
+        } else if self.probation_left_ms(now) == Some(0) {
             Basis::Confirmed
         } else {
             self.basis
@@ -261,6 +286,11 @@ impl Guard {
         let is_early = self.now_ms(now).saturating_add(CLOCK_SLACK_MS) < self.recorded.wall_ms;
         !is_early && gap_ms <= CLOCK_GAP_MS
     }
+}
+
+/// The larger the gap, the more harm it would do if it were an error.
+fn probation_ms(gap_ms: u64) -> u64 {
+    (gap_ms / PROBATION_DIVISOR).min(MAX_PROBATION_MS)
 }
 
 fn difference(a: u64, b: u64) -> i64 {

@@ -148,6 +148,39 @@ fn a_long_shutdown_is_confirmed_by_another_host_or_by_probation() {
     }
 }
 
+impl Host {
+    /// Restarts the process after a pause, with the probation that it had left.
+    fn restart(&mut self, pause_ms: u64, error: i64, recorded: i64) {
+        let (last_ms, left_ms) = (self.date(self.error), self.guard.probation_left_ms(self.now()).unwrap());
+        (self.boot_ms, self.error) = (self.boot_ms + pause_ms, error);
+        self.guard = Guard::new(self.now(), Some(BOOT_MS.saturating_add_signed(recorded)));
+        self.guard.resume(self.now(), last_ms, left_ms);
+    }
+}
+
+#[test]
+fn a_probation_continues_after_a_restart() {
+    let mut host = Host::start(0, -100 * DAY);
+    // A week of running time, at eight hours a day.
+    for _ in 0..20 {
+        host.after(8 * HOUR.unsigned_abs(), &[]);
+        assert_eq!(host.result(), (0, false));
+        host.restart(16 * HOUR.unsigned_abs(), 0, -100 * DAY);
+    }
+    host.after(8 * HOUR.unsigned_abs(), &[]);
+    assert_eq!(host.result(), (0, true));
+}
+
+#[test]
+fn a_clock_that_jumps_during_a_restart_does_not_inherit_the_probation() {
+    for error in [1000 * DAY, -20 * DAY] {
+        let mut host = Host::start(0, -100 * DAY);
+        host.after(MAX_PROBATION_MS - 1, &[]);
+        host.restart(0, error, -100 * DAY);
+        assert_eq!(host.guard.probation_left_ms(host.now()), Some(MAX_PROBATION_MS));
+    }
+}
+
 #[test]
 fn a_lasting_step_is_used_only_if_no_clock_contradicts_it() {
     for (witness, expected) in [(20 * DAY, 20 * DAY), (0, 0)] {

@@ -12,6 +12,7 @@ mod evictions;
 mod keys;
 mod links;
 mod members;
+mod metadata;
 mod nodes;
 mod operations;
 pub mod salvage;
@@ -46,6 +47,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     members::derive(members, &mut all);
     versions::derive(view, members, &mut all);
     clocks::derive(view, members, &mut all);
+    metadata::derive(view, &mut all);
     nodes::derive(view, &mut all);
     links::derive(view, &mut all);
     nodes::derive_disks(view, &mut all);

@@ -155,6 +155,7 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Volume, Waiting) => "has enough copies to be written again",
         (EventKind::Volume, Lost) => "can be read everywhere again",
         (EventKind::Snapshot, Behind) => "is no longer overdue",
+        (EventKind::Cluster, Behind) => "no longer has an overdue backup",
         (EventKind::Repair, Held) => "repair resumes",
         (EventKind::Repair, Degraded) => "all chunks of attached volumes have all their copies",
         (EventKind::Repair, NoPlace) => "copies can be re-replicated again",

@@ -2,11 +2,13 @@
 
 use crate::cluster::clock::CorrectClock;
 use crate::cluster::conditions::ConditionChange;
+use crate::cluster::expected_nodes::{ConfirmNodes, ExpectNodes};
 use crate::cluster::features::{EnableFeature, SetNodeSoftware};
 use crate::cluster::founding::{Found, SetLevel};
 use crate::cluster::generations::Recover;
 use crate::cluster::intents::SetBackgroundRate;
 use crate::cluster::maintenance::EndMaintenance;
+use crate::cluster::meta_backups::RecordMetaBackup;
 use crate::cluster::meta_servers::{PinMember, ReleaseMember};
 use crate::gateway_calls::Of;
 use crate::keyed::Keyed;
@@ -186,8 +188,11 @@ commands! {
     AttachTemporarily(AttachTemporarily),
     DetachOwned(DetachOwned),
     RestoreBackup(RestoreBackup),
+    ExpectNodes(ExpectNodes),
+    RecordMetaBackup(RecordMetaBackup),
     ;
     CancelRebalance,
+    ConfirmNodes,
 }
 
 impl Change for Command {

@@ -46,11 +46,13 @@ mod volumes;
 
 pub use cluster::clock::CorrectClock;
 pub use cluster::conditions::ConditionChange;
+pub use cluster::expected_nodes::{ConfirmNodes, ExpectNodes};
 pub use cluster::features::{EnableFeature, SetNodeSoftware, validate_software};
 pub use cluster::founding::{Found, SetLevel};
 pub use cluster::generations::Recover;
 pub use cluster::intents::SetBackgroundRate;
 pub use cluster::maintenance::EndMaintenance;
+pub use cluster::meta_backups::RecordMetaBackup;
 pub use cluster::meta_servers::{PinMember, ReleaseMember};
 pub use cluster::registration::validate_locks;
 pub use commands::Command;
@@ -59,8 +61,8 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace,
-    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, MOBILITY, Member, NODE_FEATURES, Node, Note, OVERCOMMIT,
-    OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey,
+    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, META_BACKUPS, MOBILITY, Member, NODE_FEATURES, Node, Note,
+    OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey,
     ProviderKey, RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment,
     VolumeKey,
 };

@@ -102,6 +102,7 @@ async fn a_group_is_rebuilt_from_a_backup() {
     assert!(recover(&backup[0][..100], &[]).contains("is damaged"));
     assert!(recover(b"{}", &[]).contains("is not a metadata backup"));
     assert!(recover(&backup[0], &["--confirm", "0"]).contains("nothing was changed"));
+    assert!(recover(&backup[0], &["--added-nodes", "n2,"]).contains("--added-nodes is invalid"));
     let shown = backup.iter().map(|bytes| recover(bytes, &[])).collect::<Vec<_>>();
     assert!(shown.iter().all(|text| text.contains(" 1 volumes")) && !group.members[0].dir.exists(), "{shown:?}");
     let done = recover(&backup[1], &["--confirm", shown[1].trim().rsplit(' ').next().unwrap()]);
@@ -112,12 +113,16 @@ async fn a_group_is_rebuilt_from_a_backup() {
     c.create_in_the_end("new", 1).await;
     assert_eq!(c.names(10).await, ["known", "new"]);
     assert!(c.volume("new").await.id > later.id);
-    assert_eq!(c.get::<RecoveryInfo>("/v1/recovery").await.unwrap().awaited, [request.name]);
+    let recovery: RecoveryInfo = c.get("/v1/recovery").await.unwrap();
+    assert_eq!((recovery.awaited, recovery.needs_confirmation), (vec![request.name], true));
+    // Two members join at once, and are admitted one after the other.
     group.members[1].change_args("--peers", &["--join", &url]);
     group.members[1].start();
+    let mut third = Member::joining(&group, 3, &[]);
+    third.start();
     patiently("joining", async || {
         let now = c.get::<Members>("/v1/members").await.ok()?;
-        (now.members.iter().filter(|m| m.role == MemberRole::Voter).count() == 2).then_some(())
+        (now.members.iter().filter(|m| m.role == MemberRole::Voter).count() == 3).then_some(())
     })
     .await;
 }

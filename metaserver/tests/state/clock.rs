@@ -1,7 +1,7 @@
 //! The state recovers from a wrong clock, and loses nothing to an unconfirmed one.
 
 use crate::common::*;
-use levee_meta_state::{AddToken, CorrectClock, Invite, Secure, State, TrashVolume};
+use levee_meta_state::{AddToken, CorrectClock, Invite, RecordMetaBackup, Secure, State, TrashVolume};
 use levee_proto::api::*;
 
 const HOUR: u64 = 3_600_000;
@@ -26,7 +26,7 @@ fn scene() -> State {
 
 fn correct(state: &mut State, now_ms: u64, last_confirmed_ms: Option<u64>) {
     state.set_clock(now_ms);
-    state.apply(&CorrectClock { now_ms, last_confirmed_ms }).unwrap();
+    state.apply(&CorrectClock { now_ms, last_confirmed_ms, probation_left_ms: None }).unwrap();
     state.check().unwrap();
 }
 
@@ -54,8 +54,10 @@ fn times_from_the_future_are_set_back() {
     resize(&mut state, "p:v", 2 * GIB, false).unwrap();
     resize(&mut state, "p:v", GIB, true).unwrap();
     add_token(&mut state, "new");
+    state.apply(&RecordMetaBackup { is_saved: true }).unwrap();
 
     correct(&mut state, NOW + HOUR, None);
+    assert_eq!(state.meta_backup_status(NOW + 2 * HOUR).age_seconds, Some(3600));
     assert_eq!(state.clock_ms(), NOW + HOUR);
     state.apply(&state.due(&schedule, NOW + 2 * HOUR)).unwrap();
     assert_eq!(state.scheduled("s").unwrap().backups_due.as_ref().unwrap().heard_ms, NOW + HOUR);

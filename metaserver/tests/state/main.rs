@@ -7,6 +7,7 @@ mod clock;
 mod clones;
 mod common;
 mod encryption;
+mod expected_nodes;
 mod failover;
 mod features;
 mod found_chunks;

@@ -214,7 +214,7 @@ fn the_retention_starts_again_when_a_metadata_backup_is_restored() {
     state.apply(&DeleteSnapshot(at("golden@s"))).unwrap();
     let id = trash(&mut state, "golden");
     let mut saved = vec![];
-    state.into_restored(10 * DAY).save(&mut saved).unwrap();
+    state.into_restored(DAY, 10 * DAY).save(&mut saved).unwrap();
     let restored = State::load(&saved[..]).unwrap();
     restored.check().unwrap();
     assert_eq!(restored.volume(id).unwrap().trashed.as_ref().unwrap().since_ms, 10 * DAY);

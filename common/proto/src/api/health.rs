@@ -85,7 +85,7 @@ words! {
     Flapping,
     /// Node: a second daemon with its name was rejected.
     Doubled,
-    /// Node: volumes stay offline until it reports its disks.
+    /// Node: volumes stay offline until it reports its disks. Cluster: until its nodes are confirmed.
     Awaited,
     /// Node, disk: it is being drained.
     Draining,
@@ -130,7 +130,7 @@ words! {
     Leaderless,
     /// Member: it does not answer.
     Silent,
-    /// Member: it lacks much of the log. Snapshot: a schedule is overdue.
+    /// Member: it lacks much of the log. Snapshot: a schedule is overdue. Cluster: a metadata backup is overdue.
     Behind,
     /// Member: it has lost its data directory, or is too old. Cluster: its daemons' versions cannot work together.
     /// Snapshot: a schedule has followed a rename, and the volume that took over the name is not covered.

@@ -174,13 +174,23 @@ impl HeldHistory {
 pub struct RecoveryInfo {
     /// 0: it never happened.
     pub generation: u64,
-    /// Nodes that have not reported their disks yet. Volumes stay offline until they do, or their disks are declared
-    /// dead.
+    /// Nodes that have not reported their disks yet. Volumes stay offline until they do, or are given up.
     pub awaited: Vec<String>,
+    /// Volumes also stay offline until an operator confirms that no further nodes exist.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_confirmation: bool,
     /// Volumes that are blocked because their data may be incomplete.
     pub held: Vec<HeldVolume>,
     /// Copies that belong to no known volume. They are kept.
     pub unknown_replicas: u64,
+}
+
+/// What the cluster knows about its metadata backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MetaBackupStatus {
+    /// Seconds since the last one was saved; absent if none is recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
 }
 
 /// A volume that is blocked until an operator accepts the loss.

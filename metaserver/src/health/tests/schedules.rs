@@ -1,7 +1,7 @@
-//! Schedules that are overdue.
+//! Schedules and metadata backups that are overdue.
 
 use super::*;
-use levee_meta_state::ReportBackups;
+use levee_meta_state::{RecordMetaBackup, ReportBackups};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
@@ -35,4 +35,18 @@ fn a_missed_run_and_backups_that_never_finish_are_overdue() {
     let found = report(13, false);
     assert!(matches!(&found[..], [text] if text.contains("its backups are not complete after")), "{found:?}");
     assert_eq!(report(14, true), [""; 0]);
+}
+
+#[test]
+fn a_metadata_backup_is_overdue_only_if_there_was_one() {
+    let mut scene = Scene::well();
+    assert_eq!(warnings_at(&scene, 100 * DAY), [""; 0]);
+    scene.state.set_clock(100 * DAY);
+    scene.apply(RecordMetaBackup { is_saved: true }.into());
+    for now_ms in [DAY, 101 * DAY] {
+        assert_eq!(warnings_at(&scene, now_ms), [""; 0]);
+    }
+    assert_eq!(warnings_at(&scene, 102 * DAY), ["cluster metadata has not been backed up for 48 h"]);
+    scene.apply(RecordMetaBackup { is_saved: false }.into());
+    assert_eq!(warnings_at(&scene, 102 * DAY), [""; 0]);
 }

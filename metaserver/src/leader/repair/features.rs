@@ -16,7 +16,7 @@ pub fn tend(view: &View<'_>, commands: &mut Vec<Command>) {
         }
     }
     // A restored state may record a node's software from before a downgrade, or lack nodes altogether.
-    if !state.recovery_info().awaited.is_empty() {
+    if state.is_recovering() {
         return;
     }
     let is_ready = |feature: &&&str| !state.features().contains(**feature) && state.all_nodes_have(feature);

@@ -82,7 +82,7 @@ fn is_confirmed(view: &View<'_>) -> bool {
     let nodes = || view.state.node_ids();
     nodes().any(|node| view.is_up(node))
         && nodes().all(|node| view.is_up(node) || view.is_down(node))
-        && view.state.recovery_info().awaited.is_empty()
+        && !view.state.is_recovering()
 }
 
 fn evict(view: &View<'_>, ids: Vec<VolumeId>, why: Eviction) -> Option<Command> {

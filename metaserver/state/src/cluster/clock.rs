@@ -21,6 +21,9 @@ pub struct CorrectClock {
     pub now_ms: u64,
     /// Present if `now_ms` is unconfirmed.
     pub last_confirmed_ms: Option<u64>,
+    /// How much longer the leader must run to confirm `now_ms` by itself. It is stored so that it survives a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probation_left_ms: Option<u64>,
 }
 
 impl Change for CorrectClock {
@@ -32,6 +35,7 @@ impl Change for CorrectClock {
         let (now_ms, before_ms) = (self.now_ms, state.clock_ms());
         let was_confirmed = state.is_clock_confirmed();
         state.tables.last_confirmed_ms = self.last_confirmed_ms;
+        state.tables.probation_left_ms = self.probation_left_ms;
         if before_ms > now_ms.saturating_add(CLOCK_SLACK_MS) {
             state.tables.clock_ms = now_ms;
             state.rewind_schedules();
@@ -56,6 +60,10 @@ impl Change for CorrectClock {
 }
 
 impl State {
+    pub fn probation_left_ms(&self) -> Option<u64> {
+        self.tables.probation_left_ms
+    }
+
     fn rewind_schedules(&mut self) {
         let now_ms = self.clock_ms();
         for scheduled in self.tables.schedules.values_mut().filter(|scheduled| scheduled.done_ms > now_ms) {
@@ -111,7 +119,8 @@ impl State {
         let jobs = tables.jobs.values_mut().flat_map(|job| [&mut job.since_ms, &mut job.renewed_ms]);
         let keys = tables.keys.by_age.values_mut().map(|key| &mut key.at_ms);
         let backups = tables.schedules.values_mut().filter_map(|s| Some(&mut s.backups_due.as_mut()?.heard_ms));
-        for time_ms in jobs.chain(keys).chain(backups).chain(tables.conditions.0.values_mut()) {
+        let others = tables.conditions.0.values_mut().chain(&mut tables.meta_backup_ms);
+        for time_ms in jobs.chain(keys).chain(backups).chain(others) {
             *time_ms = now_ms.min(*time_ms);
         }
     }

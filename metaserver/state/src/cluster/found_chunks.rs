@@ -50,6 +50,7 @@ impl State {
         }
         let recovery = &mut self.tables.recovery;
         recovery.expected.clear();
+        recovery.expected_nodes = None;
         recovery.fenced.clear();
         for id in std::mem::take(&mut recovery.unknown_volumes) {
             let text = format!(
@@ -62,6 +63,9 @@ impl State {
     /// An absent disk may have a newer member of a chunk, or a newer chunk at the same index.
     fn have_all_disks_reported(&self) -> bool {
         let recovery = &self.tables.recovery;
+        if recovery.expected_nodes.as_ref().is_some_and(|expected| expected.any_given_up) {
+            return false;
+        }
         let in_use = self.tables.disks.iter().filter(|(_, disk)| disk.death.is_none()).map(|(id, _)| id);
         !recovery.expected.is_empty() && in_use.chain(&recovery.expected).all(|disk| recovery.covered.contains(disk))
     }

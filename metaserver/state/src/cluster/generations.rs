@@ -163,9 +163,18 @@ impl State {
     /// A node that comes while volumes wait is waited for as well.
     pub(crate) fn await_node(&mut self, node: NodeId) {
         let recovery = &mut self.tables.recovery;
-        if recovery.waiting {
-            recovery.awaited.insert(node);
+        if !recovery.waiting {
+            return;
         }
+        recovery.awaited.insert(node);
+        if let Some((expected, node)) = recovery.expected_nodes.as_mut().zip(self.tables.nodes.get(&node)) {
+            expected.names.remove(&node.name);
+        }
+    }
+
+    /// Whether volumes stay offline because nodes may hold what the state does not know.
+    pub fn is_recovering(&self) -> bool {
+        self.tables.recovery.waiting
     }
 
     /// Whether a process other than the node's registered one may have started in the lost part. It must then register
@@ -182,12 +191,16 @@ impl State {
         let recovery = &self.tables.recovery;
         let held: BTreeSet<VolumeId> = recovery.lost.keys().chain(recovery.blocked.keys()).copied().collect();
         let awaited = recovery.awaited.iter().filter(|node| self.is_awaited(**node));
+        let mut awaited: Vec<String> = awaited.map(|node| self.node_name(*node)).collect();
+        let named: Vec<String> = recovery.unregistered().filter(|name| !awaited.contains(name)).cloned().collect();
+        awaited.extend(named);
         let mut clones = self.held_clones();
         let with_clones =
             |held: HeldVolume| HeldVolume { clones: clones.remove(&held.volume).unwrap_or_default(), ..held };
         RecoveryInfo {
             generation: recovery.generation,
-            awaited: awaited.map(|node| self.node_name(*node)).collect(),
+            awaited,
+            needs_confirmation: recovery.needs_confirmation(),
             held: held.into_iter().filter_map(|id| self.held_volume(id)).map(with_clones).collect(),
             unknown_replicas: recovery.unknown.len() as u64,
         }

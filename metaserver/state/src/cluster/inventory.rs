@@ -230,7 +230,7 @@ impl State {
     /// Once all have reported, chunks get the sets that they have come to have.
     pub(crate) fn go_on_recovering(&mut self) {
         let recovery = &self.tables.recovery;
-        if !recovery.waiting || recovery.awaited.iter().any(|node| self.is_awaited(*node)) {
+        if !recovery.waiting || self.check_all_told().is_err() {
             return;
         }
         if self.level() >= HISTORIES && !recovery.second_round {

@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod conditions;
+pub mod expected_nodes;
 pub mod features;
 pub mod found_chunks;
 pub mod founding;
@@ -10,6 +11,7 @@ pub mod histories;
 pub mod intents;
 pub mod inventory;
 pub mod maintenance;
+pub mod meta_backups;
 pub mod meta_servers;
 pub mod missing_copies;
 pub mod registration;

@@ -6,7 +6,9 @@ use levee_proto::VolumeId;
 
 impl State {
     /// Forgets the directories of the lost members, and restarts the retention period of the trash.
-    pub fn into_restored(mut self, now_ms: u64) -> Frozen {
+    pub fn into_restored(mut self, created_ms: u64, now_ms: u64) -> Frozen {
+        // A backup is recorded only after it was made, so it does not contain its own record.
+        self.tables.meta_backup_ms = Some(created_ms.min(now_ms));
         self.tables.members.clear();
         self.tables.recovery.from_backup = true;
         // A volume may have been undeleted since the backup, and would otherwise be purged at once.

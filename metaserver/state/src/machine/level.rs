@@ -77,6 +77,9 @@ pub const DEEP_READERS: u32 = 13;
 /// From this one on a lazy restore reads from the newest source, and damaged backups are not shared.
 pub const RESTORE_SOURCES: u32 = 13;
 
+/// From this one on metadata backups are recorded, and a recovery can wait for nodes that it does not know.
+pub const META_BACKUPS: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

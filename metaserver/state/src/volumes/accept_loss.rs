@@ -1,6 +1,6 @@
 //! Volumes that are not opened because something of them may be missing: see [`crate::cluster::generations`].
 
-use crate::machine::{CALLERS, Change, HISTORIES, RECOVERED_FIRST, Settled, State, conflict};
+use crate::machine::{CALLERS, Change, Decider, Decision, HISTORIES, RECOVERED_FIRST, Settled, State, conflict};
 use levee_proto::api::{EventKind, HeldKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
@@ -59,20 +59,33 @@ impl State {
     }
 
     /// Whether a node may hold what the state does not know. One without disks, or whose disks are declared dead, is
-    /// not waited for.
+    /// not waited for. If the state may lack nodes, that takes an operator's decision rather than a timeout.
     pub(crate) fn is_awaited(&self, node: NodeId) -> bool {
-        self.tables.disks.values().any(|disk| disk.node == node && disk.death.is_none())
+        let needs_operator = self.tables.recovery.expected_nodes.is_some();
+        let is_final = |death: &Decision| !needs_operator || death.by == Decider::Operator;
+        let mut disks = self.tables.disks.values().filter(|disk| disk.node == node);
+        disks.any(|disk| !disk.death.as_ref().is_some_and(is_final))
     }
 
     /// Refuses to go on while nodes may hold what the state does not know.
-    fn check_all_told(&self) -> Result<(), Problem> {
-        let Some(node) = self.tables.recovery.awaited.iter().find(|node| self.is_awaited(**node)) else {
+    pub(crate) fn check_all_told(&self) -> Result<(), Problem> {
+        let recovery = &self.tables.recovery;
+        let (name, way_out) = if let Some(node) = recovery.awaited.iter().find(|node| self.is_awaited(**node)) {
+            let name = self.node_name(*node);
+            (name.clone(), format!("remove it with `levee node remove {name} --force`"))
+        } else if let Some(name) = recovery.unregistered().next() {
+            (name.clone(), "give it up with `levee meta confirm-nodes`".into())
+        } else if recovery.needs_confirmation() {
+            return Err(conflict(
+                "volumes stay offline, since nodes may have joined after the metadata backup: start all nodes, and run \
+                 `levee meta confirm-nodes`",
+            ));
+        } else {
             return Ok(());
         };
-        let name = self.node_name(*node);
         Err(conflict(format!(
             "volumes stay offline until node '{name}' reports its disks, since the meta servers' state may be \
-             outdated: start its daemon, or remove it with `levee node remove {name} --force`"
+             outdated: start its daemon, or {way_out}"
         )))
     }
 

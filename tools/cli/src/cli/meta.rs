@@ -97,6 +97,20 @@ Examples:
 Example:
   levee meta fetch-backup metadata.backup --repository s3://backups/meta --key-file meta.key")]
     FetchBackup(FetchMetaBackup),
+    /// Stop warning about overdue metadata backups, until the next one is made
+    #[command(after_help = "\
+No backup is deleted.
+
+Example:
+  levee meta forget-backup")]
+    ForgetBackup,
+    /// After a recovery from a metadata backup, stop waiting for nodes that have not registered
+    #[command(after_help = "\
+Start all nodes with all their disks first. Data that only other nodes hold reads as zeros afterwards.
+
+Example:
+  levee meta confirm-nodes")]
+    ConfirmNodes,
 }
 
 #[derive(Args)]

@@ -1,12 +1,30 @@
-//! Downloading a metadata backup, which is larger and slower than other responses.
+//! Requests about metadata backups, and about recoveries from them.
 
 use super::http::{answered, within};
 use super::{MetaClient, Result};
 use crate::limits::META_BACKUP_TIMEOUT;
 use levee_client::{Failure, reason_of};
+use levee_proto::api::{MetaBackupStatus, RecoveryInfo};
 use levee_proto::meta_backup::MAX_LEN;
+use reqwest::Method;
 
 impl MetaClient {
+    pub async fn record_metadata_backup(&self) -> Result<MetaBackupStatus> {
+        self.call(Method::POST, "/v1/meta-backup/record", None::<&()>).await
+    }
+
+    pub async fn forget_metadata_backup(&self) -> Result<MetaBackupStatus> {
+        self.call(Method::DELETE, "/v1/meta-backup/record", None::<&()>).await
+    }
+
+    pub async fn recovery(&self) -> Result<RecoveryInfo> {
+        self.call(Method::GET, "/v1/recovery", None::<&()>).await
+    }
+
+    pub async fn confirm_nodes(&self) -> Result<RecoveryInfo> {
+        self.call(Method::POST, "/v1/recovery/confirm-nodes", None::<&()>).await
+    }
+
     /// The file as the server sent it; the caller verifies it.
     pub async fn metadata_backup(&self) -> Result<Vec<u8>> {
         // This waits for a leader, and selects a member that responds.

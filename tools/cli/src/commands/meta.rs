@@ -26,6 +26,11 @@ pub async fn run(command: &Meta, meta: &MetaClient, out: &Output) -> anyhow::Res
         }
         Meta::Backup(args) => super::meta_backup::run(args, meta, out).await,
         Meta::FetchBackup(args) => super::meta_backup::fetch(args, out).await,
+        Meta::ForgetBackup => {
+            let status = meta.forget_metadata_backup().await?;
+            out.result(&status, || "No metadata backups are expected until you make the next one.".into())
+        }
+        Meta::ConfirmNodes => super::meta_backup::confirm_nodes(meta, out).await,
         Meta::Lead { id } => {
             let members = meta.lead(*id).await?;
             out.result(&members, || format!("Meta server {id} is the leader."))

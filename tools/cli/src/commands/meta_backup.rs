@@ -1,4 +1,4 @@
-//! `levee meta backup` and `fetch-backup`: the meta servers' state in a file or a repository.
+//! `levee meta backup`, `fetch-backup` and `confirm-nodes`: saving the meta servers' state, and recovering from it.
 
 use super::backup::open_at;
 use crate::cli;
@@ -14,6 +14,32 @@ use std::io::{ErrorKind, Read};
 use std::path::Path;
 
 pub async fn run(args: &cli::MetaBackup, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    save(args, meta, out).await?;
+    // The backup is good even if this fails.
+    if let Err(error) = meta.record_metadata_backup().await {
+        out.note(&format!("The cluster has not recorded this backup, and may report it as overdue: {error}"));
+    }
+    Ok(())
+}
+
+pub async fn confirm_nodes(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    let before = meta.recovery().await?;
+    if before.awaited.is_empty() && !before.needs_confirmation {
+        return out.result(&before, || "No recovery is waiting for nodes.".into());
+    }
+    out.confirm(async {
+        let names: Vec<_> = meta.nodes().await?.into_iter().map(|node| node.name).collect();
+        let absent: Vec<_> = before.awaited.iter().filter(|name| !names.contains(name)).cloned().collect();
+        let such_as = if absent.is_empty() { String::new() } else { format!(", including {}", absent.join(", ")) };
+        let names = names.join(", ");
+        Ok(format!("The cluster knows these nodes: {names}. This gives up the data on all others{such_as}"))
+    })
+    .await?;
+    let after = meta.confirm_nodes().await?;
+    out.result(&after, || "Volumes return once the known nodes have reported: see `levee doctor`.".into())
+}
+
+async fn save(args: &cli::MetaBackup, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let Some(location) = &args.repository else {
         let path = args.file.as_deref().context("name a file or a repository")?;
         let (origin, file) = download(meta).await?;

@@ -33,6 +33,9 @@ pub(crate) struct Recovery {
     /// The state is from a metadata backup, and the first round has not ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub from_backup: bool,
+    /// Present if the state may lack nodes, until all have reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_nodes: Option<ExpectedNodes>,
     /// The highest version on disks, where it is above the volume's, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub written: BTreeMap<VolumeId, Version>,
@@ -77,6 +80,17 @@ pub(crate) struct Recovery {
     pub imports: BTreeSet<VolumeId>,
 }
 
+/// See [`crate::cluster::expected_nodes`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ExpectedNodes {
+    /// Nodes that an operator has named, and that have not registered since.
+    pub names: BTreeSet<String>,
+    /// No operator has said yet that there are no others.
+    pub needs_confirmation: bool,
+    /// A named node was given up, so some disks never report.
+    pub any_given_up: bool,
+}
+
 /// A replica of a chunk of the lost part: see [`crate::cluster::found_chunks`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FoundReplica {
@@ -110,6 +124,15 @@ pub(crate) struct Newer {
 impl Recovery {
     pub fn is_empty(&self) -> bool {
         *self == Recovery::default()
+    }
+
+    /// The named nodes that volumes wait for.
+    pub fn unregistered(&self) -> impl Iterator<Item = &String> {
+        self.expected_nodes.iter().filter(|_| self.waiting).flat_map(|expected| &expected.names)
+    }
+
+    pub fn needs_confirmation(&self) -> bool {
+        self.waiting && self.expected_nodes.as_ref().is_some_and(|expected| expected.needs_confirmation)
     }
 
     /// Whether only a lost state can have given out the chunk's id.

@@ -46,6 +46,9 @@ pub(crate) struct Tables {
     /// Present while `clock_ms` is unconfirmed: see [`crate::cluster::clock`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_confirmed_ms: Option<u64>,
+    /// How much longer a meta server must run until an undisputed `clock_ms` counts as confirmed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probation_left_ms: Option<u64>,
     #[serde(default)]
     pub placement: PlacementPolicy,
     #[serde(default)]
@@ -90,6 +93,9 @@ pub(crate) struct Tables {
     /// The enabled features: see [`crate::cluster::features`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub features: BTreeSet<String>,
+    /// When the last metadata backup was saved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub meta_backup_ms: Option<u64>,
 }
 
 /// The largest id of each kind that was ever given out.
