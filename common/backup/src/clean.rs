@@ -22,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const GARBAGE: &str = "garbage.json";
+/// Marks that fit into a file of 4 KiB.
+const FEWEST_MARKED: usize = 40;
 const FORMAT: u32 = 1;
 const VERSIONS: Versions = Versions { newest: FORMAT, checked_from: 1 };
 
@@ -182,14 +184,19 @@ impl Repository {
         Ok(found)
     }
 
-    /// Returns what was saved. In a full repository, that is only what fits into part of the reserve.
+    /// Returns what was saved. In a full repository, that is only what fits into part of the reserve, or else into one
+    /// block.
     async fn save_garbage(&self, mut garbage: Garbage) -> Result<Garbage> {
         garbage.truncate(MAX_MARKED);
         let has_room = self.keep_reserve().await.is_ok();
         if !has_room || self.store.write(GARBAGE, self.encode(GARBAGE, &garbage, VERSIONS)?).await.is_err() {
             garbage.truncate(self.reserve / 4 / MARKED_FILE_BYTES);
             let bytes = self.encode(GARBAGE, &garbage, VERSIONS)?;
-            self.with_reserve(|| self.store.write(GARBAGE, bytes.clone())).await?;
+            if self.with_reserve(|| self.store.write(GARBAGE, bytes.clone())).await.is_err() {
+                // A repository of 0.2.0 has no reserve. Deleting these makes room for the other marks.
+                garbage.truncate(FEWEST_MARKED);
+                self.store.write(GARBAGE, self.encode(GARBAGE, &garbage, VERSIONS)?).await?;
+            }
         }
         Ok(garbage)
     }
@@ -249,5 +256,64 @@ impl Garbage {
             most -= run.paths.len();
         }
         self.runs.retain(|run| !run.paths.is_empty());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Call, Entry, Extent, Stat, Store};
+    use bytes::Bytes;
+    use std::sync::Arc;
+
+    /// Has room only for small files.
+    struct Full(Arc<dyn Store>);
+
+    impl Store for Full {
+        fn read<'a>(&'a self, path: &'a str, extent: Extent) -> Call<'a, Option<Vec<u8>>> {
+            self.0.read(path, extent)
+        }
+
+        fn stat<'a>(&'a self, path: &'a str) -> Call<'a, Option<Stat>> {
+            self.0.stat(path)
+        }
+
+        fn write<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()> {
+            if bytes.len() > 4096 { Box::pin(async { bail!("full") }) } else { self.0.write(path, bytes) }
+        }
+
+        fn create<'a>(&'a self, path: &'a str, bytes: Bytes) -> Call<'a, ()> {
+            self.0.create(path, bytes)
+        }
+
+        fn list<'a>(&'a self, directory: &'a str) -> Call<'a, Vec<Entry>> {
+            self.0.list(directory)
+        }
+
+        fn delete<'a>(&'a self, paths: &'a [String]) -> Call<'a, ()> {
+            self.0.delete(paths)
+        }
+
+        fn sync(&self) -> Call<'_, ()> {
+            Box::pin(async { Ok(()) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_full_repository_without_a_reserve_is_cleaned_in_steps() {
+        let dir = tempfile::tempdir().unwrap();
+        let repository = Repository::at(dir.path().to_str().unwrap(), None).unwrap();
+        let repository = Repository { store: Arc::new(Full(repository.store.clone())), ..repository };
+        repository.initialize().await.unwrap();
+        std::fs::create_dir(dir.path().join(DATA)).unwrap();
+        for number in 0..100 {
+            std::fs::write(dir.path().join(format!("{DATA}{}", Hash::of(&[number]))), "unused").unwrap();
+        }
+        let (options, mut deleted) =
+            (CleanOptions { grace: Duration::ZERO, allow_empty: true, allow_missing: false }, 0);
+        for _ in 0..4 {
+            deleted += repository.clean(options).await.unwrap().deleted.objects;
+        }
+        assert_eq!(deleted, 100);
     }
 }

@@ -48,11 +48,15 @@ impl Location<'_> {
 }
 
 /// Whether a location without a known scheme was probably not meant as a directory below the current one: it is written
-/// as for scp, NFS, rclone or Windows, or has a `~` that no shell has expanded.
+/// as for scp, NFS, rclone or Windows, lacks its colon, or has a `~` or `$` that no shell has expanded.
 pub fn looks_remote(text: &str) -> bool {
     match text.split_once("://") {
         Some((scheme, path)) => scheme == "file" && !path.starts_with(['/', '.']),
-        None => text.split('/').next().is_some_and(|first| first.contains(':') || first.starts_with(['~', '\\'])),
+        None => {
+            let (first, rest) = text.split_once('/').unwrap_or((text, ""));
+            let lacks_colon = ["s3", "oss", "swift", "sftp", "file"].contains(&first) && rest.starts_with('/');
+            lacks_colon || first.contains([':', '@']) || first.starts_with(['~', '$', '\\'])
+        }
     }
 }
 
@@ -87,6 +91,7 @@ mod tests {
         }
         assert!(Location::parse("./nas:/srv").is_ok());
         let remote = ["me@nas:/srv", "nas:/srv", "nas:srv", "s3:/b/p", "s3:b", "[::1]:/srv", "~/b", "file://nas/srv"];
+        let remote = remote.into_iter().chain(["s3//b/p", "me@nas/srv", "$HOME/b"]);
         for bad in ["", "s3://", "oss:///p", "sftp://host", "sftp:///p", "ftp://host/p"].into_iter().chain(remote) {
             assert!(Location::parse(bad).is_err(), "{bad}");
         }
