@@ -2,6 +2,7 @@
 //! operator does, does wrong, and lives through. Needs the daemons beside `levee` (`cargo build --release`).
 
 mod allocations;
+mod backup_faults;
 mod backups;
 mod bit_rot;
 mod clones;

@@ -44,6 +44,11 @@ impl std::error::Error for Usage {}
 impl std::error::Error for Found {}
 impl std::error::Error for ReaderGone {}
 
+/// Whether a signal has ended the work. A command that works on several volumes must then stop.
+pub fn is_interrupted(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| cause.to_string() == "interrupted")
+}
+
 /// The stable word for a program: a [`levee_proto::api::ProblemKind`], or one of our own.
 pub fn kind(error: &anyhow::Error) -> &str {
     use levee_proto::api::ProblemKind::*;

@@ -55,6 +55,9 @@ pub const TRANSFER_TICK: Duration = Duration::from_millis(50);
 pub const MAX_MAPPED_RANGES: usize = 4 << 20;
 /// How often a command checks that the attachment it uses still exists.
 pub const ATTACHMENT_POLL: Duration = Duration::from_secs(1);
+/// How often, [`POLL_PAUSE`] apart, another command's attachment of a snapshot must be seen without a connection to
+/// count as abandoned. Gateways report connections twice a second.
+pub const ABANDONED_POLLS: usize = 30;
 /// How long a transfer may take to stop once its attachment is gone; it may be blocked on a pipe.
 pub const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a comparison is attempted if others end its attachment.

@@ -2,18 +2,32 @@
 
 use super::diff;
 use super::gateway::Gateway;
+use crate::client::ClientError;
 use crate::limits::MAX_MAPPED_RANGES;
 use anyhow::ensure;
+use indicatif::ProgressBar;
 use levee_proto::api::{ByteRange, DataMap, VolumeInfo};
 
 /// Where the volume may hold data, in order; `None`: anywhere. A map is used only if it is complete.
-pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo) -> Option<Vec<ByteRange>> {
+pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, bar: &ProgressBar) -> Option<Vec<ByteRange>> {
     let page = async |offset| Ok(gateway.client.data_map(name, offset).await?);
     match collect(volume.size, MAX_MAPPED_RANGES, page).await {
         Ok(ranges) => Some(ranges),
-        // An older daemon knows only which groups of chunks are allocated, or not even that.
-        Err(_) => diff::ranges(gateway, name, &diff::EVERYTHING).await.ok(),
+        Err(error) => {
+            if !is_of_older_daemon(&error) {
+                bar.suspend(|| {
+                    eprintln!("levee: warning: the holes of {name} are unknown and are read too: {error:#}")
+                });
+            }
+            // This tells only which groups of chunks are allocated.
+            diff::ranges(gateway, name, &diff::EVERYTHING).await.ok()
+        }
     }
+}
+
+/// An unknown route and a volume that is not served have the same status.
+fn is_of_older_daemon(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Problem(problem)) if problem.detail.starts_with("no such page"))
 }
 
 /// Joins the pages of a map. Beyond `limit` ranges, the holes within each page count as data.
@@ -46,6 +60,16 @@ async fn collect(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levee_proto::api::{Problem, ProblemKind};
+
+    #[test]
+    fn only_an_unknown_route_means_an_older_daemon() {
+        let refused = |kind, detail: &str| anyhow::Error::from(ClientError::Problem(Problem::new(kind, detail)));
+        assert!(is_of_older_daemon(&refused(ProblemKind::NotFound, "no such page: see /v1/status")));
+        assert!(!is_of_older_daemon(&refused(ProblemKind::NotFound, "volume 'a' is not served by this daemon")));
+        assert!(!is_of_older_daemon(&refused(ProblemKind::Unavailable, "too few copies")));
+        assert!(!is_of_older_daemon(&anyhow::anyhow!("the data map is malformed")));
+    }
 
     async fn page(offset: u64) -> anyhow::Result<DataMap> {
         let (ranges, end) = match offset {

@@ -23,7 +23,8 @@ use levee_proto::units::show_size;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{BufWriter, IsTerminal, stdin, stdout};
-use tokio::sync::mpsc::channel;
+use tokio::sync::{mpsc::channel, oneshot};
+use uuid::Uuid;
 
 /// Regions that may wait to be written.
 const QUEUE: usize = 8;
@@ -58,9 +59,14 @@ pub async fn export(
             Some(compare(meta, from, &what, place, out).await?)
         }
     };
-    let sent = send(meta, to, header.clone(), parts, place, out).await?;
+    let (sent, writer) = send(meta, to, header.clone(), parts, place, out).await?;
     // Everything above finds the snapshots by name.
     ensure!(describe(meta, from, to, after).await? == header, "a snapshot was replaced while {to} was being sent");
+    let mut signals = Signals::install()?;
+    tokio::select! {
+        written = writer => written?.with_context(|| format!("{to} was not sent completely"))?,
+        () = signals.next() => anyhow::bail!("interrupted"),
+    }
     stream::end(stdout().lock(), size)?;
     out.note(&format!("levee: {to} is sent: {}", show_size(sent)));
     Ok(())
@@ -113,7 +119,8 @@ fn cut(part: &mut ByteRange, after: u64, size: u64) -> bool {
     part.length > 0
 }
 
-/// Sends parts of a snapshot, or all that it holds; how much that was.
+/// Reads parts of a snapshot, or all that it holds. Returns how much that was, and the result of writing it. The
+/// attachment must not wait for a slow receiver: without a connection, other commands take it for abandoned.
 async fn send(
     meta: &MetaClient,
     name: &SnapshotName,
@@ -121,7 +128,7 @@ async fn send(
     parts: Option<Vec<ByteRange>>,
     place: &Place,
     out: &Output,
-) -> anyhow::Result<u64> {
+) -> anyhow::Result<(u64, oneshot::Receiver<anyhow::Result<()>>)> {
     let mut signals = Signals::install()?;
     let title = format!("sending {name}");
     let job = Job::new(out.spinner(&title), title);
@@ -144,13 +151,12 @@ async fn send(
         let of = |part: &ByteRange| part.offset / REGION..=(part.offset + part.length - 1) / REGION;
         let regions: BTreeSet<u64> = parts.iter().flat_map(of).collect();
         let (sender, changes) = channel(QUEUE);
-        let writer =
-            std::thread::spawn(move || stream::send(BufWriter::new(stdout().lock()), &header, regions, changes));
-        let read = transfer::read_changes(&borrowed.socket, &parts, None, &sender, &inner);
-        drop(sender);
-        // Where writing has failed, reading has come to an early end.
-        let written = writer.join().map_err(|_| anyhow::anyhow!("the stream could not be written"))?;
-        read.and(written).map(|()| length)
+        let (done, writer) = oneshot::channel();
+        std::thread::spawn(move || {
+            drop(done.send(stream::send(BufWriter::new(stdout().lock()), &header, regions, changes)));
+        });
+        // If writing fails, this ends early without an error.
+        transfer::read_changes(&borrowed.socket, &parts, None, &sender, &inner).map(|()| (length, writer))
     });
     let sent = sent.await;
     job.bar.finish_and_clear();
@@ -250,7 +256,7 @@ fn resumes_at_zero(volume: &VolumeInfo, header: &Header) -> bool {
 
 /// Refuses a base that has only the name in common with the stream's.
 fn check_base(name: &SnapshotName, base: &SnapshotInfo, header: &Header, out: &Output) -> anyhow::Result<()> {
-    match base.content.zip(header.from_content.or(header.from_uuid)) {
+    match identities(base.content, base.uuid, header) {
         Some((has, needs)) => ensure!(
             has == needs,
             "{name} is not the snapshot that the stream continues from (its content is {has}, not {needs}): send a \
@@ -261,6 +267,13 @@ fn check_base(name: &SnapshotName, base: &SnapshotInfo, header: &Header, out: &O
         )),
     }
     Ok(())
+}
+
+/// What the base holds and what the stream needs, if both are known. A snapshot of an older release records no content.
+/// It is known if copies have inherited its own UUID; otherwise it may be a copy itself.
+fn identities(content: Option<Uuid>, uuid: Option<Uuid>, header: &Header) -> Option<(Uuid, Uuid)> {
+    let needs = header.from_content.or(header.from_uuid)?;
+    Some((content.or(uuid.filter(|uuid| *uuid == needs))?, needs))
 }
 
 /// The snapshot is taken last, when the volume has been overwritten already.
@@ -284,4 +297,25 @@ async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName)
         meta.resize(&volume.name, &ResizeVolume { size: volume.size, allow_shrink: true }).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_without_recorded_content_are_compared_by_uuid() {
+        let [original, copy, other] = [1, 2, 3].map(|number| Some(Uuid::from_u128(number)));
+        let matches = |content, uuid, from_uuid, from_content| {
+            let header = Header { from_uuid, from_content, ..Header::default() };
+            identities(content, uuid, &header).map(|(has, needs)| has == needs)
+        };
+        // From an original without content to its copy, and back.
+        assert_eq!(matches(original, copy, original, None), Some(true));
+        assert_eq!(matches(original, copy, other, None), Some(false));
+        assert_eq!(matches(None, original, copy, original), Some(true));
+        // The copy or the stream is of 0.2.0.
+        assert_eq!(matches(None, copy, original, original), None);
+        assert_eq!(matches(original, copy, None, None), None);
+    }
 }

@@ -5,7 +5,7 @@
 use super::job::Marked;
 use super::redundancy::user;
 use crate::client::{ClientError, MetaClient};
-use crate::limits::{ATTACHMENT_POLL, DETACH_PATIENCE};
+use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE, POLL_PAUSE};
 use anyhow::Context;
 use levee_proto::api::{AttachVolume, Attachment, ProblemKind, TemporaryUse, VolumeInfo};
 use uuid::Uuid;
@@ -142,10 +142,35 @@ pub async fn detach_abandoned(meta: &MetaClient, volume: &VolumeInfo) -> Result<
     }
 }
 
-/// Ends a temporary attachment that a killed command has left on a snapshot. Returns false if a user has attached the
-/// snapshot, which then stays attached.
+/// The volume or snapshot, once it is clear whether a command that has attached it is alive. Snapshots have no job
+/// that would tell, and the gateway reports a new connection only after a while.
+pub async fn settled(meta: &MetaClient, name: &str) -> Result<VolumeInfo, ClientError> {
+    let (mut volume, mut unchanged) = (meta.volume(name).await?, 0);
+    // Another command that waits here may take it over first.
+    for _ in 0..2 * ABANDONED_POLLS {
+        let owner = volume.attachment_owner();
+        if !volume.read_only || owner.is_none() || is_connected(&volume) || unchanged == ABANDONED_POLLS {
+            break;
+        }
+        tokio::time::sleep(POLL_PAUSE).await;
+        volume = meta.volume(name).await?;
+        unchanged = if volume.attachment_owner() == owner { unchanged + 1 } else { 0 };
+    }
+    Ok(volume)
+}
+
+fn is_connected(volume: &VolumeInfo) -> bool {
+    user(volume).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
+}
+
+/// Ends a temporary attachment that a killed command has left on a snapshot. Returns false if a user or a running
+/// command has attached the snapshot, which then stays attached.
 pub async fn detach_leftover(meta: &MetaClient, snapshot: &str) -> Result<bool, ClientError> {
-    let owner = meta.volume(snapshot).await?.attachment_owner();
+    let found = settled(meta, snapshot).await?;
+    let owner = found.attachment_owner();
+    if owner.is_some() && is_connected(&found) {
+        return Ok(false);
+    }
     match meta.detach_owned(snapshot, owner.unwrap_or_default(), DETACH_PATIENCE).await {
         // Older meta servers record no owner, so any unused attachment counts as left over.
         Err(error) if error.is(ProblemKind::Invalid) => drop(meta.detach_unused(snapshot, DETACH_PATIENCE).await?),

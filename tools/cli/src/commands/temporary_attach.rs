@@ -3,7 +3,7 @@
 
 use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
-use super::lease::{Lease, detach_abandoned};
+use super::lease::{Lease, detach_abandoned, settled};
 use super::{data_map, gateway, redundancy};
 use crate::client::MetaClient;
 use crate::limits::CANCEL_TIMEOUT;
@@ -103,11 +103,16 @@ impl Borrow<'_> {
     /// is connected.
     async fn free(&self) -> anyhow::Result<VolumeInfo> {
         let name = self.volume;
-        let before = self.meta.volume(name).await?;
+        let before = settled(self.meta, name).await?;
         if let (Some(attachment), None) = (redundancy::user(&before), &before.job)
             && (!before.read_only || attachment.report.as_ref().is_none_or(|report| report.front_end.connected))
         {
             let node = &attachment.node_name;
+            anyhow::ensure!(
+                attachment.temporary.is_none(),
+                "'{name}' is in use by another command on {node}: try again later, or end that with `levee volume \
+                 detach {name} --force`"
+            );
             anyhow::bail!(
                 "volume '{name}' is in use on {node}: shut its guest down, and run `levee volume detach {name}`"
             );
@@ -145,7 +150,7 @@ impl Borrow<'_> {
         let gateway = gateway::find(self.meta, self.volume).await?;
         let mapped = match self.kind {
             JobKind::Import => None,
-            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume).await,
+            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.bar).await,
         };
         // Known only now: what a command before this one had on its way is over since that was detached.
         let fresh = volume.chunks == 0 && volume.parent.is_none() && before.job.is_none();

@@ -5,9 +5,12 @@ use crate::output::Output;
 use anyhow::Context;
 use levee_backup::{CleanOptions, Cleaned, Finding, Inventory, Repository, Unreadable};
 use levee_proto::api::SnapshotName;
+use levee_proto::meta_backup;
 use levee_proto::units::{counted, show_size, show_time};
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
+use uuid::Uuid;
 
 /// Problems of one backup that are shown to a person.
 const MAX_SHOWN: usize = 3;
@@ -33,11 +36,33 @@ async fn named(repository: &Repository, names: &[SnapshotName]) -> anyhow::Resul
     Ok(inventory)
 }
 
+/// Returns the clusters whose metadata backups are intact, and what is wrong with the others.
+async fn verify_metadata(repository: &Repository) -> (Vec<Uuid>, Vec<String>) {
+    let clusters = match repository.metadata_clusters().await {
+        Ok(clusters) => clusters,
+        Err(error) => return (vec![], vec![format!("metadata backups: not checked: {error:#}")]),
+    };
+    let (mut intact, mut wrong) = (vec![], vec![]);
+    for cluster in clusters {
+        let checked = repository.metadata(cluster, meta_backup::MAX_LEN).await.and_then(|file| {
+            let (origin, _) = meta_backup::parse(&file).map_err(|why| anyhow::anyhow!("it {why}"))?;
+            anyhow::ensure!(origin.cluster == cluster, "it is of cluster {}", origin.cluster);
+            Ok(())
+        });
+        match checked {
+            Ok(()) => intact.push(cluster),
+            Err(error) => wrong.push(format!("metadata/{cluster}: {error:#}")),
+        }
+    }
+    (intact, wrong)
+}
+
 pub async fn verify(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
     let Inventory { backups, unreadable } =
         if names.is_empty() { repository.inventory().await? } else { named(repository, names).await? };
     let bar = out.spinner(format!("reading {} backups", backups.len()));
     let verified = repository.verify(&backups).await;
+    let (metadata, bad_metadata) = if names.is_empty() { verify_metadata(repository).await } else { (vec![], vec![]) };
     bar.finish_and_clear();
     let mut verified = verified?;
     let finding =
@@ -46,14 +71,19 @@ pub async fn verify(repository: &Repository, names: &[SnapshotName], out: &Outpu
     let findings = &verified.findings;
     let checked: Vec<&str> = backups.iter().map(|backup| backup.name.as_str()).collect();
     let affected: BTreeSet<&str> = findings.iter().map(|finding| finding.backup.as_str()).collect();
-    let wrong: Vec<String> = findings.iter().map(line).collect();
-    out.result(&json!({ "backups": checked, "wrong": wrong, "affected": affected }), || match &findings[..] {
-        [] => format!("No data is missing or damaged; backups checked: {}.", backups.len()),
-        findings => findings.chunk_by(|a, b| a.backup == b.backup).map(lines).collect::<Vec<_>>().join("\n"),
+    let wrong: Vec<String> = findings.iter().map(line).chain(bad_metadata.clone()).collect();
+    out.result(&json!({ "backups": checked, "wrong": wrong, "affected": affected, "metadata": metadata }), || {
+        if wrong.is_empty() {
+            let more = if metadata.is_empty() { String::new() } else { format!(", of metadata: {}", metadata.len()) };
+            return format!("No data is missing or damaged; backups checked: {}{more}.", backups.len());
+        }
+        let of_volumes = findings.chunk_by(|a, b| a.backup == b.backup).map(lines);
+        of_volumes.chain(bad_metadata.clone()).collect::<Vec<_>>().join("\n")
     })?;
     report_unreadable(&unreadable)?;
     if findings.is_empty() {
-        return Ok(());
+        let advice = "a metadata backup is unusable: `levee meta backup --repository` replaces that of its cluster";
+        return if wrong.is_empty() { Ok(()) } else { Err(Found(advice.into()).into()) };
     }
     let outlook = match &verified.unrecorded {
         None => "the next backup of each volume stores its data again".into(),
@@ -90,11 +120,21 @@ pub async fn delete(repository: &Repository, names: &[SnapshotName], out: &Outpu
     })
 }
 
+/// A repository of 0.2.0 has no reserve.
+fn advise_if_full(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref().map(io::Error::kind) {
+        Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => error.context(
+            "a clean-up needs 64 KiB for its records: delete other files, or more backups (each frees about 4 KiB)",
+        ),
+        _ => error,
+    }
+}
+
 pub async fn clean(repository: &Repository, options: CleanOptions, out: &Output) -> anyhow::Result<()> {
     let bar = out.spinner("looking for unreferenced data");
     let cleaned = repository.clean(options).await;
     bar.finish_and_clear();
-    let Cleaned { deleted, marked, skipped } = cleaned?;
+    let Cleaned { deleted, marked, skipped } = cleaned.map_err(advise_if_full)?;
     let document = json!({
         "objects": deleted.objects,
         "bytes": deleted.bytes,

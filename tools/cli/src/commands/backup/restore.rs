@@ -3,9 +3,10 @@
 use super::create::QUEUE;
 use super::settings::{Settings, has_type, is_missing_project};
 use crate::cli::{Place, Preheat, Restore};
-use crate::client::{MetaClient, wait_for};
+use crate::client::{ClientError, MetaClient, wait_for};
 use crate::commands::image;
 use crate::commands::temporary_attach::Borrow;
+use crate::commands::transfer::is_fresh;
 use crate::commands::volume::{DEFAULT_COPIES, family, min_copies_for};
 use crate::errors::{Found, Usage};
 use crate::output::Output;
@@ -16,6 +17,7 @@ use levee_backup::{Backup, BegunRestore, OnDamage, Repository};
 use levee_proto::api::*;
 use levee_proto::units::show_size;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -69,6 +71,17 @@ impl Plan {
         };
         let class = args.class.map(Into::into).or(settings.class);
         Ok(Plan { names, copies, min_copies, class, options, limits: settings.own_limits })
+    }
+
+    /// Takes out what can be set later, and gives the new volume these labels instead.
+    pub fn defer(&mut self, labels: BTreeMap<String, String>) -> (UpdateVolume, IoPolicy) {
+        let labels = std::mem::replace(&mut self.options.labels, labels);
+        let update = UpdateVolume {
+            labels: labels.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+            protected: std::mem::take(&mut self.options.protected).then_some(true),
+            ..Default::default()
+        };
+        (update, std::mem::take(&mut self.limits))
     }
 }
 
@@ -162,7 +175,7 @@ pub async fn carry_out(
             Ok(missing) => missing,
             Err(e) => {
                 let left =
-                    meta.discard_volume(&name).await.err().map(|_| format!(", and volume {name} is left: delete it"));
+                    discard(meta, &volume).await.err().map(|_| format!(", and volume {name} is left: delete it"));
                 let hint = if levee_backup::is_lost(&e) { " (--partial restores what is left)" } else { "" };
                 return Err(e.context(format!("{} is not restored{hint}{}", backup.name, left.unwrap_or_default())));
             }
@@ -176,6 +189,16 @@ pub async fn carry_out(
         meta.set_volume_qos(&name, &limits).await.with_context(|| format!("{name} is restored, but not its limits"))?;
     }
     Ok(restored)
+}
+
+/// Deletes the volume of a failed restore. A user who gave up waiting may have reused the name or the volume.
+async fn discard(meta: &MetaClient, created: &VolumeInfo) -> Result<(), ClientError> {
+    let is_unfinished = |now: &VolumeInfo| is_fresh(now) || now.job.as_ref().is_some_and(|j| j.kind == JobKind::Import);
+    match meta.volume(&created.name).await {
+        Ok(now) if now.id == created.id && is_unfinished(&now) => meta.discard_volume(&created.name).await,
+        Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 fn clones(from: &SnapshotName, names: Family, copies: u8, min_copies: u8) -> CreateClones {

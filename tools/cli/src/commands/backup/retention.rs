@@ -60,23 +60,30 @@ pub async fn prune_snapshots(
     let backups = repository.inventory().await?.backups;
     let is_old = |s: &SnapshotInfo| u64::from(s.version.0) < newest.disk.version && s.state != SnapshotState::Deleting;
     for old in meta.snapshots(Some(volume)).await?.into_iter().filter(is_old) {
-        let name = SnapshotName { volume: volume.into(), snapshot: old.name.clone() };
         let is_labelled = old.labels.contains_key(&label);
-        let is_shared = old.labels.keys().any(|key| key.starts_with(BACKUP_BASE_LABEL) && *key != label);
         // The snapshots of 0.2.0 have no label. One without a backup here may be the base of another repository.
         let is_backed_up =
             |it: &Backup| it.disk.is_of_same_volume(&newest.disk) && it.disk.version == u64::from(old.version.0);
-        let is_own = is_labelled || !is_ambiguous && backups.iter().any(|it| it.owner.is_none() && is_backed_up(it));
-        // A user keeps one by renaming or protecting it.
-        if is_own && !is_shared && is_stamped(&old.name, PREFIX) && !old.protected {
-            // A run that was killed may have left it attached.
-            if detach_leftover(meta, &name.to_string()).await? {
-                meta.delete_snapshot(&name).await?;
-            }
-        } else if is_labelled && !old.protected {
-            let labels = BTreeMap::from([(label.clone(), None)]);
-            meta.update_snapshot(&name, &UpdateVolume { labels, ..Default::default() }).await?;
+        if is_labelled || !is_ambiguous && backups.iter().any(|it| it.owner.is_none() && is_backed_up(it)) {
+            release(meta, volume, &old, &label).await?;
         }
+    }
+    Ok(())
+}
+
+/// Deletes a snapshot of the runs with this label, or removes the label if somebody else needs the snapshot.
+pub async fn release(meta: &MetaClient, volume: &str, snapshot: &SnapshotInfo, label: &str) -> anyhow::Result<()> {
+    let name = SnapshotName { volume: volume.into(), snapshot: snapshot.name.clone() };
+    let is_shared = snapshot.labels.keys().any(|key| key.starts_with(BACKUP_BASE_LABEL) && key != label);
+    // A user keeps one by renaming or protecting it.
+    if !is_shared && is_stamped(&snapshot.name, PREFIX) && !snapshot.protected {
+        // A run that was killed may have left it attached.
+        if detach_leftover(meta, &name.to_string()).await? {
+            meta.delete_snapshot(&name).await?;
+        }
+    } else if snapshot.labels.contains_key(label) && !snapshot.protected {
+        let labels = BTreeMap::from([(label.into(), None)]);
+        meta.update_snapshot(&name, &UpdateVolume { labels, ..Default::default() }).await?;
     }
     Ok(())
 }

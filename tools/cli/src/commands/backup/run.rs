@@ -2,18 +2,18 @@
 
 use super::create::{Options, Shown, describe, make};
 use super::open::open;
-use super::retention::{PREFIX, base_label, is_base, prune_backups, prune_snapshots};
+use super::retention::{PREFIX, base_label, is_base, prune_backups, prune_snapshots, release};
 use crate::cli::{self, Place};
 use crate::client::MetaClient;
 use crate::commands::lease::detach_leftover;
 use crate::commands::snapshot;
-use crate::errors::Found;
+use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
 use anyhow::{Context, ensure};
 use levee_backup::{Backup, Owner, Repository};
 use levee_proto::api::*;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
@@ -43,7 +43,12 @@ pub async fn run(
         };
         match done.await {
             Ok(backup) => made.push(backup),
-            Err(e) => failed.push(format!("volume {volume}: {e:#}")),
+            Err(e) => {
+                failed.push(format!("volume {volume}: {e:#}"));
+                if is_interrupted(&e) {
+                    break;
+                }
+            }
         }
     }
     conclude(&made, &failed, out)
@@ -58,17 +63,21 @@ pub async fn scheduled(
     out: &Output,
 ) -> anyhow::Result<()> {
     let schedules = meta.schedules().await?;
-    let due: Vec<_> = schedules.iter().filter_map(|info| Some((&info.schedule, info.backups_due()?))).collect();
+    let due: Vec<_> = schedules.iter().filter_map(|info| Some((info, info.backups_due()?))).collect();
     let (mut made, mut failed) = (vec![], vec![]);
     let work = async {
-        for &(schedule, run_ms) in &due {
-            let done = of_run(meta, repository, (schedule, run_ms), rate, place, &mut made, out).await;
+        for &(info, run_ms) in &due {
+            let done = of_run(meta, repository, (info, run_ms), rate, place, &mut made, out).await;
+            let (schedule, must_stop) = (&info.schedule, done.as_ref().is_err_and(is_interrupted));
             let problem = done.err().map(|e| format!("{e:#}"));
             failed.extend(problem.iter().map(|problem| format!("schedule {}: {problem}", schedule.name)));
             let problem = problem.map(|text| text.chars().filter(|c| !c.is_control()).take(MAX_REPORTED).collect());
             let report = BackupReport { run_ms, complete: problem.is_none(), problem };
             if let Err(e) = meta.report_backups(&schedule.name, &report).await {
                 failed.push(format!("schedule {}: the result cannot be reported: {e}", schedule.name));
+            }
+            if must_stop {
+                break;
             }
         }
     };
@@ -80,10 +89,10 @@ pub async fn scheduled(
 }
 
 /// Tells the cluster that this host is at work, for as long as it is polled.
-async fn keep_reporting(meta: &MetaClient, due: &[(&Schedule, u64)]) -> Infallible {
+async fn keep_reporting(meta: &MetaClient, due: &[(&ScheduleInfo, u64)]) -> Infallible {
     loop {
         tokio::time::sleep(Duration::from_millis(BACKUP_REPORT_MS)).await;
-        for &(schedule, run_ms) in due {
+        for &(ScheduleInfo { schedule, .. }, run_ms) in due {
             // The result is reported at the end.
             let _ = meta.report_backups(&schedule.name, &BackupReport { run_ms, complete: false, problem: None }).await;
         }
@@ -94,18 +103,28 @@ async fn keep_reporting(meta: &MetaClient, due: &[(&Schedule, u64)]) -> Infallib
 async fn of_run(
     meta: &MetaClient,
     repository: &cli::Repository,
-    (schedule, run_ms): (&Schedule, u64),
+    (info, run_ms): (&ScheduleInfo, u64),
     rate: Option<u64>,
     place: &Place,
     made: &mut Vec<Backup>,
     out: &Output,
 ) -> anyhow::Result<()> {
     let (repository, cluster) = (open(repository, out).await?, meta.cluster().await?.cluster);
+    let schedule = &info.schedule;
     let owner = Owner::Schedule(meta.full_name(&schedule.name).await?);
     let options = Options { owner: Some(owner.clone()), full: false, rate, place };
     let (stamp, mut failed) = (stamped(&schedule.name, run_ms), vec![]);
-    let is_its = |taken: &SnapshotInfo| taken.name == stamp && owner_of(&taken.volume) == owner_of(&schedule.name);
-    for taken in meta.snapshots(None).await?.into_iter().filter(is_its) {
+    let mut snapshots = meta.snapshots(None).await?;
+    snapshots.retain(|it| is_stamped(&it.name, &schedule.name) && owner_of(&it.volume) == owner_of(&schedule.name));
+    // The cluster itself reports snapshots that it could not take.
+    for volume in without_snapshot(schedule, &snapshots, &stamp).into_iter().filter(|_| info.problem.is_none()) {
+        let is_deleted = meta.volume(volume).await.is_err_and(|error| error.is(ProblemKind::NotFound));
+        if !is_deleted && !repository.has(&meta.full_name(&format!("{volume}@{stamp}")).await?).await? {
+            let advice = format!("`levee schedule run {}` takes a new one", schedule.name);
+            failed.push(format!("volume {volume}: its snapshot {stamp} is gone, and has no backup; {advice}"));
+        }
+    }
+    for taken in snapshots.into_iter().filter(|taken| taken.name == stamp) {
         let name = SnapshotName { volume: taken.volume.clone(), snapshot: stamp.clone() };
         let done = async {
             let text = meta.full_name(&name.to_string()).await?;
@@ -123,10 +142,24 @@ async fn of_run(
             ensure!(newest.disk.version == version, "the repository has a backup {text} of another snapshot");
             prune_backups(meta, &repository, &owner, &schedule.keep, &newest).await
         };
-        failed.extend(done.await.err().map(|e| format!("volume {}: {e:#}", name.volume)));
+        match done.await.with_context(|| format!("volume {}", name.volume)) {
+            Err(e) if is_interrupted(&e) => return Err(e),
+            done => failed.extend(done.err().map(|e| format!("{e:#}"))),
+        }
     }
     ensure!(failed.is_empty(), "{}", failed.join("; "));
     Ok(())
+}
+
+/// The volumes that lack the snapshot of a run. One that a prefix matches may be newer than the run, so it counts only
+/// if it has another of the schedule's `snapshots`.
+fn without_snapshot<'a>(schedule: &'a Schedule, snapshots: &'a [SnapshotInfo], stamp: &str) -> BTreeSet<&'a str> {
+    let prefixes: Vec<&str> = schedule.volumes.iter().filter_map(|wanted| wanted.strip_suffix('*')).collect();
+    let named = schedule.volumes.iter().filter(|wanted| !wanted.ends_with('*'));
+    let matched = snapshots.iter().map(|it| &it.volume).filter(|it| prefixes.iter().any(|start| it.starts_with(start)));
+    let mut volumes: BTreeSet<&str> = named.chain(matched).map(String::as_str).collect();
+    snapshots.iter().filter(|it| it.name == stamp).for_each(|it| _ = volumes.remove(it.volume.as_str()));
+    volumes
 }
 
 fn conclude(made: &[Backup], failed: &[String], out: &Output) -> anyhow::Result<()> {
@@ -153,12 +186,24 @@ async fn one(
     let (key, value) = (base_label(repository), String::from("run"));
     let labels = BTreeMap::from([(key.clone(), value.clone())]);
     let request = CreateSnapshots { snapshots: vec![name.clone()], labels, ..Default::default() };
+    let mut is_own = true;
     if let Err(e) = snapshot::take(meta, &request, options.place.timeout).await {
         // One that is there is of a run in this minute, perhaps into another repository, or else a schedule's own.
-        if is_base(&meta.snapshot(&name).await.map_err(|_| e)?) {
-            let labels = BTreeMap::from([(key, Some(value))]);
+        let found = meta.snapshot(&name).await.map_err(|_| e)?;
+        is_own = is_base(&found) && !found.labels.contains_key(&key);
+        if is_own {
+            let labels = BTreeMap::from([(key.clone(), Some(value))]);
             meta.update_snapshot(&name, &UpdateVolume { labels, ..Default::default() }).await?;
         }
     }
-    make(meta, repository, &name, &name.to_string(), options, out).await
+    let made = make(meta, repository, &name, &name.to_string(), options, out).await;
+    if made.is_err()
+        && is_own
+        && let Ok(taken) = meta.snapshot(&name).await
+    {
+        // Failed runs would otherwise use up the volume's snapshots, after which no run could succeed. If this fails,
+        // the next complete run releases it.
+        let _ = release(meta, volume, &taken, &key).await;
+    }
+    made
 }

@@ -9,6 +9,9 @@ use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The label of a volume that `restore --all` has not finished. Its value says what is missing.
+pub const UNFINISHED_LABEL: &str = "restore.unfinished";
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Settings {
@@ -67,7 +70,7 @@ impl Settings {
             copies: Some(volume.copies),
             min_copies: Some(volume.min_copies),
             class: volume.class,
-            labels: volume.labels.clone(),
+            labels: volume.labels.clone().into_iter().filter(|(key, _)| key != UNFINISHED_LABEL).collect(),
             protected: volume.protected,
             failover: volume.failover.clone(),
             own_limits: beyond(&effective, &volume_type.as_ref().map(|it| it.policy).unwrap_or_default(), volume.size),
@@ -117,6 +120,16 @@ pub async fn is_missing_project(meta: &MetaClient, project: &str) -> anyhow::Res
 
 pub async fn has_type(meta: &MetaClient, name: &str) -> anyhow::Result<bool> {
     Ok(if_visible(meta.volume_types().await)?.into_iter().flatten().any(|it| it.name == name))
+}
+
+/// Creates the missing types of these backups. Of several definitions of a type, the last one counts.
+pub async fn create_types(meta: &MetaClient, backups: impl Iterator<Item = &Backup>) {
+    let settings = backups.filter_map(|backup| Settings::of_backup(backup).ok());
+    let types = settings.flat_map(|it| [it.volume_type, it.project.default_type]).flatten();
+    for wanted in types.map(|it| (it.name.clone(), it)).collect::<BTreeMap<_, _>>().values() {
+        // Each volume and project that needs the type reports a failure.
+        let _ = create_type(meta, Some(wanted)).await;
+    }
 }
 
 async fn create_type(meta: &MetaClient, wanted: Option<&VolumeType>) -> anyhow::Result<()> {

@@ -1,17 +1,23 @@
 //! `levee backup restore --all`: the newest backup of every volume and image, with their projects and types.
 //!
 //! A volume that fails does not stop the others, and those that exist are left alone, so the command can be repeated.
+//! A volume has a label from its creation until it is complete, so a repetition recognizes what an interruption left.
 
 use super::restore::{self, Plan};
-use super::settings::{ProjectSettings, Settings};
+use super::settings::{ProjectSettings, Settings, UNFINISHED_LABEL, create_types};
 use crate::cli::Restore;
 use crate::client::MetaClient;
-use crate::errors::Found;
+use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
+use anyhow::Context;
 use levee_backup::{Backup, Inventory, Repository};
-use levee_proto::api::{Family, IMAGE_SNAPSHOT, JobKind, ProblemKind, Scope, SnapshotName, owner_of};
+use levee_proto::api::*;
 use serde::Serialize;
 use std::collections::BTreeMap;
+
+/// Values of [`UNFINISHED_LABEL`].
+const LACKS_DATA: &str = "data";
+const LACKS_SETTINGS: &str = "settings";
 
 #[derive(Default, Serialize)]
 struct Report {
@@ -39,6 +45,7 @@ pub async fn restore_all(
     let unreadable: Vec<_> = unreadable.collect();
     let failed = unreadable.iter().map(|backup| format!("{}: {:#}", backup.name, backup.error)).collect();
     let (mut report, mut projects) = (Report { superseded, failed, ..Report::default() }, BTreeMap::new());
+    create_types(meta, chosen.iter().map(|(_, backup)| backup)).await;
     for (name, backup) in chosen {
         // A repetition would take a volume with older data for done.
         if unreadable.iter().any(|it| SnapshotName::parse(&it.name).is_some_and(|it| it.volume == name.volume)) {
@@ -55,7 +62,7 @@ pub async fn restore_all(
             Err(error) => {
                 let text = format!("{}: {error:#}", backup.name);
                 // Otherwise each volume would need a signal of its own.
-                anyhow::ensure!(!error.chain().any(|cause| cause.to_string() == "interrupted"), text);
+                anyhow::ensure!(!is_interrupted(&error), text);
                 report.failed.push(text);
             }
         }
@@ -71,7 +78,7 @@ pub async fn restore_all(
     }
 }
 
-/// Returns the settings of its project, and false if the volume exists.
+/// Returns the settings of its project, and false if the volume was complete before.
 async fn restore_one(
     meta: &MetaClient,
     repository: &Repository,
@@ -82,25 +89,50 @@ async fn restore_one(
 ) -> anyhow::Result<(ProjectSettings, bool)> {
     let (settings, volume) = (Settings::of_backup(backup)?, &name.volume);
     settings.create_prerequisites(meta, owner_of(volume)).await?;
-    match meta.volume(volume).await {
-        Ok(found) if found.job.as_ref().is_some_and(|job| job.kind == JobKind::Import) => {
-            anyhow::bail!(
-                "volume {volume} is not completely written: unless that is under way, delete it and try again"
-            )
-        }
-        Ok(found) if name.snapshot == IMAGE_SNAPSHOT && !found.image => {
-            anyhow::bail!("volume {volume} exists, but is no image: if an interrupted restore left it, delete it")
-        }
-        Ok(_) => return Ok((settings.project, false)),
-        Err(error) if error.is(ProblemKind::NotFound) => {}
-        Err(error) => return Err(error.into()),
+    let found = match meta.volume(volume).await {
+        Err(error) if error.is(ProblemKind::NotFound) => None,
+        found => Some(found?),
+    };
+    let is_image = name.snapshot == IMAGE_SNAPSHOT;
+    if let Some(found) = &found
+        && !lacks_settings(found, is_image)?
+    {
+        return Ok((settings.project, false));
     }
-    let plan = Plan::new(meta, args, &settings, Family::single(volume), out).await?;
-    restore::carry_out(meta, repository, backup, plan, args, out).await?.check_complete()?;
-    if name.snapshot == IMAGE_SNAPSHOT {
+    let mut plan = Plan::new(meta, args, &settings, Family::single(volume), out).await?;
+    let missing = if args.lazy { LACKS_SETTINGS } else { LACKS_DATA };
+    let (mut update, limits) = plan.defer([(UNFINISHED_LABEL.into(), missing.into())].into());
+    let mut complete = Ok(());
+    if found.is_none() {
+        complete = restore::carry_out(meta, repository, backup, plan, args, out).await?.check_complete();
+        if complete.is_ok() && !args.lazy {
+            let labels = [(UNFINISHED_LABEL.into(), Some(LACKS_SETTINGS.into()))].into();
+            meta.update_volume(volume, &UpdateVolume { labels, ..Default::default() }).await?;
+        }
+    }
+    if is_image && complete.is_ok() && !found.is_some_and(|found| found.image) {
         restore::seal(meta, repository, backup, volume).await?;
     }
-    Ok((settings.project, true))
+    if limits != IoPolicy::default() {
+        meta.set_volume_qos(volume, &limits).await.context("it is restored, but not its settings")?;
+    }
+    update.labels.insert(UNFINISHED_LABEL.into(), None);
+    meta.update_volume(volume, &update).await.context("it is restored, but not its settings")?;
+    complete.map(|()| (settings.project, true))
+}
+
+/// Whether an earlier run has restored only the data of an existing volume. Fails if the volume is unusable.
+fn lacks_settings(found: &VolumeInfo, is_image: bool) -> anyhow::Result<bool> {
+    let (volume, missing) = (&found.name, found.labels.get(UNFINISHED_LABEL).map(String::as_str));
+    anyhow::ensure!(
+        missing != Some(LACKS_DATA) && found.job.as_ref().is_none_or(|job| job.kind != JobKind::Import),
+        "volume {volume} is not completely written: unless that is under way, delete it and try again"
+    );
+    anyhow::ensure!(
+        missing.is_some() || found.image || !is_image,
+        "volume {volume} exists, but is no image: if an interrupted restore left it, delete it"
+    );
+    Ok(missing.is_some())
 }
 
 /// The backups to restore, oldest first, and the names of those that would be but for a newer namesake.
