@@ -27,5 +27,5 @@ pub use reuse::{boxed, spawn};
 pub use ring::Ring;
 pub use run::run;
 pub use signal::Signal;
-pub use timer::{sleep, ticks};
+pub use timer::{promptly, sleep, ticks};
 pub use turn::{Habit, REACTOR_PAUSE, is_awake, runs, spawn_local, turn};

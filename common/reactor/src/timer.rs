@@ -36,9 +36,16 @@ impl Drop for BriefWait {
     }
 }
 
-/// Whether a task waits briefly. Then an executor without work has to sleep where its timers ring.
+/// Whether a task waits briefly. Then an executor without work has to sleep in glommio's reactor.
 pub(crate) fn is_due_soon() -> bool {
     BRIEF_WAITS.get() > 0
+}
+
+/// Waits for a response from another thread. An executor with nothing else to do sees it at once, instead of at the
+/// reactor's next turn. Meanwhile each of its sleeps costs more, so this is for responses that a guest waits for.
+pub async fn promptly<T>(response: impl Future<Output = T>) -> T {
+    let _brief = BriefWait::begin();
+    response.await
 }
 
 /// Waits for `time`, or up to a tenth longer; from 4 s on, up to a second longer. It may also last until the reactor's
@@ -70,6 +77,14 @@ mod tests {
     fn moments_are_moved_to_the_next_tick() {
         let ms = Duration::from_millis;
         assert_eq!([0, 1, 39, 40, 41].map(|moment| to_next(TICK, ms(moment))), [0, 39, 1, 0, 39].map(ms));
+    }
+
+    #[test]
+    fn the_executor_sleeps_in_its_reactor_only_while_a_prompt_response_is_awaited() {
+        crate::run(|| async {
+            assert!(promptly(async { is_due_soon() }).await);
+            assert!(!is_due_soon());
+        });
     }
 
     #[test]
