@@ -8,6 +8,7 @@ use levee_core::gateway::NotDone;
 use levee_proto::api::{ByteRange, RestoreSource};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::MAX_BLOCKS;
+use levee_reactor::promptly;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
@@ -55,7 +56,9 @@ impl Backups {
         async move {
             let ended = || NotDone::Retry("the daemon is stopping".into());
             asks.send(ask).await.map_err(|_| ended())?;
-            answered.recv().await.unwrap_or_else(|_| Err(ended()))
+            let answer = answered.recv();
+            let answer = if range.length <= GUEST_READ { promptly(answer).await } else { answer.await };
+            answer.unwrap_or_else(|_| Err(ended()))
         }
     }
 
@@ -142,7 +145,7 @@ impl Restores {
         let slot = self.slot(source.id);
         let restore = slot.get_or_try_init(|| self.open(source)).await?;
         if range.length <= GUEST_READ {
-            return restore.read(range.offset, range.length).await.map(Bytes::from);
+            return restore.read_for_guest(range.offset, range.length).await.map(Bytes::from);
         }
         let _turn = self.pieces.clone().acquire_owned().await?;
         let bytes = Bytes::from(restore.read(range.offset, range.length).await?);

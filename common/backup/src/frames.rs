@@ -112,6 +112,11 @@ impl Header {
         self.frames.len()
     }
 
+    /// How many frames end at or before this offset in the stored object.
+    pub fn frames_before(&self, offset: usize) -> usize {
+        self.frames.partition_point(|(place, _)| place.end <= offset)
+    }
+
     /// Where these frames are stored. `None`: the object does not have them.
     pub fn locate(&self, frames: &Range<usize>) -> Option<Range<usize>> {
         let frames = self.frames.get(frames.clone())?;

@@ -32,7 +32,6 @@ macro_rules! mutant {
 }
 
 mod backups;
-mod cache;
 mod catalog;
 mod clean;
 mod crew;
@@ -64,7 +63,6 @@ mod verify;
 mod write;
 
 pub use backups::{Inventory, Unreadable};
-pub use cache::Cache;
 pub use clean::{Amount, CleanOptions, Cleaned};
 pub use key::Key;
 pub use limits::{BLOCK, REGION, REGION_BLOCKS};
@@ -73,7 +71,7 @@ pub use manifest::{Backup, Disk, Owner};
 pub use pins::BegunRestore;
 pub use read::{OnDamage, Piece, is_lost};
 pub use repository::Repository;
-pub use restore::Restore;
+pub use restore::{Cache, Restore};
 pub use retention::Retention;
 pub use verify::{Finding, Verified};
 pub use write::{Change, NewBackup, Written};

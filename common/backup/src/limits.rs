@@ -13,8 +13,6 @@ pub const MAP_REGIONS: u64 = 256;
 /// The part of a data object that is compressed, fetched and verified by itself, bytes.
 pub const FRAME: usize = 64 << 10;
 pub const MAX_FRAMES: usize = REGION as usize / FRAME;
-/// Frames that a lazy restore fetches from a missing one on: guests read on, and each request is a round trip.
-pub const FETCHED_FRAMES: usize = 8;
 /// Level of zstd: faster ones hardly compress, slower ones take longer than the network.
 pub const COMPRESSION: i32 = 3;
 
@@ -42,10 +40,18 @@ pub const MAX_INLINE: usize = 256 << 10;
 /// each of them.
 pub const MAX_OBJECTS: usize = 16;
 
-/// What is kept in memory for volumes that are being restored, unless more is in use: bytes of complete and of partly
-/// fetched objects, and maps.
-pub const CACHED_COMPLETE: usize = 128 << 20;
-pub const CACHED_PARTIAL: usize = 256 << 20;
+/// A guest's miss fetches at least aligned groups of so many frames: a smaller request takes hardly less time.
+pub const FETCHED_FRAMES: usize = 8;
+/// The stored bytes that a restore may prefetch beyond what guests have read.
+pub const PREFETCH_CREDIT: usize = 32 << 20;
+/// A restore prefetches headers for so many maps, and so many for each.
+pub const PREFETCHED_MAPS: usize = 8;
+pub const PREFETCHED_HEADERS: usize = 512;
+
+/// What is kept in memory for volumes that are being restored, unless more is in use: bytes of objects that were copied
+/// into a volume, bytes of those that only guests have read, and maps.
+pub const CACHED_COPIED: usize = 128 << 20;
+pub const CACHED_FOR_GUESTS: usize = 256 << 20;
 pub const KEPT_MAPS: usize = 16;
 /// Most that is read of a backup at once, bytes.
 pub const MAX_READ: u64 = 4 * REGION;

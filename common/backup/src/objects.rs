@@ -108,11 +108,6 @@ impl Repository {
         compute(stored.len(), move || decode(stored)).await?
     }
 
-    pub(crate) async fn data_object(&self, name: Hash) -> Result<Vec<u8>> {
-        let Decoded { content, lost } = self.salvage_data(name).await?;
-        if lost.is_empty() { Ok(content) } else { Err(self.damaged_data(name)) }
-    }
-
     pub(crate) fn damaged_data(&self, name: Hash) -> anyhow::Error {
         self.damaged(&format!("{DATA}{name}"), "is damaged")
     }

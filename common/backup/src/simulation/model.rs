@@ -142,7 +142,7 @@ impl Run {
     pub async fn read_lazily(&self, repository: &Repository, id: uuid::Uuid, of: &Complete) -> anyhow::Result<()> {
         let restore = repository.restore(id, &of.backup.content()?, Arc::default()).await?;
         for first in of.content.keys().step_by(7).map(|number| number.saturating_sub(2)).collect::<Vec<_>>() {
-            let mut bytes = restore.read(first * BLOCK as u64, 5 * BLOCK as u64).await?.to_vec();
+            let mut bytes = restore.read_for_guest(first * BLOCK as u64, 5 * BLOCK as u64).await?.to_vec();
             bytes.resize(5 * BLOCK, 0);
             let expected = (first..first + 5).map(|at| of.content.get(&at).map_or(vec![0; BLOCK], |it| block(*it)));
             let is_right = bytes == expected.collect::<Vec<_>>().concat();

@@ -22,6 +22,8 @@ pub const DESCRIPTION: &str = "levee.json";
 
 pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
+pub type Progress<'a> = &'a (dyn Fn(&[u8]) + Sync);
+
 /// What to read of a file.
 #[derive(Clone, Debug)]
 pub enum Extent {
@@ -48,6 +50,16 @@ pub struct Entry {
 pub trait Store: Send + Sync {
     /// `None`: there is no such file.
     fn read<'a>(&'a self, path: &'a str, extent: Extent) -> Call<'a, Option<Vec<u8>>>;
+
+    /// Like [`Store::read`], but may show what has arrived so far to `progress`. After a retry, that begins anew.
+    fn read_gradually<'a>(
+        &'a self,
+        path: &'a str,
+        extent: Extent,
+        _progress: Progress<'a>,
+    ) -> Call<'a, Option<Vec<u8>>> {
+        self.read(path, extent)
+    }
 
     fn stat<'a>(&'a self, path: &'a str) -> Call<'a, Option<Stat>>;
 

@@ -3,7 +3,7 @@
 //! Requests are retried as a whole. OpenDAL's retry layer would continue a listing that has skipped entries, and its
 //! timeout layer would cancel uploads that make progress.
 
-use super::{Call, Entry, Extent, Stat, Store, UNNAMED};
+use super::{Call, Entry, Extent, Progress, Stat, Store, UNNAMED};
 use crate::limits::{MIN_UPLOAD_RATE, REQUEST_TIMEOUT, RETRIES, RETRY_DELAY};
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
@@ -62,7 +62,7 @@ impl Remote {
         }
     }
 
-    async fn download(&self, path: &str, extent: Extent) -> opendal::Result<Vec<u8>> {
+    async fn download(&self, path: &str, extent: Extent, progress: Progress<'_>) -> opendal::Result<Vec<u8>> {
         let reader = timed(self.operator.reader(path)).await?;
         let (mut parts, most) = match extent {
             Extent::UpTo(most) => (timed(reader.into_stream(..)).await?, most),
@@ -79,6 +79,7 @@ impl Remote {
             if bytes.len() > most {
                 break;
             }
+            progress(&bytes);
         }
         Ok(bytes)
     }
@@ -137,8 +138,17 @@ impl Remote {
 
 impl Store for Remote {
     fn read<'a>(&'a self, path: &'a str, extent: Extent) -> Call<'a, Option<Vec<u8>>> {
+        self.read_gradually(path, extent, &|_| {})
+    }
+
+    fn read_gradually<'a>(
+        &'a self,
+        path: &'a str,
+        extent: Extent,
+        progress: Progress<'a>,
+    ) -> Call<'a, Option<Vec<u8>>> {
         Box::pin(self.retry(move || {
-            let download = self.download(path, extent.clone());
+            let download = self.download(path, extent.clone(), progress);
             async move {
                 match download.await {
                     Err(error) if error.kind() == ErrorKind::RangeNotSatisfied => Ok(Some(vec![])),

@@ -5,8 +5,9 @@
 //! read much, then those ahead of a sequential reader, and the rest in the background. The daemon keeps what it has
 //! fetched, so a copy downloads only the rest. Nothing but speed depends on this order.
 //!
-//! Background downloads share the repository's bandwidth with those of guests. They pause while a guest boots. Their
-//! number begins at one, grows while the repository is the bottleneck, and returns to one whenever a guest needs more.
+//! Copies share the repository's bandwidth and the cores with guests, so most pause while a guest boots. The number of
+//! background downloads begins at one, grows while the repository is the bottleneck, and returns to one whenever a
+//! guest needs more.
 
 use crate::ports::Runtime;
 use crate::sync::{Event, timeout};
@@ -28,6 +29,8 @@ const BACKLOG: usize = 8;
 const READ_AHEAD: u64 = 8;
 /// A piece is copied for guests once they have read so many bytes of it.
 const HOT: u64 = PIECE / 4;
+/// So many of those may wait for the end of a pause. The daemon's cache holds twice as much.
+const DEFERRED: usize = 32;
 /// Most pieces that are queued for guests, and for which their reads are counted.
 const MAX_WANTED: usize = 1024;
 const MAX_COUNTED: usize = 1 << 16;
@@ -75,7 +78,7 @@ impl Backup {
                 return None;
             }
             let pause = self.order.borrow().paused_until.saturating_sub(rt.now());
-            if pause.is_zero() || priority == Priority::Guest {
+            if pause.is_zero() {
                 self.changed.listen().await;
             } else {
                 timeout(rt, pause, self.changed.listen()).await;
@@ -171,7 +174,10 @@ impl Order {
     fn take(&mut self, priority: Priority, now: Duration) -> Option<u64> {
         let piece = match priority {
             Priority::Guest => {
-                let piece = self.wanted.pop_front().or_else(|| self.ahead.clone().find(|p| self.is_left(*p)))?;
+                let is_due = now >= self.paused_until || self.wanted.len() > DEFERRED;
+                let hot = self.wanted.front().copied().filter(|_| is_due);
+                let piece = hot.or_else(|| self.ahead.clone().find(|p| self.is_left(*p)))?;
+                self.wanted.retain(|wanted| *wanted != piece);
                 self.window = 1;
                 piece
             }
@@ -280,9 +286,25 @@ mod tests {
     fn a_piece_is_copied_for_guests_only_once_they_have_read_much_of_it() {
         let mut order = Order::new(9);
         assert!(!order.note_read(3, HOT - 4096, NOW) && !order.note_read(7, 4096, NOW));
-        assert!(take_all(&mut order, Guest).is_empty());
+        assert_eq!(order.take(Guest, NOW + QUIET), None);
         assert!(order.note_read(3, 4096, NOW));
-        assert_eq!(take_all(&mut order, Guest), [3]);
+        assert_eq!([order.take(Guest, NOW + QUIET), order.take(Guest, NOW + QUIET)], [Some(3), None]);
+    }
+
+    #[test]
+    fn during_a_pause_only_read_ahead_and_an_excess_of_hot_pieces_are_copied() {
+        let mut order = Order::new(1000);
+        let scattered = (1..=DEFERRED as u64).map(|number| 10 * number);
+        scattered.for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        assert!(take_all(&mut order, Guest).is_empty());
+        [18, 19].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        assert_eq!(take_all(&mut order, Guest), [10, 20]);
+
+        [38, 39].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        [98, 99].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        assert_eq!(take_all(&mut order, Guest), [30, 40, 50, 60, 100]);
+        let rest: Vec<u64> = std::iter::from_fn(|| order.take(Guest, NOW + QUIET)).collect();
+        assert!(rest.len() == DEFERRED - 1 && !rest.contains(&100), "{rest:?}");
     }
 
     #[test]
