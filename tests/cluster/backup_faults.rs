@@ -59,9 +59,13 @@ impl Site {
     }
 
     fn wait_connected(&self, name: &str) {
+        self.wait_for_connection(name, true);
+    }
+
+    fn wait_for_connection(&self, name: &str, wanted: bool) {
         let attachment = || self.run(&format!("volume show {name}")).json()["attachment"].take();
-        let is_connected = |_: &Cluster| (attachment()["report"]["front_end"]["connected"] == true).then_some(());
-        self.cluster.until("the command connects", is_connected);
+        let is_reached = |_: &Cluster| (attachment()["report"]["front_end"]["connected"] == wanted).then_some(());
+        self.cluster.until("the command connects or disconnects", is_reached);
     }
 
     fn delete(&self, volume: &str) {
@@ -134,6 +138,40 @@ fn a_signal_ends_a_whole_run_which_leaves_no_snapshot() {
 }
 
 #[test]
+fn a_signal_between_two_volumes_ends_the_run() {
+    let site = Site::start();
+    site.back_up("b@1");
+    // The manifests are read before and after each transfer, and opening a FIFO blocks until it has a writer.
+    let manifests = site.repository.path().join("backups");
+    let fifo = manifests.join("x@1.json");
+    Ran::of(Command::new("mkfifo").arg(&fifo)).expect(0);
+    let mut running = site.spawn("backup run a b --keep-last 1");
+    fs::write(&fifo, "").unwrap();
+    let manifest = manifests.join(format!("{}.json", site.first_snapshot("a")));
+    site.cluster.until("the first volume is backed up", |_| manifest.exists().then_some(()));
+    Ran::of(Command::new("sh").args(["-c", &format!("kill {}", running.id())])).expect(0);
+    let _writer = fs::File::options().read(true).write(true).open(&fifo).unwrap();
+    fs::remove_file(&fifo).unwrap();
+    assert!(!running.wait().unwrap().success());
+    assert_eq!(site.ok("backup list").as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn a_site_is_restored_without_its_catalog() {
+    let site = Site::start();
+    site.back_up("a@1");
+    site.delete("a");
+    fs::create_dir(site.repository.path().join("catalog.json")).unwrap();
+    let is_about_catalog = |text: &Value| text.as_str().unwrap().contains("the catalog cannot be read");
+    let report = site.run("backup verify").expect(1).json();
+    assert!(report["backups"] == json!(["a@1"]) && is_about_catalog(&report["wrong"][0]), "{report}");
+    assert_eq!(site.run("backup list").expect(1).json()[0]["name"], "a@1");
+    let report = site.run("backup restore --all").expect(1).json();
+    assert!(report["restored"] == json!(["a@1"]) && is_about_catalog(&report["failed"][0]), "{report}");
+    assert_eq!(exported(&site.cluster, "a")[0], 1);
+}
+
+#[test]
 fn a_scheduled_run_that_has_lost_a_snapshot_is_not_complete() {
     let site = Site::start();
     site.cluster.ok(&["schedule", "create", "leap", "a", "b", "--at", "0 3 29 2 *", "--keep-last", "2", "--backup"]);
@@ -157,6 +195,21 @@ fn a_snapshot_that_a_command_reads_is_left_to_it() {
     assert!(site.run(&format!("backup create {old} --as-image x")).expect(1).stdout.contains("by another command"));
     site.ok("backup run a --keep-last 1");
     assert!(reader.wait_with_output().unwrap().status.success());
+}
+
+#[test]
+fn one_of_two_simultaneous_commands_gets_a_snapshot_that_a_killed_one_has_left() {
+    let site = Site::start();
+    with_guest(&site.cluster, "a", "node-1", |guest| guest.fill(0..8 * MIB, 2));
+    site.ok("snapshot create a@1");
+    let mut killed = site.spawn("backup create a@1 --rate 1K");
+    site.wait_connected("a@1");
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    site.wait_for_connection("a@1", false);
+    let both = ["x", "y"].map(|image| site.spawn(&format!("backup create a@1 --as-image {image}")));
+    let ended = both.map(|command| command.wait_with_output().unwrap());
+    assert!(ended.iter().any(|output| output.status.success()), "{ended:?}");
 }
 
 #[test]

@@ -47,6 +47,18 @@ impl Repository {
         self.inventory_by(&self.catalog().await?).await
     }
 
+    /// Like [`Self::inventory`], but relies on the listing alone if the catalog cannot be opened. Backups may then be
+    /// missing unnoticed, which the error says. Nothing may be deleted on this basis.
+    pub async fn readable_inventory(&self) -> Result<(Inventory, Option<anyhow::Error>)> {
+        match self.catalog().await {
+            Ok(catalog) => Ok((self.inventory_by(&catalog).await?, None)),
+            Err(error) => {
+                let doubt = error.context("backups may be missing unnoticed, because the catalog cannot be read");
+                Ok((self.inventory_by(&Catalog::default()).await?, Some(doubt)))
+            }
+        }
+    }
+
     pub(crate) async fn inventory_by(&self, catalog: &Catalog) -> Result<Inventory> {
         let listed = self.store.list(BACKUPS).await?;
         let listed = listed.iter().filter_map(|entry| entry.name.strip_suffix(".json"));

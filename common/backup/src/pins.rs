@@ -86,10 +86,11 @@ impl Repository {
         if let Some(backup) = unless_damaged(self.read_manifest(&path_of(id)).await)?.flatten().filter(is_it) {
             return Ok(backup);
         }
-        let inventory = self.inventory().await?;
+        let (inventory, doubt) = self.readable_inventory().await?;
         if let Some(backup) = inventory.backups.into_iter().find(is_it) {
             return Ok(backup);
         }
+        doubt.map_or(Ok(()), Err)?;
         let address = self.address();
         ensure!(inventory.unreadable.is_empty(), "{address} has no readable backup for the restore {id}");
         anyhow::bail!("{address} no longer has the backup of the restore {id}: restore it again from a copy")

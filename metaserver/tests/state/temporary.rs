@@ -27,6 +27,9 @@ fn only_the_owner_ends_a_temporary_attachment() {
     for name in ["golden", "golden@s"] {
         let mut state = unused();
         assert_eq!(borrow(&mut state, name, 1, false).attachment_owner(), Some(uuid(1)));
+        assert_eq!(borrow(&mut state, name, 2, false).attachment_owner(), Some(uuid(1)), "the first one keeps it");
+        assert_eq!(release(&mut state, name, 2).as_deref(), Some("n1"));
+        assert_eq!(release(&mut state, name, 1), None);
         assert_eq!(borrow(&mut state, name, 2, false).attachment_owner(), Some(uuid(2)));
         assert_eq!(release(&mut state, name, 1).as_deref(), Some("n1"));
         assert_eq!(release(&mut state, name, 2), None);

@@ -141,3 +141,21 @@ async fn a_refused_clean_up_keeps_the_reserve() {
     assert!(reserve() == before);
     running.abandon().await;
 }
+
+#[tokio::test]
+async fn an_unopenable_catalog_stops_clean_ups_but_no_restore() {
+    for name in ["catalog.json", "log"] {
+        let Place { dir, repository } = &place().await;
+        let backup = back_up(repository, "a@1", &[(5, 5)].into()).await;
+        let path = dir.path().join("backups").join(name);
+        let _ = fs::remove_dir_all(&path);
+        // Unlike permissions, a loop also stops root.
+        std::os::unix::fs::symlink(name, &path).unwrap();
+        let (inventory, doubt) = repository.readable_inventory().await.unwrap();
+        assert!(inventory.backups == [backup.clone()] && doubt.is_some());
+        assert!(clean(repository).await.is_err());
+        // It has no record, as in a read-only repository.
+        let restore = repository.restore(uuid::Uuid::nil(), &backup.content().unwrap(), Default::default()).await;
+        assert!(restore.is_ok());
+    }
+}

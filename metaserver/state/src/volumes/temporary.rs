@@ -9,8 +9,8 @@ use levee_proto::api::{Problem, TemporaryUse, VolumeInfo};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Attaches a volume or a snapshot for a command. A user's attachment stays the user's; that of another command gets
-/// the new owner.
+/// Attaches a volume or a snapshot for a command. An attachment of a user or of another command stays theirs; an
+/// abandoned one must be ended with [`DetachOwned`] first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachTemporarily {
     pub attach: Attach,
@@ -31,9 +31,9 @@ impl Change for AttachTemporarily {
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let before = state.volume_named(&self.attach.name)?.attachment;
-        let is_users = before.is_some_and(|found| !found.repair && found.temporary.is_none());
+        let is_taken = before.is_some_and(|found| !found.repair);
         let id = self.attach.attach_if_free(state)?.id;
-        if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_users) {
+        if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_taken) {
             volume.temporary = volume.user().map(|user| Box::new((user.tenure(), self.temporary)));
         }
         state.volume_named(&self.attach.name)

@@ -122,21 +122,21 @@ impl Borrow<'_> {
 
     async fn lease(&self, marked: Option<&Marked<'_>>, before: &VolumeInfo) -> anyhow::Result<Lease<'_>> {
         let (meta, name) = (self.meta, self.volume);
-        if let Some(found) = redundancy::user(before).filter(|_| before.read_only) {
-            return match found.temporary {
-                // A command that was killed has left it.
-                Some(_) => Lease::attach(meta, name, None, None, false).await,
-                // A snapshot is only read, and its user may come back: it is left as it is found.
-                None => Ok(Lease::existing(meta, name, before.clone())),
-            };
+        if before.read_only && redundancy::user(before).is_some_and(|found| found.temporary.is_none()) {
+            // A snapshot is only read, and its user may come back: it is left as it is found.
+            return Ok(Lease::existing(meta, name, before.clone()));
         }
-        // Its job was left by a command that is gone, or it would not have given way.
+        // The command that has left it is gone: its job has given way, or its snapshot has stayed without a connection.
         detach_abandoned(meta, before).await?;
         let node = match self.node {
             Some(node) => Some(node.to_string()),
             None => node_here(meta).await?,
         };
         let lease = Lease::attach(meta, name, node, marked, false).await?;
+        anyhow::ensure!(
+            lease.is_owned() || lease.volume.attachment_owner().is_none(),
+            "'{name}' is in use by another command: try again later"
+        );
         anyhow::ensure!(
             lease.is_owned() || before.read_only,
             "volume '{name}' has just been attached by somebody else"

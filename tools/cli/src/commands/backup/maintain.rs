@@ -15,12 +15,13 @@ use uuid::Uuid;
 /// Problems of one backup that are shown to a person.
 const MAX_SHOWN: usize = 3;
 
-/// Fails after the readable backups have been shown.
-pub fn report_unreadable(backups: &[Unreadable]) -> anyhow::Result<()> {
-    if backups.is_empty() {
+/// Fails after the readable backups have been shown. `doubt` is why there may be others.
+pub fn report_unreadable(backups: &[Unreadable], doubt: Option<&anyhow::Error>) -> anyhow::Result<()> {
+    let errors = backups.iter().map(|backup| &backup.error).chain(doubt);
+    let errors: Vec<String> = errors.map(|error| format!("{error:#}")).collect();
+    if errors.is_empty() {
         return Ok(());
     }
-    let errors: Vec<String> = backups.iter().map(|backup| format!("{:#}", backup.error)).collect();
     Err(Found::after_document(anyhow::anyhow!(errors.join("; "))))
 }
 
@@ -58,8 +59,8 @@ async fn verify_metadata(repository: &Repository) -> (Vec<Uuid>, Vec<String>) {
 }
 
 pub async fn verify(repository: &Repository, names: &[SnapshotName], out: &Output) -> anyhow::Result<()> {
-    let Inventory { backups, unreadable } =
-        if names.is_empty() { repository.inventory().await? } else { named(repository, names).await? };
+    let (Inventory { backups, unreadable }, doubt) =
+        if names.is_empty() { repository.readable_inventory().await? } else { (named(repository, names).await?, None) };
     let bar = out.spinner(format!("reading {} backups", backups.len()));
     let verified = repository.verify(&backups).await;
     let (metadata, bad_metadata) = if names.is_empty() { verify_metadata(repository).await } else { (vec![], vec![]) };
@@ -71,16 +72,18 @@ pub async fn verify(repository: &Repository, names: &[SnapshotName], out: &Outpu
     let findings = &verified.findings;
     let checked: Vec<&str> = backups.iter().map(|backup| backup.name.as_str()).collect();
     let affected: BTreeSet<&str> = findings.iter().map(|finding| finding.backup.as_str()).collect();
-    let wrong: Vec<String> = findings.iter().map(line).chain(bad_metadata.clone()).collect();
+    let others: Vec<String> = bad_metadata.into_iter().chain(doubt.iter().map(|it| format!("{it:#}"))).collect();
+    let wrong: Vec<String> = findings.iter().map(line).chain(others.clone()).collect();
     out.result(&json!({ "backups": checked, "wrong": wrong, "affected": affected, "metadata": metadata }), || {
         if wrong.is_empty() {
             let more = if metadata.is_empty() { String::new() } else { format!(", of metadata: {}", metadata.len()) };
             return format!("No data is missing or damaged; backups checked: {}{more}.", backups.len());
         }
         let of_volumes = findings.chunk_by(|a, b| a.backup == b.backup).map(lines);
-        of_volumes.chain(bad_metadata.clone()).collect::<Vec<_>>().join("\n")
+        of_volumes.chain(others.clone()).collect::<Vec<_>>().join("\n")
     })?;
-    report_unreadable(&unreadable)?;
+    // Damaged data matters more than the catalog.
+    report_unreadable(&unreadable, doubt.as_ref().filter(|_| findings.is_empty()))?;
     if findings.is_empty() {
         let advice = "a metadata backup is unusable: `levee meta backup --repository` replaces that of its cluster";
         return if wrong.is_empty() { Ok(()) } else { Err(Found(advice.into()).into()) };

@@ -91,9 +91,9 @@ async fn list(repository: &Repository, scope: Scope<'_>, how: &cli::Listing, out
             local(backup.disk.created_ms),
         ]
     };
-    let Inventory { mut backups, mut unreadable } = repository.inventory().await?;
+    let (Inventory { mut backups, mut unreadable }, doubt) = repository.readable_inventory().await?;
     unreadable.retain(|backup| scope.covers(&backup.name));
     backups.retain(|backup| scope.covers(&backup.name));
     out.list(how, &backups.iter().map(Shown::of).collect::<Vec<_>>(), &columns, row, none)?;
-    report_unreadable(&unreadable)
+    report_unreadable(&unreadable, doubt.as_ref())
 }

@@ -9,6 +9,7 @@ use crate::commands::lease::detach_leftover;
 use crate::commands::snapshot;
 use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
+use crate::signals::Signals;
 use anyhow::{Context, ensure};
 use levee_backup::{Backup, Owner, Repository};
 use levee_proto::api::*;
@@ -33,6 +34,7 @@ pub async fn run(
     let (mut made, mut failed) = (vec![], vec![]);
     for volume in volumes {
         let done = async {
+            Signals::check()?;
             let options = Options { owner: Some(Owner::Run), full: false, rate, place };
             let backup = one(meta, repository, volume, &options, out).await?;
             // First, because it recognizes the snapshots of 0.2.0 by their backups.
@@ -127,6 +129,7 @@ async fn of_run(
     for taken in snapshots.into_iter().filter(|taken| taken.name == stamp) {
         let name = SnapshotName { volume: taken.volume.clone(), snapshot: stamp.clone() };
         let done = async {
+            Signals::check()?;
             let text = meta.full_name(&name.to_string()).await?;
             let version = u64::from(taken.version.0);
             if !repository.has(&text).await? {

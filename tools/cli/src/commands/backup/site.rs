@@ -9,6 +9,7 @@ use crate::cli::Restore;
 use crate::client::MetaClient;
 use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
+use crate::signals::Signals;
 use anyhow::Context;
 use levee_backup::{Backup, Inventory, Repository};
 use levee_proto::api::*;
@@ -38,12 +39,14 @@ pub async fn restore_all(
 ) -> anyhow::Result<()> {
     let project = meta.own_project().await?;
     let scope = Scope(project.as_deref());
-    let Inventory { mut backups, unreadable } = repository.inventory().await?;
+    let (Inventory { mut backups, unreadable }, doubt) = repository.readable_inventory().await?;
+    let doubt = doubt.map(|error| format!("{error:#}"));
+    doubt.iter().for_each(|doubt| out.note(&format!("levee: warning: {doubt}")));
     backups.retain(|backup| scope.covers(&backup.name));
     let (chosen, superseded) = newest(backups);
     let unreadable = unreadable.iter().filter(|backup| scope.covers(&backup.name));
     let unreadable: Vec<_> = unreadable.collect();
-    let failed = unreadable.iter().map(|backup| format!("{}: {:#}", backup.name, backup.error)).collect();
+    let failed = unreadable.iter().map(|backup| format!("{}: {:#}", backup.name, backup.error)).chain(doubt).collect();
     let (mut report, mut projects) = (Report { superseded, failed, ..Report::default() }, BTreeMap::new());
     create_types(meta, chosen.iter().map(|(_, backup)| backup)).await;
     for (name, backup) in chosen {
@@ -87,6 +90,7 @@ async fn restore_one(
     args: &Restore,
     out: &Output,
 ) -> anyhow::Result<(ProjectSettings, bool)> {
+    Signals::check()?;
     let (settings, volume) = (Settings::of_backup(backup)?, &name.volume);
     settings.create_prerequisites(meta, owner_of(volume)).await?;
     let found = match meta.volume(volume).await {
