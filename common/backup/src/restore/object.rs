@@ -111,7 +111,9 @@ pub struct Claim {
 
 impl Claim {
     /// Caches the intact ones among these frames.
-    pub fn fill(&self, frames: Range<usize>, Decoded { content, lost }: Decoded) {
+    pub fn fill(&self, frames: Range<usize>, Decoded { mut content, lost }: Decoded) {
+        // Spare capacity would not be counted.
+        content.shrink_to_fit();
         let (content, base) = (Bytes::from(content), frames.start * FRAME);
         let damaged = lost.iter().fold(0, |all, bytes| all | frames_of(bytes) << frames.start);
         let intact = frames_in(frames) & self.frames & !damaged;

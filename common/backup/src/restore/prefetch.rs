@@ -7,6 +7,7 @@ use crate::crew;
 use crate::hash::Hash;
 use crate::limits::{FETCHED_FRAMES, PREFETCH_CREDIT, PREFETCHED_HEADERS, PREFETCHED_MAPS};
 use crate::map::Map;
+use crate::repository::unless_damaged;
 use anyhow::Result;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,6 +22,8 @@ fn groups_of(frames: Frames) -> Frames {
 pub struct Prefetcher {
     source: Source,
     state: Mutex<State>,
+    /// One map at a time: headers share the store's connections with reads.
+    headers_turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct State {
@@ -33,7 +36,7 @@ struct State {
 impl Prefetcher {
     pub fn new(source: Source) -> Prefetcher {
         let state = Mutex::new(State { credit: PREFETCH_CREDIT, maps: BTreeSet::new() });
-        Prefetcher { source, state }
+        Prefetcher { source, state, headers_turn: Arc::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -59,10 +62,15 @@ impl Prefetcher {
             async move {
                 let object = source.cached(of);
                 source.account(of, false);
-                source.header(of, &object).await.map(drop)
+                // Damage concerns one object. After any other error, the rest would fail too.
+                unless_damaged(source.header(of, &object).await).map(drop)
             }
         };
-        tokio::spawn(crew::all(objects.map(fetch).collect()));
+        let (requests, turn) = (objects.map(fetch).collect(), self.headers_turn.clone());
+        tokio::spawn(async move {
+            let _turn = turn.lock().await;
+            crew::all(requests).await
+        });
     }
 
     /// Returns once the `needed` frames are cached. A miss fetches the rest of the object too, if the credit allows.

@@ -105,7 +105,9 @@ impl Fixture {
 }
 
 async fn until(condition: impl Fn() -> bool) {
+    let begun = std::time::Instant::now();
     while !condition() {
+        assert!(begun.elapsed() < Duration::from_secs(120), "it hangs");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }

@@ -1,9 +1,9 @@
 //! The backup that a volume is restored from, and the order in which its pieces are copied into the volume
 //! (`gateway/upkeep/restore.rs`). Until then it is read like an ancestor.
 //!
-//! A guest reads only what it needs from the repository. Every piece is copied once: first those of which guests have
-//! read much, then those ahead of a sequential reader, and the rest in the background. The daemon keeps what it has
-//! fetched, so a copy downloads only the rest. Nothing but speed depends on this order.
+//! A guest reads only what it needs from the repository. Every piece is copied once: first the hot ones, in which
+//! guests have read more than once, then those ahead of a sequential reader, and the rest in the background. The daemon
+//! keeps what it has fetched, so a copy downloads only the rest. Nothing but speed depends on this order.
 //!
 //! Copies share the repository's bandwidth and the cores with guests, so most pause while a guest boots. The number of
 //! background downloads begins at one, grows while the repository is the bottleneck, and returns to one whenever a
@@ -27,16 +27,21 @@ pub const IN_BACKGROUND: usize = 64;
 const BACKLOG: usize = 8;
 /// Most pieces that are copied ahead of a sequential reader. They are never more than half of what it has read.
 const READ_AHEAD: u64 = 8;
-/// A piece is copied for guests once they have read so many bytes of it.
-const HOT: u64 = PIECE / 4;
-/// So many of those may wait for the end of a pause. The daemon's cache holds twice as much.
-const DEFERRED: usize = 32;
+/// A reader counts as having passed through a piece once it has read so many bytes of it.
+const PASSED: u64 = PIECE / 4;
+/// So many hot pieces may wait for the end of a pause. The daemon's cache must have room for them, and for the pieces
+/// that were read once.
+const DEFERRED: usize = 40;
+/// With more of them, reads wait for the copies, or the cache would drop what they fetch before it is copied. They wait
+/// for at most `MAX_DELAY`, and not at all once no copy has begun for `STALLED`.
+const MAX_DELAY: Duration = Duration::from_secs(5);
+const STALLED: Duration = Duration::from_secs(2);
 /// Most pieces that are queued for guests, and for which their reads are counted.
 const MAX_WANTED: usize = 1024;
 const MAX_COUNTED: usize = 1 << 16;
 /// The background pauses for this long after each read of a guest, but only during the first `BOOT` of each `CYCLE`: a
-/// guest that never rests must not keep the restore from ending.
-const QUIET: Duration = Duration::from_secs(2);
+/// guest that never rests must not keep the restore from ending. A starting kernel reads nothing for some seconds.
+const QUIET: Duration = Duration::from_secs(5);
 const BOOT: Duration = Duration::from_secs(30);
 const CYCLE: Duration = Duration::from_secs(600);
 
@@ -59,10 +64,18 @@ impl Backup {
         Rc::new(Backup { source: source.clone(), order, changed: Event::new() })
     }
 
-    /// A guest is about to read these bytes from the repository.
-    pub fn note_read(&self, rt: &impl Runtime, at: u64, len: u64) {
-        if self.order.borrow_mut().note_read(at / PIECE, len, rt.now()) {
+    /// A guest is about to read these bytes from the repository. Returns when it may.
+    pub async fn admit_read(&self, rt: &impl Runtime, at: u64, len: u64) {
+        let (piece, begun) = (at / PIECE, rt.now());
+        if self.order.borrow_mut().note_read(piece, len, begun) {
             self.changed.notify();
+        }
+        loop {
+            let delay = self.order.borrow().reads_resume(piece).min(begun + MAX_DELAY).saturating_sub(rt.now());
+            if delay.is_zero() {
+                return;
+            }
+            timeout(rt, delay, self.changed.listen()).await;
         }
     }
 
@@ -117,10 +130,12 @@ struct Order {
     /// From the first one that is not taken to the end, and those among them that are.
     rest: Range<u64>,
     taken: BTreeSet<u64>,
-    /// Bytes that guests have read of pieces that are not hot yet.
+    /// Bytes that guests have read of each piece.
     read: BTreeMap<u64, u64>,
     /// The hot ones.
     wanted: VecDeque<u64>,
+    /// When the last copy for guests began.
+    last_copy: Duration,
     /// When the first read of this cycle came, and until when the background pauses.
     cycle: Option<Duration>,
     paused_until: Duration,
@@ -143,32 +158,43 @@ impl Order {
         self.rest.contains(&piece) && !self.taken.contains(&piece)
     }
 
-    /// Returns whether the piece has become hot.
+    /// Returns whether there may be more to copy.
     fn note_read(&mut self, piece: u64, len: u64, now: Duration) -> bool {
         let cycle = *self.cycle.insert(self.cycle.filter(|begun| now < *begun + CYCLE).unwrap_or(now));
         (self.paused_until, self.window) = ((now + QUIET).min(cycle + BOOT), 1);
         if self.read.len() == MAX_COUNTED {
             self.read.clear();
         }
-        let read = self.read.remove(&piece).unwrap_or(0) + len;
-        if read < HOT {
-            self.read.insert(piece, read);
-        } else {
-            self.want(piece);
+        let read = self.read.entry(piece).or_default();
+        let before = std::mem::replace(read, read.saturating_add(len));
+        let has_passed = before < PASSED && *read >= PASSED;
+        if has_passed {
+            self.follow(piece);
         }
-        read >= HOT
+        let is_queued = (before > 0 || has_passed) && self.want(piece);
+        is_queued || has_passed
     }
 
-    fn want(&mut self, piece: u64) {
+    /// Until when reads of this piece wait, unless something changes.
+    fn reads_resume(&self, piece: u64) -> Duration {
+        if self.wanted.len() > DEFERRED && self.is_left(piece) { self.last_copy + STALLED } else { Duration::ZERO }
+    }
+
+    /// A reader has passed through this piece.
+    fn follow(&mut self, piece: u64) {
         if !self.stream.contains(&piece) {
             // Reads of what was copied in time are not seen here.
             let goes_on = (self.stream.end..=self.ahead.end).contains(&piece);
             let (start, end) = (if goes_on { self.stream.start } else { piece }, piece + 1);
             (self.stream, self.ahead) = (start..end, end..end + ((end - start) / 2).min(READ_AHEAD));
         }
-        if self.is_left(piece) && self.wanted.len() < MAX_WANTED && !self.wanted.contains(&piece) {
-            self.wanted.push_back(piece);
-        }
+    }
+
+    /// Returns whether it was added.
+    fn want(&mut self, piece: u64) -> bool {
+        let is_new = self.is_left(piece) && self.wanted.len() < MAX_WANTED && !self.wanted.contains(&piece);
+        self.wanted.extend(is_new.then_some(piece));
+        is_new
     }
 
     fn take(&mut self, priority: Priority, now: Duration) -> Option<u64> {
@@ -178,7 +204,7 @@ impl Order {
                 let hot = self.wanted.front().copied().filter(|_| is_due);
                 let piece = hot.or_else(|| self.ahead.clone().find(|p| self.is_left(*p)))?;
                 self.wanted.retain(|wanted| *wanted != piece);
-                self.window = 1;
+                (self.window, self.last_copy) = (1, now);
                 piece
             }
             Priority::Background => {
@@ -235,6 +261,7 @@ mod tests {
     }
 
     fn read(order: &mut Order, piece: u64) -> Vec<u64> {
+        order.follow(piece);
         order.want(piece);
         take_all(order, Guest)
     }
@@ -259,7 +286,7 @@ mod tests {
     #[test]
     fn each_piece_is_taken_once_and_wanted_ones_first() {
         let mut order = Order::new(6);
-        [4, 1, 4, 9].into_iter().for_each(|piece| order.want(piece));
+        [4, 1, 4, 9].into_iter().for_each(|piece| _ = order.want(piece));
         assert_eq!(order.take(Background, NOW), None);
         assert_eq!(take_all(&mut order, Guest), [4, 1]);
         assert_eq!([take_all(&mut order, Background), advance(&mut order), advance(&mut order)].concat(), [0, 2, 3, 5]);
@@ -283,9 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_copied_for_guests_only_once_they_have_read_much_of_it() {
+    fn a_piece_is_copied_for_guests_only_once_they_have_read_in_it_twice() {
         let mut order = Order::new(9);
-        assert!(!order.note_read(3, HOT - 4096, NOW) && !order.note_read(7, 4096, NOW));
+        assert!(!order.note_read(3, 4096, NOW) && !order.note_read(7, 4096, NOW));
         assert_eq!(order.take(Guest, NOW + QUIET), None);
         assert!(order.note_read(3, 4096, NOW));
         assert_eq!([order.take(Guest, NOW + QUIET), order.take(Guest, NOW + QUIET)], [Some(3), None]);
@@ -295,23 +322,34 @@ mod tests {
     fn during_a_pause_only_read_ahead_and_an_excess_of_hot_pieces_are_copied() {
         let mut order = Order::new(1000);
         let scattered = (1..=DEFERRED as u64).map(|number| 10 * number);
-        scattered.for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        scattered.for_each(|piece| assert!(order.note_read(piece, PASSED, NOW)));
         assert!(take_all(&mut order, Guest).is_empty());
-        [18, 19].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        [18, 19].into_iter().for_each(|piece| assert!(order.note_read(piece, PASSED, NOW)));
         assert_eq!(take_all(&mut order, Guest), [10, 20]);
 
-        [38, 39].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
-        [98, 99].into_iter().for_each(|piece| assert!(order.note_read(piece, HOT, NOW)));
+        [38, 39].into_iter().for_each(|piece| assert!(order.note_read(piece, PASSED, NOW)));
+        [98, 99].into_iter().for_each(|piece| assert!(order.note_read(piece, PASSED, NOW)));
         assert_eq!(take_all(&mut order, Guest), [30, 40, 50, 60, 100]);
         let rest: Vec<u64> = std::iter::from_fn(|| order.take(Guest, NOW + QUIET)).collect();
         assert!(rest.len() == DEFERRED - 1 && !rest.contains(&100), "{rest:?}");
     }
 
     #[test]
+    fn reads_wait_for_an_excess_of_hot_pieces_while_copies_advance() {
+        let mut order = Order::new(1000);
+        (0..DEFERRED as u64 + 2).for_each(|piece| _ = order.want(piece));
+        assert!(order.reads_resume(500) < NOW, "nothing is being copied");
+        assert_eq!(order.take(Guest, NOW), Some(0));
+        assert_eq!([0, 1, 500].map(|piece| order.reads_resume(piece)), [Duration::ZERO, NOW + STALLED, NOW + STALLED]);
+        assert_eq!(order.take(Guest, NOW), Some(1));
+        assert_eq!(order.reads_resume(500), Duration::ZERO);
+    }
+
+    #[test]
     fn the_background_pauses_for_guests_but_not_for_ever() {
-        let mut order = Order::new(9);
+        let mut order = Order::new(1000);
         let mut read_then_take = |at: Duration, later: Duration| {
-            order.note_read(8, 4096, NOW + at);
+            order.note_read(100 + at.as_secs(), 4096, NOW + at);
             order.take(Background, NOW + at + later).inspect(|_| order.fetched(Background, false))
         };
         assert_eq!(read_then_take(Duration::ZERO, QUIET / 2), None);

@@ -43,7 +43,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         for run in found.runs(&within(backup.source.size, at, &found.blocks)) {
             let offset = at + u64::from(run.start - first) * BLOCK_SIZE as u64;
             let len = run.len() as u64 * BLOCK_SIZE as u64;
-            backup.note_read(&self.volume.rt, offset, len);
+            backup.admit_read(&self.volume.rt, offset, len).await;
             let data = self.fetch(&backup, offset, len).await?;
             found.take_run(run, &data);
         }
