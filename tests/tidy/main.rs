@@ -24,18 +24,19 @@ const LAYERS: &[&[&str]] =
 /// Which workspace crates each crate may depend on.
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
+    ("levee-checksum", &[]),
     ("levee-file", &[]),
     ("levee-format", &[]),
-    ("levee-proto", &["levee-buffer"]),
+    ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
-    ("levee-core", &["levee-buffer", "levee-ports", "levee-proto"]),
+    ("levee-core", &["levee-buffer", "levee-checksum", "levee-ports", "levee-proto"]),
     ("levee-testing", &["levee-ports", "levee-proto"]),
     ("levee-trust", &["levee-file", "levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
     ("levee-meta-state", &["levee-format", "levee-proto"]),
     ("levee-reactor", &["levee-buffer"]),
-    ("levee-vhost", &["levee-buffer", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
+    ("levee-vhost", &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
@@ -166,6 +167,8 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 
 /// Files that may contain `unsafe`, and what for.
 const UNSAFE_FILES: &[(&str, &str)] = &[
+    ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
+    ("common/checksum/src/x86.rs", "vector instructions"),
     ("common/reactor/src/ring.rs", "buffers that the kernel writes to"),
     ("common/reactor/src/driver.rs", "an eventfd is handed to glommio"),
     ("dataplane/src/allocator.rs", "calls of the allocator are counted and passed on"),
@@ -183,6 +186,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("tools/cli/src/init/check/uring.rs", "asks the kernel for an io_uring"),
     ("tools/cli/src/local/spawn.rs", "setsid between fork and exec"),
     ("tools/cli/src/login/prompt.rs", "turns off the terminal's echo while a token is typed"),
+    ("vhost/src/access.rs", "copies and checksums guest memory in one pass"),
     ("vhost/src/notice.rs", "a descriptor received over a socket"),
     ("vhost/src/guard.rs", "mappings of a front end's files, and the handler of what breaks there"),
     ("vhost/src/message.rs", "asks a socket how much can be read"),

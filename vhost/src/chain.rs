@@ -6,8 +6,9 @@
 
 use virtio_bindings::bindings::virtio_ring::{VRING_DESC_F_INDIRECT, VRING_DESC_F_NEXT, VRING_DESC_F_WRITE};
 use virtio_queue::desc::split::Descriptor;
-use vm_memory::{Address, Bytes, GuestAddress};
+use vm_memory::{Address, GuestAddress};
 
+use crate::access;
 use crate::limits::MAX_CHAIN_LEN;
 use crate::memory::GuestRegions;
 
@@ -62,7 +63,7 @@ impl Table {
             return Err(ChainError::Index);
         }
         let addr = self.base.checked_add(u64::from(index) * DESCRIPTOR_LEN).ok_or(ChainError::Memory)?;
-        mem.read_obj(addr).map_err(|_| ChainError::Memory)
+        access::load(mem, addr).ok_or(ChainError::Memory)
     }
 
     /// The table that an indirect descriptor of this table refers to.
@@ -129,6 +130,7 @@ pub(crate) fn walk(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use vm_memory::Bytes;
 
     const NEXT: u16 = VRING_DESC_F_NEXT as u16;
     const WRITE: u16 = VRING_DESC_F_WRITE as u16;

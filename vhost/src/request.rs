@@ -11,8 +11,9 @@ use virtio_bindings::bindings::virtio_blk::{
     VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_UNSUPP, VIRTIO_BLK_T_DISCARD, VIRTIO_BLK_T_FLUSH, VIRTIO_BLK_T_GET_ID,
     VIRTIO_BLK_T_IN, VIRTIO_BLK_T_OUT, VIRTIO_BLK_T_WRITE_ZEROES,
 };
-use vm_memory::{Address, Bytes as _, GuestAddress, GuestMemoryBackend};
+use vm_memory::{Address, GuestAddress};
 
+use crate::access;
 use crate::chain::Segment;
 use crate::fair::{Cost, Lane};
 use crate::limits::{MAX_DISCARD_SECTORS, MAX_REQUEST_LEN, MAX_WRITE_ZEROES_SECTORS, SECTOR_SIZE, SERIAL_LEN};
@@ -164,7 +165,7 @@ pub(crate) fn parse(mem: &GuestRegions, chain: &[Segment], capacity: u64) -> Res
 fn status_address(mem: &GuestRegions, chain: &[Segment]) -> Option<GuestAddress> {
     let last = chain.last().filter(|segment| segment.writable)?;
     let at = last.addr.checked_add(u64::from(last.len) - 1)?;
-    mem.check_address(at)
+    access::contains(mem, at, 1).then_some(at)
 }
 
 fn read_request(
@@ -210,9 +211,7 @@ fn check_segments(mem: &GuestRegions, chain: &[Segment]) -> Result<(), Fault> {
         if total > MAX_REQUEST_LEN + (HEADER_LEN + 1) as u64 {
             return io_error("the request is too long");
         }
-        let in_memory = segment.addr.checked_add(u64::from(segment.len)).is_some()
-            && mem.check_range(segment.addr, segment.len as usize);
-        if !in_memory {
+        if !access::contains(mem, segment.addr, segment.len as usize) {
             return io_error("a descriptor points outside guest memory");
         }
     }
@@ -225,7 +224,9 @@ fn read_front(mem: &GuestRegions, segments: &[Segment], front: &mut [u8]) -> Opt
     let mut filled = 0;
     for segment in segments {
         let taken = (segment.len as usize).min(front.len() - filled);
-        mem.read_slice(&mut front[filled..filled + taken], segment.addr).ok()?;
+        if taken > 0 {
+            access::read(mem, segment.addr, &mut front[filled..filled + taken])?;
+        }
         filled += taken;
         if taken < segment.len as usize {
             let addr = segment.addr.unchecked_add(taken as u64);
@@ -314,18 +315,23 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 
 /// Copies a write's data out of guest memory; `None` if the memory is gone.
 ///
-/// The checksums of whole blocks go to `crcs`. Each is computed right after its block was copied, from the processor's
-/// first-level cache, and from the copy, because the guest may change its pages.
+/// The checksums of whole blocks go to `crcs`. They are those of the copy, because the guest may change its pages.
 pub(crate) fn gather(mem: &GuestRegions, data: &[Segment], len: usize, mut crcs: Option<&mut Crcs>) -> Option<Bytes> {
-    let (mut buffer, mut filled) = (Buffer::new(len), 0);
+    let (mut buffer, mut filled) = (Buffer::new(len), 0usize);
+    let target = &mut buffer[..];
     for segment in data {
         for at in (0..segment.len as usize).step_by(BLOCK_SIZE) {
             let end = filled + BLOCK_SIZE.min(segment.len as usize - at);
-            mem.read_slice(buffer.get_mut(filled..end)?, segment.addr.unchecked_add(at as u64)).ok()?;
-            filled = end;
-            if let Some(crcs) = &mut crcs {
-                crcs.extend_to(&buffer[..filled]);
+            let (addr, part) = (segment.addr.unchecked_add(at as u64), target.get_mut(filled..end)?);
+            match (&mut crcs, part.first_chunk_mut().filter(|_| filled.is_multiple_of(BLOCK_SIZE))) {
+                (Some(crcs), Some(block)) => crcs.push(access::read_block(mem, addr, block)?),
+                (Some(crcs), None) => {
+                    access::read(mem, addr, part)?;
+                    crcs.extend_to(&target[..end]);
+                }
+                (None, _) => access::read(mem, addr, part)?,
             }
+            filled = end;
         }
     }
     (filled == len).then(|| buffer.into())
@@ -347,7 +353,7 @@ pub(crate) fn scatter<'a>(
                 target = *targets.next()?;
             }
             let n = piece.len().min(target.len as usize);
-            mem.write_slice(&piece[..n], target.addr).ok()?;
+            access::write(mem, target.addr, &piece[..n])?;
             piece = &piece[n..];
             target.addr = target.addr.unchecked_add(n as u64);
             target.len -= n as u32;
@@ -365,7 +371,7 @@ pub(crate) fn scatter_serial(mem: &GuestRegions, data: &[Segment], id: &str) -> 
     let mut copied = 0;
     for segment in data {
         let n = (SERIAL_LEN - copied).min(segment.len as usize);
-        mem.write_slice(&serial[copied..copied + n], segment.addr).ok()?;
+        access::write(mem, segment.addr, &serial[copied..copied + n])?;
         copied += n;
     }
     Some(copied as u32)

@@ -1,6 +1,7 @@
 //! The parser, fed by hand and with arbitrary chains.
 
 use proptest::prelude::*;
+use vm_memory::{Bytes as _, GuestMemoryBackend};
 
 use super::*;
 

@@ -63,8 +63,16 @@ pub fn mix(mut x: u64) -> u64 {
 }
 
 /// CRC-32C of each block of a write, in order, as little-endian words. Up to 128 KiB they need no allocation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct Crcs(pub(super) SmallVec<[u8; 128]>);
+
+/// A derived one would copy byte by byte.
+impl Clone for Crcs {
+    #[inline]
+    fn clone(&self) -> Crcs {
+        Crcs(SmallVec::from_slice(&self.0))
+    }
+}
 
 impl Crcs {
     /// Computes the checksums of whole blocks.
@@ -78,8 +86,14 @@ impl Crcs {
     /// Adds the checksums of those whole blocks of `data` that have none yet.
     pub fn extend_to(&mut self, data: &[u8]) {
         for block in data.chunks_exact(BLOCK_SIZE).skip(self.len()) {
-            self.0.extend_from_slice(&crc32c::crc32c(block).to_le_bytes());
+            self.push(levee_checksum::checksum(block));
         }
+    }
+
+    /// Adds the checksum of the next block.
+    #[inline]
+    pub fn push(&mut self, crc: u32) {
+        self.0.extend_from_slice(&crc.to_le_bytes());
     }
 
     /// No blocks of data.
@@ -126,6 +140,6 @@ impl Crcs {
     /// Whether `data` is exactly these blocks.
     pub fn verify(&self, data: &[u8]) -> bool {
         data.len() == self.len() * BLOCK_SIZE
-            && data.chunks_exact(BLOCK_SIZE).zip(self.iter()).all(|(b, c)| crc32c::crc32c(b) == c)
+            && data.chunks_exact(BLOCK_SIZE).zip(self.iter()).all(|(b, c)| levee_checksum::checksum(b) == c)
     }
 }

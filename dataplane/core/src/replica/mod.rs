@@ -110,7 +110,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         }
         let blocks = data.chunks_exact(levee_proto::BLOCK_SIZE);
         let stated = entries.iter().filter(|e| e.kind == BlockKind::Data);
-        if !blocks.zip(stated).all(|(b, e)| crc32c::crc32c(b) == e.crc) {
+        if !blocks.zip(stated).all(|(b, e)| levee_checksum::checksum(b) == e.crc) {
             return refuse(reply, Status::BadChecksum, "data does not match its checksum");
         }
         let blocks = span(entries.iter().map(|e| e.block));

@@ -184,7 +184,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
         let moved = Moved { chunk, block, version: slot.version, seq: slot.seq(), crc: slot.crc, from };
         let offset = (from % self.inner.geometry.segment_blocks()) * BLOCK as u32;
         let stored = window.get(offset, BLOCK).await;
-        if crc32c::crc32c(stored) == slot.crc {
+        if levee_checksum::checksum(stored) == slot.crc {
             self.data.extend_from_slice(stored);
             self.moved.push(moved);
         } else {
@@ -201,7 +201,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
     async fn second_try(&mut self, moved: Moved) {
         let stored = self.inner.disk.read(self.inner.geometry.block_pos(moved.from), BLOCK).await;
         match stored {
-            Ok(b) if crc32c::crc32c(&b) == moved.crc => {
+            Ok(b) if levee_checksum::checksum(&b) == moved.crc => {
                 self.data.extend_from_slice(&b);
                 self.moved.push(moved);
             }

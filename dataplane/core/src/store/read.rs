@@ -205,7 +205,7 @@ impl<'a, D: Disk> Check<'a, D> {
     fn take_stored(&mut self, buf: D::ReadBuf) {
         for stored in buf.chunks_exact(BLOCK) {
             let Some(e) = self.next() else { break };
-            if crc32c::crc32c(stored) != e.crc && !crate::mutant!("stored checksums ignored") {
+            if levee_checksum::checksum(stored) != e.crc && !crate::mutant!("stored checksums ignored") {
                 crate::reached!("stored block is corrupt");
                 self.bad.push(e.block);
             }

@@ -149,7 +149,7 @@ impl<'a, D: Disk> Window<'a, D> {
         let mut blocks = data.chunks_exact(BLOCK);
         let mut good = true;
         for r in &batch.records {
-            r.data_crcs(|crc| good &= blocks.next().is_some_and(|b| crc32c::crc32c(b) == crc));
+            r.data_crcs(|crc| good &= blocks.next().is_some_and(|b| levee_checksum::checksum(b) == crc));
         }
         good
     }

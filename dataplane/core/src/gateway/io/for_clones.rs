@@ -45,7 +45,7 @@ fn describe(blocks: Range<u32>, bytes: &[u8], cipher: ChunkCipher<'_>) -> (Reply
         } else {
             let stored = cipher.encrypt(block, Buffer::concat(&[content]).into());
             data.extend_from_slice(&stored);
-            (BlockKind::Data, crc32c::crc32c(&stored))
+            (BlockKind::Data, levee_checksum::checksum(&stored))
         };
         BlockEntry { block, kind, version: Version::FIRST, seq: Seq::ZERO, crc }
     };

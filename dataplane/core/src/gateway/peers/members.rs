@@ -326,7 +326,7 @@ fn are_of(entries: &[BlockEntry], blocks: &Range<u32>) -> bool {
 fn is_intact(entries: &[BlockEntry], data: &[u8]) -> bool {
     let stated = || entries.iter().filter(|e| e.kind == BlockKind::Data);
     data.len() == stated().count() * BLOCK_SIZE
-        && data.chunks_exact(BLOCK_SIZE).zip(stated()).all(|(b, e)| crc32c::crc32c(b) == e.crc)
+        && data.chunks_exact(BLOCK_SIZE).zip(stated()).all(|(b, e)| levee_checksum::checksum(b) == e.crc)
 }
 
 /// Whether this answers a read of `blocks`, intact.
