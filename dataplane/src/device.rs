@@ -7,7 +7,7 @@ use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;
 use levee_proto::api::{Claim, Claimed, FrontEndId, OpenedVolume};
 use levee_proto::wire::Crcs;
-use levee_vhost::{Answered, BlockDevice, IoError, LastWriter, ReadData};
+use levee_vhost::{Answered, BlockDevice, CompletionQueue, IoError, LastWriter, ReadData};
 use std::cell::OnceCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -122,6 +122,31 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
 
     fn now(&self) -> Duration {
         self.clock.now()
+    }
+
+    fn recently(&self) -> Duration {
+        self.clock.recently()
+    }
+
+    fn start_read(&self, offset: u64, len: usize, queue: &CompletionQueue<Self>, tag: usize) -> Option<usize> {
+        let gateway = self.gateway.get().filter(|_| self.admission.is_free())?;
+        gateway.start_read(offset, len, queue, tag).then(|| self.stats.start(self.clock.recently()))
+    }
+
+    fn start_write(
+        &self,
+        offset: u64,
+        len: usize,
+        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        queue: &CompletionQueue<Self>,
+        tag: usize,
+    ) -> Option<usize> {
+        let gateway = self.gateway.get().filter(|_| self.admission.is_free() && self.writers.is_free())?;
+        gateway.start_write(offset, len, copy, queue, tag).then(|| self.stats.start(self.clock.recently()))
+    }
+
+    fn release(&self, token: usize) {
+        self.stats.end(token);
     }
 
     async fn read(&self, offset: u64, len: usize, trace: &Trace) -> Result<ReadData, IoError> {

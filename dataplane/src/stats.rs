@@ -95,7 +95,7 @@ pub struct Pending<'s> {
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
-        self.stats.0.borrow_mut().pending.end(self.slot);
+        self.stats.end(self.slot);
     }
 }
 
@@ -171,7 +171,16 @@ impl IoStats {
 
     /// A request begins, at a time of [`clock`].
     pub fn begin(&self, at: Duration) -> Pending<'_> {
-        Pending { stats: self, slot: self.0.borrow_mut().pending.begin(at) }
+        Pending { stats: self, slot: self.start(at) }
+    }
+
+    /// The same without a guard. Returns the token for [`IoStats::end`].
+    pub fn start(&self, at: Duration) -> usize {
+        self.0.borrow_mut().pending.begin(at)
+    }
+
+    pub fn end(&self, token: usize) {
+        self.0.borrow_mut().pending.end(token);
     }
 
     /// How many requests have waited for so long, and the age of the oldest; none: there is none.

@@ -1,20 +1,18 @@
 //! Requests in flight on a link, by the id in their frames.
 
 use crate::Answer;
-use smallbox::{SmallBox, smallbox, space::S4};
+use levee_buffer::Callback;
 
-/// What takes the answer to one request. A closure of up to four words needs no allocation.
-pub(crate) struct Done(SmallBox<dyn FnMut(Answer), S4>);
+/// What takes the answer to one request.
+pub(crate) struct Done(Callback<Answer, 4>);
 
 impl Done {
     pub fn new(done: impl FnOnce(Answer) + 'static) -> Done {
-        let mut done = Some(done);
-        let once = move |answer: Answer| done.take().map_or((), |done| done(answer));
-        Done(smallbox!(once))
+        Done(Callback::new(done))
     }
 
-    pub fn tell(mut self, answer: Answer) {
-        (self.0)(answer);
+    pub fn tell(self, answer: Answer) {
+        self.0.call(answer);
     }
 }
 

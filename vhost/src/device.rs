@@ -4,6 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use levee_buffer::{Bytes, List};
+use levee_ports::Completions;
 use levee_proto::api::FrontEndId;
 use levee_proto::wire::Crcs;
 
@@ -11,6 +12,9 @@ use crate::identity::LastWriter;
 
 /// The data of a read, in pieces that follow each other.
 pub type ReadData = List<Bytes>;
+
+/// Takes the results of a disk's fast path: the data of a read, and the trace.
+pub type CompletionQueue<D> = Completions<(Bytes, <D as BlockDevice>::Trace)>;
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +46,7 @@ pub struct Answered {
     pub arrival: Arrival,
     /// It was the volume's turn.
     pub begun: Duration,
-    /// The disk had done with it. For writes, and reads of up to one block, this is the same as `done`.
+    /// The disk had done with it. It may be the same as `done`.
     pub returned: Duration,
     /// The guest has its data.
     pub done: Duration,
@@ -98,6 +102,34 @@ pub trait BlockDevice: 'static {
     fn now(&self) -> Duration {
         Duration::ZERO
     }
+
+    /// A cheaper [`BlockDevice::now`], which may repeat the last reading.
+    fn recently(&self) -> Duration {
+        self.now()
+    }
+
+    /// Offers a read to the fast path, which needs no future. A disk that accepts it returns a token for
+    /// [`BlockDevice::release`], and completes `tag` in `queue`. If it declines, or the completion has no result,
+    /// [`BlockDevice::read`] is called.
+    fn start_read(&self, _offset: u64, _len: usize, _queue: &CompletionQueue<Self>, _tag: usize) -> Option<usize> {
+        None
+    }
+
+    /// The same for a write, which takes its place in the order now. If `copy` gives no data, the disk must decline.
+    /// A completion without a result means [`IoError::Stopped`].
+    fn start_write(
+        &self,
+        _offset: u64,
+        _len: usize,
+        _copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        _queue: &CompletionQueue<Self>,
+        _tag: usize,
+    ) -> Option<usize> {
+        None
+    }
+
+    /// Called once for each token, when its request has completed or its queue has ended.
+    fn release(&self, _token: usize) {}
 
     /// Reads `len` bytes: pieces that together are exactly that long.
     fn read(&self, offset: u64, len: usize, trace: &Self::Trace) -> impl Future<Output = Result<ReadData, IoError>>;

@@ -142,7 +142,7 @@ impl Core {
     /// Begins what may begin. A piece may be done at once and come here again: what it set free is used by the loop
     /// that began it.
     fn pump(self: &Rc<Self>) {
-        if self.waiting.borrow().is_empty() || self.pumping.replace(true) {
+        if self.pumping.replace(true) {
             return;
         }
         while !self.is_turn_over() && self.round() {}
@@ -265,12 +265,33 @@ impl Share {
         self.core.pump();
     }
 
+    /// Whether a piece may begin without waiting for a turn. The caller then [takes](Share::take) its cost.
+    #[inline]
+    pub fn can_begin(&self, cost: Cost) -> bool {
+        // If nobody waits, a batch need not be cut where the turn ends.
+        let most = if self.core.waiting.borrow().is_empty() { 2 * TURN_BYTES } else { TURN_BYTES };
+        self.core.begun.get() < most
+            && self.lanes[cost.lane as usize].waiting.borrow().is_empty()
+            && !self.throttle.borrow().is_limited()
+            && self.has_room_for(cost)
+    }
+
     /// Gives back what a piece took.
     pub fn release(&self, cost: Cost) {
+        self.give_back(cost);
+        self.end_batch();
+    }
+
+    #[inline]
+    pub fn give_back(&self, cost: Cost) {
         let lane = &self.lanes[cost.lane as usize];
         lane.bytes.set(lane.bytes.get() - cost.room());
         lane.pieces.set(lane.pieces.get() - 1);
         self.core.in_flight.set(self.core.in_flight.get() - cost.memory());
+    }
+
+    /// Must follow calls of [`Share::take`] and [`Share::give_back`].
+    pub fn end_batch(&self) {
         self.used_at.set(Some(clock::recently()));
         self.core.pump();
     }
@@ -397,7 +418,8 @@ impl Share {
         self.list();
     }
 
-    fn take(&self, cost: Cost) {
+    #[inline]
+    pub fn take(&self, cost: Cost) {
         let lane = &self.lanes[cost.lane as usize];
         lane.bytes.set(lane.bytes.get() + cost.room());
         lane.pieces.set(lane.pieces.get() + 1);

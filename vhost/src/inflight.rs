@@ -3,8 +3,8 @@
 //!
 //! The front end keeps the region and hands it to the next daemon, which finds there which requests its
 //! predecessor took and did not complete, and in which order it had taken them. So that a crash at *any* point
-//! neither loses nor repeats a completion: a request is marked before it is started; a completion is named as the
-//! last one, published in the used ring, and only then unmarked.
+//! neither loses nor repeats a completion: a request is marked before it is started; completions are listed as the
+//! last batch, published in the used ring, and only then unmarked.
 //!
 //! ```text
 //! queue region, 64-byte aligned:
@@ -254,11 +254,13 @@ pub(crate) struct InflightQueue {
 }
 
 impl InflightQueue {
+    #[inline(always)]
     fn load<T: AtomicAccess>(&self, at: usize, order: Ordering) -> Result<T, InflightError> {
         let slice = self.mapping.get_slice(self.base + at, size_of::<T>()).map_err(|_| InflightError::Access)?;
         slice.load(0, order).map_err(|_| InflightError::Access)
     }
 
+    #[inline(always)]
     fn store<T: AtomicAccess>(&self, at: usize, value: T, order: Ordering) -> Result<(), InflightError> {
         let slice = self.mapping.get_slice(self.base + at, size_of::<T>()).map_err(|_| InflightError::Access)?;
         slice.store(value, 0, order).map_err(|_| InflightError::Access)
@@ -357,9 +359,9 @@ impl InflightQueue {
         self.store(LAST_BATCH_HEAD_AT, head, Release)
     }
 
-    /// Unmarks a completion that the used ring now shows, whose index is `ring_used_idx`.
-    pub fn completed(&self, head: u16, ring_used_idx: u16) -> Result<(), InflightError> {
-        self.store(self.entry(head)?, 0u8, Release)?;
+    /// Unmarks the completions that the used ring now shows, whose index is `ring_used_idx`.
+    pub fn completed(&self, heads: impl IntoIterator<Item = u16>, ring_used_idx: u16) -> Result<(), InflightError> {
+        heads.into_iter().try_for_each(|head| self.store(self.entry(head)?, 0u8, Release))?;
         self.store(USED_IDX_AT, ring_used_idx, Release)
     }
 }

@@ -50,7 +50,7 @@ fn requests_come_back_in_order_of_submission() {
         queue.submitted(head).unwrap();
     }
     queue.completing(7).unwrap();
-    queue.completed(7, 1).unwrap();
+    queue.completed([7], 1).unwrap();
     let second = kept.queue();
     assert_eq!(second.resume(SIZE, 1).unwrap(), Some(vec![5, 2, 0]));
     second.submitted(7).unwrap();
@@ -74,7 +74,7 @@ fn a_crash_at_any_step_of_a_completion() {
             ring_used_idx = 1;
         }
         if steps > 2 {
-            queue.completed(3, 1).unwrap();
+            queue.completed([3], 1).unwrap();
         }
         assert_eq!(kept.queue().resume(SIZE, ring_used_idx).unwrap().unwrap(), in_flight, "after step {steps}");
         assert_eq!(kept.queue().resume(SIZE, ring_used_idx).unwrap().unwrap(), in_flight, "and once more");

@@ -60,7 +60,7 @@ mod socket;
 mod throttle;
 mod vring;
 
-pub use device::{Answered, Arrival, BlockDevice, IoError, ReadData};
+pub use device::{Answered, Arrival, BlockDevice, CompletionQueue, IoError, ReadData};
 pub use front_end::{Connected, FrontEnd};
 pub use identity::LastWriter;
 pub use server::{ServerConfig, ServerHandle, serve};

@@ -30,7 +30,7 @@ pub(crate) fn mark_used_ring(queue: &Queue, dirty: &DirtyLog) {
     dirty.mark(GuestAddress(queue.used_ring()), HEADER_LEN + ENTRY_LEN * u64::from(queue.size()) + 2);
 }
 
-fn entry(queue: &Queue, index: u16) -> GuestAddress {
+pub(crate) fn used_entry(queue: &Queue, index: u16) -> GuestAddress {
     GuestAddress(queue.used_ring().saturating_add(HEADER_LEN + ENTRY_LEN * u64::from(index % queue.size())))
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn park(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) 
         return Ok(());
     }
     for (head, n) in inflight.resume(queue.size(), used)?.into_iter().flatten().zip(0..) {
-        mem.write_obj((UNFINISHED | u64::from(head)).to_le(), entry(queue, used.wrapping_add(n)))?;
+        mem.write_obj((UNFINISHED | u64::from(head)).to_le(), used_entry(queue, used.wrapping_add(n)))?;
     }
     if mem.read_obj::<u16>(flags)? == RUNNING {
         mem.write_obj(0u16, flags)?;
@@ -68,7 +68,7 @@ pub(crate) fn unpark(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue
         // The ring's index does not tell how many there are: QEMU resets it whenever it loses a daemon.
         let most = queue.avail_idx(mem, Acquire)?.0.wrapping_sub(used).min(queue.size());
         let head = |n| {
-            let entry = u64::from_le(mem.read_obj(entry(queue, used.wrapping_add(n))).ok()?);
+            let entry = u64::from_le(mem.read_obj(used_entry(queue, used.wrapping_add(n))).ok()?);
             u16::try_from(entry ^ UNFINISHED).ok()
         };
         let heads: Vec<u16> = (0..most).map_while(head).collect();

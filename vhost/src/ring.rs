@@ -5,21 +5,23 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{Ordering, fence};
 
 use vhost_user_backend::{VringMutex, VringT};
-use virtio_queue::{QueueOwnedT, QueueT};
-use vm_memory::{GuestAddress, GuestAddressSpace};
+use virtio_queue::{Queue, QueueT};
+use vm_memory::{Bytes, GuestAddress, GuestAddressSpace};
 
+use crate::access;
 use crate::call::{Call, CallError};
 use crate::chain::{self, Walk};
 use crate::dirty::DirtyLog;
+use crate::fair::Lane;
 use crate::guard::Breakage;
 use crate::inflight::{InflightError, InflightQueue};
-use crate::limits::{MAX_BATCH, MAX_BATCH_DESCRIPTORS, MAX_BATCH_READS};
+use crate::limits::{MAX_BATCH, MAX_BATCH_DESCRIPTORS, MAX_BATCH_READS, PIECE_LEN, TURN_BYTES};
 use crate::memory::{GuestMemory, GuestRegions};
-use crate::parking::mark_used_ring;
-use crate::request::{self, Operation, Refusal, Request};
+use crate::parking::{mark_used_ring, used_entry};
+use crate::request::{self, Refusal, Request};
 
 /// A ring that cannot be served on.
 #[derive(Debug)]
@@ -88,6 +90,8 @@ pub(crate) struct Batch {
     /// What reading them took.
     pub descriptors: usize,
     reads: usize,
+    /// Data of the requests' first pieces.
+    bytes: u64,
     /// Kept for its memory.
     walk: Walk,
 }
@@ -95,12 +99,15 @@ pub(crate) struct Batch {
 impl Batch {
     /// Hands out the chains, and makes room for the next ones.
     pub fn drain(&mut self) -> impl Iterator<Item = Taken> {
-        (self.descriptors, self.reads) = (0, 0);
+        (self.descriptors, self.reads, self.bytes) = (0, 0, 0);
         self.taken.drain(..)
     }
 
     fn is_full(&self) -> bool {
-        self.taken.len() >= MAX_BATCH || self.reads >= MAX_BATCH_READS || self.descriptors >= MAX_BATCH_DESCRIPTORS
+        self.taken.len() >= MAX_BATCH
+            || self.reads >= MAX_BATCH_READS
+            || self.descriptors >= MAX_BATCH_DESCRIPTORS
+            || self.bytes >= TURN_BYTES
     }
 
     fn read(&mut self, mem: &GuestRegions, table: GuestAddress, size: u16, head: u16, capacity: u64) {
@@ -108,7 +115,10 @@ impl Batch {
             Ok(()) => request::parse(mem, &self.walk.segments, capacity),
             Err(e) => Err(Refusal::unanswerable(e.why())),
         };
-        self.reads += usize::from(request.as_ref().is_ok_and(|r| matches!(r.piece.operation, Operation::Read { .. })));
+        if let Some(cost) = request.as_ref().ok().and_then(|request| request.piece.cost(PIECE_LEN)) {
+            self.reads += usize::from(cost.lane == Lane::Read);
+            self.bytes += cost.bytes;
+        }
         self.descriptors += self.walk.descriptors;
         self.taken.push(Taken { head, request });
     }
@@ -171,10 +181,10 @@ impl Ring {
         let mut state = self.vring.get_mut();
         let queue = state.get_queue_mut();
         let (table, size) = (GuestAddress(queue.desc_table()), queue.size());
-        let mut available = queue.iter(&*mem)?;
-        while !batch.is_full() {
-            let Some(chain) = available.next() else { break };
-            let head = chain.head_index();
+        let end = available_index(queue, &mem)?;
+        while queue.next_avail() != end && !batch.is_full() {
+            let head = available_entry(queue, &mem, queue.next_avail() % size)?;
+            queue.set_next_avail(queue.next_avail().wrapping_add(1));
             self.check_memory()?;
             if head >= size {
                 return Err(Broken::Head(head));
@@ -196,20 +206,27 @@ impl Ring {
         let mut state = self.vring.get_mut();
         let queue = state.get_queue_mut();
         self.check_memory()?;
-        for Completion { head, written } in completions {
+        let first = queue.next_used();
+        for (n, Completion { head, written }) in (0..).zip(completions) {
             if let Some(inflight) = &self.inflight {
                 inflight.completing(*head)?;
             }
-            queue.add_used(&*mem, *head, *written)?;
-            // A completion that the guest cannot see stays in flight.
-            self.check_memory()?;
-            if let Some(inflight) = &self.inflight {
-                inflight.completed(*head, queue.next_used())?;
-            }
+            let element = u64::from(*written) << 32 | u64::from(*head);
+            access::store(&mem, used_entry(queue, first.wrapping_add(n)), element.to_le()).ok_or_else(unmapped)?;
+        }
+        // Completions that the guest cannot see stay in flight.
+        self.check_memory()?;
+        let end = first.wrapping_add(completions.len() as u16);
+        let index = GuestAddress(queue.used_ring().saturating_add(2));
+        mem.store(end.to_le(), index, Ordering::Release).map_err(virtio_queue::Error::GuestMemory)?;
+        queue.set_next_used(end);
+        self.check_memory()?;
+        if let Some(inflight) = &self.inflight {
+            inflight.completed(completions.iter().map(|completion| completion.head), end)?;
         }
         mark_used_ring(queue, &self.dirty);
         self.check_memory()?;
-        if queue.needs_notification(&*mem)? { self.signal(reactor) } else { Ok(()) }
+        if wants_signal(queue, &mem, first)? { self.signal(reactor) } else { Ok(()) }
     }
 
     /// Signals the guest, whether it has something to see or not.
@@ -240,4 +257,35 @@ impl Ring {
             mark_used_ring(self.vring.get_ref().get_queue(), &self.dirty);
         }
     }
+}
+
+fn unmapped() -> Broken {
+    Broken::Ring(virtio_queue::Error::FindMemoryRegion)
+}
+
+/// How far the guest has filled the available ring.
+fn available_index(queue: &Queue, mem: &GuestRegions) -> Result<u16, virtio_queue::Error> {
+    if !queue.ready() || queue.avail_ring() == 0 {
+        return Err(virtio_queue::Error::QueueNotReady);
+    }
+    let index = queue.avail_idx(mem, Ordering::Acquire)?.0;
+    if index.wrapping_sub(queue.next_avail()) > queue.size() {
+        return Err(virtio_queue::Error::InvalidAvailRingIndex);
+    }
+    Ok(index)
+}
+
+/// An entry of the available ring. The one behind the last is the guest's event index.
+#[inline]
+fn available_entry(queue: &Queue, mem: &GuestRegions, slot: u16) -> Result<u16, Broken> {
+    let addr = GuestAddress(queue.avail_ring().saturating_add(4 + 2 * u64::from(slot)));
+    access::load(mem, addr).map(u16::from_le).ok_or_else(unmapped)
+}
+
+/// Whether the guest wants an interrupt for one of the completions from the used index `first` on.
+fn wants_signal(queue: &Queue, mem: &GuestRegions, first: u16) -> Result<bool, Broken> {
+    // The guest writes its event index and then reads the used index; one side must see the other's write.
+    fence(Ordering::SeqCst);
+    let published = queue.next_used().wrapping_sub(first);
+    Ok(!queue.event_idx_enabled() || available_entry(queue, mem, queue.size())?.wrapping_sub(first) < published)
 }

@@ -3,10 +3,12 @@
 //! A [`Buffer`] has one owner, who fills it. Then it becomes [`Bytes`], which links and disks share without copying.
 //! When the last of them is done, the memory serves the next buffer of that thread. So does that of a
 //! [`List`], and of whatever else is kept as a [`spare`].
-#![forbid(unsafe_code)]
+// The macro of `smallbox` cannot be used under `forbid`.
+#![deny(unsafe_code)]
 
 mod arena;
 mod buffer;
+mod callback;
 mod list;
 mod pool;
 mod shared;
@@ -14,5 +16,6 @@ pub mod spare;
 
 pub use arena::{PAGE, arena, is_in_arena};
 pub use buffer::Buffer;
+pub use callback::Callback;
 pub use list::List;
 pub use shared::Bytes;

@@ -5,9 +5,11 @@
 //! [`sync`].
 #![forbid(unsafe_code)]
 
+mod completions;
 mod spares;
 pub mod sync;
 
+pub use completions::{Completer, Completion, Completions};
 pub use spares::Spares;
 
 use levee_buffer::Bytes;
@@ -37,6 +39,12 @@ pub trait Disk: 'static {
     /// Reads `len` bytes. Fails if they reach beyond the end, or if any of them cannot be read; reading block by block
     /// finds out which.
     fn read(&self, pos: u64, len: usize) -> impl Future<Output = io::Result<Self::ReadBuf>>;
+
+    /// Like [`Disk::read`], without a task: `done` gets the result, possibly inside this call. A disk that only has
+    /// futures returns `done` unused.
+    fn start_read<F: FnOnce(io::Result<Bytes>) + 'static>(&self, _pos: u64, _len: usize, done: F) -> Result<(), F> {
+        Err(done)
+    }
 
     /// Writes zeros; like [`Disk::write`].
     fn write_zeros(&self, pos: u64, len: usize) -> impl Future<Output = io::Result<()>> {

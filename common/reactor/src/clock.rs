@@ -23,12 +23,14 @@ pub fn now() -> Duration {
 }
 
 /// The last answer of [`now`] since the calling task last waited, or a new one.
+#[inline]
 pub fn recently() -> Duration {
     LAST.get().unwrap_or_else(now)
 }
 
 /// When this thread last looked for completed I/O, which costs no reading. For a task that has waited for I/O, it is
 /// between the end of that and [`now`].
+#[inline]
 pub fn last_polled() -> Duration {
     POLLED.get()
 }

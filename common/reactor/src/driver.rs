@@ -104,6 +104,7 @@ impl Driver {
         let has_completed = ring.reap();
         let now = clock::polled_now();
         if has_completed {
+            clock::in_task(|| ring.run_callbacks());
             let took = now - self.since;
             if was_reading {
                 self.reads_are_quick.learn(took < READ_SPIN);

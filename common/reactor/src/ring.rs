@@ -6,7 +6,7 @@
 use crate::clock;
 use crate::signal::Signal;
 use io_uring::{IoUring, Probe, opcode, squeue, types};
-use levee_buffer::{Buffer, Bytes, arena, is_in_arena};
+use levee_buffer::{Buffer, Bytes, Callback, arena, is_in_arena};
 use nix::errno::Errno;
 use nix::sys::eventfd::EventFd;
 use slab::Slab;
@@ -35,6 +35,8 @@ pub struct Ring {
     operations: RefCell<Slab<Operation>>,
     /// Not handed over yet.
     queued: RefCell<VecDeque<squeue::Entry>>,
+    /// Reads that have completed, and whose callbacks the driver has yet to run.
+    finished: RefCell<VecDeque<(usize, i32)>>,
     /// Operations on disks that read and have not completed.
     reads: Cell<usize>,
     /// The arena is registered, as buffer 0.
@@ -82,8 +84,13 @@ enum Memory {
     Source { _pieces: Rc<Vec<Bytes>>, vectors: Vec<libc::iovec> },
 }
 
+/// The kernel's result, and the operation's memory.
+type Outcome = io::Result<(u32, Memory)>;
+
 enum State {
     Waiting(Option<Waker>),
+    /// A read that no task waits for.
+    Callback(Callback<Outcome, 6>),
     /// Nobody waits for it any more.
     Left,
     Done(i32),
@@ -106,6 +113,7 @@ impl Ring {
             uring: RefCell::new(uring),
             operations: RefCell::default(),
             queued: RefCell::default(),
+            finished: RefCell::default(),
             reads: Cell::default(),
             has_arena: Cell::default(),
             counting: Cell::default(),
@@ -134,17 +142,28 @@ impl Ring {
 
     /// Reads into the whole buffer.
     pub async fn read(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, mut buffer: Buffer) -> io::Result<Buffer> {
+        let entry = self.read_entry(file, pos, &mut buffer);
+        whole_read(self.start(entry, file, Memory::Target(buffer), Kind::DiskRead).await, pos)
+    }
+
+    /// The same without a task: the ring's driver calls `done`.
+    pub fn start_read(
+        &self,
+        file: &Rc<OwnedFd>,
+        pos: u64,
+        mut buffer: Buffer,
+        done: impl FnOnce(io::Result<Buffer>) + 'static,
+    ) {
+        let entry = self.read_entry(file, pos, &mut buffer);
+        let state = State::Callback(Callback::new(move |outcome| done(whole_read(outcome, pos))));
+        self.add(entry, Operation { kind: Kind::DiskRead, _file: file.clone(), memory: Memory::Target(buffer), state });
+    }
+
+    fn read_entry(&self, file: &OwnedFd, pos: u64, buffer: &mut [u8]) -> squeue::Entry {
         let (fd, len) = (types::Fd(file.as_raw_fd()), buffer.len());
-        let entry = match self.is_registered(&buffer) {
+        match self.is_registered(buffer) {
             true => opcode::ReadFixed::new(fd, buffer.as_mut_ptr(), len as u32, 0).offset(pos).build(),
             false => opcode::Read::new(fd, buffer.as_mut_ptr(), len as u32).offset(pos).build(),
-        };
-        match self.start(entry, file, Memory::Target(buffer), Kind::DiskRead).await? {
-            (done, Memory::Target(buffer)) if done as usize == len => Ok(buffer),
-            (done, _) => {
-                let what = format!("read {done} of {len} bytes at {pos}");
-                Err(io::Error::new(io::ErrorKind::UnexpectedEof, what))
-            }
         }
     }
 
@@ -249,10 +268,14 @@ impl Ring {
 
     fn start(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, memory: Memory, kind: Kind) -> Started {
         let operation = Operation { kind, _file: file.clone(), memory, state: State::Waiting(None) };
+        Started { ring: self.clone(), number: self.add(entry, operation) }
+    }
+
+    fn add(&self, entry: squeue::Entry, operation: Operation) -> usize {
+        self.reads.set(self.reads.get() + usize::from(operation.kind == Kind::DiskRead));
         let number = self.operations.borrow_mut().insert(operation);
-        self.reads.set(self.reads.get() + usize::from(kind == Kind::DiskRead));
         self.queue(entry.user_data(number as u64));
-        Started { ring: self.clone(), number }
+        number
     }
 
     fn queue(&self, entry: squeue::Entry) {
@@ -321,6 +344,16 @@ impl Ring {
         self.has_completed.take()
     }
 
+    /// Only the driver runs callbacks: a caller of [`Ring::try_count`] may hold borrows that they need.
+    pub(crate) fn run_callbacks(&self) {
+        loop {
+            let Some((number, result)) = self.finished.borrow_mut().pop_front() else { return };
+            let Operation { state, memory, .. } = self.operations.borrow_mut().remove(number);
+            let State::Callback(callback) = state else { unreachable!("only these are listed") };
+            callback.call(outcome(result, memory));
+        }
+    }
+
     fn end_completed(&self) {
         loop {
             let Some(done) = self.uring.borrow_mut().completion().next() else { return };
@@ -343,9 +376,14 @@ impl Ring {
         let operations = &mut *self.operations.borrow_mut();
         let operation = &mut operations[number];
         self.reads.set(self.reads.get() - usize::from(operation.kind == Kind::DiskRead));
+        if matches!(operation.state, State::Callback(_)) {
+            self.finished.borrow_mut().push_back((number, result));
+            self.work.set();
+            return None;
+        }
         match std::mem::replace(&mut operation.state, State::Done(result)) {
             State::Waiting(waker) => waker,
-            State::Left | State::Done(_) => {
+            _ => {
                 drop(operations.remove(number));
                 None
             }
@@ -361,6 +399,18 @@ impl Ring {
             self.work.wait().await;
         }
         self.uring.borrow_mut().completion().disable_eventfd();
+    }
+}
+
+fn outcome(result: i32, memory: Memory) -> Outcome {
+    u32::try_from(result).map(|n| (n, memory)).map_err(|_| io::Error::from_raw_os_error(-result))
+}
+
+fn whole_read(outcome: Outcome, pos: u64) -> io::Result<Buffer> {
+    let (done, Memory::Target(buffer)) = outcome? else { unreachable!("a read has a target") };
+    match buffer.len() {
+        len if len == done as usize => Ok(buffer),
+        len => Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("read {done} of {len} bytes at {pos}"))),
     }
 }
 
@@ -382,18 +432,13 @@ struct Started {
 }
 
 impl Future for Started {
-    type Output = io::Result<(u32, Memory)>;
+    type Output = Outcome;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut operations = self.ring.operations.borrow_mut();
         let operation = &mut operations[self.number];
         match &mut operation.state {
-            State::Done(result) => {
-                let (result, memory) = (*result, std::mem::take(&mut operation.memory));
-                Poll::Ready(
-                    u32::try_from(result).map(|n| (n, memory)).map_err(|_| io::Error::from_raw_os_error(-result)),
-                )
-            }
+            State::Done(result) => Poll::Ready(outcome(*result, std::mem::take(&mut operation.memory))),
             state => {
                 *state = State::Waiting(Some(cx.waker().clone()));
                 Poll::Pending

@@ -6,7 +6,7 @@
 //! cannot be taken back. They are run to their end, and until the last one has ended nobody may open the same place
 //! again: a late write would land in the successor's log.
 
-use levee_buffer::Bytes;
+use levee_buffer::{Bytes, Callback};
 use levee_core::load::Totals;
 use levee_core::ports::{Disk, Runtime, is_no_space};
 use levee_proto::BLOCK_SIZE;
@@ -48,7 +48,11 @@ struct Slots {
 struct Operation {
     since: Duration,
     waker: Option<Waker>,
+    /// Of a read that no task waits for.
+    callback: Option<ReadCallback>,
 }
+
+type ReadCallback = Callback<io::Result<Bytes>, 28>;
 
 impl Watch {
     /// Why the disk was taken out of service, if it was.
@@ -62,11 +66,12 @@ impl Watch {
             return;
         }
         *self.0.failed.borrow_mut() = Some(why.into());
-        let wakers: Vec<Waker> = {
+        let (wakers, callbacks): (Vec<_>, Vec<_>) = {
             let mut slots = self.0.operations.borrow_mut();
-            slots.all.iter_mut().flatten().filter_map(|op| op.waker.take()).collect()
+            slots.all.iter_mut().flatten().map(|op| (op.waker.take(), op.callback.take())).unzip()
         };
-        wakers.into_iter().for_each(Waker::wake);
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        callbacks.into_iter().flatten().for_each(|callback| callback.call(Err(given_up(why))));
     }
 
     /// Whether an operation has not ended: also after the disk was taken out of service.
@@ -97,9 +102,10 @@ impl Watch {
         self.0.totals.set(totals);
     }
 
-    fn begin(&self, since: Duration) -> usize {
+    #[inline]
+    fn begin(&self, since: Duration, callback: Option<ReadCallback>) -> usize {
         let slots = &mut *self.0.operations.borrow_mut();
-        let operation = Some(Operation { since, waker: None });
+        let operation = Some(Operation { since, waker: None, callback });
         match slots.free.pop() {
             Some(slot) => {
                 slots.all[slot] = operation;
@@ -112,10 +118,11 @@ impl Watch {
         }
     }
 
-    fn end(&self, slot: usize) {
+    #[inline]
+    fn end(&self, slot: usize) -> Option<ReadCallback> {
         let slots = &mut *self.0.operations.borrow_mut();
-        slots.all[slot] = None;
         slots.free.push(slot);
+        slots.all[slot].take()?.callback
     }
 
     fn wake_later(&self, slot: usize, cx: &Context<'_>) {
@@ -123,6 +130,14 @@ impl Watch {
             && op.waker.as_ref().is_none_or(|w| !w.will_wake(cx.waker()))
         {
             op.waker = Some(cx.waker().clone());
+        }
+    }
+
+    fn count_read<T>(&self, read: &io::Result<T>, pos: u64, len: usize, rt: &impl Runtime) {
+        match read {
+            Ok(_) => self.count(|t| t.read(len as u64)),
+            Err(e) if self.failed().is_none() => self.read_failed(e, pos, len, rt.now()),
+            Err(_) => {}
         }
     }
 
@@ -192,7 +207,7 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
     /// Runs an operation on the disk; `Err` at once if it is taken out of service.
     async fn run<T: 'static>(&self, operation: impl Future<Output = io::Result<T>> + 'static) -> io::Result<T> {
         self.alive()?;
-        let slot = self.watch.begin(self.rt.recently());
+        let slot = self.watch.begin(self.rt.recently(), None);
         let (watch, rt) = (self.watch.clone(), self.rt.clone());
         Outstanding { operation: Some(levee_reactor::boxed(operation)), slot, watch, rt }.await
     }
@@ -311,12 +326,29 @@ impl<D: Disk, R: Runtime> Disk for Watched<D, R> {
     async fn read(&self, pos: u64, len: usize) -> io::Result<D::ReadBuf> {
         let disk = self.disk.clone();
         let read = self.run(async move { disk.read(pos, len).await }).await;
-        match &read {
-            Ok(_) => self.watch.count(|t| t.read(len as u64)),
-            Err(e) if self.watch.failed().is_none() => self.watch.read_failed(e, pos, len, self.rt.now()),
-            Err(_) => {}
-        }
+        self.watch.count_read(&read, pos, len, &self.rt);
         read
+    }
+
+    fn start_read<F: FnOnce(io::Result<Bytes>) + 'static>(&self, pos: u64, len: usize, done: F) -> Result<(), F> {
+        if let Err(e) = self.alive() {
+            done(Err(e));
+            return Ok(());
+        }
+        let slot = self.watch.begin(self.rt.recently(), Some(Callback::new(done)));
+        let (watch, rt) = (self.watch.clone(), self.rt.clone());
+        let finish = move |read| {
+            // Without a callback, the disk was taken out of service, and the read has failed already.
+            if let Some(callback) = watch.end(slot) {
+                watch.count_read(&read, pos, len, &rt);
+                callback.call(read);
+            }
+        };
+        if let Err(finish) = self.disk.start_read(pos, len, finish) {
+            let disk = self.disk.clone();
+            self.rt.spawn(async move { finish(disk.read(pos, len).await.map(Into::into)) });
+        }
+        Ok(())
     }
 
     fn has_failed(&self) -> bool {

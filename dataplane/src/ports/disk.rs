@@ -1,10 +1,11 @@
 //! A disk over direct I/O.
 
+use super::memory::MemoryDisk;
 use crate::disks::lock;
 use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
-use levee_reactor::Ring;
+use levee_reactor::{Ring, turn};
 use std::fs::OpenOptions;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -19,8 +20,9 @@ const ZEROS_AHEAD: usize = 256 << 10;
 pub struct DirectDisk {
     file: Rc<OwnedFd>,
     ring: Rc<Ring>,
-    /// Rather than a block device.
-    is_file: bool,
+    /// A file whose space is allocated as it is used.
+    is_sparse: bool,
+    memory: Option<MemoryDisk>,
 }
 
 impl DirectDisk {
@@ -31,11 +33,12 @@ impl DirectDisk {
         let opened = glommio::executor().spawn_blocking(move || {
             let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path)?;
             lock::join(&file)?;
-            let is_file = file.metadata()?.is_file();
-            io::Result::Ok((file, is_file))
+            let memory = MemoryDisk::map(&file)?;
+            let is_sparse = file.metadata()?.is_file() && memory.is_none();
+            io::Result::Ok((file, is_sparse, memory))
         });
-        let (file, is_file) = opened.await?;
-        let disk = DirectDisk { file: Rc::new(file.into()), ring: Ring::of_executor()?, is_file };
+        let (file, is_sparse, memory) = opened.await?;
+        let disk = DirectDisk { file: Rc::new(file.into()), ring: Ring::of_executor()?, is_sparse, memory };
         // One of the two superblocks may be lost.
         let copies = [disk.read(0, BLOCK_SIZE).await, disk.read(BLOCK_SIZE as u64, BLOCK_SIZE).await];
         if copies.iter().flatten().all(|block| block.iter().all(|b| *b == 0)) {
@@ -51,11 +54,11 @@ impl Disk for DirectDisk {
     type ReadBuf = Buffer;
 
     fn is_thin(&self) -> bool {
-        self.is_file
+        self.is_sparse
     }
 
     fn needs_allocation(&self) -> bool {
-        self.is_file
+        self.is_sparse
     }
 
     fn zeros_ahead(&self) -> usize {
@@ -79,11 +82,25 @@ impl Disk for DirectDisk {
     }
 
     async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
-        self.ring.write(&self.file, pos, pieces, durable).await
+        let Some(memory) = &self.memory else { return self.ring.write(&self.file, pos, pieces, durable).await };
+        // Callers rely on I/O to let other tasks run.
+        turn().await;
+        memory.write(pos, &pieces)
     }
 
     async fn read(&self, pos: u64, len: usize) -> io::Result<Buffer> {
-        self.ring.read(&self.file, pos, Buffer::new(len)).await
+        let Some(memory) = &self.memory else { return self.ring.read(&self.file, pos, Buffer::new(len)).await };
+        turn().await;
+        memory.read(pos, len)
+    }
+
+    fn start_read<F: FnOnce(io::Result<Bytes>) + 'static>(&self, pos: u64, len: usize, done: F) -> Result<(), F> {
+        let done = move |read: io::Result<Buffer>| done(read.map(Bytes::from));
+        match &self.memory {
+            None => self.ring.start_read(&self.file, pos, Buffer::new(len), done),
+            Some(memory) => done(memory.read(pos, len)),
+        }
+        Ok(())
     }
 
     async fn sync(&self) -> io::Result<()> {

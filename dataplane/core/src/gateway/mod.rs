@@ -30,14 +30,14 @@ mod takeover;
 mod upkeep;
 mod volume;
 
-pub use chunk::RoundTrip;
+pub use chunk::{Completed, RoundTrip};
 pub use cluster::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 pub use report::GatewayReport;
 pub use snapshots::NotCounted;
 pub use upkeep::Scrubbed;
 pub use volume::{Failure, Health, Invalid, Options, Stopped, Trace, check_chunks};
 
-use crate::ports::Runtime;
+use crate::ports::{Completions, Runtime};
 use crate::sync::timeout;
 use clones::Ancestors;
 use io::{Reader, Writer};
@@ -189,10 +189,22 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// # Panics
     /// If the range reaches beyond the volume.
     pub async fn read(&self, offset: u64, len: usize) -> Result<Vec<Bytes>, Failure> {
+        let queue = Completions::default();
+        if self.start_read(offset, len, &queue, 0)
+            && let Some((data, _)) = queue.single().await
+        {
+            return Ok(vec![data]);
+        }
         self.read_traced(offset, len, &Trace::default()).await.map(Vec::from_iter)
     }
 
-    /// As [`Gateway::read`], with notes of how it went on.
+    /// Starts a read on the fast path, and returns whether that was possible. If not, or if its completion has no
+    /// result, the caller uses [`Gateway::read_traced`].
+    pub fn start_read(&self, offset: u64, len: usize, queue: &Completions<Completed>, tag: usize) -> bool {
+        self.0.reader.start_read(offset, len, queue, tag).is_some()
+    }
+
+    /// [`Gateway::read`] on the general path, with its timing.
     pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<List<Bytes>, Failure> {
         self.0.reader.read(offset, len, trace).await
     }
@@ -204,10 +216,28 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// # Panics
     /// If the range reaches beyond the volume.
     pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), Failure> {
+        let queue = Completions::default();
+        if self.start_write(offset, data.len(), || Some((data.clone(), None)), &queue, 0) {
+            return queue.single().await.map(drop).ok_or_else(|| self.0.writer.why_stopped().into());
+        }
         self.write_traced(offset, data, None, &Trace::default()).await
     }
 
-    /// As [`Gateway::write`], with notes of how it went on. `crcs`: those of `data`, if the caller has them.
+    /// Starts a write on the fast path, and returns whether that was possible. If not, the caller uses
+    /// [`Gateway::write_traced`]. `copy` provides the data once nothing else can decline the write. A completion
+    /// without a result means that the gateway has stopped.
+    pub fn start_write(
+        &self,
+        offset: u64,
+        len: usize,
+        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        queue: &Completions<Completed>,
+        tag: usize,
+    ) -> bool {
+        self.0.writer.start_write(offset, len, copy, queue, tag).is_some()
+    }
+
+    /// [`Gateway::write`] on the general path, with its timing. `crcs`: those of `data`, if the caller has them.
     pub async fn write_traced(
         &self,
         offset: u64,

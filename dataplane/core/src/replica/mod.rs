@@ -93,7 +93,10 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             return self.when_loaded(shard, block..block + count, again, data, reply);
         }
         let durable = shard.write(target.chunk, kind, version, seq, block, count, crcs, data);
-        self.answer_with(durable, move || Reply::Written { spent: shard.spent_since(arrived) }, reply);
+        durable.then(move |outcome| match outcome {
+            Ok(()) => reply(Reply::Written { spent: shard.spent_since(arrived) }, Bytes::new()),
+            Err(e) => reply(store_refusal(&e), Bytes::new()),
+        });
     }
 
     fn repair(&self, request: Request, data: Bytes, reply: impl Respond) {
@@ -151,11 +154,12 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
         let (rt, arrived) = (self.0.rt.clone(), self.0.rt.recently());
-        self.0.rt.spawn(async move {
+        let (chunk, version) = (target.chunk, view.version);
+        shard.start_read(chunk, blocks, view, move |shard, read| {
             // A damaged replica vouches only for the entries that it has, not for the absence of others.
-            let is_held = |e: &BlockEntry| reconcile && e.kind != BlockKind::Absent && e.version == view.version;
-            let is_damaged = || shard.replica(target.chunk).is_some_and(|r| r.damaged);
-            match shard.read(target.chunk, blocks.start, blocks.end - blocks.start, &view).await {
+            let is_held = |e: &BlockEntry| reconcile && e.kind != BlockKind::Absent && e.version == version;
+            let is_damaged = || shard.replica(chunk).is_some_and(|r| r.damaged);
+            match read {
                 Ok((entries, _)) if is_damaged() && !entries.iter().all(is_held) => {
                     refuse(reply, Status::NotAdopted, "the replica lost entries during the read");
                 }
@@ -227,18 +231,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     fn answer_when_done(&self, durable: impl Future<Output = Result<(), StoreError>> + 'static, reply: impl Respond) {
-        self.answer_with(durable, || Reply::Done, reply);
-    }
-
-    fn answer_with(
-        &self,
-        durable: impl Future<Output = Result<(), StoreError>> + 'static,
-        success: impl FnOnce() -> Reply + 'static,
-        reply: impl Respond,
-    ) {
         self.0.rt.spawn(async move {
             match durable.await {
-                Ok(()) => reply(success(), Bytes::new()),
+                Ok(()) => reply(Reply::Done, Bytes::new()),
                 Err(e) => reply(store_refusal(&e), Bytes::new()),
             }
         });

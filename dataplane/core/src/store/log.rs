@@ -14,6 +14,7 @@ use super::limits::*;
 use super::queue::Batch;
 use super::record::Record;
 use super::state::{OpenSegment, State};
+use super::tickets::CallbackGuard;
 use crate::ports::{Disk, Runtime, is_no_space};
 use crate::sync::timeout;
 use levee_buffer::{Bytes, List};
@@ -33,6 +34,7 @@ enum Step {
 /// Runs until the shard stops or fails.
 pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
     let (mut batch, mut pieces) = (Batch::default(), Rc::default());
+    let _callbacks = CallbackGuard(inner.state.borrow().foreground.tickets());
     loop {
         batch.clear();
         let work = inner.work.listen();

@@ -13,7 +13,8 @@ use crate::sync::collect_all;
 use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::wire::{BlockEntry, BlockKind, ReadEntries};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version, View};
-use std::ops::Deref;
+use std::io;
+use std::ops::Range;
 
 /// Blocks that lie one after the other on the disk.
 struct Run {
@@ -31,9 +32,12 @@ struct Plan {
     lost: Vec<usize>,
 }
 
+/// One entry for each block, and the data of those that have any.
+type Fetched = Result<(ReadEntries, Bytes), StoreError>;
+
 /// What a read of the disk gave.
-enum Piece<D: Disk> {
-    Stored(D::ReadBuf),
+enum Piece {
+    Stored(Bytes),
     /// One block, and where it is.
     Unreadable(u32),
 }
@@ -57,6 +61,54 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.fetch(chunk, plan).await
     }
 
+    /// Like [`Shard::read`], but `done` gets the result, possibly inside this call. This needs no task if the index
+    /// entries are in memory and the data is adjacent on the disk.
+    pub fn start_read(
+        self,
+        chunk: ChunkId,
+        blocks: Range<u32>,
+        view: View,
+        done: impl FnOnce(&Self, Fetched) + 'static,
+    ) {
+        let is_valid = !blocks.is_empty() && blocks.end <= BLOCKS_PER_CHUNK;
+        if !is_valid || !self.inner().state.borrow().index.stored(chunk, blocks.clone()).is_empty() {
+            return self
+                .in_task(async move |shard| shard.read(chunk, blocks.start, blocks.len() as u32, &view).await, done);
+        }
+        match self.plan(chunk, |r, each| r.chains.visible(blocks, &view, each)) {
+            Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
+            Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
+            Ok(plan) => self.in_task(async move |shard| shard.fetch(chunk, plan).await, done),
+            Err(e) => done(&self, Err(e)),
+        }
+    }
+
+    /// Reads the only run of a plan.
+    fn start_run(self, chunk: ChunkId, plan: Plan, done: impl FnOnce(&Self, Fetched) + 'static) {
+        let (run, shard) = (&plan.runs[0], self.clone());
+        let (pos, len) = (self.inner().geometry.block_pos(run.location), run.count as usize * BLOCK);
+        let finish = move |read| match read {
+            Ok(data) => done(&shard, shard.verify(chunk, plan, [Piece::Stored(data)])),
+            Err(e) => {
+                let retry = async move |shard: &Self| {
+                    let pieces = shard.retry_by_block(&plan.runs[0], e).await?;
+                    shard.verify(chunk, plan, pieces)
+                };
+                shard.in_task(retry, done);
+            }
+        };
+        if let Err(finish) = self.inner().disk.start_read(pos, len, finish) {
+            let rt = self.inner().rt.clone();
+            rt.spawn(async move { finish(self.inner().disk.read(pos, len).await.map(Into::into)) });
+        }
+    }
+
+    #[inline(never)]
+    fn in_task(self, read: impl AsyncFnOnce(&Self) -> Fetched + 'static, done: impl FnOnce(&Self, Fetched) + 'static) {
+        let rt = self.inner().rt.clone();
+        rt.spawn(async move { done(&self, read(&self).await) });
+    }
+
     /// Reads entries by block and version, like [`Shard::read`]; those that are not there are left out.
     pub async fn read_entries(
         &self,
@@ -75,16 +127,22 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.fetch(chunk, plan).await
     }
 
-    async fn fetch(&self, chunk: ChunkId, plan: Plan) -> Result<(ReadEntries, Bytes), StoreError> {
-        let mut check = Check::new(&plan);
-        match &plan.runs[..] {
-            [] => {}
-            [one] => self.read_run(one).await?.into_iter().for_each(|piece| check.take(piece)),
+    async fn fetch(&self, chunk: ChunkId, plan: Plan) -> Fetched {
+        let pieces = match &plan.runs[..] {
+            [] => List::new(),
+            [one] => self.read_run(one).await?,
             many => {
                 let all: Result<List<_>, _> = collect_all(many.iter().map(|run| self.read_run(run))).await;
-                all?.into_iter().flatten().for_each(|piece| check.take(piece));
+                all?.into_iter().flatten().collect()
             }
-        }
+        };
+        self.verify(chunk, plan, pieces)
+    }
+
+    /// Checks the data of a plan's runs.
+    fn verify(&self, chunk: ChunkId, plan: Plan, pieces: impl IntoIterator<Item = Piece>) -> Fetched {
+        let mut check = Check::new(&plan);
+        pieces.into_iter().for_each(|piece| check.take(piece));
         let Check { stored, mut bad, unreadable, .. } = check;
         unreadable.iter().for_each(|(location, seq)| self.note_unreadable(*location, *seq));
         if bad.is_empty() && plan.lost.is_empty() {
@@ -102,18 +160,24 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 
     /// Reads a run in one piece, or, if that fails, block by block: a bad sector costs its block, and a cable that
     /// shook nothing.
-    async fn read_run(&self, run: &Run) -> Result<List<Piece<D>>, StoreError> {
-        let inner = self.inner();
-        let read =
-            |location: u32, count: u32| inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK);
-        match read(run.location, run.count).await {
-            Ok(buf) => return Ok([Piece::Stored(buf)].into()),
-            Err(e) => self.check_disk(&e)?,
+    async fn read_run(&self, run: &Run) -> Result<List<Piece>, StoreError> {
+        match self.read_at(run.location, run.count).await {
+            Ok(piece) => Ok([piece].into()),
+            Err(e) => Box::pin(self.retry_by_block(run, e)).await,
         }
+    }
+
+    async fn read_at(&self, location: u32, count: u32) -> io::Result<Piece> {
+        let inner = self.inner();
+        Ok(Piece::Stored(inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK).await?.into()))
+    }
+
+    async fn retry_by_block(&self, run: &Run, error: io::Error) -> Result<List<Piece>, StoreError> {
+        self.check_disk(&error)?;
         let mut pieces = List::new();
         for location in run.location..run.location + run.count {
-            pieces.push(match read(location, 1).await {
-                Ok(buf) => Piece::Stored(buf),
+            pieces.push(match self.read_at(location, 1).await {
+                Ok(piece) => piece,
                 Err(e) => {
                     self.check_disk(&e)?;
                     Piece::Unreadable(location)
@@ -168,30 +232,31 @@ impl Plan {
 }
 
 /// What was read, in one piece: as it came if it was one.
-fn joined<B: Deref<Target = [u8]> + Into<Bytes>>(mut stored: List<B>) -> Bytes {
+#[inline]
+fn joined(mut stored: List<Bytes>) -> Bytes {
     if stored.len() <= 1 {
-        return stored.pop().map(Into::into).unwrap_or_default();
+        return stored.pop().unwrap_or_default();
     }
     Buffer::concat(&stored[..]).into()
 }
 
 /// Verifies and collects data as it comes, in the order of the entries.
-struct Check<'a, D: Disk> {
+struct Check<'a> {
     plan: &'a Plan,
     /// The next entry.
     at: usize,
-    stored: List<D::ReadBuf>,
+    stored: List<Bytes>,
     bad: Vec<u32>,
     /// Where, and whose data it was.
     unreadable: Vec<(u32, Seq)>,
 }
 
-impl<'a, D: Disk> Check<'a, D> {
-    fn new(plan: &'a Plan) -> Check<'a, D> {
+impl<'a> Check<'a> {
+    fn new(plan: &'a Plan) -> Check<'a> {
         Check { plan, at: 0, stored: List::new(), bad: Vec::new(), unreadable: Vec::new() }
     }
 
-    fn take(&mut self, piece: Piece<D>) {
+    fn take(&mut self, piece: Piece) {
         match piece {
             Piece::Stored(buf) => self.take_stored(buf),
             Piece::Unreadable(location) => {
@@ -202,7 +267,7 @@ impl<'a, D: Disk> Check<'a, D> {
         }
     }
 
-    fn take_stored(&mut self, buf: D::ReadBuf) {
+    fn take_stored(&mut self, buf: Bytes) {
         for stored in buf.chunks_exact(BLOCK) {
             let Some(e) = self.next() else { break };
             if levee_checksum::checksum(stored) != e.crc && !crate::mutant!("stored checksums ignored") {

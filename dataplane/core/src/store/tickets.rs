@@ -4,6 +4,7 @@
 //! mark: no allocation per request. A write that is made again while the first is under way joins it.
 
 use super::error::StoreError;
+use levee_buffer::Callback;
 use levee_proto::{ChunkId, Seq, Version};
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -21,7 +22,27 @@ struct Queue {
     waiting: VecDeque<Waiting>,
     /// Of those who wait for a request that is not theirs.
     others: Vec<(u64, Waker)>,
+    /// For requests that no task waits for, sorted by request number.
+    callbacks: VecDeque<(u64, Callback<Result<(), StoreError>, 12>)>,
     failed: Option<StoreError>,
+}
+
+impl Queue {
+    /// `None`: the request is in flight.
+    #[inline]
+    fn outcome(&self, number: u64) -> Option<Result<(), StoreError>> {
+        if number <= self.done { Some(Ok(())) } else { self.failed.clone().map(Err) }
+    }
+}
+
+/// Drops a queue's callbacks when its log writer is dropped. They refer to the shard, which would otherwise leak.
+pub struct CallbackGuard(pub Tickets);
+
+impl Drop for CallbackGuard {
+    fn drop(&mut self) {
+        let callbacks = std::mem::take(&mut self.0.0.borrow_mut().callbacks);
+        drop(callbacks);
+    }
 }
 
 /// What a request does to which chunk.
@@ -94,6 +115,11 @@ impl Tickets {
 
     /// Completes the next `count` requests.
     pub fn complete(&self, count: u64) {
+        self.advance(count);
+        self.run_callbacks();
+    }
+
+    fn advance(&self, count: u64) {
         // Waking only schedules a task, so the queue can stay borrowed.
         let q = &mut *self.0.borrow_mut();
         q.done += count;
@@ -110,15 +136,24 @@ impl Tickets {
             (std::mem::take(&mut q.waiting), std::mem::take(&mut q.others))
         };
         own.into_iter().filter_map(|w| w.waker).chain(others.into_iter().map(|(_, w)| w)).for_each(Waker::wake);
+        self.run_callbacks();
+    }
+
+    /// Runs the callbacks of all requests that have ended. They may make new requests.
+    fn run_callbacks(&self) {
+        loop {
+            let mut q = self.0.borrow_mut();
+            let Some(outcome) = q.callbacks.front().and_then(|(number, _)| q.outcome(*number)) else { return };
+            let Some((_, callback)) = q.callbacks.pop_front() else { return };
+            drop(q);
+            callback.call(outcome);
+        }
     }
 
     fn poll(&self, number: u64, own: bool, cx: &Context<'_>) -> Poll<Result<(), StoreError>> {
         let q = &mut *self.0.borrow_mut();
-        if number <= q.done {
-            return Poll::Ready(Ok(()));
-        }
-        if let Some(e) = &q.failed {
-            return Poll::Ready(Err(e.clone()));
+        if let Some(outcome) = q.outcome(number) {
+            return Poll::Ready(outcome);
         }
         if own {
             q.waiting[(number - q.done - 1) as usize].waker = Some(cx.waker().clone());
@@ -149,6 +184,26 @@ impl Ticket {
     /// The request was not accepted.
     pub fn refused(error: StoreError) -> Ticket {
         Ticket(Inner::Refused(Some(error)))
+    }
+
+    /// Calls `done` with the outcome, possibly inside this call. Unlike awaiting the ticket, this needs no task.
+    pub fn then(self, done: impl FnOnce(Result<(), StoreError>) + 'static) {
+        let outcome = match self.0 {
+            Inner::Done => Ok(()),
+            Inner::Refused(e) => Err(e.unwrap_or(StoreError::Closed)),
+            Inner::Waiting { own: false, .. } if crate::mutant!("a repeated write does not wait for the first") => {
+                Ok(())
+            }
+            Inner::Waiting { queue, number, .. } => {
+                let q = &mut *queue.0.borrow_mut();
+                let Some(outcome) = q.outcome(number) else {
+                    let at = q.callbacks.iter().rposition(|(other, _)| *other <= number).map_or(0, |before| before + 1);
+                    return q.callbacks.insert(at, (number, Callback::new(done)));
+                };
+                outcome
+            }
+        };
+        done(outcome);
     }
 }
 

@@ -176,6 +176,19 @@ impl RangeLocks {
         Acquire { held: Some(Held { locks: self.clone(), id, wrote: false }) }
     }
 
+    /// Takes the blocks only if no other claim conflicts, whether that one is granted or waits.
+    #[inline]
+    pub fn try_acquire(self: &Rc<Self>, blocks: Range<u32>, mode: Mode) -> Option<Held> {
+        let (id, claims) = (self.next_id.get(), &mut self.claims.borrow_mut().0);
+        let claim = Claim { id, blocks, mode, stage: Stage::Granted, pressed: false, waker: None };
+        if claims.iter().any(|c| c.conflicts(&claim)) && !crate::mutant!("the fast path ignores overlaps") {
+            return None;
+        }
+        self.next_id.set(id + 1);
+        claims.push(claim);
+        Some(Held { locks: self.clone(), id, wrote: false })
+    }
+
     /// Whoever holds blocks that this one waits for is asked to give them up, if it only waits itself.
     fn press(&self, id: u64) {
         let mut claims = self.claims.borrow_mut();
@@ -233,6 +246,10 @@ impl Orders {
     /// The order at a position; a chunk that comes to be there takes it over.
     pub fn at(&self, index: u32) -> Rc<RangeLocks> {
         self.0.borrow_mut().entry(index).or_insert_with(|| spare::take().unwrap_or_default()).clone()
+    }
+
+    pub fn exists(&self, index: u32) -> bool {
+        self.0.borrow().contains_key(&index)
     }
 
     /// Forgets the order at a position if nobody has a place in it, and no chunk has it.

@@ -26,6 +26,7 @@ mod slots;
 mod sources;
 mod state;
 mod table;
+mod trace;
 mod traffic;
 mod wish;
 mod write_op;
@@ -41,8 +42,9 @@ pub use slots::{Slot, Slots};
 pub use sources::ToCopy;
 pub use state::Stage;
 pub use table::ChunkTable;
+pub use trace::{Completed, Trace};
 pub use traffic::Sampled;
-pub use write_op::{Payload, Waiter, WriteOp};
+pub use write_op::{Caller, Payload, Waiter, WriteOp};
 
 use crate::sync::Event;
 use attention::Attention;

@@ -24,6 +24,12 @@ impl Presence {
         self.written.borrow_mut().insert_range(blocks);
     }
 
+    /// Whether the chunk is known to have all of these blocks.
+    pub fn has_all(&self, mut blocks: Range<u32>) -> bool {
+        let (listed, written) = (self.listed.borrow(), self.written.borrow());
+        blocks.all(|b| written.contains(b) || listed.as_ref().is_some_and(|listed| listed.contains(b)))
+    }
+
     /// The blocks of a range that the chunk does not have; `None`: not known.
     pub fn missing(&self, blocks: &Range<u32>) -> Option<BlockSet> {
         let listed = self.listed.borrow();

@@ -65,6 +65,11 @@ impl ChunkTable {
         }
     }
 
+    /// Whether a position has neither a chunk nor requests that wait for one.
+    pub fn is_untouched(&self, index: u32) -> bool {
+        !self.orders.exists(index)
+    }
+
     /// Forgets the order at a position if nobody has a place in it, and no chunk has it.
     pub fn tidy_order(&self, index: u32) {
         self.orders.tidy(index);

@@ -3,24 +3,43 @@
 use super::locks::Held;
 use super::round_trip::RoundTrip;
 use super::slots::{Slot, Slots};
+use super::trace::{Completed, Trace};
+use crate::ports::Completer;
 use crate::sync::Sender;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use levee_proto::{Seq, Version};
 use std::cell::Cell;
 use std::ops::Range;
+use std::time::Duration;
 
 /// The guest's request that a write belongs to. It holds its blocks until it is answered, whether anybody waits or not.
 pub struct Waiter {
-    pub answer: Sender<()>,
+    pub caller: Caller,
     pub held: Held,
+    /// The acknowledgement that completed the quorum.
+    pub decided_by: Option<RoundTrip>,
+}
+
+/// Where the completion of a write goes.
+pub enum Caller {
+    Task(Sender<Option<RoundTrip>>),
+    /// With the time at which the data had been copied.
+    Queue(Completer<Completed>, Duration),
 }
 
 impl Waiter {
     /// The write is durable.
     pub fn answer(self) {
         self.held.wrote();
-        self.answer.send(());
+        match self.caller {
+            Caller::Task(task) => task.send(self.decided_by),
+            Caller::Queue(queue, copied) => {
+                let trace =
+                    Trace { copied: Some(copied).into(), last_copy: self.decided_by.into(), ..Trace::default() };
+                queue.complete((Bytes::new(), trace));
+            }
+        }
     }
 }
 
@@ -66,8 +85,6 @@ pub struct WriteOp {
     pub(super) acked: Cell<Slots>,
     /// Who owes it.
     pub(super) owed_by: Cell<Slots>,
-    /// The acknowledgement that completed the quorum.
-    pub decided_by: Cell<Option<RoundTrip>>,
     /// Taken when the guest is answered.
     pub waiter: Cell<Option<Waiter>>,
     /// A full disk refused it, and it is not answered.
@@ -90,7 +107,6 @@ impl WriteOp {
             data,
             acked: Cell::default(),
             owed_by: Cell::default(),
-            decided_by: Cell::default(),
             waiter: Cell::new(waiter),
             is_starved: Cell::new(false),
             answered: Cell::new(false),

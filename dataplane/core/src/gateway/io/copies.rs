@@ -16,8 +16,13 @@ use std::rc::Rc;
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Blocks that the caller holds; what has no data reads as zeros.
     pub(super) async fn read_own(&self, chunk: &Rc<Chunk>, blocks: Range<u32>, trace: &Trace) -> Result<Bytes, Unread> {
-        let (entries, data) = self.read_entries(chunk, blocks, trace).await?;
-        Ok(with_zeros(&entries, self.volume.ciphers.own(chunk.index).decrypt(&entries, data)))
+        Ok(self.plain_data(chunk, self.read_entries(chunk, blocks, trace).await?))
+    }
+
+    /// A member's response as the guest sees it.
+    #[inline]
+    pub(super) fn plain_data(&self, chunk: &Chunk, (entries, data): Blocks) -> Bytes {
+        with_zeros(&entries, self.volume.ciphers.own(chunk.index).decrypt(&entries, data))
     }
 
     /// What the volume itself has of blocks that the caller holds. Asks one copy after the other, each once.

@@ -4,6 +4,7 @@ mod allocate;
 mod bad_blocks;
 mod confirm_epoch;
 mod copies;
+mod fast_path;
 mod for_clones;
 mod layered;
 mod lost;
@@ -59,15 +60,12 @@ pub struct Writer<R: Runtime, C: Cluster> {
     allocating: RefCell<BTreeMap<u32, Event>>,
     confirmations: Rc<Confirmations<R, C>>,
     spare_ops: Spares<WriteOp>,
-    /// They tell a write that it is durable.
-    answers: Oneshots<()>,
 }
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     pub fn new(reader: Rc<Reader<R, C>>, snapshots: Rc<Snapshots<R, C>>) -> Rc<Writer<R, C>> {
         Rc::new(Writer {
             spare_ops: Spares::default(),
-            answers: Oneshots::default(),
             volume: reader.volume.clone(),
             peers: reader.peers.clone(),
             ancestors: reader.ancestors.clone(),

@@ -1,12 +1,12 @@
 //! Sending writes to all copies at once, and answering them when enough have them durably.
 
 use super::Writer;
-use crate::gateway::chunk::{Chunk, Held, Payload, RoundTrip, Slot, Waiter, WriteOp};
+use crate::gateway::chunk::{Caller, Chunk, Held, Payload, RoundTrip, Slot, Slots, Waiter, WriteOp};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::{PeerError, SentWrite, Session, WriteAnswers};
 use crate::gateway::volume::{Stopped, count};
 use crate::ports::Runtime;
-use crate::sync::timeout;
+use crate::sync::{oneshot, timeout};
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::ops::Range;
@@ -42,20 +42,44 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             self.peers.depose("a chunk has used up the sequence numbers of this epoch");
         }
         self.volume.check_stopped()?;
+        let (task, acknowledged) = oneshot();
+        self.submit(chunk, blocks, payload, Waiter { caller: Caller::Task(task), held, decided_by: None }, bypassed);
+        drop(permit);
+        bypassed.iter().for_each(|slot| self.peers.session_of(chunk, slot).changed.notify());
+        acknowledged.await.ok_or_else(|| self.why_stopped())
+    }
+
+    /// The error of a write that was abandoned.
+    pub fn why_stopped(&self) -> Stopped {
+        self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into()))
+    }
+
+    /// Whether [`Writer::write_held`] would submit a write at once, to all live members.
+    pub(super) fn is_ready(&self, chunk: &Chunk) -> bool {
+        chunk.is_served()
+            && chunk.uncreated().is_empty()
+            && chunk.seqs_used() < self.volume.options.writes_per_chunk
+            && self.peers.have_room(chunk)
+    }
+
+    /// Gives a write its seq and version, and sends it.
+    #[inline]
+    pub(super) fn submit(
+        self: &Rc<Self>,
+        chunk: &Rc<Chunk>,
+        blocks: Range<u32>,
+        payload: Payload,
+        waiter: Waiter,
+        bypassed: Slots,
+    ) {
         if !self.ancestors.is_empty() {
             chunk.presence.write(blocks.clone());
         }
-        let (answer, answered) = self.answers.make();
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
-        let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(Waiter { answer, held })));
+        let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(waiter)));
         for slot in chunk.begin(&op, bypassed, self.volume.min_copies()).iter() {
             self.send(chunk, &op, slot);
         }
-        drop(permit);
-        bypassed.iter().for_each(|slot| self.peers.session_of(chunk, slot).changed.notify());
-        let decided_by = answered.await.map(|()| op.decided_by.get());
-        self.recycle(op);
-        decided_by.ok_or_else(|| self.volume.stopped().unwrap_or_else(|| Stopped("the gateway stopped".into())))
     }
 
     /// A new chunk is served once `min_copies` replicas exist. The creation of another may be queued behind the writes
@@ -98,19 +122,18 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
 
     fn acknowledge(&self, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot, trip: RoundTrip) {
         if chunk.acknowledge(op, slot, self.volume.min_copies()) {
-            op.decided_by.set(Some(RoundTrip { replied: Some(self.volume.rt.recently()), ..trip }));
-            self.answer(op);
+            self.answer(op, Some(RoundTrip { replied: Some(self.volume.rt.recently()), ..trip }));
         }
     }
 
     /// The write is durable: the guest is told, unless the answer is held back.
-    pub fn answer(&self, op: &WriteOp) {
+    pub fn answer(&self, op: &WriteOp, decided_by: Option<RoundTrip>) {
         if op.is_starved.replace(false) {
             let waiting = &self.volume.counters.without_space;
             waiting.set(waiting.get() - 1);
         }
         if let Some(waiter) = op.waiter.take() {
-            self.snapshots.hold.answer(op.version, waiter);
+            self.snapshots.hold.answer(op.version, Waiter { decided_by, ..waiter });
         }
     }
 

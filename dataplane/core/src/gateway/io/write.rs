@@ -61,6 +61,15 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         collect_all(writes).await
     }
 
+    /// Like [`Writer::payload`], but uses the checksums of the plain data if they are those to be stored.
+    #[inline]
+    pub(super) fn guest_payload(&self, index: u32, first: u32, data: Bytes, crcs: Option<Crcs>) -> Payload {
+        match crcs {
+            Some(crcs) if !self.volume.ciphers.encrypts() => Payload::with_crcs(crcs, data),
+            _ => self.payload(index, first, data),
+        }
+    }
+
     async fn write_whole(
         self: &Rc<Self>,
         e: Extent,
@@ -69,10 +78,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         trace: &Trace,
     ) -> Result<(), Failure> {
         let (index, blocks) = (e.chunk_index, blocks_of(&e));
-        let payload = match crcs {
-            Some(crcs) if !self.volume.ciphers.encrypts() => Payload::with_crcs(crcs, data),
-            _ => self.payload(index, blocks.start, data),
-        };
+        let payload = self.guest_payload(index, blocks.start, data, crcs);
         trace.copied.set(Some(self.volume.rt.now()));
         if crate::mutant!("the order begins with the chunk") {
             self.allocated(index).await?;

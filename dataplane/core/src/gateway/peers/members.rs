@@ -1,6 +1,6 @@
 //! What is asked of one member of a chunk.
 
-use super::session::{Call, Recipient, SentWrite, WriteAnswers};
+use super::session::{Call, ReadResponses, Recipient, SentRead, SentWrite, WriteAnswers};
 use super::window::cost;
 use super::{Harmless, PeerError, Peers, Permit, Session, Waits};
 use crate::bitmap::BlockSet;
@@ -16,6 +16,7 @@ use levee_proto::{Seq, Version, View};
 use std::cmp::Reverse;
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Entries of blocks, and the data of those that have any, in order.
 pub type Blocks = (ReadEntries, Bytes);
@@ -78,6 +79,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         (if may_bypass { bypassed() } else { Slots::NONE }, permit)
     }
 
+    /// Whether a write would neither wait for a window nor bypass a member.
+    pub fn have_room(&self, chunk: &Chunk) -> bool {
+        let has_room = |session: Rc<Session>| !session.is_bypassed() && !session.window.is_full();
+        chunk.live_slots().iter().all(|slot| has_room(self.session_of(chunk, slot)))
+    }
+
     /// Sends a write. `crcs`: of `data`. `writer` gets the answer, never from inside: see [`Peers::written`].
     pub fn write(
         self: &Rc<Self>,
@@ -122,21 +129,45 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         waits: Waits,
     ) -> Result<(Blocks, RoundTrip), PeerError> {
         let (block, count) = (blocks.start, blocks.end - blocks.start);
-        let request = |target| Request::Read { target, block, count, view, reconcile: as_evidence };
-        let manner = Manner { waits, harmless: Harmless::Only(Status::Corrupt), what: "a read" };
+        let (session, target) = (self.session_of(chunk, slot), self.target(chunk, slot));
+        let request = Request::Read { target, block, count, view, reconcile: as_evidence };
         let sent = self.volume.rt.recently();
-        let (session, reply) = self.ask_member(chunk, slot, manner, request, Bytes::new()).await?;
+        let response = self.ask(waits, &session, self.core_of(&target, &session), request, Bytes::new()).await;
+        self.check_read(&session, (chunk, slot), &blocks, sent, response)
+    }
+
+    /// Sends a read of the volume's head. `reader` gets the response, never inside this call.
+    #[inline]
+    pub fn start_read(self: &Rc<Self>, read: SentRead, reader: Rc<dyn ReadResponses>) {
+        let (session, target) = (read.session.clone(), self.target(&read.chunk, read.slot));
+        let (block, count, view) = (read.blocks.start, read.blocks.len() as u32, self.volume.versions.head_view());
+        let request = Request::Read { target, block, count, view, reconcile: false };
+        let call = Call::new(read.sent, Waits::Guests, Recipient::Reader(reader, read));
+        self.send(call, &session, self.core_of(&target, &session), request, Bytes::new());
+    }
+
+    /// Checks a member's response to a read.
+    #[inline]
+    pub fn check_read(
+        &self,
+        session: &Session,
+        (chunk, slot): (&Chunk, Slot),
+        blocks: &Range<u32>,
+        sent: Duration,
+        response: Answer,
+    ) -> Result<(Blocks, RoundTrip), PeerError> {
+        let reply = self.accept(session, Some((chunk, slot)), Harmless::Only(Status::Corrupt), "a read", response)?;
         // What this core's own store has just checked has crossed no link since.
         let is_checked =
             self.cluster.is_own_core(session.node, self.cluster.core_of(session.node, session.disk, chunk.id));
         match reply {
-            (Reply::Read { entries, spent }, data) if are_of(&entries, &blocks) => {
+            (Reply::Read { entries, spent }, data) if are_of(&entries, blocks) => {
                 match is_checked || is_intact(&entries, &data) {
                     true => Ok(((entries, data), RoundTrip { disk: session.disk, sent, spent, replied: None })),
-                    false => Err(self.distrust(&session, "data does not match its checksum on arrival")),
+                    false => Err(self.distrust(session, "data does not match its checksum on arrival")),
                 }
             }
-            _ => Err(self.wrong(&session, "a read")),
+            _ => Err(self.wrong(session, "a read")),
         }
     }
 

@@ -18,7 +18,7 @@ pub mod window;
 pub use disks::{ByCore, Named};
 pub use hedge::hedged;
 pub use members::{Blocks, Scanned, Tally, is_answer, waits_for};
-pub use session::{SentWrite, Session, Waits, WriteAnswers};
+pub use session::{ReadResponses, SentRead, SentWrite, Session, Waits, WriteAnswers};
 pub use window::Permit;
 
 use super::chunk::{Chunk, Slot};
@@ -212,11 +212,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
     /// Whether the disk was late not long ago, or is in quarantine.
     pub fn is_shunned(&self, disk: DiskId) -> bool {
-        let sessions = self.sessions.borrow();
-        let Some(session) = sessions.get(&disk) else { return false };
-        let until = session.shunned_until.get();
-        // Every read asks this of every member, and nearly always needs no look at the clock.
-        session.evictions.is_quarantined() || (!until.is_zero() && until > self.volume.rt.now())
+        self.sessions.borrow().get(&disk).is_some_and(|session| session.is_shunned(&self.volume.rt))
     }
 
     /// Completes when something is asked of a disk again: to be called when nothing is outstanding.

@@ -6,14 +6,15 @@
 
 use super::evictions::Evictions;
 use super::window::Window;
-use crate::gateway::chunk::{Chunk, Slot, WriteOp};
+use crate::gateway::chunk::{Chunk, Completed, Held, Slot, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
-use crate::ports::Runtime;
+use crate::ports::{Completer, Runtime};
 use crate::sync::{Event, Sender};
 use levee_proto::wire::ReplicaSummary;
 use levee_proto::{DiskId, NodeId, ReplicaId};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -46,17 +47,40 @@ pub trait WriteAnswers {
     fn take(self: Rc<Self>, write: SentWrite, answer: Answer);
 }
 
+/// A read of the fast path on its way to one member.
+pub struct SentRead {
+    pub chunk: Rc<Chunk>,
+    pub slot: Slot,
+    pub blocks: Range<u32>,
+    /// The volume had ancestors when the read was sent.
+    pub is_clone: bool,
+    pub session: Rc<Session>,
+    pub sent: Duration,
+    /// Dropping it makes the caller repeat the read.
+    pub waiter: Option<(Held, Completer<Completed>)>,
+}
+
+/// Takes the responses to such reads.
+pub trait ReadResponses {
+    fn take(&self, read: SentRead, response: Answer);
+    /// Called while the response is overdue. It must not send requests.
+    fn late(&self, read: &mut SentRead);
+}
+
 /// Who gets the answer to a request.
 pub(super) enum Recipient {
     Task(Sender<Answer>),
     Writer(Rc<dyn WriteAnswers>, SentWrite),
+    Reader(Rc<dyn ReadResponses>, SentRead),
 }
 
 impl Recipient {
+    #[inline]
     pub fn tell(self, answer: Answer) {
         match self {
             Recipient::Task(task) => task.send(answer),
             Recipient::Writer(writer, write) => writer.take(write, answer),
+            Recipient::Reader(reader, read) => reader.take(read, answer),
         }
     }
 }
@@ -176,6 +200,7 @@ impl Session {
     }
 
     /// Notes a request; returns its number.
+    #[inline]
     pub(super) fn register(&self, call: Call) -> u64 {
         self.asked.set(call.sent);
         let id = self.next_call.get();
@@ -186,11 +211,18 @@ impl Session {
 
     /// Tells those who asked to be told that their answers take long.
     pub fn tell_late(&self, now: Duration) {
-        let mut calls = self.calls.borrow_mut();
-        let late = calls.iter_mut().take_while(|c| c.sent + LATE <= now);
-        let tell: Vec<_> = late.filter_map(|c| c.late.take()).collect();
-        drop(calls);
-        tell.into_iter().for_each(|late| late.send(()));
+        for call in self.calls.borrow_mut().iter_mut().take_while(|c| c.sent + LATE <= now) {
+            if let Some(late) = call.late.take() {
+                late.send(());
+            } else if let Recipient::Reader(reader, read) = &mut call.recipient {
+                reader.late(read);
+            }
+        }
+    }
+
+    /// Whether the disk was late not long ago, or is in quarantine.
+    pub fn is_shunned(&self, rt: &impl Runtime) -> bool {
+        self.evictions.is_quarantined() || self.shunned_until.get() > rt.recently()
     }
 
     /// Whether writes that can do without the disk are not sent to it.
@@ -209,8 +241,12 @@ impl Session {
     }
 
     /// Whom to tell of a request's outcome; `None`: the request is void.
+    #[inline]
     pub(super) fn take(&self, id: u64) -> Option<Recipient> {
         let mut calls = self.calls.borrow_mut();
+        if calls.front()?.id == id {
+            return Some(calls.pop_front()?.recipient);
+        }
         let at = calls.binary_search_by_key(&id, |call| call.id).ok()?;
         Some(calls.remove(at)?.recipient)
     }

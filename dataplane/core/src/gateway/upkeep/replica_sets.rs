@@ -138,7 +138,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
 
     fn end_attest(&self, chunk: &Rc<Chunk>) {
         for op in chunk.end_attest(self.volume.min_copies()) {
-            self.writer.answer(&op);
+            self.writer.answer(&op, None);
         }
         chunk.changed.notify();
     }

@@ -7,14 +7,13 @@ mod failure;
 mod health;
 mod load;
 mod pace;
-mod trace;
 mod versions;
 
+pub use super::chunk::Trace;
 pub use check::{Invalid, check_chunks, check_size};
 pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
-pub use trace::Trace;
 pub use versions::{Versions, check_versions, has_deletions, live_views};
 
 use super::chunk::{Chunk, ChunkTable, Leaving, Sampled};

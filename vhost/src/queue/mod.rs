@@ -1,8 +1,8 @@
 //! Serves one queue on an executor.
 //!
-//! Two tasks per running queue: one takes requests from the ring and starts each as a small task of its own, one
-//! publishes completions. The publisher runs behind the tasks that completed in the same turn of the executor, so
-//! that they share one update of the ring and at most one signal.
+//! Two tasks per running queue: one takes batches of requests from the ring and starts them, one completes and
+//! publishes them. The publisher runs behind the completions of the same turn of the executor, so that they share one
+//! update of the ring and at most one signal. Most requests need nothing else (`batch`); the others get a task (`job`).
 //!
 //! While that pays ([`Polling`]) the ring is looked at every turn and the guest is asked not to kick. Else the queue
 //! asks for kicks and sleeps until one comes.
@@ -18,6 +18,9 @@
 //! the queue ends, what the disk still has is dropped, which is to keep it from having any effect that it has not had
 //! yet.
 
+mod batch;
+mod job;
+
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
 use std::rc::Rc;
@@ -26,25 +29,27 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::or;
 use glommio::timer::sleep;
-use levee_ports::Spares;
+use levee_buffer::Bytes;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::wire::Crcs;
 use levee_reactor::{Signal, spawn_local, turn};
+use slab::Slab;
 use virtio_bindings::bindings::virtio_blk::{VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_OK};
-use vm_memory::{Bytes as _, GuestAddress, GuestAddressSpace};
+use vm_memory::GuestAddress;
 
+use crate::access;
 use crate::call::CallError;
 use crate::cancel::Cancel;
 use crate::control::{Control, Pace, Start};
-use crate::device::{Answered, Arrival, BlockDevice, IoError};
-use crate::fair::{Cost, Share, Work};
+use crate::device::{Arrival, BlockDevice, CompletionQueue, IoError};
+use crate::fair::{Cost, Share};
 use crate::kick::Kick;
 use crate::limits::{DRAIN_PAUSE, PIECE_LEN};
 use crate::log::limited;
 use crate::memory::GuestRegions;
 use crate::polling::Polling;
 use crate::request::{self, Operation, Piece, Refusal, Request};
-use crate::ring::{Batch, Broken, Completion, Ring, Taken};
+use crate::ring::{Batch, Broken, Completion, Ring};
 use crate::shared::Shared;
 
 /// Runs a queue until its control says otherwise or its ring breaks.
@@ -68,14 +73,23 @@ pub(crate) async fn run<D: BlockDevice>(
     queue.share.overdraw_during(queue.drain(pace.drain)).await;
     queue.end();
     queue.cancel().await;
-    // They refer to the queue, and would keep it and the guest's memory alive.
-    queue.spare_jobs.clear();
     publisher.await;
     // Only fails if the thread that started the queue no longer waits.
     let _ = ended.send(());
 }
 
-struct Queue<D> {
+/// A request that the disk has accepted for its fast path.
+struct Started {
+    head: u16,
+    request: Request,
+    cost: Cost,
+    /// For [`BlockDevice::release`].
+    token: usize,
+    arrival: Arrival,
+    begun: Duration,
+}
+
+struct Queue<D: BlockDevice> {
     name: String,
     ring: Ring,
     reactor: Rc<levee_reactor::Ring>,
@@ -94,7 +108,9 @@ struct Queue<D> {
     detached: Cell<bool>,
     ended: Cell<bool>,
     cancel: Cancel,
-    spare_jobs: Spares<Job<D>>,
+    /// By the tag of their completion.
+    started: RefCell<Slab<Started>>,
+    completions: CompletionQueue<D>,
 }
 
 impl<D: BlockDevice> Queue<D> {
@@ -117,7 +133,8 @@ impl<D: BlockDevice> Queue<D> {
             detached: Cell::new(false),
             ended: Cell::new(false),
             cancel: Cancel::default(),
-            spare_jobs: Spares::default(),
+            started: RefCell::default(),
+            completions: Default::default(),
         }
     }
 
@@ -179,27 +196,6 @@ impl<D: BlockDevice> Queue<D> {
         Ok(())
     }
 
-    /// Starts every request in order, and publishes what was completed at once.
-    fn start_all(self: &Rc<Self>, batch: &mut Batch, seen: Duration) {
-        self.share.charge(batch.taken.len(), batch.descriptors);
-        let arrival = Arrival { seen, taken: self.device.now() };
-        for Taken { head, request } in batch.drain() {
-            match request {
-                Ok(request) if self.read_only && request.is_change() => {
-                    self.refuse(head, &request.refused("the disk is read-only"));
-                }
-                Ok(request) => self.start(head, request, arrival),
-                Err(refusal) => self.refuse(head, &refusal),
-            }
-        }
-        self.publish_completed();
-    }
-
-    fn start(self: &Rc<Self>, head: u16, request: Request, arrival: Arrival) {
-        self.outstanding.set(self.outstanding.get() + 1);
-        self.share.submit(Job::new(self, head, request, arrival));
-    }
-
     fn is_serving(&self) -> bool {
         self.control.is_running() && !self.is_detached()
     }
@@ -215,9 +211,9 @@ impl<D: BlockDevice> Queue<D> {
     }
 
     /// The disk has done with a request.
-    fn ended(&self, job: &Job<D>, outcome: Outcome) {
+    #[inline]
+    fn ended(&self, mem: &GuestRegions, head: u16, status_at: GuestAddress, operation: &Operation, outcome: Outcome) {
         self.outstanding.set(self.outstanding.get() - 1);
-        self.polling.answered();
         let (status, data_len) = match outcome {
             Ok(len) => (VIRTIO_BLK_S_OK, len),
             Err(IoError::Failed) => (VIRTIO_BLK_S_IOERR, 0),
@@ -225,22 +221,48 @@ impl<D: BlockDevice> Queue<D> {
             Err(IoError::Stopped) => return,
         };
         if status != VIRTIO_BLK_S_OK {
-            limited!(self.shared.log, warn, queue = %self.name, operation = ?job.operation, "request failed");
+            limited!(self.shared.log, warn, queue = %self.name, ?operation, "request failed");
         }
-        self.complete(job.head, Some(job.status_at), status as u8, data_len);
-        self.publish.set();
+        self.complete(mem, head, Some(status_at), status as u8, data_len);
     }
 
-    fn refuse(&self, head: u16, refusal: &Refusal) {
+    /// Copies the data of a write, with its checksums if the disk can use them.
+    #[inline]
+    fn copy_from_guest(
+        &self,
+        mem: &GuestRegions,
+        piece: &Piece,
+        offset: u64,
+        len: usize,
+    ) -> Result<(Bytes, Option<Crcs>), IoError> {
+        let is_whole = offset.is_multiple_of(BLOCK_SIZE as u64) && len.is_multiple_of(BLOCK_SIZE);
+        let mut crcs = (is_whole && self.device.wants_checksums()).then(Crcs::none);
+        let data = request::gather(mem, &piece.data, len, crcs.as_mut()).ok_or(IoError::Failed)?;
+        if self.ring.breakage.is_broken() { Err(IoError::Stopped) } else { Ok((data, crcs)) }
+    }
+
+    /// Copies into guest memory, unless it belongs to somebody else by now.
+    fn copy_to_guest(&self, piece: &Piece, copy: impl FnOnce() -> Option<u32>) -> Outcome {
+        if self.is_detached() {
+            return Err(IoError::Stopped);
+        }
+        let copied = copy();
+        // A buffer may be far larger than the serial number that it is given.
+        let most = copied.map_or(PIECE_LEN, u64::from);
+        piece.data.iter().for_each(|segment| self.ring.dirty.mark(segment.addr, most.min(segment.len.into())));
+        copied.ok_or(IoError::Failed)
+    }
+
+    fn refuse(&self, mem: &GuestRegions, head: u16, refusal: &Refusal) {
         limited!(self.shared.log, warn, queue = %self.name, head, "request refused: {}", refusal.why);
-        self.complete(head, refusal.status_at, refusal.status, 0);
+        self.complete(mem, head, refusal.status_at, refusal.status, 0);
     }
 
-    fn complete(&self, head: u16, status_at: Option<GuestAddress>, status: u8, data_len: u32) {
+    fn complete(&self, mem: &GuestRegions, head: u16, status_at: Option<GuestAddress>, status: u8, data_len: u32) {
         if self.detached.get() {
             return;
         }
-        let answered = status_at.is_some_and(|at| self.ring.memory.memory().write_obj(status, at).is_ok());
+        let answered = status_at.is_some_and(|at| access::store(mem, at, status).is_some());
         if let Some(at) = status_at.filter(|_| answered) {
             self.ring.dirty.mark(at, 1);
         }
@@ -249,8 +271,11 @@ impl<D: BlockDevice> Queue<D> {
     }
 
     async fn publish_as_completed(self: Rc<Self>) {
+        let mut results = Vec::new();
         while !self.ended.get() {
-            self.publish.wait().await;
+            or(self.publish.wait(), self.completions.ready()).await;
+            self.completions.take(&mut results);
+            self.complete_all(&mut results);
             self.publish_completed();
         }
     }
@@ -260,6 +285,7 @@ impl<D: BlockDevice> Queue<D> {
         if completed.is_empty() || self.detached.get() {
             return;
         }
+        self.polling.answered();
         let published = self.ring.publish(&completed, &self.reactor);
         completed.clear();
         drop(completed);
@@ -313,6 +339,7 @@ impl<D: BlockDevice> Queue<D> {
     /// Has the disk drop what it still has. The next connection's requests begin when that is done.
     async fn cancel(&self) {
         self.share.forget_left();
+        self.abandon_started();
         self.cancel.cancel();
         while self.outstanding.get() > 0 {
             sleep(DRAIN_PAUSE).await;
@@ -322,163 +349,3 @@ impl<D: BlockDevice> Queue<D> {
 
 /// Data and status of a request that was carried out: bytes written to the guest.
 type Outcome = Result<u32, IoError>;
-
-/// A request that was taken from the ring and is neither completed nor left to the next daemon.
-struct Job<D> {
-    queue: Rc<Queue<D>>,
-    head: u16,
-    status_at: GuestAddress,
-    /// As the guest asked for it.
-    operation: Operation,
-    arrival: Arrival,
-    /// What has not begun.
-    rest: RefCell<Option<Piece>>,
-    /// Pieces that the disk has.
-    running: Cell<usize>,
-    has_begun: Cell<bool>,
-    outcome: Cell<Outcome>,
-}
-
-impl<D: BlockDevice> Job<D> {
-    fn new(queue: &Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival) -> Rc<Self> {
-        let Request { piece, status_at } = request;
-        let operation = piece.operation;
-        let (rest, running, outcome) = (RefCell::new(Some(piece)), Cell::new(0), Cell::new(Ok(0)));
-        queue.spare_jobs.make(Job {
-            queue: queue.clone(),
-            head,
-            status_at,
-            operation,
-            arrival,
-            rest,
-            running,
-            has_begun: Cell::new(false),
-            outcome,
-        })
-    }
-
-    /// Notes how a piece, or the wish to begin one, has ended; answers the request if it was the last.
-    fn ended(&self, outcome: Outcome) {
-        let all = match (self.outcome.get(), outcome) {
-            (Ok(before), Ok(more)) => Ok(before + more),
-            // What is not completed goes to the next daemon, whatever else has happened to it.
-            (Err(IoError::Stopped), _) | (_, Err(IoError::Stopped)) => Err(IoError::Stopped),
-            (Err(IoError::Failed), _) | (_, Err(IoError::Failed)) => Err(IoError::Failed),
-        };
-        self.outcome.set(all);
-        if all.is_err() {
-            self.rest.take();
-        }
-        if self.is_over() {
-            self.queue.ended(self, all);
-        }
-    }
-
-    fn is_over(&self) -> bool {
-        self.running.get() == 0 && self.rest.borrow().is_none()
-    }
-}
-
-impl<D: BlockDevice> Work for Job<D> {
-    fn cost(&self) -> Option<Cost> {
-        self.rest.borrow().as_ref().and_then(|rest| rest.cost(PIECE_LEN))
-    }
-
-    fn has_begun(&self) -> bool {
-        self.has_begun.get()
-    }
-
-    fn begin(self: Rc<Self>) {
-        let Some(mut piece) = self.rest.take() else { return };
-        self.has_begun.set(true);
-        let cost = piece.cost(PIECE_LEN);
-        self.rest.replace(piece.split_off(PIECE_LEN));
-        self.running.set(self.running.get() + 1);
-        levee_reactor::spawn(async move {
-            let queue = self.queue.clone();
-            let outcome = {
-                let work = pin!(queue.carry_out(&piece, self.arrival));
-                queue.cancel.unless_cancelled(work).await
-            };
-            self.running.set(self.running.get() - 1);
-            self.ended(outcome.unwrap_or(Err(IoError::Stopped)));
-            if let Some(cost) = cost {
-                queue.share.release(cost);
-            }
-            // A job that did not have to wait is still in its lane.
-            if self.is_over() {
-                queue.spare_jobs.keep_shared(self);
-            }
-        });
-    }
-
-    fn is_left(&self) -> bool {
-        self.queue.is_left()
-    }
-
-    fn forget(&self) {
-        // One whose last piece has failed is only waiting to be taken out.
-        if self.rest.borrow().is_some() {
-            self.ended(Err(IoError::Stopped));
-        }
-    }
-}
-
-impl<D: BlockDevice> Queue<D> {
-    async fn carry_out(&self, piece: &Piece, arrival: Arrival) -> Outcome {
-        match piece.operation {
-            Operation::Read { len: 0, .. } | Operation::Write { len: 0, .. } => Ok(0),
-            Operation::Discard { len: 0, .. } | Operation::WriteZeroes { len: 0, .. } => Ok(0),
-            Operation::Read { offset, len } => self.read(piece, offset, len, arrival).await,
-            Operation::Write { offset, len } => self.write(piece, offset, len, arrival).await,
-            Operation::Flush => self.device.flush().await.map(|()| 0),
-            Operation::Discard { offset, len } => self.device.discard(offset, len).await.map(|()| 0),
-            Operation::WriteZeroes { offset, len, unmap } => {
-                self.device.write_zeroes(offset, len, unmap).await.map(|()| 0)
-            }
-            Operation::GetId => {
-                self.copy_to_guest(piece, |mem| request::scatter_serial(mem, &piece.data, &self.device.id()))
-            }
-        }
-    }
-
-    async fn read(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
-        let (begun, trace) = (self.device.now(), D::Trace::default());
-        let data = self.device.read(offset, len, &trace).await?;
-        // Reading the clock would add a noticeable share to the copy of a single block.
-        let returned = (len > BLOCK_SIZE).then(|| self.device.now());
-        let copied =
-            self.copy_to_guest(piece, |mem| request::scatter(mem, &piece.data, data.iter().map(|part| &part[..])))?;
-        let done = self.device.now();
-        let returned = returned.unwrap_or(done);
-        self.device.answered(&Answered { is_write: false, offset, len, arrival, begun, returned, done }, &trace);
-        Ok(copied)
-    }
-
-    async fn write(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
-        let (begun, trace) = (self.device.now(), D::Trace::default());
-        let is_whole = offset.is_multiple_of(BLOCK_SIZE as u64) && len.is_multiple_of(BLOCK_SIZE);
-        let mut crcs = (is_whole && self.device.wants_checksums()).then(Crcs::none);
-        let data =
-            request::gather(&self.ring.memory.memory(), &piece.data, len, crcs.as_mut()).ok_or(IoError::Failed)?;
-        if self.ring.breakage.is_broken() {
-            return Err(IoError::Stopped);
-        }
-        self.device.write(offset, data, crcs, &trace).await?;
-        let done = self.device.now();
-        self.device.answered(&Answered { is_write: true, offset, len, arrival, begun, returned: done, done }, &trace);
-        Ok(0)
-    }
-
-    /// Copies into guest memory, unless it belongs to somebody else by now.
-    fn copy_to_guest(&self, piece: &Piece, copy: impl FnOnce(&GuestRegions) -> Option<u32>) -> Outcome {
-        if self.is_detached() {
-            return Err(IoError::Stopped);
-        }
-        let copied = copy(&self.ring.memory.memory());
-        // A buffer may be far larger than the serial number that it is given.
-        let most = copied.map_or(PIECE_LEN, u64::from);
-        piece.data.iter().for_each(|segment| self.ring.dirty.mark(segment.addr, most.min(segment.len.into())));
-        copied.ok_or(IoError::Failed)
-    }
-}

@@ -1,0 +1,133 @@
+//! The fast path: reads and writes of whole blocks that need not wait before they are sent. They have no task or
+//! future, and their results go to a completion queue.
+//!
+//! It adds no rule to the protocol. A request is accepted only if the general path would send it at once, and is
+//! declined without any effect otherwise. An accepted write is an ordinary open write. A read makes one attempt: if
+//! that fails or is late, it releases its blocks, and the caller repeats it on the general path.
+
+use super::{Reader, Writer, blocks_of, is_aligned};
+use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
+use crate::gateway::cluster::{Answer, Cluster};
+use crate::gateway::peers::{ReadResponses, SentRead};
+use crate::gateway::volume::{Volume, count};
+use crate::ports::{Completions, Runtime};
+use levee_buffer::Bytes;
+use levee_proto::units::Extent;
+use levee_proto::wire::{BlockKind, Crcs};
+use std::rc::Rc;
+
+/// The data of unallocated chunks.
+static ZEROS: [u8; 128 << 10] = [0; _];
+
+/// The extent of a request for whole blocks of one stripe unit, if the volume is being served.
+#[inline]
+fn single_extent<R: Runtime>(volume: &Volume<R>, offset: u64, len: usize) -> Option<Extent> {
+    if len == 0
+        || offset.checked_add(len as u64)? > volume.size()
+        || volume.is_stopped()
+        || volume.check_keys().is_err()
+    {
+        return None;
+    }
+    Some(volume.opened.geometry.locate(offset, len as u64)).filter(|e| e.len as usize == len && is_aligned(e))
+}
+
+impl<R: Runtime, C: Cluster> Writer<R, C> {
+    /// See [`crate::gateway::Gateway::start_write`].
+    pub fn start_write(
+        self: &Rc<Self>,
+        offset: u64,
+        len: usize,
+        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        queue: &Completions<Completed>,
+        tag: usize,
+    ) -> Option<()> {
+        let extent = single_extent(&self.volume, offset, len)?;
+        self.volume.check_writable().ok()?;
+        let chunk = self.volume.chunks.get(extent.chunk_index).filter(|chunk| self.is_ready(chunk))?;
+        let blocks = blocks_of(&extent);
+        let held = chunk.locks.try_acquire(blocks.clone(), Mode::Overwrite)?;
+        let (data, crcs) = copy()?;
+        assert_eq!(data.len(), len);
+        let payload = self.guest_payload(chunk.index, blocks.start, data, crcs);
+        self.volume.pace.guest();
+        chunk.traffic.write(extent.len);
+        crate::reached!("fast path: write");
+        let caller = Caller::Queue(queue.completer(tag), self.volume.rt.now());
+        self.submit(&chunk, blocks, payload, Waiter { caller, held, decided_by: None }, Slots::NONE);
+        Some(())
+    }
+}
+
+impl<R: Runtime, C: Cluster> Reader<R, C> {
+    /// See [`crate::gateway::Gateway::start_read`].
+    pub fn start_read(
+        self: &Rc<Self>,
+        offset: u64,
+        len: usize,
+        queue: &Completions<Completed>,
+        tag: usize,
+    ) -> Option<()> {
+        let extent = single_extent(&self.volume, offset, len)?;
+        let index = extent.chunk_index;
+        if let Some(chunk) = self.volume.chunks.get(index) {
+            self.start_member_read(chunk, &extent, queue, tag)?;
+        } else {
+            let is_inherited = self.ancestors.have(index) && !crate::mutant!("the fast path ignores ancestors");
+            let zeros = ZEROS.get(..len).filter(|_| !is_inherited && self.volume.chunks.is_untouched(index))?;
+            queue.completer(tag).complete((Bytes::from_static(zeros), Trace::default()));
+        }
+        self.volume.pace.guest();
+        Some(())
+    }
+
+    fn start_member_read(
+        self: &Rc<Self>,
+        chunk: Rc<Chunk>,
+        extent: &Extent,
+        queue: &Completions<Completed>,
+        tag: usize,
+    ) -> Option<()> {
+        let (blocks, is_clone) = (blocks_of(extent), !self.ancestors.is_empty());
+        if !chunk.is_served() || (is_clone && !chunk.presence.has_all(blocks.clone())) {
+            return None;
+        }
+        let slot = self.readable(&chunk, &blocks, Slots::NONE)?;
+        let session = self.peers.session_of(&chunk, slot);
+        // A disk that is always late would get each read twice.
+        if session.is_shunned(&self.volume.rt) {
+            return None;
+        }
+        let held = chunk.locks.try_acquire(blocks.clone(), Mode::Shared)?;
+        let (sent, waiter) = (self.volume.rt.recently(), Some((held, queue.completer(tag))));
+        self.peers.start_read(SentRead { chunk, slot, blocks, is_clone, session, sent, waiter }, self.clone());
+        Some(())
+    }
+}
+
+impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
+    fn take(&self, read: SentRead, response: Answer) {
+        let SentRead { chunk, slot, blocks, is_clone, session, sent, waiter } = read;
+        let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
+        let (Ok((found, trip)), Some((_held, completer))) = (checked, waiter) else {
+            crate::reached!("fast path: read repeated");
+            return;
+        };
+        // Such a block is an ancestor's.
+        if is_clone && found.0.iter().any(|entry| entry.kind == BlockKind::Absent) {
+            return;
+        }
+        crate::reached!("fast path: read");
+        let data = self.plain_data(&chunk, found);
+        chunk.traffic.read(data.len() as u32);
+        completer.complete((data, Trace { last_copy: Some(trip).into(), ..Trace::default() }));
+    }
+
+    fn late(&self, read: &mut SentRead) {
+        if read.waiter.take().is_some() {
+            self.peers.shun(&read.session);
+            let other = self.readable(&read.chunk, &read.blocks, Slots::NONE.with(read.slot));
+            count(&self.volume.counters.hedged_reads, other.is_some().into());
+        }
+    }
+}
