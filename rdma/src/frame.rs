@@ -21,10 +21,10 @@ pub(crate) struct TooLarge;
 /// What identifies a frame.
 #[derive(Clone, Copy)]
 pub(crate) struct Label {
-    kind: u16,
-    id: u64,
-    status: Status,
-    spent: Spent,
+    pub kind: u16,
+    pub id: u64,
+    pub status: Status,
+    pub spent: Spent,
 }
 
 impl Label {
@@ -74,27 +74,39 @@ impl Batch {
         seal: Option<&mut Seal>,
         label: Label,
         encode: impl FnOnce(&mut Vec<u8>),
-        mut data: Bytes,
+        data: Bytes,
     ) -> Result<(), TooLarge> {
-        let start = self.heads.len();
+        self.push_pieces(seal, label, encode, &mut [data])
+    }
+
+    /// The same with data in pieces, which it may take. All but the last consist of whole blocks.
+    pub fn push_pieces(
+        &mut self,
+        seal: Option<&mut Seal>,
+        label: Label,
+        encode: impl FnOnce(&mut Vec<u8>),
+        mut data: &mut [Bytes],
+    ) -> Result<(), TooLarge> {
+        let (start, mut data_len) = (self.heads.len(), data.iter().map(|piece| piece.len()).sum());
         self.heads.resize(start + HEADER_LEN, 0);
         encode(&mut self.heads);
         let meta = &self.heads[start + HEADER_LEN..];
-        if meta.len() > MAX_META || data.len() > MAX_DATA {
+        if meta.len() > MAX_META || data_len > MAX_DATA {
             self.heads.truncate(start);
             return Err(TooLarge);
         }
         let make = if seal.is_some() { FrameHeader::sealed } else { FrameHeader::timed };
-        let header = make(label.kind, label.id, label.status, label.spent, meta, data.len());
+        let header = make(label.kind, label.id, label.status, label.spent, meta, data_len);
         self.heads[start..start + HEADER_LEN].copy_from_slice(header.as_bytes());
         if let Some(seal) = seal {
-            seal.close(&mut self.heads, start, &data);
+            seal.close(&mut self.heads, start, data);
             if seal.encrypts {
-                data = Bytes::new();
+                (data, data_len) = (&mut [], 0);
             }
         }
-        self.bytes += self.heads.len() - start + data.len();
-        self.add_part(data);
+        self.bytes += self.heads.len() - start + data_len;
+        self.add_part(Bytes::new());
+        data.iter_mut().for_each(|piece| self.add_part(std::mem::take(piece)));
         Ok(())
     }
 
@@ -125,8 +137,8 @@ impl Batch {
         &self.heads[start..self.parts[part].head_end]
     }
 
-    /// What is still to be sent: headers and messages of some frames, and the data of the last of them. All but the
-    /// first begin with a frame.
+    /// What is still to be sent: headers and messages of some frames, and the data of the last of them. Further pieces
+    /// of a bundle's data have no headers.
     pub fn rest(&self) -> impl Iterator<Item = (&[u8], &[u8], &Bytes)> {
         let mut skip = self.offset;
         (self.done..self.parts.len()).map(move |part| {

@@ -34,6 +34,7 @@
 //! [`Client::loopback`] serves the local core without serialising anything.
 
 mod backoff;
+mod bundle;
 mod callers;
 mod client;
 mod config;

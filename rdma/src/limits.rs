@@ -38,6 +38,8 @@ pub(crate) const LEAST_LARGE: usize = 32 << 10;
 /// Most data of such a frame, bytes: a piece of a guest's request. The buffer is taken on the word of a header, and
 /// larger ones would let a peer use up the arena in sizes that no guest needs.
 pub(crate) const MOST_LARGE: usize = 128 << 10;
+/// Most bytes of entries and messages in a bundle. With header and tag they fit the page in front of a large frame.
+pub(crate) const MAX_BUNDLE_META: usize = 4000;
 /// What is read behind a large frame, bytes: enough for the next header, and little to move if that frame is large too.
 pub(crate) const READ_AHEAD: usize = 512;
 /// Receive buffers that a link keeps for reuse while slices of them are still in use elsewhere.

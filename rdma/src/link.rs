@@ -5,6 +5,7 @@
 //! before it waits again. Whoever finds a reason first ends the link with [`Link::close`]; both tasks
 //! then come to their end, and only then the owner says so to those who wait.
 
+use crate::bundle::{self, Bundle};
 use crate::errors::Reason;
 use crate::frame::{Batch, Frame, Label, TooLarge};
 use crate::handshake::Secured;
@@ -12,6 +13,7 @@ use crate::recv::RecvBuffer;
 use crate::seal::Seal;
 use crate::stream::Stream;
 use levee_buffer::Bytes;
+use levee_proto::wire::BUNDLE;
 use levee_reactor::turn;
 use levee_trust::Peer;
 use std::cell::{Cell, OnceCell, RefCell};
@@ -22,10 +24,13 @@ use std::task::{Poll, Waker};
 pub(crate) struct Link {
     stream: Stream,
     outbox: RefCell<Batch>,
+    /// Messages that follow those of the outbox.
+    bundle: RefCell<Bundle>,
+    bundles: Cell<bool>,
     /// The transmitting task, while it waits for something to send.
     transmitter: RefCell<Option<Waker>>,
-    /// Bytes in the outbox and in the batch that is being sent.
-    queued: Cell<usize>,
+    /// Bytes of the batch that is being sent.
+    sending: Cell<usize>,
     closed: RefCell<Option<Reason>>,
     silence: Silence,
     /// Both are present on a secured link.
@@ -73,8 +78,10 @@ impl Link {
         Link {
             stream,
             outbox: RefCell::default(),
+            bundle: RefCell::default(),
+            bundles: Cell::new(false),
             transmitter: RefCell::default(),
-            queued: Cell::new(0),
+            sending: Cell::new(0),
             closed: RefCell::default(),
             silence: Silence::default(),
             seal: RefCell::default(),
@@ -105,18 +112,24 @@ impl Link {
 
     /// Queues a frame. It leaves at the end of the executor's turn.
     pub fn send(&self, label: Label, encode: impl FnOnce(&mut Vec<u8>), data: Bytes) -> Result<(), TooLarge> {
-        let mut outbox = self.outbox.borrow_mut();
-        let before = outbox.bytes();
-        outbox.push(self.seal.borrow_mut().as_mut(), label, encode, data)?;
-        self.queued.set(self.queued.get() + outbox.bytes() - before);
-        drop(outbox);
+        let (outbox, bundle) = (&mut *self.outbox.borrow_mut(), &mut *self.bundle.borrow_mut());
+        let seal = &mut *self.seal.borrow_mut();
         self.wake();
-        Ok(())
+        if self.bundles.get() && Bundle::suits(&data) {
+            return bundle.push(outbox, seal.as_mut(), label, encode, data);
+        }
+        bundle.flush(outbox, seal.as_mut());
+        outbox.push(seal.as_mut(), label, encode, data)
     }
 
-    /// Bytes queued and not yet taken by the network.
+    /// The peer understands bundles.
+    pub fn enable_bundles(&self) {
+        self.bundles.set(true);
+    }
+
+    /// Bytes queued and not yet taken by the network, without the open bundle.
     pub fn queued(&self) -> usize {
-        self.queued.get()
+        self.sending.get() + self.outbox.borrow().bytes()
     }
 
     /// Ends the link. The first reason stays.
@@ -159,11 +172,13 @@ impl Link {
                 return Poll::Ready(false);
             }
             let mut outbox = self.outbox.borrow_mut();
+            self.bundle.borrow_mut().flush(&mut outbox, self.seal.borrow_mut().as_mut());
             if outbox.is_empty() {
                 *self.transmitter.borrow_mut() = Some(cx.waker().clone());
                 return Poll::Pending;
             }
             std::mem::swap(batch, &mut *outbox);
+            self.sending.set(batch.bytes());
             Poll::Ready(true)
         })
         .await
@@ -177,7 +192,7 @@ pub(crate) async fn transmit(link: Rc<Link>) {
         if let Err(e) = link.stream.send(&mut batch).await {
             link.close(format!("sending failed: {e}").into());
         }
-        link.queued.set(link.queued.get() - batch.bytes());
+        link.sending.set(0);
         batch.clear();
     }
 }
@@ -215,12 +230,15 @@ fn deliver_frames(
     buf: &mut RecvBuffer,
     deliver: &mut impl FnMut(Frame) -> Result<(), Reason>,
 ) -> Result<(), Reason> {
+    let mut deliver = |frame| deliver(frame).and_then(|()| link.closed().map_or(Ok(()), Err));
     let mut progress = false;
     while let Some(frame) = buf.next_frame().map_err(|e| Reason::from(e.to_string()))? {
         progress = true;
-        deliver(frame)?;
-        if let Some(reason) = link.closed() {
-            return Err(reason);
+        if frame.header.kind == BUNDLE {
+            link.enable_bundles();
+            bundle::unpack(frame).map_err(|e| Reason::from(e.to_string()))?.try_for_each(&mut deliver)?;
+        } else {
+            deliver(frame)?;
         }
     }
     link.silence.heard(progress, buf.is_partial());

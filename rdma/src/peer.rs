@@ -19,7 +19,7 @@ use crate::responder::dropped;
 use crate::rights::Presented;
 use crate::stream::Stream;
 use crate::upgrade::{self, Upgrade};
-use crate::{tcp, verbs};
+use crate::{bundle, tcp, verbs};
 use futures_lite::future;
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
@@ -384,6 +384,9 @@ async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut bu
         let label = Label::request(enter.kind(), HELLO_ID);
         // So short a message always fits.
         let _ = link.send(label, |out| enter.encode(out), Bytes::new());
+        if version >= bundle::FIRST_VERSION {
+            link.enable_bundles();
+        }
         peer.enter(Phase::Up(link.clone()));
     }
     levee_reactor::spawn_local(transmit(link.clone())).detach();

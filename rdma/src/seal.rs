@@ -47,12 +47,13 @@ impl Seal {
 
     /// Completes the frame whose header and message are in `out`, from `start` on. Unless it encrypts, the caller has
     /// to send `data` after that.
-    pub fn close(&mut self, out: &mut Vec<u8>, start: usize, data: &[u8]) {
-        let nonce = self.next_nonce(out.len() - start + data.len());
+    pub fn close(&mut self, out: &mut Vec<u8>, start: usize, data: &[impl AsRef<[u8]>]) {
+        let pieces = data.iter().map(AsRef::as_ref);
+        let nonce = self.next_nonce(out.len() - start + pieces.clone().map(<[u8]>::len).sum::<usize>());
         let plain_len = if self.encrypts { HEADER_LEN } else { out.len() - start };
         match self.encrypts {
-            true => out.extend_from_slice(data),
-            false => out.extend_from_slice(&self.hash_of(data)),
+            true => pieces.for_each(|piece| out.extend_from_slice(piece)),
+            false => out.extend_from_slice(&self.hash_of(pieces)),
         }
         let (plain, secret) = out[start..].split_at_mut(plain_len);
         let tag =
@@ -74,12 +75,13 @@ impl Seal {
         let (&(mut secret), data) = rest.split_first_chunk::<{ HASH_LEN + TAG_LEN }>().ok_or(FORGED)?;
         let hash = self.key.open_in_place(nonce, Aad::from(plain), &mut secret).map_err(|_| FORGED)?;
         // The time that this takes tells nothing of use: the keys are dropped at the first difference.
-        if *hash == self.hash_of(data) { Ok(()) } else { Err(FORGED) }
+        if *hash == self.hash_of([data]) { Ok(()) } else { Err(FORGED) }
     }
 
-    fn hash_of(&self, data: &[u8]) -> [u8; HASH_LEN] {
+    /// All pieces but the last have a multiple of [`HASH_LEN`] bytes.
+    fn hash_of<'a>(&self, pieces: impl IntoIterator<Item = &'a [u8]>) -> [u8; HASH_LEN] {
         let mut hash = self.hash.clone();
-        hash.update_padded(data);
+        pieces.into_iter().for_each(|piece| hash.update_padded(piece));
         hash.finalize().into()
     }
 
@@ -107,7 +109,7 @@ mod tests {
 
     fn frame(seal: &mut Seal) -> Vec<u8> {
         let mut frame = vec![7; HEADER_LEN + 5];
-        seal.close(&mut frame, 0, DATA);
+        seal.close(&mut frame, 0, &[DATA]);
         [&frame[..], if seal.encrypts { &[][..] } else { DATA }].concat()
     }
 

@@ -73,6 +73,7 @@ impl Geometry {
     }
 
     /// The extent that starts at volume offset `pos`, at most `len` bytes long (bytes).
+    #[inline]
     pub fn locate(&self, pos: u64, len: u64) -> Extent {
         let unit = u64::from(self.stripe_unit);
         let chunks = u64::from(self.group_chunks);

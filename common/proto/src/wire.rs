@@ -9,8 +9,8 @@
 //! [`EXTENSION_OPTIONAL`].
 //!
 //! Versions of the protocol: 1, the first. 2: a hello names the caller's process and core, and is followed by the
-//! ticket that it is answered with; fences have an era. 3: a creation names the chunk's index. The two ends agree on a
-//! version: see [`Versions`].
+//! ticket that it is answered with; fences have an era. 3: a creation names the chunk's index. 4: a frame may carry
+//! several messages ([`BUNDLE`]). The two ends agree on a version: see [`Versions`].
 
 mod block;
 mod codec;
@@ -29,7 +29,7 @@ pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;
 pub use needs::Need;
 pub use reply::{ReadEntries, ReplicaSummary, Reply};
-pub use request::{GRANT, HELLO, Hello, Request, Scope, Target};
+pub use request::{BUNDLE, GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;
 pub use versions::{VersionMismatch, Versions};
 

@@ -75,7 +75,7 @@ fn request_to(frame_version: u16, choice: Option<u16>) -> Result<Reply, LinkErro
 
 #[test]
 fn a_server_chooses_the_newest_common_version() {
-    for (offer, newest) in [(None, 2), (Some(Versions::SUPPORTED), 3), (Some(Versions { oldest: 1, newest: 9 }), 3)] {
+    for (offer, newest) in [(None, 2), (Some(Versions::SUPPORTED), 4), (Some(Versions { oldest: 1, newest: 9 }), 4)] {
         assert!(matches!(response_to(2, offer), Reply::Hello { version, .. } if version == newest), "{offer:?}");
     }
 }

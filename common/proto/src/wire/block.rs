@@ -97,6 +97,7 @@ impl Crcs {
     }
 
     /// No blocks of data.
+    #[inline]
     pub fn none() -> Crcs {
         Crcs(SmallVec::new())
     }
@@ -107,6 +108,7 @@ impl Crcs {
     }
 
     /// The little-endian words.
+    #[inline]
     pub fn as_le_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -117,6 +119,7 @@ impl Crcs {
     }
 
     /// Number of blocks.
+    #[inline]
     pub fn len(&self) -> usize {
         self.0.len() / 4
     }
@@ -132,6 +135,7 @@ impl Crcs {
     }
 
     /// The checksum of the `i`th block.
+    #[inline]
     pub fn get(&self, i: usize) -> u32 {
         let w = &self.0[i * 4..i * 4 + 4];
         u32::from_le_bytes([w[0], w[1], w[2], w[3]])

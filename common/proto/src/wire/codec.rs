@@ -8,7 +8,6 @@ use super::versions::Versions;
 use crate::ids::*;
 use crate::units::BLOCKS_PER_CHUNK;
 use crate::view::View;
-use levee_buffer::Bytes;
 
 /// Writes little-endian fields one after the other.
 pub(super) struct Out<'a>(pub &'a mut Vec<u8>);
@@ -63,14 +62,13 @@ impl Out<'_> {
 }
 
 /// Reads little-endian fields; every read is checked against the end.
-pub(super) struct In(pub Bytes);
+pub(super) struct In<'a>(pub &'a [u8]);
 
-impl In {
+impl In<'_> {
     pub fn take<const N: usize>(&mut self) -> Decoded<[u8; N]> {
-        let (head, _) = self.0.split_first_chunk::<N>().ok_or(Malformed("short message"))?;
-        let head = *head;
-        self.0.advance(N);
-        Ok(head)
+        let (head, rest) = self.0.split_first_chunk::<N>().ok_or(Malformed("short message"))?;
+        self.0 = rest;
+        Ok(*head)
     }
     pub fn u8(&mut self) -> Decoded<u8> {
         Ok(self.take::<1>()?[0])
@@ -106,10 +104,7 @@ impl In {
             if kind & EXTENSION_OPTIONAL == 0 {
                 return Err(Malformed("extension that this daemon does not know"));
             }
-            if len > self.0.len() {
-                return Err(Malformed("short extension"));
-            }
-            let mut value = In(self.0.split_to(len));
+            let mut value = In(self.0.split_off(..len).ok_or(Malformed("short extension"))?);
             if kind == EXTENSION_VERSIONS {
                 versions = Versions { oldest: value.u16()?, newest: value.u16()? };
             }
@@ -187,7 +182,7 @@ impl In {
         if is_real { Ok(e) } else { Err(Malformed("entry that cannot be")) }
     }
     /// A counted list of items of `size` bytes; the count is checked before anything is allocated.
-    pub fn list<T>(&mut self, size: usize, max: usize, item: impl FnMut(&mut In) -> Decoded<T>) -> Decoded<Vec<T>> {
+    pub fn list<T>(&mut self, size: usize, max: usize, item: impl FnMut(&mut Self) -> Decoded<T>) -> Decoded<Vec<T>> {
         self.collect(size, max, item)
     }
     /// The same, into any collection.
@@ -195,7 +190,7 @@ impl In {
         &mut self,
         size: usize,
         max: usize,
-        mut item: impl FnMut(&mut In) -> Decoded<T>,
+        mut item: impl FnMut(&mut Self) -> Decoded<T>,
     ) -> Decoded<C> {
         let n = self.u32()? as usize;
         if n > max || n.saturating_mul(size) > self.0.len() {

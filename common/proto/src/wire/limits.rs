@@ -6,7 +6,7 @@ use crate::view::MAX_HIDDEN;
 /// First bytes of every frame.
 pub const MAGIC: u32 = u32::from_le_bytes(*b"LEVE");
 /// The newest version of the protocol that this build speaks.
-pub const PROTO_VERSION: u16 = 3;
+pub const PROTO_VERSION: u16 = 4;
 /// Set in the kind of an extension that may be passed over by who does not know it. Whoever does not know another
 /// refuses the hello: what it asks for would not be done.
 pub const EXTENSION_OPTIONAL: u16 = 0x8000;

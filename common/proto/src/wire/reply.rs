@@ -167,7 +167,7 @@ impl Reply {
         if status != Status::Ok {
             return Ok(Reply::Error { status, detail: String::from_utf8_lossy(&meta).into_owned() });
         }
-        let mut i = In(meta);
+        let mut i = In(&meta);
         let reply = match kind & !REPLY_BIT {
             kind::HELLO => {
                 let (max_requests, max_bytes, ticket) = (i.u32()?, i.u32()?, Ticket(i.u64()?));
@@ -187,15 +187,16 @@ impl Reply {
             }
             kind::PRUNE => Reply::Pruned { dropped: i.u64()? },
             kind::PRESENCE | kind::PRESENT_DATA if i.0.len() == PRESENCE_LEN => {
-                Reply::Presence { bits: std::mem::take(&mut i.0) }
+                Reply::Presence { bits: Bytes::copy_from_slice(std::mem::take(&mut i.0)) }
             }
             kind::TALLY => {
                 let (stored, alone) = (i.u32()?, i.list(4, MAX_KEEP, In::u32)?);
                 if i.0.len() != 2 * PRESENCE_LEN {
                     return Err(Malformed("length of tally"));
                 }
-                let entries = i.0.split_to(PRESENCE_LEN);
-                Reply::Tally { stored, alone, entries, data: std::mem::take(&mut i.0) }
+                let mut data = Bytes::copy_from_slice(std::mem::take(&mut i.0));
+                let entries = data.split_to(PRESENCE_LEN);
+                Reply::Tally { stored, alone, entries, data }
             }
             kind::LIST => {
                 let more = i.bool()?;

@@ -128,12 +128,15 @@ pub(super) mod kind {
     pub const ENTER: u16 = 20;
     pub const READ_RESTORING: u16 = 21;
     pub const GRANT: u16 = 22;
+    pub const BUNDLE: u16 = 23;
 }
 
 /// Kind of a [`Request::Hello`].
 pub const HELLO: u16 = kind::HELLO;
 /// Kind of a frame whose message is a signed [`Grant`](crate::api::Grant). It is not answered.
 pub const GRANT: u16 = kind::GRANT;
+/// Kind of a frame that carries several requests or responses, from protocol version 4 on.
+pub const BUNDLE: u16 = kind::BUNDLE;
 
 impl Request {
     /// The code that goes into the frame header.
@@ -252,7 +255,7 @@ impl Request {
     /// within what can have been given out, and the data is as long as the message says. CRCs of the data are left to
     /// the receiver.
     pub fn decode(kind: u16, meta: Bytes, data_len: usize) -> Decoded<Request> {
-        let mut i = In(meta);
+        let mut i = In(&meta);
         let request = match kind {
             kind::HELLO => Request::Hello(i.hello()?),
             kind::ENTER => Request::Enter { ticket: Ticket(i.u64()?) },
@@ -360,15 +363,7 @@ impl Request {
         if i.0.len() != blocks * 4 || data_len != blocks * BLOCK_SIZE {
             return Err(Malformed("length of write"));
         }
-        Ok(Request::Write {
-            target,
-            kind,
-            version,
-            seq,
-            block,
-            count,
-            crcs: Crcs(smallvec::SmallVec::from_slice(&i.0)),
-        })
+        Ok(Request::Write { target, kind, version, seq, block, count, crcs: Crcs(smallvec::SmallVec::from_slice(i.0)) })
     }
 
     fn decode_repair(mut i: In, data_len: usize) -> Decoded<Request> {
@@ -399,7 +394,7 @@ impl Out<'_> {
     }
 }
 
-impl In {
+impl In<'_> {
     fn hello(&mut self) -> Decoded<Hello> {
         let (cluster, incarnation) = (self.take()?, self.take()?);
         let caller = Caller { node: NodeId(self.u32()?), core: self.u16()?, incarnation };
