@@ -31,6 +31,8 @@ pub const SECOND_ROOT: u64 = 32 << 10;
 pub const MAX_BATCH_DATA: usize = 1 << 20;
 // Each block may become two pieces of a gathered write, and Linux takes 1,024.
 const _: () = assert!(2 * MAX_BATCH_DATA / BLOCK < 1024);
+/// Most unwanted blocks between two runs that are read with one disk request.
+pub const MAX_READ_GAP: u32 = 8;
 /// Most header (with records) in one batch.
 pub const MAX_BATCH_HEADER: usize = 64 << 10;
 /// Most entries in one Repair record.

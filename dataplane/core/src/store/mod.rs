@@ -25,6 +25,7 @@
 mod background;
 mod chains;
 mod checkpoint;
+mod coalesce;
 mod compact;
 mod convert;
 mod counts;

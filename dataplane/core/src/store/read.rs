@@ -1,5 +1,6 @@
 //! Reading: from the index to verified data.
 
+use super::coalesce::coalesce;
 use super::error::StoreError;
 use super::layout::ShardGeometry;
 use super::limits::*;
@@ -9,7 +10,7 @@ use super::segments::Pin;
 use super::shard::Shard;
 use super::slot::{Place, Slot};
 use crate::ports::{Disk, Runtime};
-use crate::sync::collect_all;
+use crate::sync::join_all;
 use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::wire::{BlockEntry, BlockKind, ReadEntries};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Seq, Version, View};
@@ -91,7 +92,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             Ok(data) => done(&shard, shard.verify(chunk, plan, [Piece::Stored(data)])),
             Err(e) => {
                 let retry = async move |shard: &Self| {
-                    let pieces = shard.retry_by_block(&plan.runs[0], e).await?;
+                    let pieces = shard.retry_by_block(&plan.runs[0], &e).await?;
                     shard.verify(chunk, plan, pieces)
                 };
                 shard.in_task(retry, done);
@@ -131,10 +132,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         let pieces = match &plan.runs[..] {
             [] => List::new(),
             [one] => self.read_run(one).await?,
-            many => {
-                let all: Result<List<_>, _> = collect_all(many.iter().map(|run| self.read_run(run))).await;
-                all?.into_iter().flatten().collect()
-            }
+            many => self.read_runs(many).await?,
         };
         self.verify(chunk, plan, pieces)
     }
@@ -158,26 +156,47 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.inner().state.borrow_mut().unreadable.note(location, seq, self.inner().rt.now());
     }
 
+    /// Reads runs that are close to each other on the disk together.
+    async fn read_runs(&self, runs: &[Run]) -> Result<List<Piece>, StoreError> {
+        let ranges = runs.iter().map(|run| run.location..run.location + run.count).collect();
+        let merged = coalesce(ranges, self.inner().geometry.segment_blocks());
+        let reads = join_all(merged.iter().map(|range| self.read_at(range.start, range.end - range.start))).await;
+        let mut pieces = List::new();
+        for run in runs {
+            let at = merged
+                .iter()
+                .position(|range| range.start <= run.location && run.location + run.count <= range.end)
+                .expect("every run is covered");
+            let start = (run.location - merged[at].start) as usize * BLOCK;
+            match &reads[at] {
+                Ok(data) => pieces.push(Piece::Stored(data.slice(start..start + run.count as usize * BLOCK))),
+                // The bad sector may be in a gap, or in another run.
+                Err(e) => pieces.extend(Box::pin(self.retry_by_block(run, e)).await?),
+            }
+        }
+        Ok(pieces)
+    }
+
     /// Reads a run in one piece, or, if that fails, block by block: a bad sector costs its block, and a cable that
     /// shook nothing.
     async fn read_run(&self, run: &Run) -> Result<List<Piece>, StoreError> {
         match self.read_at(run.location, run.count).await {
-            Ok(piece) => Ok([piece].into()),
-            Err(e) => Box::pin(self.retry_by_block(run, e)).await,
+            Ok(data) => Ok([Piece::Stored(data)].into()),
+            Err(e) => Box::pin(self.retry_by_block(run, &e)).await,
         }
     }
 
-    async fn read_at(&self, location: u32, count: u32) -> io::Result<Piece> {
+    async fn read_at(&self, location: u32, count: u32) -> io::Result<Bytes> {
         let inner = self.inner();
-        Ok(Piece::Stored(inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK).await?.into()))
+        inner.disk.read(inner.geometry.block_pos(location), count as usize * BLOCK).await.map(Into::into)
     }
 
-    async fn retry_by_block(&self, run: &Run, error: io::Error) -> Result<List<Piece>, StoreError> {
-        self.check_disk(&error)?;
+    async fn retry_by_block(&self, run: &Run, error: &io::Error) -> Result<List<Piece>, StoreError> {
+        self.check_disk(error)?;
         let mut pieces = List::new();
         for location in run.location..run.location + run.count {
             pieces.push(match self.read_at(location, 1).await {
-                Ok(piece) => piece,
+                Ok(data) => Piece::Stored(data),
                 Err(e) => {
                     self.check_disk(&e)?;
                     Piece::Unreadable(location)

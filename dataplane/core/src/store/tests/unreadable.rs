@@ -44,6 +44,24 @@ fn a_bad_sector_is_a_bad_block_until_it_is_repaired() {
     assert_eq!(w.rt.block_on(w.open().read(CHUNK, 0, 8, &newest())).expect("good").1, blocks(1000, 8));
 }
 
+#[test]
+fn neighbouring_runs_are_read_together_and_a_bad_sector_between_them_costs_nothing() {
+    let w = World::new(1);
+    let shard = w.open();
+    for op in [Op::Create(CHUNK, 1), write(1, 0, 8), write(2, 2, 1), write(3, 5, 1)] {
+        w.run(&shard, op).expect("works");
+    }
+    let read = |from, count| w.rt.block_on(shard.read(CHUNK, from, count, &newest())).map(|(_, data)| data);
+    let expected: Vec<u8> = (0..8).flat_map(|b| read(b, 1).expect("good").to_vec()).collect();
+    let reads = w.disk.reads();
+    assert!(read(0, 8).expect("good") == expected);
+    assert_eq!(w.disk.reads() - reads, 1);
+    w.disk.make_unreadable(place_of(&w, 1002));
+    assert!(read(0, 8).expect("the block was overwritten") == expected);
+    w.disk.make_unreadable(place_of(&w, 1004));
+    assert_eq!(read(0, 8), Err(StoreError::Corrupt { chunk: CHUNK, blocks: vec![4] }));
+}
+
 /// One read may fail on a disk that is sound: a cable shook.
 #[test]
 fn a_read_that_fails_once_is_made_again() {
