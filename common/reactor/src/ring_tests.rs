@@ -45,6 +45,28 @@ fn pieces_are_written_in_order_whether_registered_or_not() {
 }
 
 #[test]
+fn callbacks_get_data_and_errors_but_never_inside_a_signal() {
+    let file = OwnedFd::from(tempfile::tempfile().unwrap());
+    on_executor(move |ring| async move {
+        let (file, results) = (Rc::new(file), Rc::new(RefCell::new([None; 2])));
+        ring.write(&file, 0, Rc::new(vec![vec![7; PAGE].into()]), false).await.unwrap();
+        for (pos, results) in [0, 1].map(|pos| (pos, results.clone())) {
+            let done = move |read: io::Result<Buffer>| {
+                results.borrow_mut()[pos] = Some(read.map(|data| data[0]).map_err(|e| e.kind()))
+            };
+            ring.start_read(&file, pos as u64, Buffer::new(PAGE), done);
+        }
+        // Old kernels refuse to count, but submit the reads all the same.
+        let _ = ring.try_count(&Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK).unwrap().into()));
+        assert_eq!(*results.borrow(), [None; 2]);
+        while results.borrow().contains(&None) {
+            turn().await;
+        }
+        assert_eq!(*results.borrow(), [Some(Ok(7)), Some(Err(io::ErrorKind::UnexpectedEof))]);
+    });
+}
+
+#[test]
 fn more_than_fits_the_ring_is_written_and_read_at_once() {
     const BLOCKS: u64 = 4 * ENTRIES as u64;
     let file = OwnedFd::from(tempfile::tempfile().unwrap());

@@ -41,6 +41,26 @@ fn a_disk_that_works_is_only_counted() {
 }
 
 #[test]
+fn a_read_without_a_task_fails_with_its_disk_and_keeps_it_busy() {
+    let rt = TestRuntime::new(1);
+    let (mem, disk) = watched(&rt);
+    mem.set_pace(&rt, Duration::from_secs(1), Duration::from_secs(1));
+    let read = || {
+        let (sender, result) = levee_core::sync::oneshot();
+        assert!(disk.start_read(0, BLOCK_SIZE, |read| sender.send(read.is_ok())).is_ok());
+        result
+    };
+    rt.block_on(async {
+        assert_eq!((read().await, disk.watch().totals().reads), (Some(true), 1));
+        let outstanding = read();
+        disk.watch().fail("it hangs");
+        assert_eq!((outstanding.await, read().await, disk.watch().is_busy()), (Some(false), Some(false), true));
+        rt.sleep(Duration::from_secs(2)).await;
+        assert!(!disk.watch().is_busy());
+    });
+}
+
+#[test]
 fn the_first_failed_write_or_sync_ends_it() {
     for fail in [|d: &MemDisk| d.fail_write(0), |d: &MemDisk| d.fail_sync(0)] {
         let rt = TestRuntime::new(1);

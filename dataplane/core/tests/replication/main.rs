@@ -8,6 +8,7 @@ mod corruption;
 mod damage;
 mod encryption;
 mod epochs;
+mod fast_path;
 mod frees;
 mod full_disks;
 mod groups;

@@ -1,5 +1,6 @@
 //! A disk that keeps writes waiting until the test decides.
 
+use std::cell::RefCell;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use super::Served;
 use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
-use levee_vhost::{BlockDevice, IoError, ReadData, ServerConfig};
+use levee_vhost::{BlockDevice, CompletionQueue, IoError, ReadData, ServerConfig};
 
 /// Bytes.
 pub const CAPACITY: u64 = 8 << 20;
@@ -83,7 +84,7 @@ impl Desk {
     }
 
     pub fn disk(&self) -> HeldDisk {
-        HeldDisk { desk: self.clone() }
+        HeldDisk { desk: self.clone(), started: RefCell::default() }
     }
 
     async fn verdict(&self, is_write: bool) -> Result<(), IoError> {
@@ -100,6 +101,8 @@ impl Desk {
 
 pub struct HeldDisk {
     desk: Desk,
+    /// Every second write takes the fast path.
+    started: RefCell<slab::Slab<UnderWay>>,
 }
 
 impl BlockDevice for HeldDisk {
@@ -116,6 +119,32 @@ impl BlockDevice for HeldDisk {
     async fn read(&self, _offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
         self.desk.verdict(false).await?;
         Ok([Bytes::from(vec![0x5a; len])].into())
+    }
+
+    fn start_write(
+        &self,
+        offset: u64,
+        _len: usize,
+        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        queue: &CompletionQueue<Self>,
+        tag: usize,
+    ) -> Option<usize> {
+        let (desk, mut writes) = (self.desk.clone(), self.desk.writes.lock().unwrap());
+        if !writes.len().is_multiple_of(2) {
+            return None;
+        }
+        writes.push((offset / 512, copy()?.0[0]));
+        let completer = queue.completer(tag);
+        levee_reactor::spawn(async move {
+            if desk.verdict(true).await.is_ok() {
+                completer.complete((Bytes::new(), ()));
+            }
+        });
+        Some(self.started.borrow_mut().insert(self.desk.begin()))
+    }
+
+    fn release(&self, token: usize) {
+        self.started.borrow_mut().remove(token);
     }
 
     async fn write(&self, offset: u64, data: Bytes, _crcs: Option<Crcs>, _trace: &()) -> Result<(), IoError> {

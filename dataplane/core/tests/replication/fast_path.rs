@@ -1,0 +1,75 @@
+//! What the fast path accepts, and what it leaves to the general path.
+
+use crate::cases::{content, pass, told};
+use crate::world::{TestGateway, World};
+use levee_core::gateway::Completed;
+use levee_core::ports::Completions;
+use levee_proto::{BLOCK_SIZE, NodeId};
+use std::time::Duration;
+
+const BLOCK: u64 = BLOCK_SIZE as u64;
+
+/// A gateway whose first block is written on all copies.
+async fn written(world: &World) -> TestGateway {
+    let (gateway, _) = world.attach();
+    gateway.write(0, content(1).into()).await.unwrap();
+    pass(world, 500).await;
+    gateway
+}
+
+fn start_write(gateway: &TestGateway, offset: u64, queue: &Completions<Completed>) -> bool {
+    gateway.start_write(offset, BLOCK_SIZE, || Some((content(2).into(), None)), queue, 0)
+}
+
+#[test]
+fn a_batch_of_writes_completes_into_one_queue() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, queue, mut results) = (written(&world).await, Completions::default(), Vec::new());
+        assert!((0..32).all(|n| start_write(&gateway, n * BLOCK, &queue)));
+        pass(&world, 500).await;
+        queue.take(&mut results);
+        assert_eq!(results.iter().filter(|(_, result)| result.is_some()).count(), 32);
+        assert!(gateway.start_read(0, 32 * BLOCK_SIZE, &queue, 0));
+        assert!(queue.single().await.unwrap().0 == content(2).repeat(32));
+    });
+}
+
+#[test]
+fn requests_that_must_wait_or_merge_are_declined_without_effect() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, queue, mut results) = (written(&world).await, Completions::default(), Vec::new());
+        assert!(gateway.start_read(0, BLOCK_SIZE, &queue, 0) && start_write(&gateway, BLOCK, &queue));
+        assert!(!gateway.start_read(BLOCK, BLOCK_SIZE, &queue, 0));
+        for offset in [0, BLOCK, 4 * BLOCK + 512, gateway.size(), u64::MAX - BLOCK + 1] {
+            assert!(!gateway.start_write(offset, BLOCK_SIZE, || panic!("a needless copy"), &queue, 0), "{offset}");
+        }
+        assert!(!gateway.start_write(2 * BLOCK, BLOCK_SIZE, || None, &queue, 0));
+        assert!(start_write(&gateway, 2 * BLOCK, &queue), "a failed copy keeps no lock");
+        pass(&world, 500).await;
+        queue.take(&mut results);
+        assert_eq!(results.len(), 3);
+    });
+}
+
+#[test]
+fn a_late_read_releases_its_blocks_and_the_next_one_avoids_the_disk() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, [late, write, read]) = (written(&world).await, [(); 3].map(|()| Completions::default()));
+        world.disk(NodeId(1)).set_pace(world.rt(), Duration::from_millis(800), Duration::from_millis(800));
+        assert!(gateway.start_read(0, BLOCK_SIZE, &late, 0) && late.single().await.is_none());
+        assert!(gateway.start_read(0, BLOCK_SIZE, &read, 0));
+        assert!(read.single().await.unwrap().0 == content(1));
+        assert!(start_write(&gateway, 0, &write) && write.single().await.is_some());
+    });
+}
+
+#[test]
+fn a_stopped_gateway_completes_nothing() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, [write, read]) = (written(&world).await, [(); 2].map(|()| Completions::default()));
+        assert!(start_write(&gateway, BLOCK, &write) && gateway.start_read(0, BLOCK_SIZE, &read, 0));
+        gateway.stop("a test");
+        assert!(!start_write(&gateway, 2 * BLOCK, &write) && !gateway.start_read(0, BLOCK_SIZE, &read, 0));
+        assert!(write.single().await.is_none() && read.single().await.is_none());
+    });
+}
