@@ -24,6 +24,7 @@ pub const PLACES: &[&str] = &[
     "disk: write torn",
     "entries read from the log",
     "entry void at a takeover",
+    "extent defragmented",
     "fast path: read repeated",
     "fast path: read",
     "fast path: write",

@@ -52,6 +52,7 @@ pub const MUTANTS: &[&str] = &[
     "compaction is not paced",
     "compaction puts old over new",
     "copies attested unseen",
+    "defragmentation copies a bad read",
     "disks do not record freeing",
     "disks do not record rollbacks",
     "each start takes a segment from the reserve",
@@ -175,6 +176,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("compaction is not paced", "store::tests::pacing::writes_go_on_while_a_nearly_full_shard_is_compacted"),
     ("compaction puts old over new", "store::index::tests::a_move_needs_the_old_location"),
     ("copies attested unseen", "changes::what_only_a_leaving_member_and_another_hold_reaches_those_that_stay_first"),
+    ("defragmentation copies a bad read", "store::tests::defragment::a_bad_read_does_not_replace_good_data"),
     ("disks do not record freeing", "clones::disks_record_that_a_flattened_clone_has_freed_a_chunk"),
     ("fences left out of checkpoints", "store::tests::basic::what_was_written_is_read_and_survives"),
     (

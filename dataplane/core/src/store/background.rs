@@ -1,9 +1,10 @@
-//! The background task of a shard: allocated segments ahead of need, checkpoints, compaction.
+//! The background task of a shard: allocated segments ahead of need, checkpoints, compaction, defragmentation.
 //!
 //! It does one thing at a time, so checkpoints and compaction never meet.
 
 use super::checkpoint::{self, Outcome};
 use super::compact::{self, BadBlocks};
+use super::defragment;
 use super::inner::Inner;
 use super::limits::*;
 use super::state::State;
@@ -23,6 +24,7 @@ enum Action {
     Compact(u32),
     /// The same, and blocks that cannot be read are lost.
     GiveUp(u32),
+    Defragment,
     /// The checkpoint before was abandoned: its segments are free now.
     FreeOld,
     /// Nothing can be done now, but somebody waits for space: look again soon.
@@ -76,6 +78,10 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
                 timeout(&inner.rt, pause, changed).await;
                 Ok(())
             }
+            Action::Defragment => {
+                defragment::step(&inner).await;
+                Ok(())
+            }
             Action::FreeOld => Ok(()),
             Action::Idle => {
                 idle(&inner, changed).await;
@@ -89,12 +95,16 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
     }
 }
 
-/// Waits for a change, or until it is worth looking for room below the disk again.
+/// Waits for a change, or until it is worth looking for room below the disk or defragmenting again.
 async fn idle<D: Disk, R: Runtime>(inner: &Inner<D, R>, changed: impl Future<Output = ()>) {
-    let is_starved = inner.state.borrow().segments.is_starved();
-    match is_starved {
-        true => _ = timeout(&inner.rt, Duration::from_millis(NO_SPACE_PAUSE_MS), changed).await,
-        false => changed.await,
+    let pause = match &*inner.state.borrow() {
+        s if s.segments.is_starved() => Some(Duration::from_millis(NO_SPACE_PAUSE_MS)),
+        s if s.fragmented.has_due() && s.may_defragment() => Some(s.defragment_at.saturating_sub(inner.rt.now())),
+        _ => None,
+    };
+    match pause {
+        Some(pause) => _ = timeout(&inner.rt, pause, changed).await,
+        None => changed.await,
     }
 }
 
@@ -124,7 +134,8 @@ fn decide(s: &mut State, now: Duration) -> Action {
         return Action::Shrink;
     }
     if !s.is_low() {
-        return Action::Idle;
+        let is_due = s.fragmented.has_due() && s.may_defragment() && now >= s.defragment_at;
+        return if is_due { Action::Defragment } else { Action::Idle };
     }
     if s.segments.drop_retained() { Action::FreeOld } else { make_space(s) }
 }

@@ -44,7 +44,7 @@ struct Mover<'a, D, R> {
 }
 
 /// The shard stops, fails, or needs a checkpoint first.
-struct Interrupted;
+pub struct Interrupted;
 
 /// Moves the live blocks of `segment` away, unless something more urgent comes.
 pub async fn empty<D: Disk, R: Runtime>(inner: &Inner<D, R>, segment: u32, bad_blocks: BadBlocks) {
@@ -239,23 +239,11 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
     /// Waits until at most `pending` records are not durable.
     async fn wait(&mut self, pending: usize) -> Result<(), Interrupted> {
         while self.sent.len() > pending
-            && let Some(mut ticket) = self.sent.pop_front()
+            && let Some(ticket) = self.sent.pop_front()
         {
-            let pause = Duration::from_millis(SHORT_OF_SPACE_POLL_MS);
-            match timeout(&self.inner.rt, pause, &mut ticket).await {
-                Some(Ok(())) => {}
-                Some(Err(_)) => return Err(Interrupted),
-                None if self.must_stop() => return Err(Interrupted),
-                None => self.sent.push_front(ticket),
-            }
+            until_durable(self.inner, ticket).await?;
         }
-        if self.must_stop() { Err(Interrupted) } else { Ok(()) }
-    }
-
-    fn must_stop(&self) -> bool {
-        let s = self.inner.state.borrow();
-        let wanted = s.checkpoint.requested > s.checkpoint.served;
-        s.stopping || s.failed.is_some() || wanted || s.moves_are_stuck()
+        if must_stop(self.inner) { Err(Interrupted) } else { Ok(()) }
     }
 
     /// Lets foreground I/O through, unless it waits for space itself.
@@ -264,6 +252,23 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             self.inner.rt.sleep(Duration::from_micros(COMPACT_PAUSE_US)).await;
         }
     }
+}
+
+/// Waits for a move, unless the background task is needed for something else.
+pub async fn until_durable<D: Disk, R: Runtime>(inner: &Inner<D, R>, mut ticket: Ticket) -> Result<(), Interrupted> {
+    loop {
+        match timeout(&inner.rt, Duration::from_millis(SHORT_OF_SPACE_POLL_MS), &mut ticket).await {
+            Some(outcome) => return outcome.map_err(|_| Interrupted),
+            None if must_stop(inner) => return Err(Interrupted),
+            None => {}
+        }
+    }
+}
+
+fn must_stop<D, R>(inner: &Inner<D, R>) -> bool {
+    let s = inner.state.borrow();
+    let wanted = s.checkpoint.requested > s.checkpoint.served;
+    s.stopping || s.failed.is_some() || wanted || s.moves_are_stuck()
 }
 
 /// Pages with entries of blocks whose data a batch brought, as far as these are in the log alone.

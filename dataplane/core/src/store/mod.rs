@@ -16,6 +16,7 @@
 //!   views read.
 //! - `history`: the snapshots and rollbacks of volumes, for the recovery of the meta servers.
 //! - `compact`, `background`: space is made while requests go on. `pacing`: how the two share the log.
+//! - `coalesce`, `fragmented`, `defragment`: sequential reads stay fast after random writes.
 //! - `unreadable`: what the disk could not read is a bad block like any other, and not asked for again at once.
 //!
 //! Invariants: what was acknowledged is found after any crash. What is damaged is reported, and the replicas concerned
@@ -30,7 +31,9 @@ mod compact;
 mod convert;
 mod counts;
 mod damaged;
+mod defragment;
 mod error;
+mod fragmented;
 mod gather;
 mod history;
 mod holding;

@@ -31,6 +31,8 @@ struct Plan {
     runs: List<Run>,
     /// Which entries' data is known to be gone, or not to be readable now.
     lost: Vec<usize>,
+    /// It is a gateway's read. Scans and reads of snapshots do not cause defragmentation.
+    counts_fragments: bool,
 }
 
 /// One entry for each block, and the data of those that have any.
@@ -79,7 +81,10 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         match self.plan(chunk, |r, each| r.chains.visible(blocks, &view, each)) {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
-            Ok(plan) => self.in_task(async move |shard| shard.fetch(chunk, plan).await, done),
+            Ok(plan) => {
+                let plan = Plan { counts_fragments: true, ..plan };
+                self.in_task(async move |shard| shard.fetch(chunk, plan).await, done);
+            }
             Err(e) => done(&self, Err(e)),
         }
     }
@@ -132,7 +137,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         let pieces = match &plan.runs[..] {
             [] => List::new(),
             [one] => self.read_run(one).await?,
-            many => self.read_runs(many).await?,
+            _ => self.read_runs(chunk, &plan).await?,
         };
         self.verify(chunk, plan, pieces)
     }
@@ -157,9 +162,17 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     }
 
     /// Reads runs that are close to each other on the disk together.
-    async fn read_runs(&self, runs: &[Run]) -> Result<List<Piece>, StoreError> {
+    async fn read_runs(
+        &self,
+        chunk: ChunkId,
+        Plan { runs, entries, counts_fragments, .. }: &Plan,
+    ) -> Result<List<Piece>, StoreError> {
         let ranges = runs.iter().map(|run| run.location..run.location + run.count).collect();
         let merged = coalesce(ranges, self.inner().geometry.segment_blocks());
+        if *counts_fragments && merged.len() >= FRAGMENTED_READS {
+            self.inner().state.borrow_mut().fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
+            self.inner().background.notify();
+        }
         let reads = join_all(merged.iter().map(|range| self.read_at(range.start, range.end - range.start))).await;
         let mut pieces = List::new();
         for run in runs {
@@ -219,7 +232,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             return Err(e.clone());
         }
         let r = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?;
-        let mut plan = Plan { entries: ReadEntries::default(), runs: List::new(), lost: Vec::new() };
+        let mut plan =
+            Plan { entries: ReadEntries::default(), runs: List::new(), lost: Vec::new(), counts_fragments: false };
         let now = self.inner().rt.recently();
         find(r, &mut |block, slot| {
             if slot.place == Place::LOST || s.unreadable.knows(&slot, now) {

@@ -413,6 +413,8 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         next_batch,
         next_record,
         checkpoint,
+        fragmented: Default::default(),
+        defragment_at: Duration::ZERO,
         unreadable: Unreadable::default(),
         thin: false,
         last_batch: Default::default(),

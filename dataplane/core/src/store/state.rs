@@ -1,6 +1,7 @@
 //! The state of a shard, and the decisions about space. No I/O.
 
 use super::error::StoreError;
+use super::fragmented::Fragmented;
 use super::index::Index;
 use super::layout::ShardGeometry;
 use super::limits::*;
@@ -74,6 +75,9 @@ pub struct State {
     pub next_record: u64,
     pub checkpoint: CheckpointState,
     pub unreadable: Unreadable,
+    pub fragmented: Fragmented,
+    /// The next extent is not defragmented before this time.
+    pub defragment_at: Duration,
     /// What lies below the disk may run out of room.
     pub thin: bool,
     /// From when until when the disk had the last batch.
@@ -226,6 +230,12 @@ impl State {
     /// Free segments are few enough to compact.
     pub fn is_low(&self) -> bool {
         self.spare() < self.margin()
+    }
+
+    /// Whether there is room for writes that nobody needs.
+    pub fn may_defragment(&self) -> bool {
+        let has_room = !self.is_low() && self.live_blocks() * 100 <= self.usable_blocks() * DEFRAGMENT_MAX_PERCENT;
+        has_room && !self.segments.is_starved() && self.moves.is_empty() && !self.closing
     }
 
     /// The entries of a page were given up, and nobody knows what they referred to.

@@ -5,6 +5,7 @@ mod campaign;
 mod convert;
 mod crash;
 mod damage;
+mod defragment;
 mod full;
 mod golden;
 mod history;

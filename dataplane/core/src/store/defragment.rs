@@ -1,0 +1,60 @@
+//! Restores the order of blocks that random writes have scattered, where they are read in sequence.
+//!
+//! It uses the moves of compaction, which change only the location of an entry, and only if that is still current.
+//! Unlike compaction it is optional: it skips an extent with a bad block, and never gives up an entry.
+
+use super::coalesce::coalesce;
+use super::compact::until_durable;
+use super::inner::Inner;
+use super::limits::*;
+use super::queue::Item;
+use super::record::{Moved, Record};
+use super::segments::Pin;
+use super::state::State;
+use crate::ports::{Disk, Runtime};
+use crate::sync::join_all;
+use levee_buffer::Buffer;
+use levee_proto::{ChunkId, Version, View};
+use std::ops::Range;
+use std::time::Duration;
+
+/// Rewrites one extent, and sets the time of the next, so that most of the disk's time is left to requests.
+pub async fn step<D: Disk, R: Runtime>(inner: &Inner<D, R>) {
+    let (begun, extent) = (inner.rt.now(), inner.state.borrow_mut().fragmented.take_due());
+    if let Some((chunk, blocks)) = extent {
+        rewrite(inner, chunk, blocks).await;
+    }
+    let now = inner.rt.now();
+    let pause = ((now - begun) * DEFRAGMENT_REST).max(Duration::from_micros(COMPACT_PAUSE_US));
+    inner.state.borrow_mut().defragment_at = now + pause;
+}
+
+async fn rewrite<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, blocks: Range<u32>) -> Option<()> {
+    let (blocks, _pins) = scattered(&inner.state.borrow(), chunk, blocks, inner.rt.now())?;
+    let reads = join_all(blocks.iter().map(|m| inner.disk.read(inner.geometry.block_pos(m.from), BLOCK))).await;
+    let data: Vec<_> = reads.into_iter().collect::<Result<_, _>>().ok()?;
+    let is_intact = data.iter().zip(&blocks).all(|(data, m)| levee_checksum::checksum(data) == m.crc);
+    // Requests may have used up the free segments meanwhile, and the reserve is compaction's.
+    if !(is_intact || crate::mutant!("defragmentation copies a bad read")) || !inner.state.borrow().may_defragment() {
+        return None;
+    }
+    crate::reached!("extent defragmented");
+    let item = Item { data: Buffer::concat(&data).into(), ..Item::of(Record::Move { blocks }) };
+    let ticket = inner.state.borrow_mut().moves.push([item]);
+    inner.work.notify();
+    until_durable(inner, ticket).await.ok()
+}
+
+/// The newest entries with data, and pins for their segments, if they are fragmented and not known to be unreadable.
+fn scattered(s: &State, chunk: ChunkId, blocks: Range<u32>, now: Duration) -> Option<(Vec<Moved>, Vec<Pin>)> {
+    let replica = s.index.get(chunk).filter(|r| !r.chains.are_stored(blocks.clone()))?;
+    let (mut found, mut is_readable) = (Vec::new(), true);
+    replica.chains.visible(blocks, &View::of(Version::MAX), |block, slot| {
+        is_readable &= !s.unreadable.knows(&slot, now);
+        let moved = |from| Moved { chunk, block, version: slot.version, seq: slot.seq(), crc: slot.crc, from };
+        found.extend(slot.place.location().map(moved));
+    });
+    let requests = coalesce(found.iter().map(|m| m.from..m.from + 1).collect(), s.geometry.segment_blocks()).len();
+    let pins = found.iter().map(|m| s.segments.pin(s.geometry.segment_of(m.from))).collect();
+    (is_readable && requests >= FRAGMENTED_READS).then_some((found, pins))
+}
