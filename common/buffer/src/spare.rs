@@ -34,13 +34,8 @@ pub fn take_if<T: 'static>(fits: impl Fn(&T) -> bool) -> Option<T> {
 
 /// Keeps an object for [`take`], or drops it if there are [`MOST_KEPT`] already. Returns whether it was kept.
 pub fn keep<T: 'static>(object: T) -> bool {
-    keep_up_to(MOST_KEPT, object)
-}
-
-/// Like [`keep`], with another limit.
-pub fn keep_up_to<T: 'static>(limit: usize, object: T) -> bool {
     let mut object = Some(object);
-    with_kept(|kept| object.take_if(|_| kept.len() < limit).map(|object| kept.push_back(object))).is_some()
+    with_kept(|kept| object.take_if(|_| kept.len() < MOST_KEPT).map(|object| kept.push_back(object))).is_some()
 }
 
 #[cfg(test)]

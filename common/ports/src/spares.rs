@@ -31,21 +31,9 @@ impl<T> Spares<T> {
     /// Keeps an object if the caller, who is about to drop it, has the last reference. Its fields live on until
     /// it is used again, so `release` has to free what must not.
     pub fn keep(&self, object: &mut Rc<T>, release: impl FnOnce(&mut T)) {
-        if Rc::get_mut(object).map(release).is_some() {
-            self.keep_shared(object.clone());
+        if Rc::get_mut(object).map(release).is_some() && self.0.borrow().len() < MAX_SPARES {
+            self.0.borrow_mut().push(object.clone());
         }
-    }
-
-    /// Keeps an object that others are about to drop. It is not used again if they have not by then.
-    pub fn keep_shared(&self, object: Rc<T>) {
-        if self.0.borrow().len() < MAX_SPARES {
-            self.0.borrow_mut().push(object);
-        }
-    }
-
-    /// Drops all spare objects.
-    pub fn clear(&self) {
-        self.0.take();
     }
 }
 

@@ -2,9 +2,7 @@
 //!
 //! Single-threaded (`Rc`), without a runtime, and deterministic: waiters wake in the order they came.
 
-use crate::{Runtime, Spares};
-use bumpalo::Bump;
-use levee_buffer::spare;
+use crate::Runtime;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,19 +11,10 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Memory for the futures of one [`collect_all`] that is still kept for the next, bytes.
-const LARGEST_KEPT: usize = 64 << 10;
-
 struct Slot<T> {
     value: Option<T>,
     closed: bool,
     waker: Option<Waker>,
-}
-
-impl<T> Slot<T> {
-    fn empty() -> RefCell<Slot<T>> {
-        RefCell::new(Slot { value: None, closed: false, waker: None })
-    }
 }
 
 /// The giving end of [`oneshot`]. Dropped unused, the receiver gets `None`.
@@ -34,38 +23,12 @@ pub struct Sender<T>(Rc<RefCell<Slot<T>>>);
 /// The waiting end of [`oneshot`].
 pub struct Receiver<T> {
     slot: Rc<RefCell<Slot<T>>>,
-    home: Option<Oneshots<T>>,
 }
 
 /// A place for one value, and a future for it.
 pub fn oneshot<T>() -> (Sender<T>, Receiver<T>) {
-    let slot = Rc::new(Slot::empty());
-    (Sender(slot.clone()), Receiver { slot, home: None })
-}
-
-/// Makes [`oneshot`] channels out of earlier ones.
-pub struct Oneshots<T>(Rc<Spares<RefCell<Slot<T>>>>);
-
-impl<T> Default for Oneshots<T> {
-    fn default() -> Self {
-        Oneshots(Rc::default())
-    }
-}
-
-impl<T> Oneshots<T> {
-    /// A channel, which comes back if its receiver outlives its sender.
-    pub fn make(&self) -> (Sender<T>, Receiver<T>) {
-        let slot = self.0.make(Slot::empty());
-        (Sender(slot.clone()), Receiver { slot, home: Some(Oneshots(self.0.clone())) })
-    }
-}
-
-impl<T> Drop for Receiver<T> {
-    fn drop(&mut self) {
-        if let Some(home) = &self.home {
-            home.0.keep(&mut self.slot, |slot| *slot = Slot::empty());
-        }
-    }
+    let slot = Rc::new(RefCell::new(Slot { value: None, closed: false, waker: None }));
+    (Sender(slot.clone()), Receiver { slot })
 }
 
 impl<T> Sender<T> {
@@ -176,26 +139,17 @@ pub fn join_all<F: Future>(futures: impl IntoIterator<Item = F>) -> impl Future<
     collect_all(futures)
 }
 
-/// Like [`join_all`], into any collection. The futures live in memory that earlier calls had.
+/// Like [`join_all`], into any collection.
 pub async fn collect_all<C: FromIterator<F::Output>, F: Future>(futures: impl IntoIterator<Item = F>) -> C {
-    let mut memory: Bump = spare::take().unwrap_or_default();
-    let outputs = {
-        let running = futures.into_iter().map(|f| (Some(bumpalo::boxed::Box::pin_in(f, &memory)), None));
-        let mut running = bumpalo::collections::Vec::from_iter_in(running, &memory);
-        std::future::poll_fn(|cx| {
-            for (future, output) in &mut running {
-                if let Some(Poll::Ready(ready)) = future.as_mut().map(|f| f.as_mut().poll(cx)) {
-                    (*future, *output) = (None, Some(ready));
-                }
+    let mut running: Vec<_> = futures.into_iter().map(|f| (Some(Box::pin(f)), None)).collect();
+    std::future::poll_fn(|cx| {
+        for (future, output) in &mut running {
+            if let Some(Poll::Ready(ready)) = future.as_mut().map(|f| f.as_mut().poll(cx)) {
+                (*future, *output) = (None, Some(ready));
             }
-            if running.iter().all(|(future, _)| future.is_none()) { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-        running.iter_mut().filter_map(|(_, output)| output.take()).collect()
-    };
-    memory.reset();
-    if memory.allocated_bytes() <= LARGEST_KEPT {
-        spare::keep(memory);
-    }
-    outputs
+        }
+        if running.iter().all(|(future, _)| future.is_none()) { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    running.into_iter().filter_map(|(_, output)| output).collect()
 }

@@ -16,16 +16,14 @@
 
 pub mod clock;
 mod driver;
-mod reuse;
 mod ring;
 mod run;
 mod signal;
 mod timer;
 mod turn;
 
-pub use reuse::{boxed, spawn};
 pub use ring::Ring;
 pub use run::run;
 pub use signal::Signal;
 pub use timer::{promptly, sleep, ticks};
-pub use turn::{Habit, REACTOR_PAUSE, is_awake, runs, spawn_local, turn};
+pub use turn::{Habit, REACTOR_PAUSE, is_awake, runs, spawn, spawn_local, turn};

@@ -78,6 +78,11 @@ pub fn spawn_local<T: 'static>(task: impl Future<Output = T> + 'static) -> glomm
     glommio::spawn_local(Counted { task })
 }
 
+/// The same for a task that nobody waits for.
+pub fn spawn(task: impl Future<Output = ()> + 'static) {
+    spawn_local(task).detach();
+}
+
 pin_project! {
     /// A task of which the driver knows that it has run.
     struct Counted<F> {
@@ -90,13 +95,9 @@ impl<F: Future> Future for Counted<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        count_run();
+        RUNS.set(RUNS.get() + 1);
         crate::clock::in_task(|| self.project().task.poll(cx))
     }
-}
-
-pub(crate) fn count_run() {
-    RUNS.set(RUNS.get() + 1);
 }
 
 /// How often tasks have run. If a task that has given way finds it unchanged, no other is ready: they run in the order

@@ -1,6 +1,5 @@
 //! A set of the blocks of one chunk.
 
-use levee_buffer::spare;
 use levee_proto::BLOCKS_PER_CHUNK;
 use std::ops::Range;
 
@@ -12,17 +11,8 @@ pub struct BlockSet {
     words: Option<Box<[u64; WORDS]>>,
 }
 
-/// Every read of a clone makes such sets, so their memory is used again.
-impl Drop for BlockSet {
-    fn drop(&mut self) {
-        self.words.take().map(spare::keep);
-    }
-}
-
 fn no_words() -> Box<[u64; WORDS]> {
-    let mut words = spare::take().unwrap_or_else(|| Box::new([0; WORDS]));
-    words.fill(0);
-    words
+    Box::new([0; WORDS])
 }
 
 impl BlockSet {

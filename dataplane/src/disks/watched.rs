@@ -209,7 +209,7 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
         self.alive()?;
         let slot = self.watch.begin(self.rt.recently(), None);
         let (watch, rt) = (self.watch.clone(), self.rt.clone());
-        Outstanding { operation: Some(levee_reactor::boxed(operation)), slot, watch, rt }.await
+        Outstanding { operation: Some(Box::pin(operation)), slot, watch, rt }.await
     }
 
     fn alive(&self) -> io::Result<()> {

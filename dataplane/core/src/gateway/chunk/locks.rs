@@ -12,7 +12,7 @@
 //! overwrites the block, or tries to read it, passes. Once that has overwritten it the merge is done without having
 //! been begun, as it came before.
 
-use levee_buffer::{List, spare};
+use levee_buffer::List;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -245,7 +245,7 @@ pub struct Orders(RefCell<BTreeMap<u32, Rc<RangeLocks>>>);
 impl Orders {
     /// The order at a position; a chunk that comes to be there takes it over.
     pub fn at(&self, index: u32) -> Rc<RangeLocks> {
-        self.0.borrow_mut().entry(index).or_insert_with(|| spare::take().unwrap_or_default()).clone()
+        self.0.borrow_mut().entry(index).or_default().clone()
     }
 
     pub fn exists(&self, index: u32) -> bool {
@@ -256,8 +256,7 @@ impl Orders {
     pub fn tidy(&self, index: u32) {
         let mut all = self.0.borrow_mut();
         if all.get(&index).is_some_and(|order| Rc::strong_count(order) == 1) {
-            // Reads of a clone come here each time, as long as it has not written to the chunk.
-            all.remove(&index).map(spare::keep);
+            all.remove(&index);
         }
     }
 }

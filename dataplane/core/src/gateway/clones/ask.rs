@@ -11,7 +11,7 @@ use super::layers::{Kind, Layer, SharedChunk, SharedReplica};
 use crate::gateway::cluster::{Answer, Cluster, LinkDown};
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
-use crate::sync::{Receiver, timeout};
+use crate::sync::{Receiver, oneshot, timeout};
 use levee_buffer::{Bytes, List};
 use levee_proto::wire::{Reply, Request};
 use std::pin::{Pin, pin};
@@ -165,7 +165,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     }
 
     fn put<Q: Question>(&self, question: &Q, replica: Rc<SharedReplica>) -> Open {
-        let (answer, answered) = self.answers.make();
+        let (answer, answered) = oneshot();
         let (request, done) = (question.request(&replica), move |a| answer.send(a));
         match replica.kind {
             Kind::Gateway => self.peers.ask_gateway(replica.place.node, replica.volume, request, done),

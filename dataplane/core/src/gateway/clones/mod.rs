@@ -18,11 +18,10 @@ pub use backup::{Backup, FOR_GUESTS, IN_BACKGROUND, PIECE, Priority};
 pub use found::Found;
 pub use layers::check_ancestors;
 
-use super::cluster::{Answer, Cluster};
+use super::cluster::Cluster;
 use super::peers::Peers;
 use super::volume::Volume;
 use crate::ports::Runtime;
-use crate::sync::Oneshots;
 use layers::{Layer, check_complete, layers};
 use levee_proto::api::ParentInfo;
 use std::cell::{Cell, RefCell};
@@ -46,8 +45,6 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
     is_asking: Cell<bool>,
     /// When it was asked last.
     asked: Cell<Duration>,
-    /// They bring what replicas answer.
-    answers: Oneshots<Answer>,
 }
 
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
@@ -55,8 +52,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let layers = layers(volume.opened.parent.as_ref(), volume.id(), &[]);
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
-        let (is_asking, asked, answers) = Default::default();
-        Rc::new(Ancestors { volume, peers, layers, backup, is_asking, asked, answers })
+        let (is_asking, asked) = Default::default();
+        Rc::new(Ancestors { volume, peers, layers, backup, is_asking, asked })
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.

@@ -6,6 +6,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
+use crate::sync::oneshot;
 use levee_buffer::{Buffer, Bytes};
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{BlockEntry, BlockKind};
@@ -78,7 +79,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             let view = self.volume.versions.head_view();
             self.read_member(chunk, slot, blocks.clone(), view, false, waits).await.ok()
         };
-        let (late, is_late) = self.late.make();
+        let (late, is_late) = oneshot();
         let another = || {
             self.peers.shun(&self.peers.session_of(chunk, first));
             let other = self.choose(chunk, blocks, tried)?;

@@ -23,7 +23,7 @@ use super::peers::Peers;
 use super::snapshots::Snapshots;
 use super::volume::Volume;
 use crate::ports::{Runtime, Spares};
-use crate::sync::{Event, Oneshots};
+use crate::sync::Event;
 use confirm_epoch::Confirmations;
 use levee_proto::units::{BLOCK_SIZE, Extent};
 pub use lost::Retried;
@@ -39,13 +39,11 @@ pub struct Reader<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
     ancestors: Rc<Ancestors<R, C>>,
-    /// They tell a read that its copy is late.
-    late: Oneshots<()>,
 }
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, ancestors: Rc<Ancestors<R, C>>) -> Rc<Reader<R, C>> {
-        Rc::new(Reader { volume, peers, ancestors, late: Oneshots::default() })
+        Rc::new(Reader { volume, peers, ancestors })
     }
 }
 

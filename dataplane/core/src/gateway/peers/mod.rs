@@ -25,7 +25,7 @@ use super::chunk::{Chunk, Slot};
 use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::{Volume, count};
 use crate::ports::Runtime;
-use crate::sync::{Event, Listener, Oneshots};
+use crate::sync::{Event, Listener, oneshot};
 use levee_buffer::Bytes;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
@@ -88,7 +88,6 @@ pub struct Peers<R: Runtime, C: Cluster> {
     /// No request is outstanding, and nobody looks for late answers.
     is_idle: Cell<bool>,
     woken: Event,
-    answers: Oneshots<Answer>,
     /// Why the backup that the volume is restored from cannot be read right now.
     backup_problem: RefCell<Option<String>>,
 }
@@ -103,7 +102,6 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             tell: Box::new(tell),
             is_idle: Cell::new(false),
             woken: Event::new(),
-            answers: Oneshots::default(),
             backup_problem: RefCell::default(),
         })
     }
@@ -270,7 +268,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         request: Request,
         data: Bytes,
     ) -> Answer {
-        let (tx, rx) = self.answers.make();
+        let (tx, rx) = oneshot();
         let call = Call::new(self.volume.rt.recently(), waits, Recipient::Task(tx));
         self.send(call, session, core, request, data);
         rx.await.unwrap_or_else(|| Err(LinkDown("the gateway stopped".into())))
