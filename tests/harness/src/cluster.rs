@@ -26,7 +26,11 @@ pub struct Cluster {
     dir: PathBuf,
     /// What `levee up` is told each time.
     shape: Vec<String>,
+    environment: Environment,
 }
+
+/// Additional environment variables of a cluster's commands and daemons.
+pub type Environment = &'static [(&'static str, &'static str)];
 
 /// How the daemons of a cluster protect their traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -109,29 +113,36 @@ pub struct Attached {
 impl Cluster {
     /// Starts a new cluster in `dir`. What an earlier run left there is deleted, if it was a cluster.
     pub fn create(dir: &Path, base_port: u16) -> Result<Cluster> {
-        Cluster::create_at_port(program("levee")?, dir, base_port, &[])
+        Cluster::create_with_program(program("levee")?, dir, base_port, &[], &[])
     }
 
     /// The same with further options of `levee up`, and always with the programs of this build.
     pub fn create_with_options(dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
-        Cluster::create_at_port(built().into(), dir, base_port, options)
+        Cluster::create_with_program(built().into(), dir, base_port, options, &[])
     }
 
-    fn create_at_port(levee: PathBuf, dir: &Path, base_port: u16, options: &[&str]) -> Result<Cluster> {
+    /// The same with a given `levee` program, which starts the daemons in its own directory.
+    pub fn create_with_program(
+        levee: PathBuf,
+        dir: &Path,
+        base_port: u16,
+        options: &[&str],
+        environment: Environment,
+    ) -> Result<Cluster> {
         let mut shape = vec!["--base-port".into(), base_port.to_string()];
         shape.extend(options.iter().map(ToString::to_string));
-        Cluster::create_with(levee, dir, shape)
+        Cluster::create_with(levee, dir, shape, environment)
     }
 
     /// The same for a cluster of a given shape.
     pub fn create_shaped(dir: &Path, shape: &Shape) -> Result<Cluster> {
-        Cluster::create_with(program("levee")?, dir, shape.arguments())
+        Cluster::create_with(program("levee")?, dir, shape.arguments(), &[])
     }
 
-    fn create_with(levee: PathBuf, dir: &Path, shape: Vec<String>) -> Result<Cluster> {
+    fn create_with(levee: PathBuf, dir: &Path, shape: Vec<String>, environment: Environment) -> Result<Cluster> {
         std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let dir = dir.canonicalize().with_context(|| format!("cannot find {}", dir.display()))?;
-        let cluster = Cluster { levee, dir, shape };
+        let cluster = Cluster { levee, dir, shape, environment };
         if cluster.dir.join("cluster.json").exists() {
             cluster.destroy()?;
         }
@@ -235,11 +246,20 @@ impl Cluster {
 
     /// A figure that a node's daemon publishes; `name` with its labels.
     pub fn gauge(&self, node: &str, name: &str) -> Result<f64> {
-        let answer = self.admin(node)?.ask("GET", "/metrics", "", http::TIMEOUT);
-        let answer = answer.with_context(|| format!("asking {node}"))?;
-        let text = answer.text();
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+        let value = self.metrics(node)?.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
         value.with_context(|| format!("{node} publishes no {name}"))
+    }
+
+    /// The sum of a node's metric over all of its labels.
+    pub fn metric_sum(&self, node: &str, name: &str) -> Result<f64> {
+        let value = |line: &str| line.strip_prefix(name)?.strip_prefix('{')?.rsplit(' ').next()?.parse::<f64>().ok();
+        let sum = self.metrics(node)?.lines().filter_map(value).reduce(|a, b| a + b);
+        sum.with_context(|| format!("{node} publishes no {name}"))
+    }
+
+    fn metrics(&self, node: &str) -> Result<String> {
+        let answer = self.admin(node)?.ask("GET", "/metrics", "", http::TIMEOUT);
+        Ok(answer.with_context(|| format!("asking {node}"))?.text().to_string())
     }
 
     /// The cluster's id, as bytes.
@@ -252,6 +272,13 @@ impl Cluster {
     /// Declares a disk lost.
     pub fn fail_disk(&self, disk: u64) -> Result<()> {
         self.levee(&["disk", "fail", &disk.to_string()]).map(drop)
+    }
+
+    /// Drains and removes the only disk of a node.
+    pub fn remove_disk_of(&self, node: &str) -> Result<()> {
+        let disk = self.disk_of(node)?["id"].to_string();
+        self.levee(&["disk", "drain", &disk, "--wait"])?;
+        self.levee(&["disk", "remove", &disk]).map(drop)
     }
 
     /// Takes a disk back into service.
@@ -315,6 +342,7 @@ impl Cluster {
         let shown = format!("levee {}", arguments.join(" "));
         let mut command = Command::new(&self.levee);
         let output = command::isolate(&mut command, &self.dir)
+            .envs(self.environment.iter().copied())
             .args(arguments)
             .args(["--json", "--yes"])
             .arg("--dir")
@@ -391,9 +419,13 @@ esac
         std::fs::write(&levee, STAND_IN).unwrap();
         std::fs::set_permissions(&levee, PermissionsExt::from_mode(0o755)).unwrap();
         for _ in 0..2 {
-            let cluster =
-                Cluster::create_with(levee.clone(), &dir.path().join("c"), vec!["--base-port".into(), "4000".into()])
-                    .unwrap();
+            let cluster = Cluster::create_with(
+                levee.clone(),
+                &dir.path().join("c"),
+                vec!["--base-port".into(), "4000".into()],
+                &[],
+            )
+            .unwrap();
             cluster.create_volume("v", 4096).unwrap();
             let attached = cluster.attach("v").unwrap();
             assert_eq!((attached.node.as_str(), attached.epoch), ("node-2", 3));
