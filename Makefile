@@ -33,6 +33,12 @@ PEERS ?=
 ROUNDS ?=
 # Parameter of `make bench`: RELEASE=0.2.0 measures the programs of that release, and writes target/bench/0.2.0.json.
 RELEASE ?=
+# Parameter of `make bench`: a release, or a directory of programs, that takes part in the same rounds; none if empty.
+BASELINE ?= $(if $(RELEASE),,0.2.0)
+# Parameters of `make bench`: workloads or groups, separated by commas (`levee-bench suite --help` lists them), and
+# whether the timeline of failures is measured (TIMELINE=0 skips it).
+WORKLOADS ?= default
+TIMELINE ?= 1
 # Parameter of `make upgrade-test`: the scenarios, separated by spaces; all of them if empty.
 SCENARIOS ?=
 # Parameters of `make bench-compare`: two results of `make bench`.

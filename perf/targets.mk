@@ -2,14 +2,23 @@
 
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
-	bench-backup bench-idle bench-index bench-api
+	bench-backup bench-idle bench-index bench-api bench-memory
+
+# If the release cannot be built, as in a shallow clone, the suite runs without it.
+BASELINE_OPTION = $(if $(findstring /,$(BASELINE)),--baseline $(BASELINE), \
+	$$(dir=$$(tools/dev/build-release $(BASELINE)) && echo --baseline $$dir))
 
 bench-suite: build deps ## Compare with the raw disk and qemu-storage-daemon: ROUNDS rounds, TIME seconds per run; makes a report
 	$(if $(RELEASE),LEVEE_PROGRAMS=$$(tools/dev/build-release $(RELEASE)) && export LEVEE_PROGRAMS \
 		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tests/compatibility/releases/$(RELEASE)/commit) &&) \
 	$(BIN)/levee-bench suite --time $(TIME) --rounds $(or $(ROUNDS),3) $(if $(SWEEP),--sweep) \
-		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)levee$(comma)$(PEERS)) \
+		--workloads $(WORKLOADS) $(if $(filter 0,$(TIMELINE)),--no-timeline) $(if $(BASELINE),$(BASELINE_OPTION)) \
+		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)qsd-null$(comma)levee$(comma)$(PEERS)) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json
+
+bench-memory: build deps ## Compare one daemon on a disk in memory with qemu-storage-daemon's null device (4 GiB in /dev/shm)
+	$(BIN)/levee-bench suite --workloads memory --time $(TIME) --rounds $(or $(ROUNDS),3) \
+		--dir $(TARGET)/bench --out $(TARGET)/bench/memory/latest.json
 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
 	tests/e2e/migration/migrate-test --bench $(or $(ROUNDS),20)

@@ -8,3 +8,4 @@ mod figures;
 mod foreground;
 mod plot;
 pub mod results;
+mod tmpfs;

@@ -32,6 +32,7 @@ use levee_perf::results::page::{self, ReportOptions};
   levee-bench --socket vol.sock --rw randread --qd 32
   levee-bench --socket vol.sock --rw write --bs 128K --qd 8    OVERWRITES the volume
   levee-bench suite --time 5 --rounds 3                        compare Levee with the raw disk and other systems
+  levee-bench suite --workloads memory                         compare one daemon in memory with a null device
   levee-bench compare old.json new.json                        compare two results of the suite
   levee-bench repair --size 2G                                 fail a disk, and measure how fast it is re-replicated
   levee-bench failover --rounds 100                            fail the meta servers' leader, and measure the failover

@@ -1,6 +1,7 @@
 //! Which charts a result gives.
 
-use super::{Measured, Record, SUBJECT, Timeline, Workload, pattern_title, place_of, units};
+use super::workload::pattern_title;
+use super::{Measured, Record, SUBJECT, Setup, Timeline, Workload, place_of, units};
 use crate::plot::bars::{Bar, Bars, Group};
 use crate::plot::lines::{Line, Lines};
 use crate::plot::svg::Svg;
@@ -109,7 +110,8 @@ fn over_time(timeline: &Timeline) -> Svg {
 
 /// IOPS and latency over queue depth, if depths were tried.
 fn sweep(record: &Record, pattern: Pattern) -> Vec<(String, Svg)> {
-    let mut workloads: Vec<&Workload> = record.workloads.iter().filter(|w| w.pattern == pattern).collect();
+    let is_comparable = |w: &&Workload| w.pattern == pattern && w.queues == 1 && w.setup == Setup::Standard;
+    let mut workloads: Vec<&Workload> = record.workloads.iter().filter(is_comparable).collect();
     if !workloads.iter().any(|workload| workload.sweep) {
         return Vec::new();
     }

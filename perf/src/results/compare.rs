@@ -128,6 +128,7 @@ pub struct Comparison {
     /// Where the results come from.
     head: String,
     rows: Vec<Row>,
+    name_width: usize,
 }
 
 pub fn run(options: &CompareOptions) -> Result<Comparison> {
@@ -149,7 +150,7 @@ impl Comparison {
             }
         }
         rows.retain(|row| !row.changes.is_empty());
-        Comparison { head: head(old, new), rows }
+        Comparison { head: head(old, new), rows, name_width: new.name_width() }
     }
 
     /// By what factor a figure has changed at the peers.
@@ -180,16 +181,17 @@ impl Comparison {
     }
 
     fn write_table(&self, out: &mut String) -> std::fmt::Result {
+        let width = self.name_width;
         let names: String = FIGURES.iter().map(|figure| format!(" {:>9} {:6}", figure.name, "")).collect();
         writeln!(
             out,
-            "\nChange of each median, and the noise\n{:<15} {:<9}{}",
+            "\nChange of each median, and the noise\n{:<width$} {:<9}{}",
             "workload",
             "system",
             names.trim_end()
         )?;
         for row in &self.rows {
-            let mut line = format!("{:<15} {:<9}", row.workload, row.system);
+            let mut line = format!("{:<width$} {:<9}", row.workload, row.system);
             for figure in &FIGURES {
                 let change = row.changes.iter().find(|change| change.figure.name == figure.name);
                 let cell = change.map_or_else(String::new, |change| format!("{:>9} ±{}", change.by(), change.noise()));

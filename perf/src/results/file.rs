@@ -74,6 +74,14 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_stored_results_can_be_read() {
+        let files = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/results")).unwrap();
+        for path in files.map(|file| file.unwrap().path()).filter(|path| path.extension() == Some("json".as_ref())) {
+            assert!(Record::read(&path).unwrap().ratio("levee", "raw", "randread-qd1").is_some());
+        }
+    }
+
+    #[test]
     fn what_was_written_is_read_again() {
         let record = example(&[("raw", &[1000.0, 3000.0]), ("levee", &[500.0, 600.0])]);
         let dir = tempfile::tempdir().unwrap();

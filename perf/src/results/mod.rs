@@ -7,37 +7,28 @@ pub mod compare;
 mod file;
 mod origin;
 pub mod page;
+mod ratios;
 pub mod table;
 mod units;
+mod workload;
 
 use std::time::Duration;
 
-use levee_harness::load::Pattern;
 use levee_harness::load::latency::Percentiles;
 use levee_harness::spread::Spread;
 use serde::{Deserialize, Serialize};
 
 pub use origin::Origin;
+pub use workload::{Setup, Workload};
 
 /// Systems in the order of their turns.
-pub const SYSTEMS: [&str; 6] = ["raw", "raw-dsync", "qsd", "levee", "ceph", "raw-3"];
+pub const SYSTEMS: [&str; 8] = ["raw", "raw-dsync", "qsd", "levee", "baseline", "ceph", "raw-3", "qsd-null"];
 /// Those that need nothing special.
-pub const USUAL_SYSTEMS: [&str; 5] = ["raw", "raw-dsync", "qsd", "levee", "raw-3"];
+pub const USUAL_SYSTEMS: [&str; 6] = ["raw", "raw-dsync", "qsd", "levee", "raw-3", "qsd-null"];
 /// The one that the others are there to be compared with.
 pub const SUBJECT: &str = "levee";
-
-/// One kind of load.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Workload {
-    pub name: String,
-    pub pattern: Pattern,
-    /// Bytes of a request.
-    pub block: usize,
-    /// Requests in flight.
-    pub depth: usize,
-    /// Only there to show what another depth changes.
-    pub sweep: bool,
-}
+/// Another build of Levee, such as a release.
+pub const BASELINE: &str = "baseline";
 
 /// What one system did in its turn.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -51,6 +42,27 @@ pub struct Measured {
     pub cpu_us_per_io: f64,
     /// Percentiles, each with its latency.
     pub distribution_us: Vec<(f64, f64)>,
+    /// The parts of `cpu_us_per_io`; empty for the raw disk.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub daemons: Vec<DaemonCpu>,
+    /// Why the run is left out of medians and ratios.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invalid: Option<String>,
+}
+
+/// CPU time of one daemon per request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DaemonCpu {
+    pub name: String,
+    pub user_us: f64,
+    pub system_us: f64,
+}
+
+impl Measured {
+    /// User CPU time of all daemons per request.
+    fn user_us(&self) -> f64 {
+        self.daemons.iter().map(|daemon| daemon.user_us).sum()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -74,6 +86,9 @@ pub struct Record {
     pub round_trips_us: Vec<Percentiles>,
     #[serde(default)]
     pub timeline: Option<Timeline>,
+    /// The version of the system [`BASELINE`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<String>,
 }
 
 /// The latency of writes at queue depth 1 while the cluster is disturbed.
@@ -85,31 +100,6 @@ pub struct Timeline {
     pub points: Vec<(f64, f64, f64)>,
 }
 
-impl Workload {
-    pub fn new(pattern: Pattern, block: usize, depth: usize) -> Workload {
-        let name = match pattern {
-            Pattern::Read | Pattern::Write => format!("seq{}-qd{depth}", pattern.name()),
-            _ => format!("{}-qd{depth}", pattern.name()),
-        };
-        Workload { name, pattern, block, depth, sweep: false }
-    }
-
-    /// For a title: `Random writes of 4 KiB, queue depth 32`.
-    pub fn title(&self) -> String {
-        format!("{} of {} KiB, queue depth {}", pattern_title(self.pattern), self.block >> 10, self.depth)
-    }
-}
-
-fn pattern_title(pattern: Pattern) -> &'static str {
-    match pattern {
-        Pattern::Randread => "Random reads",
-        Pattern::Randwrite => "Random writes",
-        Pattern::Randrw => "Random reads and writes",
-        Pattern::Read => "Sequential reads",
-        Pattern::Write => "Sequential writes",
-    }
-}
-
 impl Record {
     pub fn new(origin: Origin, time: Duration, workloads: Vec<Workload>) -> Record {
         Record {
@@ -119,6 +109,7 @@ impl Record {
             runs: Vec::new(),
             round_trips_us: Vec::new(),
             timeline: None,
+            baseline: None,
         }
     }
 
@@ -134,8 +125,15 @@ impl Record {
         systems
     }
 
+    /// The valid runs of a system under a workload.
     fn runs_of<'a>(&'a self, system: &'a str, workload: &'a str) -> impl Iterator<Item = &'a Run> {
-        self.runs.iter().filter(move |run| run.system == system && run.workload == workload)
+        let valid = self.runs.iter().filter(|run| run.measured.invalid.is_none());
+        valid.filter(move |run| run.system == system && run.workload == workload)
+    }
+
+    /// Width of a table's column of workload names.
+    fn name_width(&self) -> usize {
+        self.workloads.iter().map(|workload| workload.name.len()).fold(15, usize::max)
     }
 
     /// A figure over all rounds; none if the system did not take part.
@@ -166,7 +164,9 @@ fn explain(system: &str) -> &'static str {
         "raw-dsync" => "the same, but each write is durable when it is acknowledged",
         "raw-3" => "as raw-dsync, but written three times at once, as three copies on one disk are",
         "qsd" => "qemu-storage-daemon, one copy; writes are not flushed",
-        "levee" => "three copies; a write is acknowledged when two have it durably",
+        "qsd-null" => "qemu-storage-daemon's null-co, which neither stores nor copies data",
+        "levee" => "three copies, unless the workload has one; a write is acknowledged when a majority has it durably",
+        "baseline" => "another build of Levee, set up in the same way",
         "ceph" => "three copies; a write is acknowledged when all have it durably",
         _ => "",
     }
@@ -175,7 +175,7 @@ fn explain(system: &str) -> &'static str {
 /// A result for tests: each system with its IOPS in each round; latencies follow from them.
 #[cfg(test)]
 fn example(systems: &[(&str, &[f64])]) -> Record {
-    let workload = Workload::new(Pattern::Randwrite, 4096, 1);
+    let workload = Workload::new(levee_harness::load::Pattern::Randwrite, 4096, 1);
     let mut record = Record::new(Origin::default(), Duration::from_secs(5), vec![workload.clone()]);
     for (system, rounds) in systems {
         for (round, iops) in (1..).zip(*rounds) {
@@ -188,6 +188,8 @@ fn example(systems: &[(&str, &[f64])]) -> Record {
                 p999_us: us * 3.0,
                 cpu_us_per_io: 4.0,
                 distribution_us: vec![(50.0, us), (99.0, us * 2.0), (99.9, us * 3.0), (99.999, us * 9.0)],
+                daemons: vec![DaemonCpu { name: "node-1".into(), user_us: 3.0, system_us: 1.0 }],
+                invalid: None,
             };
             let run = Run { round, system: (*system).into(), workload: workload.name.clone(), measured };
             record.runs.push(run);

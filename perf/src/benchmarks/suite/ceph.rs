@@ -29,14 +29,15 @@ impl Ceph {
         self.dir.join("image.sock")
     }
 
-    /// The storage daemons and their client.
-    pub fn pids(&self) -> Result<Vec<i32>> {
+    /// The storage daemons and their client, each with its process id.
+    pub fn daemons(&self) -> Result<Vec<(String, i32)>> {
         let osds = (0..3).map(|id| {
             let path = self.dir.join(format!("osd.{id}.pid"));
             let pid = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-            pid.trim().parse().with_context(|| format!("{} is no number", path.display()))
+            let pid = pid.trim().parse().with_context(|| format!("{} is no number", path.display()))?;
+            Ok((format!("osd.{id}"), pid))
         });
-        osds.chain(self.client.iter().map(|client| Ok(client.pid()))).collect()
+        osds.chain(self.client.iter().map(|client| Ok(("qsd".into(), client.pid())))).collect()
     }
 }
 

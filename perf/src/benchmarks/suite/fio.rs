@@ -23,6 +23,12 @@ pub enum Durability {
     Copies(u32),
 }
 
+impl Durability {
+    fn copies(self) -> u32 {
+        if let Durability::Copies(copies) = self { copies } else { 1 }
+    }
+}
+
 pub fn check() -> Result<()> {
     let found = Command::new("fio").arg("--version").stdout(Stdio::null()).status();
     ensure!(found.is_ok_and(|s| s.success()), "fio does not run: install it, or run `make deps`");
@@ -39,13 +45,12 @@ pub fn measure(
 ) -> Result<Measured> {
     let runtime = format!("--runtime={}ms", time.as_millis().max(1));
     let (answer, cpu) = fio(file, workload, durability, &["--time_based=1", &runtime])?;
-    let side = if workload.pattern.is_write() { "write" } else { "read" };
-    let job = answer.pointer(&format!("/jobs/0/{side}")).context("fio reported no job")?;
+    let job = answer.pointer("/jobs/0/mixed").context("fio reported no job")?;
     let number = |pointer: &str| {
         job.pointer(pointer).and_then(Value::as_f64).with_context(|| format!("fio reported no {pointer}"))
     };
     let percentile = |p: f64| Ok::<_, anyhow::Error>(number(&format!("/lat_ns/percentile/{p:.6}"))? / 1000.0);
-    let copies = if let Durability::Copies(copies) = durability { f64::from(copies) } else { 1.0 };
+    let copies = f64::from(durability.copies());
     let ios = number("/total_ios")? / copies;
     ensure!(ios > 0.0, "fio did nothing");
     Ok(Measured {
@@ -56,6 +61,8 @@ pub fn measure(
         p999_us: percentile(99.9)?,
         cpu_us_per_io: cpu.saturating_sub(startup).as_secs_f64() * 1e6 / ios,
         distribution_us: PERCENTILES.iter().map(|p| Ok((*p, percentile(*p)?))).collect::<Result<_>>()?,
+        daemons: Vec::new(),
+        invalid: None,
     })
 }
 
@@ -68,24 +75,25 @@ pub fn startup_cost(file: &Path) -> Result<Duration> {
 fn fio(file: &Path, workload: &Workload, durability: Durability, more: &[&str]) -> Result<(Value, Duration)> {
     let before = children_cpu()?;
     let percentiles = PERCENTILES.map(|p| p.to_string()).join(":");
+    let pattern = if workload.pattern == Pattern::Mixed { Pattern::Randrw } else { workload.pattern };
+    let jobs = durability.copies() as usize * workload.queues * workload.setup.volumes();
     let mut command = Command::new("fio");
     command
         .args(["--name=point", "--ioengine=io_uring", "--direct=1", "--invalidate=0", "--norandommap=1"])
         .args(["--randrepeat=0", "--fallocate=none", "--output-format=json"])
-        .args(["--lat_percentiles=1", "--clat_percentiles=0"])
+        .args(["--lat_percentiles=1", "--clat_percentiles=0", "--group_reporting=1", "--unified_rw_reporting=1"])
         .arg(format!("--percentile_list={percentiles}"))
         .arg(format!("--filename={}", file.display()))
         .arg(format!("--size={WORKING_SET}"))
-        .arg(format!("--rw={}", workload.pattern.name()))
+        .arg(format!("--rw={}", pattern.name()))
+        .arg(format!("--rwmixread={}", workload.pattern.read_percent()))
+        .arg(format!("--numjobs={jobs}"))
         .arg(format!("--bs={}", workload.block))
         .arg(format!("--iodepth={}", workload.depth))
         .args(more)
         .stdin(Stdio::null());
     if durability != Durability::Cached {
         command.arg("--sync=dsync");
-    }
-    if let Durability::Copies(copies) = durability {
-        command.args(["--group_reporting=1", &format!("--numjobs={copies}")]);
     }
     let output = command.output().context("cannot run fio")?;
     if !output.status.success() {

@@ -1,5 +1,5 @@
 //! Levee beside its peers: raw disk, raw disk with durable writes, one copy by qemu-storage-daemon, and on demand
-//! Ceph, all on one file system, in one run.
+//! Ceph and another build of Levee, all on one file system, in one run. Workloads in memory have a null device as peer.
 //!
 //! For each workload all systems take their turn before the next workload, so that whatever drifts on the
 //! machine meanwhile hurts all of them alike; every other round has them in the reverse order, so that it does not
@@ -9,21 +9,24 @@
 
 mod ceph;
 mod fio;
+mod levee;
 mod loopback;
 mod qsd;
+mod served;
 mod systems;
 mod timeline;
+mod workloads;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
+use levee_harness::interrupt;
 use levee_harness::limits::MAX_ROUNDS;
-use levee_harness::load::Pattern;
 use levee_harness::options::{Place, say, seconds};
 
-use crate::results::{Origin, Record, Run, SYSTEMS, USUAL_SYSTEMS, Workload, page, table};
+use crate::results::{BASELINE, Origin, Record, Run, SUBJECT, SYSTEMS, Setup, USUAL_SYSTEMS, Workload, page, table};
 use systems::Systems;
 
 /// Bytes that each system works on.
@@ -31,20 +34,8 @@ pub const WORKING_SET: u64 = 1 << 30;
 /// Round trips over the loopback are steady: they need no more time than this.
 const LONGEST_LOOPBACK: Duration = Duration::from_secs(1);
 
-/// Pattern, bytes of a request, requests in flight.
-const WORKLOADS: [(Pattern, usize, usize); 6] = [
-    (Pattern::Randwrite, 4 << 10, 1),
-    (Pattern::Randwrite, 4 << 10, 32),
-    (Pattern::Randread, 4 << 10, 1),
-    (Pattern::Randread, 4 << 10, 32),
-    (Pattern::Write, 128 << 10, 8),
-    (Pattern::Read, 128 << 10, 8),
-];
-/// What `--sweep` adds to the depths above, for random reads and writes.
-const SWEEP: [usize; 5] = [2, 4, 8, 16, 64];
-
 #[derive(Clone, Debug, Args)]
-#[command(mut_arg("base_port", |port| port.default_value("18600")))]
+#[command(mut_arg("base_port", |port| port.default_value("18600")), after_help = workloads::help())]
 pub struct SuiteOptions {
     #[command(flatten)]
     pub place: Place,
@@ -54,9 +45,18 @@ pub struct SuiteOptions {
     /// Number of rounds; results are medians
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=MAX_ROUNDS), value_name = "N")]
     pub rounds: u32,
-    /// Measure random reads and writes at queue depths from 1 to 64, too
+    /// Measure random reads and writes at queue depths from 1 to 256, too
     #[arg(long)]
     pub sweep: bool,
+    /// Workloads or groups of them, separated by commas, or `all`
+    #[arg(long, value_delimiter = ',', default_value = "default", value_name = "NAMES")]
+    pub workloads: Vec<String>,
+    /// Directory with the programs of another build, such as a release, which then takes part as `baseline`
+    #[arg(long, value_name = "DIR", required_if_eq("systems", BASELINE))]
+    pub baseline: Option<PathBuf>,
+    /// Skip the timeline of latency through a snapshot and killed daemons
+    #[arg(long)]
+    pub no_timeline: bool,
     /// Systems to compare; `ceph` needs its Debian packages, and the root of the source tree as working directory
     #[arg(long, value_delimiter = ',', value_parser = SYSTEMS, default_values = USUAL_SYSTEMS)]
     pub systems: Vec<String>,
@@ -66,23 +66,29 @@ pub struct SuiteOptions {
 }
 
 impl SuiteOptions {
-    fn takes_part(&self, system: &str) -> bool {
-        self.systems.iter().any(|named| named == system)
+    fn takes_part(&self, system: &str, setup: Setup) -> bool {
+        let is_named = self.systems.iter().any(|named| named == system);
+        match system {
+            SUBJECT => is_named,
+            BASELINE => self.baseline.is_some(),
+            "qsd-null" => is_named && setup.is_in_memory(),
+            "qsd" | "ceph" => is_named && setup == Setup::Standard,
+            _ => is_named && !setup.is_in_memory(),
+        }
     }
 
-    fn workloads(&self) -> Vec<Workload> {
-        let mut workloads: Vec<_> =
-            WORKLOADS.iter().map(|(p, block, depth)| Workload::new(*p, *block, *depth)).collect();
-        for depth in SWEEP.into_iter().filter(|_| self.sweep) {
-            let deeper = [Pattern::Randwrite, Pattern::Randread].map(|p| Workload::new(p, 4 << 10, depth));
-            workloads.extend(deeper.map(|workload| Workload { sweep: true, ..workload }));
-        }
-        workloads
+    fn baseline_program(&self) -> Option<PathBuf> {
+        self.baseline.as_ref().map(|dir| dir.join("levee"))
+    }
+
+    fn workloads(&self) -> Result<Vec<Workload>> {
+        let names: Vec<_> = self.workloads.iter().map(String::as_str).chain(self.sweep.then_some("sweep")).collect();
+        workloads::select(&names)
     }
 
     /// Who takes part in a round, in the order of their turns.
-    fn turns(&self, round: u32) -> Vec<&'static str> {
-        let mut turns: Vec<_> = SYSTEMS.into_iter().filter(|system| self.takes_part(system)).collect();
+    fn turns(&self, round: u32, setup: Setup) -> Vec<&'static str> {
+        let mut turns: Vec<_> = SYSTEMS.into_iter().filter(|system| self.takes_part(system, setup)).collect();
         if round.is_multiple_of(2) {
             turns.reverse();
         }
@@ -92,25 +98,38 @@ impl SuiteOptions {
 
 /// Measures everything, writes the figures and their page, and returns the table for people.
 pub fn run(options: &SuiteOptions) -> Result<String> {
+    // An interrupted run has to stop its daemons and free its disks in memory.
+    interrupt::install()?;
+    let workloads = options.workloads()?;
+    for Workload { name, setup, .. } in &workloads {
+        ensure!(!options.turns(1, *setup).is_empty(), "none of the systems can run {name}");
+    }
     let dir = systems::folder(&options.place.dir)?;
-    let mut record = Record::new(Origin::here(&dir), options.time, options.workloads());
+    let mut record = Record::new(Origin::here(&dir), options.time, workloads.clone());
+    record.baseline = options.baseline_program().as_deref().map(levee::version).transpose()?;
     for round in 1..=options.rounds {
         say(&format!("round {round} of {}", options.rounds));
-        let systems = Systems::start(options, &dir)?;
-        measure_round(options, &systems, round, &mut record)?;
-        if round == options.rounds {
-            record.timeline = systems.timeline()?;
+        for workloads in workloads.chunk_by(|a, b| a.setup == b.setup) {
+            let setup = workloads[0].setup;
+            let systems = Systems::start(options, &dir, setup)?;
+            record.runs.extend(measure(options, &systems, round, workloads)?);
+            if round == options.rounds && setup == Setup::Standard && !options.no_timeline {
+                record.timeline = systems.timeline()?;
+            }
+            systems.stop()?;
         }
-        systems.stop()?;
+        record.round_trips_us.push(loopback::round_trip(options.time.min(LONGEST_LOOPBACK))?);
     }
     record.write(&options.out)?;
     let page = page::write(&record, &options.out)?;
     Ok(format!("{}report: {}\n", table::show(&record), page.display()))
 }
 
-fn measure_round(options: &SuiteOptions, systems: &Systems, round: u32, record: &mut Record) -> Result<()> {
-    for workload in &record.workloads {
-        for system in options.turns(round) {
+fn measure(options: &SuiteOptions, systems: &Systems, round: u32, workloads: &[Workload]) -> Result<Vec<Run>> {
+    let mut runs = Vec::new();
+    for workload in workloads {
+        for system in options.turns(round, workload.setup) {
+            interrupt::check()?;
             if system == "raw-3" && !workload.pattern.is_write() {
                 continue; // A read needs one copy.
             }
@@ -118,11 +137,10 @@ fn measure_round(options: &SuiteOptions, systems: &Systems, round: u32, record: 
             say(&turn);
             flush_disk(&options.place.dir).context("cannot flush the disk between two runs")?;
             let measured = systems.measure(system, workload, options.time).context(turn)?;
-            record.runs.push(Run { round, system: system.into(), workload: workload.name.clone(), measured });
+            runs.push(Run { round, system: system.into(), workload: workload.name.clone(), measured });
         }
     }
-    record.round_trips_us.push(loopback::round_trip(options.time.min(LONGEST_LOOPBACK))?);
-    Ok(())
+    Ok(runs)
 }
 
 /// A system that does not flush leaves its writes in the disk's cache. Without this, the first durable write of the
@@ -134,6 +152,7 @@ fn flush_disk(dir: &std::path::Path) -> std::io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use levee_harness::load::Pattern;
 
     #[derive(clap::Parser)]
     struct Command {
@@ -148,16 +167,29 @@ mod tests {
     #[test]
     fn the_order_is_reversed_every_other_round() {
         let options = options("suite --systems levee,raw");
-        assert_eq!([1, 2, 3].map(|round| options.turns(round)), [["raw", "levee"], ["levee", "raw"], ["raw", "levee"]]);
+        assert_eq!(
+            [1, 2, 3].map(|round| options.turns(round, Setup::Standard)),
+            [["raw", "levee"], ["levee", "raw"], ["raw", "levee"]]
+        );
+    }
+
+    #[test]
+    fn the_setup_decides_the_peers() {
+        assert_eq!(options("suite").turns(1, Setup::Memory), ["levee", "qsd-null"]);
+        let turns = options("suite --baseline old").turns(1, Setup::Diskless);
+        assert_eq!(turns, ["raw", "raw-dsync", "levee", "baseline", "raw-3"]);
     }
 
     #[test]
     fn a_sweep_adds_depths() {
-        assert_eq!(options("suite").workloads().len(), WORKLOADS.len());
-        let mut depths: Vec<_> = options("suite --sweep").workloads();
+        assert_eq!(options("suite").workloads().unwrap().len(), 6);
+        let mut depths: Vec<_> = options("suite --sweep").workloads().unwrap();
         depths.retain(|workload| workload.pattern == Pattern::Randread);
         depths.sort_by_key(|workload| workload.depth);
-        assert_eq!(depths.iter().map(|workload| workload.depth).collect::<Vec<_>>(), [1, 2, 4, 8, 16, 32, 64]);
+        assert_eq!(
+            depths.iter().map(|workload| workload.depth).collect::<Vec<_>>(),
+            [1, 2, 4, 8, 16, 32, 64, 128, 256]
+        );
         assert_eq!(depths[0].name, "randread-qd1");
     }
 }

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::workloads::QUEUES;
+
 const PROGRAM: &str = "qemu-storage-daemon";
 const START_LIMIT: Duration = Duration::from_secs(20);
 
@@ -27,6 +29,11 @@ impl StorageDaemon {
         StorageDaemon::start_with(dir, file, "io_uring").or_else(|_| StorageDaemon::start_with(dir, file, "native"))
     }
 
+    /// Exports a null device of `size` bytes. Reads leave the guest's buffers untouched.
+    pub fn null(dir: &Path, size: u64) -> Result<StorageDaemon> {
+        StorageDaemon::export(&dir.join("qsd.sock"), &[&format!("driver=null-co,node-name=disk,size={size}")])
+    }
+
     fn start_with(dir: &Path, file: &Path, aio: &str) -> Result<StorageDaemon> {
         let file = format!("driver=file,node-name=file,filename={},cache.direct=on,aio={aio}", file.display());
         StorageDaemon::export(&dir.join("qsd.sock"), &[&file, "driver=raw,node-name=disk,file=file"])
@@ -41,7 +48,8 @@ impl StorageDaemon {
             .args(devices.iter().flat_map(|device| ["--blockdev", device]))
             .arg("--export")
             .arg(format!(
-                "type=vhost-user-blk,id=export,node-name=disk,addr.type=unix,addr.path={},writable=on",
+                "type=vhost-user-blk,id=export,node-name=disk,addr.type=unix,addr.path={},writable=on,\
+                 num-queues={QUEUES}",
                 socket.display()
             ))
             .stdin(Stdio::null())

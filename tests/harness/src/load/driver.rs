@@ -1,7 +1,7 @@
 //! The virtio-blk driver loop, one thread per queue, on crate `virtio-driver`.
 
 use std::os::fd::AsFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -45,39 +45,60 @@ fn config_capacity(transport: &VirtioBlkTransport) -> Result<u64> {
     u64::from(config.capacity).checked_mul(512).context("the device's capacity is out of range")
 }
 
-/// Runs the load on all queues; the latencies of all requests and the time it took.
-pub fn drive(options: &LoadOptions) -> Result<(Latencies, Duration)> {
+/// A connected device with its virtqueues and data buffers.
+struct Device {
+    queues: Vec<Queue>,
+    transport: Box<VirtioBlkTransport>,
+    memory: GuestMemory,
+    /// Size of the area under load, in requests.
+    blocks: u64,
+}
+
+impl Device {
+    fn open(options: &LoadOptions, socket: &Path) -> Result<Device> {
+        let mut transport = connect(socket)?;
+        let capacity = config_capacity(&*transport)?;
+        let area = options.area.unwrap_or(capacity);
+        ensure!(area <= capacity, "the device has {capacity} bytes, fewer than the {area} asked for");
+        let blocks = area / options.block as u64;
+        ensure!(blocks >= options.queues as u64, "the area of {area} bytes is too small for the load");
+        let len = options.queues * options.depth * options.block;
+        let memory = GuestMemory::new(len)?;
+        fill_randomly(&memory, len);
+        transport
+            .map_mem_region(memory.address() as usize, len, memory.raw_fd(), 0)
+            .context("the device refused the memory for data")?;
+        let ring_size = (3 * options.depth as u16).next_power_of_two().max(LOAD_RING_SIZE);
+        let queues =
+            Queue::setup_queues(&mut *transport, options.queues, ring_size).context("cannot set up the queues")?;
+        for queue in 0..options.queues {
+            // As QEMU's are. qemu-storage-daemon would make them so by itself, and Levee leaves them alone.
+            fcntl(transport.get_completion_fd(queue).as_fd(), FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
+                .context("cannot make a queue's call descriptor non-blocking")?;
+        }
+        Ok(Device { queues, transport, memory, blocks })
+    }
+
+    fn workers<'a>(&'a mut self, options: &'a LoadOptions, started: Instant) -> impl Iterator<Item = Worker<'a>> {
+        let (transport, address, blocks) = (&*self.transport, self.memory.address(), self.blocks);
+        self.queues.drain(..).enumerate().map(move |(index, queue)| {
+            let places = Places::new(options, index, blocks);
+            let buffers = address + (index * options.depth * options.block) as u64;
+            let pace = options.rate.map(|rate| Pace::new(rate / options.queues as f64, started));
+            Worker { options, transport, queue, index, places, buffers, started, pace }
+        })
+    }
+}
+
+/// Runs the load on all queues of all devices. Returns the latencies of all requests and the elapsed time.
+pub fn drive(options: &LoadOptions, sockets: &[PathBuf]) -> Result<(Latencies, Duration)> {
     ensure!((1..=MAX_QUEUES).contains(&options.queues), "--queues must be 1 to {MAX_QUEUES}");
     ensure!((1..=LOAD_MAX_DEPTH).contains(&options.depth), "--qd must be 1 to {LOAD_MAX_DEPTH}");
-    let mut transport = connect(&options.socket)?;
-    let capacity = config_capacity(&*transport)?;
-    let area = options.area.unwrap_or(capacity);
-    ensure!(area <= capacity, "the device has {capacity} bytes, fewer than the {area} asked for");
-    let blocks = area / options.block as u64;
-    ensure!(blocks >= options.queues as u64, "the area of {area} bytes is too small for the load");
-    let per_queue = options.depth * options.block;
-    let memory = GuestMemory::new(options.queues * per_queue)?;
-    fill_randomly(&memory, options.queues * per_queue);
-    transport
-        .map_mem_region(memory.address() as usize, options.queues * per_queue, memory.raw_fd(), 0)
-        .context("the device refused the memory for data")?;
-    let queues =
-        Queue::setup_queues(&mut *transport, options.queues, LOAD_RING_SIZE).context("cannot set up the queues")?;
-    let transport = &*transport;
-    for queue in 0..options.queues {
-        // As QEMU's are. qemu-storage-daemon would make them so by itself, and Levee leaves them alone.
-        fcntl(transport.get_completion_fd(queue).as_fd(), FcntlArg::F_SETFL(OFlag::O_NONBLOCK))
-            .context("cannot make a queue's call descriptor non-blocking")?;
-    }
+    let mut devices = sockets.iter().map(|socket| Device::open(options, socket)).collect::<Result<Vec<_>>>()?;
     let started = Instant::now();
     let results: Vec<Result<Latencies>> = std::thread::scope(|scope| {
-        let spawn = |(index, queue)| {
-            let places = Places::new(options, index, blocks);
-            let buffers = memory.address() + (index * per_queue) as u64;
-            let pace = options.rate.map(|rate| Pace::new(rate / options.queues as f64, started));
-            scope.spawn(move || Worker { options, transport, queue, index, places, buffers, started, pace }.run())
-        };
-        let threads: Vec<_> = queues.into_iter().enumerate().map(spawn).collect();
+        let workers = devices.iter_mut().flat_map(|device| device.workers(options, started));
+        let threads: Vec<_> = workers.map(|worker| scope.spawn(move || worker.run())).collect();
         let join =
             |t: std::thread::ScopedJoinHandle<'_, _>| t.join().unwrap_or_else(|_| bail!("a queue's thread panicked"));
         threads.into_iter().map(join).collect()
@@ -110,7 +131,8 @@ struct Places {
     first: u64,
     blocks: u64,
     next: u64,
-    once: bool,
+    /// Requests left to submit.
+    left: u64,
     rng: Rng,
 }
 
@@ -126,19 +148,21 @@ impl Places {
             first,
             blocks: end - first,
             next: 0,
-            once: matches!(options.until, Until::Covered),
+            left: match options.until {
+                Until::Covered => end - first,
+                Until::Requests(count) => count,
+                Until::Elapsed(_) | Until::Told(_) => u64::MAX,
+            },
             rng: Rng::new(queue + 1),
         }
     }
 
-    /// Offset of the next request, in bytes; none when the area is covered.
+    /// Offset of the next request, in bytes; none after the last.
     fn next(&mut self) -> Option<u64> {
+        self.left = self.left.checked_sub(1)?;
         let block = if self.pattern.is_random() {
             self.rng.below(self.blocks)
         } else {
-            if self.once && self.next == self.blocks {
-                return None;
-            }
             let at = self.next % self.blocks;
             self.next += 1;
             at
@@ -147,9 +171,10 @@ impl Places {
     }
 
     fn is_write(&mut self) -> bool {
-        match self.pattern {
-            Pattern::Randrw => self.rng.below(2) == 0,
-            other => other.is_write(),
+        match self.pattern.read_percent() {
+            0 => true,
+            100 => false,
+            percent => !self.rng.chance(percent),
         }
     }
 }
@@ -216,11 +241,12 @@ impl Worker<'_> {
 
     /// Submits what may be; whether nothing is left to submit, ever.
     fn submit_all(&mut self, idle: &mut Vec<usize>) -> Result<bool> {
+        // One clock reading serves the whole batch: it costs about as much as queueing a request.
+        let now = Instant::now();
+        if !self.may_go_on(now) {
+            return Ok(true);
+        }
         while let Some(slot) = idle.last().copied() {
-            if !self.may_go_on() {
-                return Ok(true);
-            }
-            let now = Instant::now();
             let begun = match &mut self.pace {
                 Some(pace) => pace.take(now),
                 None => Some(now),
@@ -233,10 +259,10 @@ impl Worker<'_> {
         Ok(false)
     }
 
-    fn may_go_on(&self) -> bool {
+    fn may_go_on(&self, now: Instant) -> bool {
         match &self.options.until {
-            Until::Elapsed(time) => self.started.elapsed() < *time,
-            Until::Covered => true,
+            Until::Elapsed(time) => now - self.started < *time,
+            Until::Covered | Until::Requests(_) => true,
             Until::Told(stop) => !stop.is_told(),
         }
     }
@@ -260,6 +286,9 @@ impl Worker<'_> {
 
     /// Sleeps until the device has completed something, or the next request is due.
     fn wait(&mut self, next: Option<Instant>, in_flight: usize) -> Result<()> {
+        if self.queue.completions().has_next() {
+            return Ok(());
+        }
         let call = self.transport.get_completion_fd(self.index);
         let stall = Instant::now() + LOAD_STALL;
         self.queue.set_used_notif_enabled(true);
@@ -325,15 +354,19 @@ mod tests {
 
     #[test]
     fn a_mixed_load_reads_and_writes() {
-        let mut places = Places::new(&options(Pattern::Randrw, 1), 0, 7);
-        let writes = (0..1000).filter(|_| places.is_write()).count();
-        assert!((400..600).contains(&writes), "{writes}");
+        for (pattern, expected) in [(Pattern::Randrw, 450..550), (Pattern::Mixed, 250..350)] {
+            let mut places = Places::new(&options(pattern, 1), 0, 7);
+            let writes = (0..1000).filter(|_| places.is_write()).count();
+            assert!(expected.contains(&writes), "{writes}");
+        }
         assert!(!Places::new(&options(Pattern::Randread, 1), 0, 7).is_write());
     }
 
     #[test]
     fn random_places_stay_within_the_area() {
-        let mut places = Places::new(&options(Pattern::Randread, 2), 1, 7);
+        let options = LoadOptions { until: Until::Requests(1000), ..options(Pattern::Randread, 2) };
+        let mut places = Places::new(&options, 1, 7);
         assert!((0..1000).all(|_| places.next().is_some_and(|at| at < 7 * 4096 && at % 4096 == 0)));
+        assert_eq!(places.next(), None);
     }
 }

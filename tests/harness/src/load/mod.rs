@@ -34,6 +34,8 @@ pub enum Pattern {
     Randwrite,
     /// Reads and writes at random, half of each.
     Randrw,
+    /// 70 % reads and 30 % writes, at random.
+    Mixed,
     Read,
     Write,
 }
@@ -45,15 +47,26 @@ impl Pattern {
     }
 
     pub fn is_random(self) -> bool {
-        matches!(self, Pattern::Randread | Pattern::Randwrite | Pattern::Randrw)
+        matches!(self, Pattern::Randread | Pattern::Randwrite | Pattern::Randrw | Pattern::Mixed)
     }
 
-    /// As fio calls it.
+    /// The share of reads among the requests.
+    pub fn read_percent(self) -> u64 {
+        match self {
+            Pattern::Randread | Pattern::Read => 100,
+            Pattern::Mixed => 70,
+            Pattern::Randrw => 50,
+            Pattern::Randwrite | Pattern::Write => 0,
+        }
+    }
+
+    /// The value of `--rw`.
     pub fn name(self) -> &'static str {
         match self {
             Pattern::Randread => "randread",
             Pattern::Randwrite => "randwrite",
             Pattern::Randrw => "randrw",
+            Pattern::Mixed => "mixed",
             Pattern::Read => "read",
             Pattern::Write => "write",
         }
@@ -66,6 +79,8 @@ pub enum Until {
     Elapsed(Duration),
     /// Every block of the area was touched once; for sequential patterns.
     Covered,
+    /// Each queue has completed this many requests.
+    Requests(u64),
     Told(Stop),
 }
 
@@ -148,6 +163,11 @@ pub fn fill(socket: &Path, size: u64) -> Result<LoadReport> {
 
 /// Runs the load. Any request that fails, or none that completes for long, ends it with an error.
 pub fn run(options: &LoadOptions) -> Result<LoadReport> {
+    run_on(options, std::slice::from_ref(&options.socket))
+}
+
+/// Runs the load on all `sockets` at once, instead of the one in `options`, and reports the total.
+pub fn run_on(options: &LoadOptions, sockets: &[PathBuf]) -> Result<LoadReport> {
     ensure!(
         (512..=LOAD_MAX_BLOCK).contains(&options.block) && options.block.is_multiple_of(512),
         "--bs must be a multiple of 512, at most {LOAD_MAX_BLOCK} bytes"
@@ -160,7 +180,7 @@ pub fn run(options: &LoadOptions) -> Result<LoadReport> {
         options.rate.is_none_or(|rate| (LOAD_MIN_RATE..=LOAD_MAX_RATE).contains(&rate)),
         "the rate must be {LOAD_MIN_RATE} to {LOAD_MAX_RATE} requests per second"
     );
-    let (latencies, elapsed) = driver::drive(options)?;
+    let (latencies, elapsed) = driver::drive(options, sockets)?;
     Ok(report(options, &latencies, elapsed))
 }
 
