@@ -2,8 +2,8 @@
 //!
 //! Each core (`core/`) owns its shards of every disk, answers other daemons' requests about the
 //! replicas on them, and serves whole volumes: a volume's gateway and its virtqueues live on one core,
-//! so a guest's request never changes threads. The control thread (`control/`, tokio) talks to the
-//! meta server and the operator.
+//! which reaches the shards of other cores through channels in memory. The control thread (`control/`,
+//! tokio) talks to the meta server and the operator.
 
 mod allocator;
 pub mod args;
@@ -33,7 +33,7 @@ pub use crate::error::NotTheNode;
 use anyhow::{Context, Result, anyhow};
 use args::{FormatArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
-use levee_rdma::{Callers, Security};
+use levee_rdma::{Callers, Mesh, Security};
 use levee_trust::Keyring;
 use tracing_subscriber::EnvFilter;
 
@@ -91,6 +91,7 @@ fn start_cores(
     let (ready, readiness) = async_channel::bounded(args.data.len());
     let backups = Backups::start(args.repository_key.clone()).context("cannot start a thread")?;
     let (mut senders, mut threads, callers) = (vec![], vec![], Callers::default());
+    let mesh = Mesh::new(args.data.len() as u16).context("cannot create the channels between cores")?;
     for (i, listen) in args.data.iter().enumerate() {
         let (sender, commands) = async_channel::bounded(control::QUEUE);
         let config = CoreConfig {
@@ -103,6 +104,7 @@ fn start_cores(
             asks: asks.clone(),
             news: news.clone(),
             callers: callers.clone(),
+            mesh: mesh.clone(),
             security: Security { keyring: keyring.clone(), trusted_network: args.trusted_network },
             shared: shared.clone(),
             backups: backups.clone(),

@@ -14,7 +14,7 @@ use levee_proto::api::{
 };
 use levee_proto::wire::Request;
 use levee_proto::{Caller, ChunkId, DiskId, Epoch, NodeId};
-use levee_rdma::{Client, ClientConfig, ClientLimits, Security, Service};
+use levee_rdma::{Client, ClientConfig, ClientLimits, Security};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -36,7 +36,8 @@ struct Inner {
     cluster: [u8; 16],
     me: Caller,
     security: Security,
-    local: Rc<dyn Service>,
+    /// Links to the cores of this daemon, indexed by core.
+    local: Vec<Client>,
     peers: RefCell<BTreeMap<NodeId, PeerInfo>>,
     clients: RefCell<OpenLinks<Client>>,
     asks: Asks,
@@ -46,12 +47,12 @@ struct Inner {
 }
 
 impl Links {
-    /// Links of this core, whose own replicas `local` answers for.
+    /// Links of this core. `local` has those to the cores of this daemon.
     pub fn new(
         cluster: [u8; 16],
         me: Caller,
         security: Security,
-        local: Rc<dyn Service>,
+        local: Vec<Client>,
         asks: Asks,
         shared: Option<SharedBlocks>,
         backups: Backups,
@@ -64,7 +65,7 @@ impl Links {
     pub fn set_peers(&self, peers: &[PeerInfo]) {
         *self.0.peers.borrow_mut() = peers.iter().map(|p| (p.node, p.clone())).collect();
         // A node that the cluster has forgotten holds nothing that anybody asks for.
-        let gone = |node: &NodeId| *node != self.0.me.node && !self.0.peers.borrow().contains_key(node);
+        let gone = |node: &NodeId| !self.0.peers.borrow().contains_key(node);
         self.0.clients.borrow_mut().retain_nodes(|node| !gone(&node));
         for ((node, core), client) in self.0.clients.borrow().iter() {
             if let Some(address) = self.address(node, core) {
@@ -97,24 +98,22 @@ impl Links {
     }
 
     fn client(&self, node: NodeId, core: u16) -> Option<Client> {
+        if node == self.0.me.node {
+            return self.0.local.get(usize::from(core)).cloned();
+        }
         if let Some(client) = self.0.clients.borrow_mut().touch((node, core)) {
             return Some(client.clone());
         }
         let Inner { cluster, me, .. } = *self.0;
-        let client = if (node, core) == (me.node, me.core) {
-            Client::loopback(node, self.0.local.clone())
-        } else {
-            let address = self.address(node, core)?;
-            Client::remote(ClientConfig {
-                cluster,
-                caller: me,
-                to: node,
-                core,
-                address,
-                limits: ClientLimits::default(),
-                security: self.0.security.clone(),
-            })
-        };
+        let client = Client::remote(ClientConfig {
+            cluster,
+            caller: me,
+            to: node,
+            core,
+            address: self.address(node, core)?,
+            limits: ClientLimits::default(),
+            security: self.0.security.clone(),
+        });
         self.0.clients.borrow_mut().insert((node, core), client.clone());
         Some(client)
     }
@@ -149,8 +148,9 @@ impl Cluster for VolumeLinks {
         core_of_shard((chunk.0 % u64::from(shards)) as u16, peer.cores.len())
     }
 
-    fn is_own_core(&self, node: NodeId, core: u16) -> bool {
-        (node, core) == (self.links.0.me.node, self.links.0.me.core)
+    /// Data from any core of this process arrives in the buffer that its store has verified.
+    fn is_own_core(&self, node: NodeId, _core: u16) -> bool {
+        node == self.links.0.me.node
     }
 
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {

@@ -4,6 +4,7 @@ use crate::Answer;
 use crate::config::ClientConfig;
 use crate::errors::LinkError;
 use crate::loopback::Loopback;
+use crate::mesh::calls::Calls;
 use crate::peer::Peer;
 use crate::pending::Done;
 use crate::responder::{Service, dropped};
@@ -25,6 +26,7 @@ pub struct Client(Rc<Handle>);
 enum Handle {
     Remote(Rc<Peer>),
     Loopback(Loopback),
+    Mesh(Rc<Calls>, u16),
 }
 
 impl Client {
@@ -36,6 +38,11 @@ impl Client {
     /// The link of a core to its own service, which sees requests as coming `from` this node.
     pub fn loopback(from: NodeId, service: Rc<dyn Service>) -> Client {
         Client(Rc::new(Handle::Loopback(Loopback::new(from, service))))
+    }
+
+    /// The link to another core of this process.
+    pub(crate) fn mesh(calls: Rc<Calls>, core: u16) -> Client {
+        Client(Rc::new(Handle::Mesh(calls, core)))
     }
 
     /// Sends a request with the data beside it, which is not copied. `done` gets the answer, once, on a
@@ -57,6 +64,7 @@ impl Client {
                 None => peer.call(gateway, request, data, done),
             },
             Handle::Loopback(local) => local.call(request, data, done),
+            Handle::Mesh(calls, core) => calls.call(*core, request, data, done),
         }
     }
 
@@ -73,10 +81,11 @@ impl Client {
         match &*self.0 {
             Handle::Remote(peer) => peer.is_up(),
             Handle::Loopback(_) => true,
+            Handle::Mesh(calls, core) => calls.is_up(*core),
         }
     }
 
-    /// Whether it is a link to another core on which no request waits, so that dropping it fails none.
+    /// Whether it is a link to another process on which no request waits, so that dropping it fails none.
     pub fn is_idle(&self) -> bool {
         matches!(&*self.0, Handle::Remote(peer) if peer.is_idle())
     }
@@ -91,6 +100,7 @@ impl Client {
         match &*self.0 {
             Handle::Remote(peer) => peer.responds(),
             Handle::Loopback(_) => true,
+            Handle::Mesh(calls, core) => calls.is_up(*core),
         }
     }
 
@@ -98,7 +108,7 @@ impl Client {
     pub fn latency(&self) -> Option<Duration> {
         match &*self.0 {
             Handle::Remote(peer) => peer.latency(),
-            Handle::Loopback(_) => None,
+            Handle::Loopback(_) | Handle::Mesh(..) => None,
         }
     }
 

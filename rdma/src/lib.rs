@@ -1,8 +1,8 @@
 //! Links between storage daemons: requests out, answers back, block data beside both.
 //!
 //! A daemon has one executor per core; each listens on its own port with a [`Server`] and holds one
-//! [`Client`] per core of every peer that it talks to. Nothing here is `Send`: a link lives and dies on
-//! its executor, and no lock is taken on the I/O path. The executor is expected to run a permanent
+//! [`Client`] per core of every peer that it talks to. A link lives and dies on its executor, and only
+//! the [`Mesh`] takes a lock on the I/O path, once per batch. The executor is expected to run a permanent
 //! short timer (a sleeping executor may otherwise miss runnable tasks).
 //!
 //! What a caller may rely on:
@@ -31,7 +31,8 @@
 //! executor leaves in one gathered system call, everything that one read brought is parsed at once and
 //! handed out without copying); `stream` has the connections below: `tcp` is the only file that touches a socket, and
 //! `verbs` (a feature, which is on by default) moves the same bytes over RDMA where both ends have a device. A
-//! [`Client::loopback`] serves the local core without serialising anything.
+//! [`Client::loopback`] serves the local core without serialising anything, and the [`Mesh`] does the same for the
+//! other cores of the process. Neither uses certificates or grants.
 
 mod backoff;
 mod bundle;
@@ -49,6 +50,7 @@ mod later;
 mod limits;
 mod link;
 mod loopback;
+mod mesh;
 mod peer;
 mod pending;
 mod recv;
@@ -71,6 +73,7 @@ pub use config::ClientConfig;
 pub use errors::{LinkError, ServeError};
 pub use handshake::Security;
 pub use limits::{ClientLimits, ServerLimits};
+pub use mesh::endpoint::{Mesh, MeshEndpoint};
 pub use responder::{Responder, Service};
 pub use server::{Identity, Server};
 pub use verbs::devices;

@@ -5,6 +5,8 @@ use crate::conn::Conn;
 use crate::errors::LinkError;
 use crate::later::{Job, Later};
 use crate::limits::MAX_DETAIL;
+use crate::mesh::batch::{Message, Tag};
+use crate::mesh::outbox::Outbox;
 use crate::pending::Done;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
@@ -28,7 +30,11 @@ pub struct Responder(Option<Route>);
 enum Route {
     Link { conn: Rc<Conn>, id: u64, kind: u16, cost: usize },
     Local { later: Rc<Later<LocalJob>>, done: Done },
+    Mesh { outbox: Rc<Outbox>, caller: u16, tag: Tag },
 }
+
+// Services store it inline in their callbacks.
+const _: () = assert!(size_of::<Responder>() <= 64);
 
 /// Requests and answers share one queue. Two would wake each other without end, and starve the executor's timers.
 pub(crate) enum LocalJob {
@@ -56,6 +62,10 @@ impl Responder {
         Responder(Some(Route::Local { later, done }))
     }
 
+    pub(crate) fn mesh(outbox: Rc<Outbox>, caller: u16, tag: Tag) -> Responder {
+        Responder(Some(Route::Mesh { outbox, caller, tag }))
+    }
+
     /// Answers the request. The answer leaves at the end of the executor's turn; if the link has gone
     /// meanwhile, nobody hears it.
     pub fn send(mut self, reply: Reply, data: Bytes) {
@@ -66,6 +76,7 @@ impl Responder {
         match self.0.take() {
             Some(Route::Link { conn, id, kind, cost }) => conn.answer(id, kind, cost, &bounded(reply), data),
             Some(Route::Local { later, done }) => later.push(LocalJob::Answer(done, Ok((reply, data)))),
+            Some(Route::Mesh { outbox, caller, tag }) => outbox.push(caller, Message::Response(tag, reply, data)),
             None => {}
         }
     }

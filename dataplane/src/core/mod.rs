@@ -22,7 +22,7 @@ use levee_proto::api::{
     VerifyEvent,
 };
 use levee_proto::{Caller, ChunkId, DiskId, NodeId, VolumeId};
-use levee_rdma::{Callers, Identity, Security, Server, ServerLimits};
+use levee_rdma::{Callers, ClientLimits, Identity, Mesh, MeshEndpoint, Security, Server, ServerLimits};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -48,6 +48,7 @@ pub struct CoreConfig {
     pub news: async_channel::Sender<()>,
     /// Who calls this process, on whichever core.
     pub callers: Callers,
+    pub mesh: Mesh,
     pub security: Security,
     /// What all cores remember of snapshots.
     pub shared: Option<SharedBlocks>,
@@ -62,6 +63,7 @@ struct Joined {
     replicas: Replicas,
     links: Links,
     server: Server,
+    mesh: MeshEndpoint,
 }
 
 struct Core {
@@ -171,10 +173,13 @@ impl Core {
         let callers = self.config.callers.clone();
         let server = Server::listen(&listen, identity, callers, service.clone(), ServerLimits::default());
         let server = server.await.map_err(|e| Error::new(ErrorKind::Unavailable, e.to_string()))?;
+        let mesh = self.config.mesh.join(node, core, service, ClientLimits::default());
+        let mesh = mesh.map_err(Error::because(ErrorKind::Unavailable, "cannot link to the other cores"))?;
+        let local = mesh.clients();
         let CoreConfig { asks, shared, backups, security, .. } = &self.config;
-        let links = Links::new(cluster, me, security.clone(), service, asks.clone(), shared.clone(), backups.clone());
+        let links = Links::new(cluster, me, security.clone(), local, asks.clone(), shared.clone(), backups.clone());
         let disks = RefCell::new(ids);
-        *self.joined.borrow_mut() = Some(Joined { node, disks, replicas, links, server });
+        *self.joined.borrow_mut() = Some(Joined { node, disks, replicas, links, server, mesh });
         Ok(())
     }
 
@@ -350,6 +355,7 @@ impl Core {
         }
         let joined = self.joined.borrow_mut().take();
         if let Some(joined) = joined {
+            drop(joined.mesh);
             joined.server.stop().await;
         }
         self.shards.close().await;

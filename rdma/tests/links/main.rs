@@ -5,6 +5,7 @@ mod common;
 mod failures;
 mod hostile;
 mod loopback;
+mod mesh;
 mod secured;
 mod superseded;
 mod versions;
