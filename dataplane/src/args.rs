@@ -7,6 +7,7 @@ use levee_proto::units::parse_size;
 use levee_vhost::Access;
 use nix::unistd::{Gid, Group, Uid, User};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -99,6 +100,10 @@ pub struct RunArgs {
     /// Addresses for other daemons, one per core, separated by commas
     #[arg(long, value_delimiter = ',', required = true)]
     pub data: Vec<SocketAddr>,
+    /// Pin the cores to these CPUs, such as 2,4-6: one for each address of --data, in the same order. Each core then
+    /// uses memory of its CPU's NUMA node. By default, cores are not pinned
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = crate::pinning::parse_range)]
+    pub cpus: Vec<RangeInclusive<usize>>,
     /// Directory for the sockets that virtual machines connect to
     #[arg(long)]
     pub sockets: PathBuf,

@@ -18,6 +18,7 @@ mod latency;
 mod links;
 mod meta_requests;
 mod open_links;
+mod pinning;
 mod ports;
 mod service;
 mod stats;
@@ -48,6 +49,9 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     abort_on_panic();
     make_absolute(&mut args)?;
+    let cpus = pinning::assign(&args.cpus, args.data.len())?;
+    levee_buffer::create_arenas(args.data.len());
+    pinning::place_arenas(&cpus)?;
     // Held to the end: whoever takes it next knows that this process is dead.
     let dir = disks::lock_dir(&args.dir)?;
     control::check(&args)?;
@@ -55,7 +59,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     let keyring = Keyring::open(&args.dir)?;
     let (disks, known) = disks::open_all(&args.disk, &args.dir)?;
     let shared = SharedBlocks::new(args.shared_cache);
-    let (cores, from_cores, threads) = start_cores(&args, &disks, &shared, &keyring)?;
+    let (cores, from_cores, threads) = start_cores(&args, &cpus, &disks, &shared, &keyring)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(control::run(
         args,
@@ -82,6 +86,7 @@ fn make_absolute(args: &mut RunArgs) -> Result<()> {
 /// Starts an executor per core, and waits until each has recovered its shards.
 fn start_cores(
     args: &RunArgs,
+    cpus: &[usize],
     disks: &[Disk],
     shared: &Option<SharedBlocks>,
     keyring: &Keyring,
@@ -109,8 +114,11 @@ fn start_cores(
             shared: shared.clone(),
             backups: backups.clone(),
         };
-        let ready = ready.clone();
-        let thread = executor::spawn(&format!("core-{i}"), move || core::run(config, ready));
+        let (ready, cpu) = (ready.clone(), cpus.get(i).copied());
+        let thread = executor::spawn(&format!("core-{i}"), move || {
+            pinning::enter_core(i, cpu);
+            core::run(config, ready)
+        });
         threads.push(thread.context("cannot start a thread")?);
         senders.push(sender);
     }

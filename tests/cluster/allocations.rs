@@ -45,6 +45,17 @@ fn check(cluster: &Cluster, guest: &mut Guest, is_write: bool, (name, len, offse
 }
 
 #[test]
+fn requests_between_cores_have_no_allocation_of_their_own() {
+    let cluster = Cluster::start(&["--disk-size", "4G", "--cores", "2"]);
+    cluster.create("v", &["--size", "1G"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    for kind in [LARGE, SMALL] {
+        [true, false].into_iter().for_each(|is_write| check(&cluster, &mut guest, is_write, kind));
+    }
+    guest.close();
+}
+
+#[test]
 fn requests_have_no_allocation_of_their_own() {
     let cluster = Cluster::start(&["--disk-size", "12G", "--cores", "1"]);
     cluster.create("v", &["--size", "8G"]);

@@ -1,7 +1,11 @@
-//! Where pages come from: an [`arena`] that is there for good, so that it is registered once, with `io_uring` and with
-//! RDMA devices. When it is used up, they are ordinary memory.
+//! The source of pages: one region that is never freed, divided into an arena for each core. When an arena is used up,
+//! its core allocates ordinary memory.
+//!
+//! The region is contiguous so that it is registered as a whole, with each `io_uring` and RDMA device. A gathered write
+//! can name only one registered buffer, and its pieces may come from several cores.
 
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::cell::Cell;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout};
 
 /// What direct I/O wants buffers to be aligned to, bytes.
@@ -9,12 +13,14 @@ pub const PAGE: usize = 4096;
 /// Pages of each size class. Data comes in powers of two, and a large piece has a page in front of it and one behind it
 /// for the header and the tag of its frame.
 pub(crate) const CLASSES: [usize; 10] = [1, 2, 4, 8 + 2, 16 + 2, 32 + 2, 64 + 2, 128 + 2, 256 + 2, 512 + 2];
-/// Bytes of the arena.
-const ARENA: usize = 32 << 20;
+/// Bytes of all arenas together.
+const REGION: usize = 32 << 20;
+/// Alignment of the region. A transparent huge page cannot span NUMA nodes.
+const HUGE_PAGE: usize = 2 << 20;
 /// Buffers of fewer pages, 16 KiB, are small.
 const LEAST_LARGE: usize = 4;
-/// Most pages of the arena that become small buffers. They never merge again, and large ones gain more from it.
-const SMALL_PAGES: usize = ARENA / PAGE / 8;
+/// At most one in this many pages becomes a small buffer. They never merge again, and large ones gain more.
+const SMALL_SHARE: usize = 8;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout)]
 #[repr(C, align(4096))]
@@ -26,14 +32,15 @@ pub(crate) fn class_of(len: usize) -> Option<usize> {
     CLASSES.iter().position(|pages| len <= pages * PAGE)
 }
 
-/// Memory of the process for buffers of all threads.
-struct Arena {
+struct Region {
     start: usize,
-    free: Mutex<Free>,
+    arenas: Vec<Mutex<Arena>>,
+    /// The process has not called [`create_arenas`], so all threads share one arena.
+    is_shared: bool,
 }
 
-/// The parts of the arena that no thread has.
-struct Free {
+/// The free pages of an arena.
+struct Arena {
     /// Was never used.
     fresh: &'static mut [Page],
     /// Pages that may still become small buffers.
@@ -42,25 +49,69 @@ struct Free {
     returned: [Vec<&'static mut [Page]>; CLASSES.len()],
 }
 
-static SHARED: OnceLock<Arena> = OnceLock::new();
+static MEMORY: OnceLock<Region> = OnceLock::new();
 
-/// Address and length of the memory that buffers come from, from now on and as long as there is
-/// some. It is made when it is first asked for, and stays where it is.
+thread_local! {
+    static CORE: Cell<Option<usize>> = const { Cell::new(None) };
+}
+
+impl Region {
+    fn new(arenas: usize, is_shared: bool) -> Region {
+        // The allocator maps zeroed bytes without touching them, so they are on no NUMA node yet.
+        let bytes = vec![0u8; REGION + HUGE_PAGE].leak();
+        let padding = bytes.as_ptr().addr().wrapping_neg() % HUGE_PAGE;
+        let pages = <[Page]>::mut_from_bytes(&mut bytes[padding..][..REGION]).expect("whole, aligned pages");
+        let (start, each) = (pages.as_ptr().expose_provenance(), pages.len() / arenas);
+        let arena = |fresh| Mutex::new(Arena { fresh, small: each / SMALL_SHARE, returned: Default::default() });
+        Region { start, arenas: pages.chunks_exact_mut(each).take(arenas).map(arena).collect(), is_shared }
+    }
+}
+
+/// Locks the arena of a core, or that of threads which are not cores.
+fn lock(core: Option<usize>) -> Option<MutexGuard<'static, Arena>> {
+    let region = MEMORY.get()?;
+    let index = core.or(region.is_shared.then_some(0))?;
+    Some(region.arenas[index].lock().unwrap_or_else(PoisonError::into_inner))
+}
+
+/// Creates an arena for each of `cores`. Panics if arenas exist already.
+pub fn create_arenas(cores: usize) {
+    assert!(MEMORY.set(Region::new(cores, false)).is_ok(), "arenas are created once, before their first use");
+}
+
+/// Writes to the unused pages of a core's arena, which places them on the calling thread's NUMA node.
+pub fn prefault_arena(core: usize) {
+    if let Some(mut arena) = lock(Some(core)) {
+        arena.fresh.iter_mut().for_each(|page| page.0[0] = 0);
+    }
+}
+
+/// Makes the calling thread the owner of a core's arena. Panics if there is no such arena.
+pub fn use_arena(core: usize) {
+    assert!(core < arena_count(), "core {core} has no arena");
+    CORE.set(Some(core));
+}
+
+#[inline]
+pub(crate) fn current_core() -> Option<usize> {
+    CORE.get()
+}
+
+pub(crate) fn arena_count() -> usize {
+    MEMORY.get().map_or(0, |region| region.arenas.len())
+}
+
+/// Address and length of the region that holds all arenas. If there are none, this creates one for all threads.
 pub fn arena() -> (usize, usize) {
-    let make = || {
-        let fresh = vec![Page([0; PAGE]); ARENA / PAGE].leak();
-        let start = fresh.as_ptr().expose_provenance();
-        Arena { start, free: Mutex::new(Free { fresh, small: SMALL_PAGES, returned: Default::default() }) }
-    };
-    (SHARED.get_or_init(make).start, ARENA)
+    (MEMORY.get_or_init(|| Region::new(1, true)).start, REGION)
 }
 
-/// Whether `memory` is a part of the [`arena`].
+/// Whether `memory` is in the region that [`arena`] returns.
 pub fn is_in_arena(memory: &[u8]) -> bool {
-    SHARED.get().is_some_and(|arena| (arena.start..arena.start + ARENA).contains(&memory.as_ptr().addr()))
+    MEMORY.get().is_some_and(|region| (region.start..region.start + REGION).contains(&memory.as_ptr().addr()))
 }
 
-impl Free {
+impl Arena {
     fn take(&mut self, class: usize) -> Option<&'static mut [Page]> {
         if let Some(pages) = self.returned[class].pop() {
             return Some(pages);
@@ -79,7 +130,13 @@ impl Free {
 }
 
 /// The pages of a size class, or more than any class has.
-pub(crate) enum Pages {
+pub(crate) struct Pages {
+    memory: Memory,
+    /// The core that allocated them.
+    pub core: Option<usize>,
+}
+
+enum Memory {
     Own(Vec<Page>),
     OfArena(&'static mut [Page]),
 }
@@ -87,40 +144,38 @@ pub(crate) enum Pages {
 impl Pages {
     /// At least `len` bytes.
     pub fn new(len: usize) -> Pages {
-        let class = class_of(len);
-        if let Some(class) = class
-            && let Some(arena) = SHARED.get()
-            && let Some(pages) = arena.free.lock().unwrap_or_else(PoisonError::into_inner).take(class)
-        {
-            return Pages::OfArena(pages);
-        }
-        Pages::Own(vec![Page([0; PAGE]); class.map_or(len.div_ceil(PAGE), |class| CLASSES[class])])
+        let (class, core) = (class_of(len), current_core());
+        let memory = match class.and_then(|class| lock(core)?.take(class)) {
+            Some(pages) => Memory::OfArena(pages),
+            None => Memory::Own(vec![Page([0; PAGE]); class.map_or(len.div_ceil(PAGE), |class| CLASSES[class])]),
+        };
+        Pages { memory, core }
     }
 
     #[inline]
     pub fn bytes(&self) -> &[u8] {
-        match self {
-            Pages::Own(pages) => pages.as_bytes(),
-            Pages::OfArena(pages) => pages.as_bytes(),
+        match &self.memory {
+            Memory::Own(pages) => pages.as_bytes(),
+            Memory::OfArena(pages) => pages.as_bytes(),
         }
     }
 
     #[inline]
     pub fn bytes_mut(&mut self) -> &mut [u8] {
-        match self {
-            Pages::Own(pages) => pages.as_mut_bytes(),
-            Pages::OfArena(pages) => pages.as_mut_bytes(),
+        match &mut self.memory {
+            Memory::Own(pages) => pages.as_mut_bytes(),
+            Memory::OfArena(pages) => pages.as_mut_bytes(),
         }
     }
 }
 
 impl Drop for Pages {
     fn drop(&mut self) {
-        if let Pages::OfArena(pages) = self
+        if let Memory::OfArena(pages) = &mut self.memory
             && let Some(class) = class_of(pages.len() * PAGE)
-            && let Some(arena) = SHARED.get()
+            && let Some(mut arena) = lock(self.core)
         {
-            arena.free.lock().unwrap_or_else(PoisonError::into_inner).returned[class].push(std::mem::take(pages));
+            arena.returned[class].push(std::mem::take(pages));
         }
     }
 }

@@ -3,8 +3,7 @@
 use crate::pool::Lease;
 use std::ops::{Deref, DerefMut};
 
-/// A buffer that begins at a page, and takes at least one. When it is dropped, its memory is kept for others of the
-/// thread.
+/// A buffer that begins at a page, and takes at least one. When it is dropped, its memory returns to a pool.
 pub struct Buffer {
     pub(crate) pages: Lease,
     pub(crate) len: usize,
