@@ -7,6 +7,7 @@ mod backups;
 mod bit_rot;
 mod clones;
 mod cluster;
+mod cores;
 mod crash;
 mod diff_streams;
 mod encryption;

@@ -2,7 +2,7 @@
 
 use crate::core::{Command, CoreReport};
 use levee_proto::api::{ReplicaRef, ReplicaSize};
-use levee_proto::{ChunkId, DiskId, VolumeId};
+use levee_proto::{ChunkId, DiskId};
 use std::sync::Arc;
 
 /// Commands that may wait for a core.
@@ -24,11 +24,6 @@ impl Cores {
     /// Sends to one core. A core that has ended takes nothing.
     pub async fn send(&self, core: usize, command: Command) {
         let _ = self.0[core].send(command).await;
-    }
-
-    /// The core that serves a volume.
-    pub fn of_volume(&self, volume: VolumeId) -> usize {
-        usize::from(volume.core(self.0.len() as u16))
     }
 
     /// Asks every core the same and gathers the answers of those that live.

@@ -2,12 +2,13 @@
 //! only to get chunks.
 //!
 //! - [`node`]: what every part works with. [`cores`]: channels to the cores. [`meta`], [`members`], [`maps`]: the meta
-//!   servers.
+//!   servers. [`assignments`]: the core of each volume.
 //! - [`registration`]: the node and its disks, as the cluster knows them. [`identity`]: its credentials.
 //! - [`intent`]: carries out what the meta servers want. [`gateways`]: answers what gateways ask of them.
 //! - [`report`]: tells them how the daemon does. [`admin`]: the endpoint for operators. [`systemd`]: signs of life.
 
 mod admin;
+mod assignments;
 mod complaint;
 mod cores;
 mod gateways;

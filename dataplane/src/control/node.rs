@@ -1,11 +1,13 @@
 //! What every part of the control thread works with: who this daemon is, and how it reaches the others.
 
+use super::assignments::Assignments;
 use super::cores::Cores;
 use super::members::Members;
 use super::meta::MetaClient;
 use crate::args::RunArgs;
+use crate::core::Command;
 use levee_core::control::Controller;
-use levee_proto::{DiskId, NodeId};
+use levee_proto::{DiskId, NodeId, VolumeId};
 use levee_trust::Keyring;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,6 +20,7 @@ pub struct Node {
     pub incarnation: Uuid,
     pub meta: MetaClient,
     pub cores: Cores,
+    pub assignments: RefCell<Assignments>,
     /// Decides what is done about the meta servers' intent.
     pub controller: RefCell<Controller>,
     joined: RefCell<Option<Joined>>,
@@ -46,9 +49,18 @@ impl Node {
             meta: MetaClient::new(Members::load(&args.meta, &args.dir), keyring),
             args,
             incarnation: Uuid::new_v4(),
+            assignments: RefCell::new(Assignments::new(cores.len())),
             cores,
             controller: RefCell::default(),
             joined: RefCell::default(),
+        }
+    }
+
+    /// Sends a command to a volume's core. If the volume has none, the command and its reply channel are dropped.
+    pub async fn send_to_volume(&self, volume: VolumeId, command: Command) {
+        let core = self.assignments.borrow().core_of(volume);
+        if let Some(core) = core {
+            self.cores.send(core, command).await;
         }
     }
 

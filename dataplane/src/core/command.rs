@@ -116,6 +116,7 @@ pub enum Command {
 /// How a core does.
 #[derive(Default)]
 pub struct CoreReport {
+    pub core: u16,
     pub volumes: Vec<VolumeStatus>,
     /// By position of the disk: this core's share.
     pub disks: BTreeMap<usize, DiskShare>,

@@ -260,6 +260,7 @@ impl Core {
         let mut io = self.closed_io.borrow().clone();
         self.volumes.borrow().values().for_each(|volume| volume.add_io(&mut io));
         CoreReport {
+            core: self.config.core,
             io,
             volumes: self.volumes.borrow().values().map(Volume::status).collect(),
             disks: self.shards.report(),

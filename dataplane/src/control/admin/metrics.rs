@@ -21,6 +21,8 @@ pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: Share
     copies(&mut out, &volumes);
     load(&mut out, &volumes);
     limits(&mut out, &volumes);
+    let assigned = cores.iter().flat_map(|core| core.volumes.iter().map(|v| (volume_label(v), core.core)));
+    out.gauge("levee_volume_core", "The core that serves the volume.", assigned);
     disks(&mut out, paths, cores, failed);
     shards(&mut out, paths, cores);
     links(&mut out, &seen(cores));
@@ -305,6 +307,7 @@ mod tests {
         };
         let cores: Vec<_> = (0..2)
             .map(|n| CoreReport {
+                core: 0,
                 volumes: vec![],
                 io: BTreeMap::new(),
                 disks: BTreeMap::from([(0, share(n))]),

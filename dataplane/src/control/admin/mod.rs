@@ -129,11 +129,10 @@ impl Admin {
 
     /// Has the core that serves a volume begin something that takes a while; whether one does.
     async fn examine(&self, name: &str, what: Examine) -> bool {
-        let cores = &self.node.cores;
-        let reports = cores.report().await;
+        let reports = self.node.cores.report().await;
         let served = reports.iter().flat_map(|core| &core.volumes).find(|volume| volume.name == name);
         let Some(volume) = served.map(|served| served.report.volume) else { return false };
-        cores.send(cores.of_volume(volume), Command::Examine { volume, what }).await;
+        self.node.send_to_volume(volume, Command::Examine { volume, what }).await;
         true
     }
 }

@@ -158,18 +158,23 @@ impl Follower {
     }
 
     async fn close(&self, volume: VolumeId) {
-        let (done, closed) = async_channel::bounded(1);
-        self.node.cores.send(self.node.cores.of_volume(volume), Command::Close { volume, done }).await;
-        let _ = closed.recv().await;
+        self.remove_from_core(volume).await;
         self.node.meta.http.keyring.change_grants(|grants| drop(grants.own.remove(&volume)));
+    }
+
+    async fn remove_from_core(&self, volume: VolumeId) {
+        let (done, closed) = async_channel::bounded(1);
+        self.node.send_to_volume(volume, Command::Close { volume, done }).await;
+        let _ = closed.recv().await;
+        self.node.assignments.borrow_mut().release(volume);
     }
 
     async fn follow_versions(&self, want: &AttachIntent) -> Outcome {
         match self.node.meta.versions(&attached(want)).await {
             Ok(versions) => {
-                let (volume, number, cores) = (want.volume, versions.number, &self.node.cores);
+                let (volume, number) = (want.volume, versions.number);
                 let versions = Box::new(versions);
-                cores.send(cores.of_volume(volume), Command::Versions { volume, versions }).await;
+                self.node.send_to_volume(volume, Command::Versions { volume, versions }).await;
                 Outcome::Following { versions: number }
             }
             Err(e) => {

@@ -38,9 +38,28 @@ impl Follower {
 
     /// Gives an opened volume to its core, which may not take it.
     async fn hand_over(&self, want: &AttachIntent, opened: OpenedVolume) -> Result<(), Error> {
+        let is_new = self.node.assignments.borrow().core_of(want.volume).is_none();
+        if opened.restore.is_some() {
+            self.assign_default_core(want.volume).await;
+        }
         let socket = sockets::path(&self.node.args.sockets, &want.name, want.volume, want.tenure.second_socket);
         let (serve, volume) = (self.serve_options((!want.repair).then_some(socket)), Box::new(opened));
-        self.ask_core(want.volume, |done| Command::Open { volume, want: want.clone(), serve, done }).await
+        let taken = self.ask_core(want.volume, |done| Command::Open { volume, want: want.clone(), serve, done }).await;
+        if taken.is_err() && is_new {
+            // The controller never closes a volume that was not opened.
+            self.node.assignments.borrow_mut().release(want.volume);
+        }
+        taken
+    }
+
+    /// Clones find the gateway of a backup that is being restored by its id, so it cannot use any other core.
+    async fn assign_default_core(&self, volume: VolumeId) {
+        let assignments = &self.node.assignments;
+        let core = assignments.borrow().default_core(volume);
+        if assignments.borrow().core_of(volume).is_some_and(|current| current != core) {
+            self.remove_from_core(volume).await;
+        }
+        assignments.borrow_mut().assign(volume, core);
     }
 
     pub(super) async fn stand_by(&self, want: &StandbyIntent) -> Outcome {
@@ -78,7 +97,9 @@ impl Follower {
         command: impl FnOnce(Reply<Result<(), Error>>) -> Command,
     ) -> Result<(), Error> {
         let (done, taken) = async_channel::bounded(1);
-        self.node.cores.send(self.node.cores.of_volume(volume), command(done)).await;
+        let core = self.node.assignments.borrow().choose(volume);
+        self.node.assignments.borrow_mut().assign(volume, core);
+        self.node.cores.send(core, command(done)).await;
         taken.recv().await.unwrap_or_else(|_| Err(Error::new(ErrorKind::Unavailable, "its core has ended")))
     }
 }

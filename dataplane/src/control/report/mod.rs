@@ -63,6 +63,9 @@ impl Reporter {
             let demands: Vec<_> = cores.iter().flat_map(|core| &core.volumes).filter_map(|v| v.demand).collect();
             self.follower.notice_stopped(&cores);
             let status = self.status_of(cores);
+            for volume in &status.volumes {
+                self.node.assignments.borrow_mut().set_load(volume.volume, &volume.load.load);
+            }
             self.share_background_rate(&status.volumes).await;
             let pause = match self.tell(status, &deleted, links, &demands, &damaged).await {
                 Ok(is_enough) => {

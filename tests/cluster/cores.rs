@@ -1,0 +1,95 @@
+//! Daemons with several cores.
+
+use crate::cluster::Cluster;
+use levee_harness::guest::{Guest, Load};
+use std::path::Path;
+
+const DATA: u64 = 8 << 20;
+
+fn core_of(cluster: &Cluster, node: &str, volume: &str) -> f64 {
+    cluster.metric_values(node)[&format!("levee_volume_core{{volume=\"{volume}\"}}")]
+}
+
+/// Nodes with two cores, and the volumes v-1 to v-5 with consecutive ids.
+fn start(nodes: &str) -> Cluster {
+    let cluster = Cluster::start(&["--nodes", nodes, "--cores", "2", "--disk-size", "1G"]);
+    cluster.create("v", &["--size", "64M", "--copies", nodes, "--count", "5"]);
+    cluster
+}
+
+fn write(cluster: &Cluster, volume: &str, node: &str) {
+    let mut guest = Guest::connect(&cluster.attach(volume, node));
+    guest.write(0, DATA);
+    guest.check(0, DATA);
+    guest.close();
+}
+
+#[test]
+fn volumes_with_congruent_ids_get_different_cores() {
+    let cluster = start("2");
+    write(&cluster, "v-1", "node-1");
+    write(&cluster, "v-3", "node-1");
+    let second = core_of(&cluster, "node-1", "v-3");
+    assert_ne!(core_of(&cluster, "node-1", "v-1"), second);
+    // These commands have to reach the volume's core.
+    cluster.ok(&["snapshot", "create", "v-3@s"]);
+    cluster.verify_equal("v-3");
+    cluster.ok(&["volume", "detach", "v-3"]);
+    cluster.attach("v-5", "node-1");
+    assert_eq!(core_of(&cluster, "node-1", "v-5"), second);
+}
+
+#[test]
+fn a_migrated_volume_opens_on_the_core_of_its_standby_socket() {
+    let cluster = start("2");
+    write(&cluster, "v-3", "node-1");
+    cluster.attach("v-1", "node-2");
+    let default = core_of(&cluster, "node-2", "v-1");
+    let migration = cluster.ok(&["volume", "migrate", "v-3", "--to", "node-2"]);
+    cluster.ok(&["volume", "detach", "v-1"]);
+    let mut guest = Guest::connect(migration["socket"].as_str().unwrap().as_ref());
+    guest.write(DATA, DATA);
+    guest.check(0, 2 * DATA);
+    assert_ne!(core_of(&cluster, "node-2", "v-3"), default);
+    guest.close();
+}
+
+/// Deletes the files with block data, so that restores cannot finish.
+fn remove_large_files(directory: &Path) {
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            remove_large_files(&path);
+        } else if path.metadata().unwrap().len() > 256 << 10 {
+            std::fs::remove_file(path).unwrap();
+        }
+    }
+}
+
+#[test]
+fn backups_that_are_being_restored_get_their_core_by_id() {
+    let (cluster, dir) = (start("1"), tempfile::tempdir().unwrap());
+    let repository = dir.path().to_str().unwrap();
+    let backup = |args: &[&str]| cluster.ok(&[&["backup"], args, &["--repository", repository]].concat());
+    cluster.ok(&["backup", "init", repository]);
+    for (seed, volume) in (1..).zip(["v-1", "v-2", "v-3", "v-4", "v-5"]) {
+        let load = Load::start(&cluster.attach(volume, "node-1"), DATA, seed, None);
+        load.progress(500);
+        load.finish();
+    }
+    for volume in ["v-2", "v-4"] {
+        cluster.ok(&["snapshot", "create", &format!("{volume}@s")]);
+        backup(&["create", &format!("{volume}@s")]);
+        cluster.ok(&["volume", "detach", volume]);
+    }
+    remove_large_files(dir.path());
+    // One core now has three volumes and the other none. A restore takes two ids, so these two differ by three.
+    backup(&["restore", "v-2@s", "v-6", "--lazy"]);
+    cluster.create("v-7", &["--size", "64M", "--copies", "1"]);
+    backup(&["restore", "v-4@s", "v-8", "--lazy"]);
+    let [first, second] = cluster.until("both backups are open", |cluster| {
+        let mut cores = cluster.metric_values("node-1");
+        cores.retain(|name, _| name.starts_with("levee_volume_core{") && !name.contains("\"v-"));
+        <[f64; 2]>::try_from(Vec::from_iter(cores.into_values())).ok()
+    });
+    assert_ne!(first, second);
+}
