@@ -111,6 +111,7 @@ pub const MUTANTS: &[&str] = &[
     "the source of a comparison is whole",
     "unacknowledged writes hide",
     "unfenced epoch served",
+    "unpaced writes starve a move",
     "versions share what is remembered",
     "void entries count",
     "what a copy lost is not compared",
@@ -208,6 +209,7 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("space is freed without an absent adopter", "full_disks::a_takeover_keeps_what_an_absent_member_may_bring_back"),
     ("unacknowledged writes hide", "full_disks::an_unacknowledged_write_hides_nothing"),
     ("unfenced epoch served", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
+    ("unpaced writes starve a move", "store::tests::defragment::a_stream_of_writes_does_not_hold_up_a_move"),
     ("versions share what is remembered", "shared::versions_of_one_volume_are_told_apart_also_after_a_rollback"),
     ("void entries count", "cases::a_write_that_a_takeover_did_not_see_does_not_come_back_after_the_next"),
     (

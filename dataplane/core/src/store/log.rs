@@ -125,10 +125,12 @@ fn next_step(s: &mut State, batch: &mut Batch, now: Duration) -> Step {
 ///
 /// Requests that change pages of the index faster than those are written have to make way, or its memory would have no
 /// bound. Nor do pages wait for room in a batch: a checkpoint waits for them, and no log is reused meanwhile.
+/// While space is plentiful, no pacing would ever leave room for a move, and the background task waits for it.
 fn fill(s: &mut State, open: OpenSegment, batch: &mut Batch, now: Duration) {
     let room = open.room(&s.geometry);
     let makes_way = s.index.is_far_too_large() && s.may_store();
-    if makes_way || s.moves.has_page_next() {
+    let is_unpaced = !s.is_low() && !crate::mutant!("unpaced writes starve a move");
+    if makes_way || is_unpaced || s.moves.has_page_next() {
         batch.moves_done = batch.fill(&mut s.moves, room, usize::MAX);
     }
     if !open.reserved || s.foreground_may_open() {

@@ -49,6 +49,17 @@ fn the_second_read_has_an_extent_rewritten_once() {
     w.assert_state(&w.open(), &model);
 }
 
+/// The background task writes no checkpoint while it waits for a move.
+#[test]
+fn a_stream_of_writes_does_not_hold_up_a_move() {
+    let (w, shard, _) = scattered(3);
+    w.disk.set_pace(&w.rt, Duration::from_millis(1), Duration::from_millis(1));
+    let mut stream: Vec<_> = (0..24).map(|n| write(100 + n, 256, 256).issue(&shard)).collect();
+    make_due(&shard);
+    w.rt.block_on(stream.swap_remove(16)).expect("works");
+    assert!(!shard.inner().state.borrow().defragment_at.is_zero());
+}
+
 #[test]
 fn a_bad_read_does_not_replace_good_data() {
     for fault in [levee_testing::MemDisk::flip_read, levee_testing::MemDisk::fail_read] {
