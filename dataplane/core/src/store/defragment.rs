@@ -54,7 +54,8 @@ fn scattered(s: &State, chunk: ChunkId, blocks: Range<u32>, now: Duration) -> Op
         let moved = |from| Moved { chunk, block, version: slot.version, seq: slot.seq(), crc: slot.crc, from };
         found.extend(slot.place.location().map(moved));
     });
-    let requests = coalesce(found.iter().map(|m| m.from..m.from + 1).collect(), s.geometry.segment_blocks()).len();
+    let runs = found.iter().map(|m| m.from..m.from + 1).collect();
+    let requests = coalesce(runs, s.geometry.segment_blocks(), &s.faulty_segments).len();
     let pins = found.iter().map(|m| s.segments.pin(s.geometry.segment_of(m.from))).collect();
     (is_readable && requests >= FRAGMENTED_READS).then_some((found, pins))
 }

@@ -121,7 +121,7 @@ fn next_step(s: &mut State, batch: &mut Batch, now: Duration) -> Step {
     }
 }
 
-/// Foreground requests first, as far as pacing allows; compaction gets what is left, and the reserve for itself.
+/// While space is low, foreground requests go first as far as pacing allows; compaction gets the rest, and the reserve.
 ///
 /// Requests that change pages of the index faster than those are written have to make way, or its memory would have no
 /// bound. Nor do pages wait for room in a batch: a checkpoint waits for them, and no log is reused meanwhile.
@@ -147,6 +147,7 @@ fn open_segment(s: &mut State, segment: u32) {
     // One less is free now: as it was decided.
     let reserved = s.segments.free() < s.reserve();
     let is_fresh = s.segments.open(segment, s.next_generation);
+    s.faulty_segments.remove(&segment);
     let fresh_from = if is_fresh { 0 } else { s.geometry.segment_size };
     let recent_data = s.open.map_or(0, |before| before.recent_data);
     s.open = Some(OpenSegment { segment, generation: s.next_generation, offset: 0, fresh_from, recent_data, reserved });

@@ -168,7 +168,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         Plan { runs, entries, counts_fragments, .. }: &Plan,
     ) -> Result<List<Piece>, StoreError> {
         let ranges = runs.iter().map(|run| run.location..run.location + run.count).collect();
-        let merged = coalesce(ranges, self.inner().geometry.segment_blocks());
+        let merged =
+            coalesce(ranges, self.inner().geometry.segment_blocks(), &self.inner().state.borrow().faulty_segments);
         if *counts_fragments && merged.len() >= FRAGMENTED_READS {
             self.inner().state.borrow_mut().fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
             self.inner().background.notify();
@@ -206,6 +207,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 
     async fn retry_by_block(&self, run: &Run, error: &io::Error) -> Result<List<Piece>, StoreError> {
         self.check_disk(error)?;
+        self.inner().state.borrow_mut().faulty_segments.insert(self.inner().geometry.segment_of(run.location));
         let mut pieces = List::new();
         for location in run.location..run.location + run.count {
             pieces.push(match self.read_at(location, 1).await {

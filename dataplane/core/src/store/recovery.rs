@@ -413,6 +413,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         next_batch,
         next_record,
         checkpoint,
+        faulty_segments: Default::default(),
         fragmented: Default::default(),
         defragment_at: Duration::ZERO,
         unreadable: Unreadable::default(),

@@ -10,6 +10,7 @@ use super::queue::Queue;
 use super::root::LogPosition;
 use super::segments::SegmentTable;
 use super::unreadable::Unreadable;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -75,6 +76,8 @@ pub struct State {
     pub next_record: u64,
     pub checkpoint: CheckpointState,
     pub unreadable: Unreadable,
+    /// Segments in which a read has failed. A gap between live blocks there may be a bad sector that was repaired.
+    pub faulty_segments: BTreeSet<u32>,
     pub fragmented: Fragmented,
     /// The next extent is not defragmented before this time.
     pub defragment_at: Duration,

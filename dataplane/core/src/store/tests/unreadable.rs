@@ -45,7 +45,7 @@ fn a_bad_sector_is_a_bad_block_until_it_is_repaired() {
 }
 
 #[test]
-fn neighbouring_runs_are_read_together_and_a_bad_sector_between_them_costs_nothing() {
+fn neighbouring_runs_are_read_together_and_a_bad_sector_between_them_is_tried_once() {
     let w = World::new(1);
     let shard = w.open();
     for op in [Op::Create(CHUNK, 1), write(1, 0, 8), write(2, 2, 1), write(3, 5, 1)] {
@@ -58,6 +58,9 @@ fn neighbouring_runs_are_read_together_and_a_bad_sector_between_them_costs_nothi
     assert_eq!(w.disk.reads() - reads, 1);
     w.disk.make_unreadable(place_of(&w, 1002));
     assert!(read(0, 8).expect("the block was overwritten") == expected);
+    let reads = w.disk.reads();
+    assert!(read(0, 8).expect("good") == expected);
+    assert_eq!(w.disk.reads() - reads, 5, "one for each run");
     w.disk.make_unreadable(place_of(&w, 1004));
     assert_eq!(read(0, 8), Err(StoreError::Corrupt { chunk: CHUNK, blocks: vec![4] }));
 }
