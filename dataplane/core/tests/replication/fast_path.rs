@@ -64,6 +64,18 @@ fn a_late_read_releases_its_blocks_and_the_next_one_avoids_the_disk() {
 }
 
 #[test]
+fn a_late_read_of_the_only_copy_is_not_repeated() {
+    told(5, 3, 1, |world| async move {
+        let (gateway, queue) = (written(&world).await, Completions::default());
+        [2, 3].into_iter().for_each(|node| world.kill(NodeId(node)));
+        gateway.write(0, content(2).into()).await.unwrap();
+        world.disk(NodeId(1)).set_pace(world.rt(), Duration::from_millis(300), Duration::from_millis(300));
+        assert!(gateway.start_read(0, BLOCK_SIZE, &queue, 0));
+        assert!(queue.single().await.unwrap().0 == content(2));
+    });
+}
+
+#[test]
 fn a_stopped_gateway_completes_nothing() {
     told(5, 3, 2, |world| async move {
         let (gateway, [write, read]) = (written(&world).await, [(); 2].map(|()| Completions::default()));

@@ -8,13 +8,15 @@
 use super::{Reader, Writer, blocks_of, is_aligned};
 use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
 use crate::gateway::cluster::{Answer, Cluster};
-use crate::gateway::peers::{ReadResponses, SentRead};
+use crate::gateway::peers::{PeerError, ReadResponses, SentRead};
 use crate::gateway::volume::{Volume, count};
 use crate::ports::{Completions, Runtime};
 use levee_buffer::Bytes;
 use levee_proto::units::Extent;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::rc::Rc;
+use std::task::{Context, Waker};
+use tracing::warn;
 
 /// The data of unallocated chunks.
 static ZEROS: [u8; 128 << 10] = [0; _];
@@ -109,6 +111,9 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
     fn take(&self, read: SentRead, response: Answer) {
         let SentRead { chunk, slot, blocks, is_clone, session, sent, waiter } = read;
         let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
+        if let Err(PeerError::Refused(_, detail)) = &checked {
+            warn!(chunk = %chunk.id, node = %session.node, "bad copy, reading again: {detail}");
+        }
         let (Ok((found, trip)), Some((_held, completer))) = (checked, waiter) else {
             crate::reached!("fast path: read repeated");
             return;
@@ -124,10 +129,13 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
     }
 
     fn late(&self, read: &mut SentRead) {
-        if read.waiter.take().is_some() {
-            self.peers.shun(&read.session);
-            let other = self.readable(&read.chunk, &read.blocks, Slots::NONE.with(read.slot));
-            count(&self.volume.counters.hedged_reads, other.is_some().into());
+        let Some((held, _)) = &read.waiter else { return };
+        self.peers.shun(&read.session);
+        let has_other = self.readable(&read.chunk, &read.blocks, Slots::NONE.with(read.slot)).is_some();
+        count(&self.volume.counters.hedged_reads, has_other.into());
+        // Asking the only member again gains nothing, but a write that has waited for long must get the blocks.
+        if has_other || held.poll_pressed(&mut Context::from_waker(Waker::noop())).is_ready() {
+            read.waiter = None;
         }
     }
 }
