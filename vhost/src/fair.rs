@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use levee_buffer::PAGE;
 use levee_proto::api::{DEFAULT_IO_WEIGHT, io_amounts};
-use levee_reactor::{clock, spawn, spawn_local, turn};
+use levee_reactor::{Signal, clock, spawn, spawn_local, turn};
 
 use crate::limits::{
     COMPETES_FOR, COMPETING_DEPTH, CONTESTED_WINDOW, DESCRIPTOR_TIME, MAX_OVERDRAFT, MAX_OWED, PIECE_LEN, QUANTUM,
@@ -108,8 +108,9 @@ struct Core {
     pumping: Cell<bool>,
     /// Bytes begun since the executor's other tasks had a turn.
     begun: Cell<u64>,
-    /// A task is there that goes on after their turn.
-    goes_on: Cell<bool>,
+    turn_ends: Signal,
+    /// [`Core::end_turns`] runs.
+    has_task: Cell<bool>,
 }
 
 thread_local! {
@@ -147,15 +148,22 @@ impl Core {
         }
         while !self.is_turn_over() && self.round() {}
         self.pumping.set(false);
-        // Small requests share one such task.
-        if self.begun.get() >= TURN_BYTES / 4 && !self.goes_on.replace(true) {
-            let core = self.clone();
-            spawn(async move {
-                turn().await;
-                core.begun.set(0);
-                core.goes_on.set(false);
-                core.pump();
-            });
+        if self.begun.get() >= TURN_BYTES / 4 {
+            self.turn_ends.set();
+            if !self.has_task.replace(true) {
+                spawn(self.clone().end_turns());
+            }
+        }
+    }
+
+    /// Begins a new turn after the executor's other tasks have had theirs.
+    async fn end_turns(self: Rc<Self>) {
+        loop {
+            turn().await;
+            self.turn_ends.clear();
+            self.begun.set(0);
+            self.pump();
+            self.turn_ends.wait().await;
         }
     }
 
