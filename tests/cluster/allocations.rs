@@ -35,7 +35,7 @@ fn allocations(cluster: &Cluster) -> f64 {
         let appends: f64 = values.iter().filter(|(name, _)| is_append(name)).map(|(_, count)| count).sum();
         values["levee_memory_allocations_total{}"] - appends
     };
-    ["node-1", "node-2", "node-3"].map(of).iter().sum()
+    ["node-1", "node-2", "node-3"].into_iter().filter(|node| cluster.disk(node).exists()).map(of).sum()
 }
 
 /// The first rounds fill pools and caches.
@@ -56,8 +56,8 @@ fn check(cluster: &Cluster, guest: &mut Guest, is_write: bool, (name, len, offse
 
 #[test]
 fn requests_between_cores_have_no_allocation_of_their_own() {
-    let cluster = Cluster::start(&["--disk-size", "4G", "--cores", "2"]);
-    cluster.create("v", &["--size", "1G"]);
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "4G", "--cores", "2"]);
+    cluster.create("v", &["--size", "1G", "--copies", "1"]);
     let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
     for kind in [LARGE, SMALL] {
         [true, false].into_iter().for_each(|is_write| check(&cluster, &mut guest, is_write, kind, FAST));

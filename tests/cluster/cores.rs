@@ -13,7 +13,7 @@ fn core_of(cluster: &Cluster, node: &str, volume: &str) -> f64 {
 /// Nodes with two cores, and the volumes v-1 to v-5 with consecutive ids.
 fn start(nodes: &str) -> Cluster {
     let cluster = Cluster::start(&["--nodes", nodes, "--cores", "2", "--disk-size", "1G"]);
-    cluster.create("v", &["--size", "64M", "--copies", nodes, "--count", "5"]);
+    (1..=5).for_each(|n| cluster.create(&format!("v-{n}"), &["--size", "64M", "--copies", nodes]));
     cluster
 }
 
@@ -83,9 +83,9 @@ fn backups_that_are_being_restored_get_their_core_by_id() {
     }
     remove_large_files(dir.path());
     // One core now has three volumes and the other none. A restore takes two ids, so these two differ by three.
-    backup(&["restore", "v-2@s", "v-6", "--lazy"]);
+    backup(&["restore", "v-2@s", "v-6", "--lazy", "--copies", "1"]);
     cluster.create("v-7", &["--size", "64M", "--copies", "1"]);
-    backup(&["restore", "v-4@s", "v-8", "--lazy"]);
+    backup(&["restore", "v-4@s", "v-8", "--lazy", "--copies", "1"]);
     let [first, second] = cluster.until("both backups are open", |cluster| {
         let mut cores = cluster.metric_values("node-1");
         cores.retain(|name, _| name.starts_with("levee_volume_core{") && !name.contains("\"v-"));
