@@ -89,9 +89,9 @@ fn write_daemons(out: &mut String, record: &Record) -> Result {
                 let daemons = run.measured.daemons.iter().filter(|d| name.is_none_or(|name| d.name == name));
                 daemons.map(part).reduce(|a, b| a + b)
             });
-            Spread::of(sums).map(|spread| spread.median)
+            Spread::of(sums).map(|us| format!("{:.*}", if us.median < 100.0 { 2 } else { 0 }, us.median))
         };
-        let times = |name| Some(format!("{:.2}+{:.2}", median(name, |d| d.user_us)?, median(name, |d| d.system_us)?));
+        let times = |name| Some(format!("{}+{}", median(name, |d| d.user_us)?, median(name, |d| d.system_us)?));
         if times(None).is_some() {
             let cells: String = columns().map(|name| format!(" {:>13}", times(name).unwrap_or("-".into()))).collect();
             writeln!(out, "{workload:<width$} {system:<9}{cells}")?;
