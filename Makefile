@@ -39,6 +39,8 @@ BASELINE ?= $(if $(RELEASE),,0.2.0)
 # whether the timeline of failures is measured (TIMELINE=0 skips it).
 WORKLOADS ?= default
 TIMELINE ?= 1
+# Parameter of `make bench-instructions`: how many of the most expensive functions are listed.
+FUNCTIONS ?= 0
 # Parameter of `make upgrade-test`: the scenarios, separated by spaces; all of them if empty.
 SCENARIOS ?=
 # Parameters of `make bench-compare`: two results of `make bench`.

@@ -2,7 +2,7 @@
 
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
-	bench-backup bench-idle bench-index bench-api bench-memory
+	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions
 
 # If the release cannot be built, as in a shallow clone, the suite runs without it.
 BASELINE_OPTION = $(if $(findstring /,$(BASELINE)),--baseline $(BASELINE), \
@@ -19,6 +19,9 @@ bench-suite: build deps ## Compare with the raw disk and qemu-storage-daemon: RO
 bench-memory: build deps ## Compare one daemon on a disk in memory with qemu-storage-daemon's null device (4 GiB in /dev/shm)
 	$(BIN)/levee-bench suite --workloads memory --time $(TIME) --rounds $(or $(ROUNDS),3) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/memory/latest.json
+
+bench-instructions: build deps ## Count instructions per request by layer, under callgrind; FUNCTIONS=N lists the top N
+	$(BIN)/levee-bench instructions --functions $(FUNCTIONS) --dir $(TARGET)/bench --out $(TARGET)/bench/instructions.json
 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
 	tests/e2e/migration/migrate-test --bench $(or $(ROUNDS),20)

@@ -4,6 +4,7 @@
 //! - [`background`]: what a steady load notices of scrubbing, snapshots and compaction.
 //! - [`failover`]: how long changes wait when the leader of the meta servers is taken away.
 //! - [`index`]: how much memory a daemon with a full disk takes, and how soon it serves after a crash.
+//! - [`instructions`]: instructions per request, by layer, and their budget.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
 //! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
@@ -17,6 +18,7 @@ pub mod api;
 pub mod background;
 pub mod failover;
 pub mod index;
+pub mod instructions;
 pub mod moves;
 pub mod qos;
 pub mod repair;

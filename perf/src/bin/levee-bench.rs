@@ -10,6 +10,7 @@ use levee_perf::benchmarks::api::{self, ApiOptions};
 use levee_perf::benchmarks::background::{self, UpkeepOptions};
 use levee_perf::benchmarks::failover::{self, FailoverOptions};
 use levee_perf::benchmarks::index::{self, IndexOptions};
+use levee_perf::benchmarks::instructions::{self, InstructionOptions};
 use levee_perf::benchmarks::moves::{self, MoveOptions};
 use levee_perf::benchmarks::qos::{self, QosOptions};
 use levee_perf::benchmarks::repair::{self, RepairOptions};
@@ -39,6 +40,7 @@ use levee_perf::results::page::{self, ReportOptions};
   levee-bench moves                                            rebalance to a new node, drain a node, remove a disk
   levee-bench api                                              measure how fast volumes are created
   levee-bench index --disk /dev/zram0                          fill a disk, and measure the memory of its daemon
+  levee-bench instructions --functions 30                      count instructions per request under callgrind
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
   levee-bench qos --time 60                                    measure how exactly I/O limits hold
   levee-bench security                                         compare open, authenticated and encrypted clusters
@@ -83,6 +85,8 @@ enum Command {
     Soak(SoakOptions),
     /// Measure the memory of a daemon whose disk was written in small random blocks, and its restart
     Index(IndexOptions),
+    /// Count instructions per request under callgrind; the exit status is 1 if they exceed the budget
+    Instructions(InstructionOptions),
     /// Measure how exactly I/O limits and weights hold, and what they cost other volumes
     Qos(QosOptions),
     /// Measure the cost of authenticated links, of encrypted links, and of authentication in the API
@@ -124,6 +128,11 @@ fn bench(args: Args) -> Result<()> {
             show(&figures.table(), &options.out);
             ensure!(figures.ok(), "a copy was evicted, or a request stalled");
             return Ok(());
+        }
+        Some(Command::Instructions(options)) => {
+            let report = instructions::run(&options)?;
+            show(&report.table(options.functions), &options.out);
+            return report.check();
         }
         Some(Command::Upkeep(options)) => (background::run(&options)?, options.out),
         Some(Command::Index(options)) => (index::run(&options)?, options.out),
