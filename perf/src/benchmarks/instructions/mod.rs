@@ -1,9 +1,9 @@
 //! Instructions per 4 KiB request, by layer: the real daemons under callgrind, on a disk in memory.
 //!
-//! One of two nodes stores the data, and each serves a volume with one copy. With more copies, the order of responses would
-//! change the count. The daemons and the load generator run one at a time, on a simulated clock (`preload.c`), so that
-//! a core finds whole batches. Timers and cold index pages only add instructions, so the cheapest sample counts. It
-//! includes no compaction or checkpoint, and nothing that the kernel does.
+//! One of two nodes stores the data, and each serves a volume with one copy. With more copies, the order of responses
+//! would change the count. The daemons and the load generator run one at a time, on a simulated clock (`preload.c`), so
+//! that a core finds whole batches. Timers and cold index pages only add instructions, so the cheapest sample counts.
+//! It includes no compaction or checkpoint, and nothing that the kernel does.
 
 mod budget;
 mod callgrind;
