@@ -149,7 +149,7 @@ impl Cluster for VolumeLinks {
     }
 
     /// Data from any core of this process arrives in the buffer that its store has verified.
-    fn is_own_core(&self, node: NodeId, _core: u16) -> bool {
+    fn is_local(&self, node: NodeId) -> bool {
         node == self.links.0.me.node
     }
 

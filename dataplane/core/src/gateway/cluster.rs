@@ -51,8 +51,8 @@ pub trait Cluster: 'static {
     /// The core of `node` that holds `chunk` on `disk`.
     fn core_of(&self, node: NodeId, disk: DiskId, chunk: ChunkId) -> u16;
 
-    /// Whether that is the calling core, whose answers cross no link.
-    fn is_own_core(&self, _node: NodeId, _core: u16) -> bool {
+    /// Whether the node is this process, whose responses cross no network.
+    fn is_local(&self, _node: NodeId) -> bool {
         false
     }
 

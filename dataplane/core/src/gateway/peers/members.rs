@@ -157,9 +157,8 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         response: Answer,
     ) -> Result<(Blocks, RoundTrip), PeerError> {
         let reply = self.accept(session, Some((chunk, slot)), Harmless::Only(Status::Corrupt), "a read", response)?;
-        // What this core's own store has just checked has crossed no link since.
-        let is_checked =
-            self.cluster.is_own_core(session.node, self.cluster.core_of(session.node, session.disk, chunk.id));
+        // A local store hands over the buffer that it has just verified.
+        let is_checked = self.cluster.is_local(session.node);
         match reply {
             (Reply::Read { entries, spent }, data) if are_of(&entries, blocks) => {
                 match is_checked || is_intact(&entries, &data) {
