@@ -31,10 +31,13 @@ impl DirectDisk {
         let path = path.to_path_buf();
         // A device that hangs should not stop the executor.
         let opened = glommio::executor().spawn_blocking(move || {
-            let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_DIRECT).open(path)?;
+            let is_mapped = MemoryDisk::is_wanted(&path)?;
+            // Older kernels refuse direct I/O on tmpfs.
+            let flags = if is_mapped { 0 } else { libc::O_DIRECT };
+            let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path)?;
             lock::join(&file)?;
-            let memory = MemoryDisk::map(&file)?;
-            let is_sparse = file.metadata()?.is_file() && memory.is_none();
+            let memory = is_mapped.then(|| MemoryDisk::map(&file)).transpose()?;
+            let is_sparse = file.metadata()?.is_file() && !is_mapped;
             io::Result::Ok((file, is_sparse, memory))
         });
         let (file, is_sparse, memory) = opened.await?;

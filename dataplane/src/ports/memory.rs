@@ -1,9 +1,10 @@
 //! A disk in memory, for benchmarks that measure Levee without the kernel's I/O path.
 
 use levee_buffer::{Buffer, Bytes};
-use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use vm_memory::{FileOffset, MmapRegion, VolatileMemory, VolatileSlice};
 
 /// Set to 1, it maps the disks that are files on tmpfs. Other disks are never mapped, so it costs no durability.
@@ -12,19 +13,20 @@ const SWITCH: &str = "LEVEE_MEMORY_DISKS";
 pub struct MemoryDisk(MmapRegion);
 
 impl MemoryDisk {
-    /// `None`: the disk is to be used with direct I/O.
-    pub fn map(file: &File) -> io::Result<Option<MemoryDisk>> {
-        let (is_wanted, metadata) = (std::env::var_os(SWITCH).is_some_and(|value| value == "1"), file.metadata()?);
+    pub fn is_wanted(path: &Path) -> io::Result<bool> {
+        let is_enabled = std::env::var_os(SWITCH).is_some_and(|value| value == "1");
         // Device nodes are on tmpfs, too.
-        if !is_wanted || !metadata.is_file() || fstatfs(file)?.filesystem_type() != TMPFS_MAGIC {
-            return Ok(None);
-        }
+        Ok(is_enabled && path.is_file() && statfs(path)?.filesystem_type() == TMPFS_MAGIC)
+    }
+
+    pub fn map(file: &File) -> io::Result<MemoryDisk> {
+        let metadata = file.metadata()?;
         // An access to a hole in a full file system would raise SIGBUS.
         nix::fcntl::posix_fallocate(file, 0, metadata.len() as libc::off_t)?;
         let (protection, flags) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED | libc::MAP_POPULATE);
         let region =
             MmapRegion::build(Some(FileOffset::new(file.try_clone()?, 0)), metadata.len() as usize, protection, flags);
-        Ok(Some(MemoryDisk(region.map_err(io::Error::other)?)))
+        region.map(MemoryDisk).map_err(io::Error::other)
     }
 
     fn range(&self, pos: u64, len: usize) -> io::Result<VolatileSlice<'_>> {

@@ -191,6 +191,7 @@ impl<'a> Guest<'a> {
     fn run_batch(&mut self, is_write: bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         while self.lock.try_lock().is_err() {
+            interrupt::check()?;
             ensure!(Instant::now() < deadline, "a core did not become idle within {} s", TIMEOUT.as_secs());
             std::thread::sleep(LOCK_RETRY);
         }
@@ -224,6 +225,11 @@ mod tests {
         let is_release = std::env::current_exe().unwrap().parent().unwrap().ends_with("release/deps");
         if !is_release || !cfg!(target_arch = "x86_64") {
             eprintln!("skipped: the instruction budget applies to release builds for x86-64");
+            return;
+        }
+        let room = nix::sys::statvfs::statvfs(crate::tmpfs::ROOT).unwrap();
+        if room.blocks_available() * room.fragment_size() < 5 << 30 {
+            eprintln!("skipped: the instruction budget needs 5 GiB in {}", crate::tmpfs::ROOT);
             return;
         }
         interrupt::install().unwrap();
