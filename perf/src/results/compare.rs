@@ -128,6 +128,8 @@ pub struct Comparison {
     /// Where the results come from.
     head: String,
     rows: Vec<Row>,
+    /// Workloads of which Levee had valid runs before, and has only invalid ones now.
+    failing: Vec<String>,
     name_width: usize,
 }
 
@@ -149,8 +151,11 @@ impl Comparison {
                 rows.push(Row { workload: workload.clone(), system: system.into(), changes });
             }
         }
-        rows.retain(|row| !row.changes.is_empty());
-        Comparison { head: head(old, new), rows, name_width: new.name_width() }
+        rows.retain(|row| !row.changes.is_empty() && (row.system != super::BASELINE || old.baseline == new.baseline));
+        let is_valid = |record: &Record, workload: &str| record.spread(SUBJECT, workload, |m| m.iops).is_some();
+        let ran = new.runs.iter().filter(|run| run.system == SUBJECT && run.round == 1).map(|run| run.workload.clone());
+        let failing = ran.filter(|workload| is_valid(old, workload) && !is_valid(new, workload)).collect();
+        Comparison { head: head(old, new), rows, failing, name_width: new.name_width() }
     }
 
     /// By what factor a figure has changed at the peers.
@@ -165,7 +170,9 @@ impl Comparison {
         let levee = self.rows.iter().filter(|row| row.system == SUBJECT);
         let changes = levee.flat_map(|row| row.changes.iter().map(move |change| (&row.workload, change)));
         let found = changes.filter(|(workload, c)| c.verdict(self.drift(workload, c.figure)) == verdict);
-        found.map(|(workload, change)| format!("{workload}: {change}")).collect()
+        let failing =
+            self.failing.iter().filter(|_| verdict == Verdict::Worse).map(|name| format!("{name}: no valid run"));
+        found.map(|(workload, change)| format!("{workload}: {change}")).chain(failing).collect()
     }
 
     /// Whether Levee is slower, or takes more processor time, beyond noise.
@@ -241,6 +248,16 @@ mod tests {
         assert!(text.contains("worse beyond noise in 3 figures"), "{text}");
         let (worse, text) = verdicts(&[500.0, 505.0, 495.0], &[700.0, 703.0, 690.0], 1.0);
         assert!(!worse && text.contains("better beyond noise in 3 figures"), "{text}");
+    }
+
+    #[test]
+    fn a_workload_without_a_valid_run_is_worse() {
+        let [old, mut new] = [(); 2].map(|()| example(&[STEADY, ("levee", STEADY.1)]));
+        new.runs
+            .iter_mut()
+            .filter(|run| run.system == SUBJECT)
+            .for_each(|run| run.measured.invalid = Some("evicted".into()));
+        assert!(Comparison::of(&old, &new, 0.1).is_worse() && !Comparison::of(&new, &old, 0.1).is_worse());
     }
 
     #[test]
