@@ -3,7 +3,7 @@
 //!
 //! It adds no rule to the protocol. A request is accepted only if the general path would send it at once, and is
 //! declined without any effect otherwise. An accepted write is an ordinary open write. A read makes one attempt: if
-//! that fails or is late, it releases its blocks, and the caller repeats it on the general path.
+//! that fails, or is late while another member could serve it, the caller repeats it on the general path.
 
 use super::{Reader, Writer, blocks_of, is_aligned};
 use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
