@@ -17,7 +17,7 @@ use manifest::Manifest;
 use source::Source;
 use std::path::{Path, PathBuf};
 
-/// The top-level directories, the highest first. A crate depends on none above its own, except in its tests.
+/// The top-level directories, the highest first. A crate depends on none above its own, not even in its tests.
 const LAYERS: &[&[&str]] =
     &[&["perf"], &["tests"], &["dataplane", "tools"], &["metaserver", "rdma", "vhost"], &["common"]];
 
@@ -99,7 +99,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
     ("levee-sim", &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-testing"]),
-    ("levee-harness", &["levee-file", "levee-frontend", "levee-proto", "levee-trust"]),
+    ("levee-test-support", &["levee-proto"]),
+    ("levee-harness", &["levee-file", "levee-frontend", "levee-proto", "levee-test-support", "levee-trust"]),
     ("levee-faults", &["levee-buffer", "levee-frontend", "levee-harness", "levee-proto", "levee-trust"]),
     ("levee-cluster-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-compatibility-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
@@ -116,7 +117,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
     // Its devices are tested with our own front end, too.
     ("levee-vhost", &["levee-frontend"]),
     // Its tests run it as those of real clusters do, and on ports that these leave free.
-    ("levee-tools", &["levee-harness"]),
+    ("levee-tools", &["levee-test-support"]),
 ];
 
 /// Crates whose every decision must be repeatable: the simulator and every replica of the meta
@@ -271,7 +272,7 @@ fn top_level_directories_depend_downwards() {
     };
     let mut complaints = Vec::new();
     for (folder, manifest) in &all {
-        for dependency in manifest.dependencies.iter().filter(|dependency| !dependency.dev) {
+        for dependency in &manifest.dependencies {
             let found = all.iter().find(|(_, other)| other.name == dependency.name);
             let above = found.filter(|(other, _)| layer(other) < layer(folder));
             complaints.extend(above.map(|(other, _)| format!("{folder} must not depend on {other}")));

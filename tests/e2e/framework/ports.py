@@ -1,4 +1,4 @@
-"""Reserves blocks of ports, by the same rule as tests/harness/src/ports.rs."""
+"""Reserves blocks of ports, by the same rule as common/test-support/src/ports.rs."""
 
 import socket
 from contextlib import contextmanager

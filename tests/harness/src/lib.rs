@@ -8,7 +8,6 @@
 //! Nothing here links to the daemons.
 
 pub mod cluster;
-pub mod command;
 pub mod connect;
 pub mod guest;
 pub mod http;
@@ -17,9 +16,10 @@ pub mod limits;
 pub mod load;
 pub mod network;
 pub mod options;
-pub mod ports;
 pub mod process;
 pub mod rng;
 pub mod spread;
 pub mod torture;
 pub mod writer;
+
+pub use levee_test_support::{command, ports};

@@ -2,7 +2,7 @@
 //! and that nobody else's process is touched.
 
 use crate::support::{Ran, built, levee};
-use levee_harness::ports::{self, Ports, cluster_ports, is_free};
+use levee_test_support::ports::{self, Ports, cluster_ports, is_free};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;

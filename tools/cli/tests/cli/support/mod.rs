@@ -3,7 +3,7 @@
 pub mod http;
 pub mod script;
 
-pub use levee_harness::command::{Ran, careful, levee};
+pub use levee_test_support::command::{Ran, careful, levee};
 use std::path::Path;
 
 pub fn built() -> &'static Path {

@@ -21,7 +21,7 @@ pub fn careful(program: &Path, folder: &Path) -> Command {
 }
 
 /// Hides the caller's cluster, credentials and configuration from a command.
-pub(crate) fn isolate<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Command {
+pub fn isolate<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Command {
     for variable in [
         "LEVEE_YES",
         "LEVEE_CLUSTER",
