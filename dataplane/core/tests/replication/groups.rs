@@ -72,6 +72,8 @@ fn a_volume_has_not_moved_while_the_gateway_before_may_still_answer() {
         // The new gateway reaches nobody but the node that it runs on.
         world.rule(move |from, node, r| match r {
             Request::Fence { .. } if from != number && node != NodeId(1) => Fate::Lose,
+            // That node would stop the old gateway if its refusal came before the acknowledgements.
+            _ if from == number && node == NodeId(1) => Fate::Lose,
             _ => Fate::Deliver,
         });
         let (after, _) = world.attach();
