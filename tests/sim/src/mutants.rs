@@ -152,6 +152,12 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
         "a root is converted without a backup",
         "store::tests::convert::large_roots_survive_two_crashes_at_any_operations",
     ),
+    (
+        "a repeated write does not wait for the first",
+        "replica::a_repeated_write_is_acknowledged_only_when_the_first_is_durable",
+    ),
+    ("adoptions forgotten at a restart", "store::tests::basic::what_was_written_is_read_and_survives"),
+    ("what was recovered is not made durable", "store::tests::crash::what_was_recovered_after_a_failed_sync_stays"),
     ("a snapshot is written to", "readers::a_snapshot_is_read_while_its_volume_is_written"),
     (
         "a stuck copy leaves before its successor is filled",

@@ -345,3 +345,17 @@ fn a_fenced_disk_tells_what_it_holds_in_pages_that_changes_do_not_confuse() {
         assert_eq!(page(3, 4, 3), Err(Some(Status::FenceFirst)));
     });
 }
+
+#[test]
+fn a_repeated_write_is_acknowledged_only_when_the_first_is_durable() {
+    use levee_core::ports::Runtime as _;
+    test(1, async |rt, disk| {
+        let service = open(&rt, &disk).await;
+        ask(&rt, &service, fence(1)).await;
+        ask(&rt, &service, (Request::Create { target: target(1, 1), adopted: true, index: None }, Bytes::new())).await;
+        let responses = [1, 2, 1].map(|counter| send(&service, write(1, 1, counter), || {}));
+        assert!(responses.iter().all(|response| response.borrow().is_none()));
+        rt.sleep(Duration::from_secs(2)).await;
+        assert!(responses.iter().all(|response| matches!(response.take(), Some(Reply::Written { .. }))));
+    });
+}
