@@ -50,8 +50,12 @@ cluster() {
     levee-faults --address $HOST --base-port $PORT --dir /tmp/faults --rounds "$ROUNDS" --kinds kill,stop,all-killed,meta \
         --metas 1 --volumes 2 --volume-size 64M --size-limit 16M --qd 4 --queues 1 >/tmp/report.log 2>/tmp/faults.log &
     faults=$!
+    # On a slow machine a link may start over TCP, and it changes to RDMA only while idle. So the load waits.
+    until_so 'the cluster starts' test -d $CLUSTER/log
+    kill -STOP $faults
     until_so 'the cluster is secured' is_secured
     until_so 'all links use RDMA' links_use_rdma
+    kill -CONT $faults
     wait $faults || fail 'something was lost, wrong or stuck'
     tail -n 4 /tmp/faults.log
 }
