@@ -27,9 +27,18 @@ pub struct Bystander {
 impl Bystander {
     /// Creates the volume and puts it under load.
     pub fn start(cluster: &Cluster, seed: u64, control: Control) -> Result<Bystander> {
-        cluster.create_volume(NAME, FUZZ_VOLUME)?;
-        let attached = cluster.attach_at(NAME, "node-1")?;
-        let options = options(&attached, seed, cluster.dir().join("bystander.json"));
+        Bystander::start_at(cluster, NAME, "node-1", seed, control)
+    }
+
+    /// The same load on a daemon that is not attacked. Its latency shows what the machine's other work causes.
+    pub fn start_reference(cluster: &Cluster, seed: u64) -> Result<Bystander> {
+        Bystander::start_at(cluster, "reference", "node-3", seed, Control::default())
+    }
+
+    fn start_at(cluster: &Cluster, name: &str, node: &str, seed: u64, control: Control) -> Result<Bystander> {
+        cluster.create_volume(name, FUZZ_VOLUME)?;
+        let attached = cluster.attach_at(name, node)?;
+        let options = options(&attached, seed, cluster.dir().join(format!("{name}.json")));
         let control = Arc::new(control);
         let (mine, theirs) = (options.clone(), control.clone());
         let load = std::thread::spawn(move || torture::run(&mine, &theirs));
@@ -47,15 +56,20 @@ impl Bystander {
         self.control.take_latencies()
     }
 
+    /// Ends the load, which must have found no error.
+    pub fn stop(self) -> Result<Report> {
+        self.control.stop();
+        let Ok(report) = self.load.join() else { bail!("the thread of the load on the bystander panicked") };
+        right(report?, "while others were attacked")
+    }
+
     /// Ends the load, and has another node serve the volume: nothing may be lost, and everything must still be
     /// possible. How many requests had completed.
     pub fn survive(self, cluster: &Cluster) -> Result<u64> {
-        self.control.stop();
-        let Ok(report) = self.load.join() else { bail!("the thread of the load on the bystander panicked") };
-        let report = right(report?, "while others were attacked")?;
+        let (options, report) = (self.options.clone(), self.stop()?);
         cluster.detach(NAME, DETACH_LIMIT)?;
         let attached = cluster.attach_at(NAME, "node-2").context("the bystander cannot be taken over")?;
-        let again = torture::Options { socket: attached.socket, time: AGAIN, fresh: false, ..self.options };
+        let again = torture::Options { socket: attached.socket, time: AGAIN, fresh: false, ..options };
         right(torture::run(&again, &Control::default())?, "after another node took over")?;
         cluster.verify(NAME)?;
         Ok(report.ops.total)

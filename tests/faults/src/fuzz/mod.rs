@@ -36,14 +36,14 @@ const LOOK: Duration = Duration::from_millis(500);
 /// How long the bystander is let alone, and then measured, before the attack.
 const WARM_UP: Duration = Duration::from_secs(2);
 const QUIET: Duration = Duration::from_secs(8);
-/// A quiet p99 below this says more about the moment than about the machine, milliseconds.
+/// A p99 below this says more about the moment than about the machine, milliseconds.
 const NOISE_MS: f64 = 10.0;
 /// How long a volume may take to be detached.
 const DETACH_LIMIT: Duration = Duration::from_secs(60);
 
 /// One kind of port under attack.
 pub trait Port {
-    /// How many times longer one in a hundred of the bystander's requests may take, if that is judged.
+    /// Limit for the bystander's p99, as a multiple of that of a volume on another daemon at the same time.
     const SLOWER: Option<f64> = None;
 
     /// Sends one message, or a few. An error means that the attack itself could not be made, say because nobody listens
@@ -85,6 +85,9 @@ pub struct Report {
     /// What one in a hundred of them took at least, before the attack and during it, milliseconds.
     pub quiet_p99_ms: f64,
     pub p99_ms: f64,
+    /// The same for a volume on another daemon during the attack, if latency is judged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reference_p99_ms: Option<f64>,
 }
 
 /// Starts a cluster, attacks the port that `open` finds in it, and checks what must have stayed as it was.
@@ -92,21 +95,26 @@ pub fn run<P: Port>(options: &FuzzOptions, open: impl FnOnce(&Cluster, &mut Rng)
     let cluster = start(options, Security::Open)?;
     let mut rng = Rng::new(options.seed);
     let bystander = Bystander::start(&cluster, options.seed, Control::default())?;
+    let reference = P::SLOWER.map(|_| Bystander::start_reference(&cluster, options.seed)).transpose()?;
+    let take_reference = || reference.as_ref().map(|it| bystander::p99_ms(&it.take_latencies()));
     let mut port = open(&cluster, &mut rng)?;
     std::thread::sleep(WARM_UP);
     bystander.take_latencies();
     std::thread::sleep(QUIET);
     let quiet_p99_ms = bystander::p99_ms(&bystander.take_latencies());
+    take_reference();
     let attacks = attack(options, &cluster, &bystander, &mut port, &mut rng)?;
     let p99_ms = bystander::p99_ms(&bystander.take_latencies());
-    if let Some(slower) = P::SLOWER {
-        let most = slower * quiet_p99_ms.max(NOISE_MS);
-        ensure!(p99_ms <= most, "the bystander's p99 was {quiet_p99_ms} ms before and {p99_ms} ms during the attack");
+    let reference_p99_ms = take_reference();
+    if let Some((slower, other)) = P::SLOWER.zip(reference_p99_ms) {
+        let most = slower * other.max(NOISE_MS);
+        ensure!(p99_ms <= most, "the p99 was {p99_ms} ms on the attacked daemon, and {other} ms on another");
     }
+    reference.map(Bystander::stop).transpose()?;
     let completed = bystander.survive(&cluster)?;
     port.check(&cluster)?;
     remove(&cluster)?;
-    Ok(Report { seed: options.seed, attacks, completed, quiet_p99_ms, p99_ms })
+    Ok(Report { seed: options.seed, attacks, completed, quiet_p99_ms, p99_ms, reference_p99_ms })
 }
 
 fn start(options: &FuzzOptions, security: Security) -> Result<Cluster> {
