@@ -72,7 +72,7 @@ pub const MAX_DIRTY_LOG: usize = 256 << 20;
 pub const MAX_BATCH: usize = 64;
 /// The same for reads, which gain little from being handed over together. The disk works on the first ones while the
 /// core prepares the next; otherwise a guest's whole queue moves in step, and each of the two waits for the other.
-pub const MAX_BATCH_READS: usize = 8;
+pub const MAX_BATCH_READS: usize = 16;
 /// The same in descriptors; the last chain may go beyond it.
 pub const MAX_BATCH_DESCRIPTORS: usize = 1024;
 

@@ -22,6 +22,9 @@ use std::time::Duration;
 
 /// Operations that are submitted at once; more cost more system calls.
 const ENTRIES: u32 = 256;
+/// A disk often completes its whole queue at once. The first reads reach the guest, which refills the queue, while the
+/// others are still being verified and copied.
+const CALLBACKS_PER_ROUND: usize = 8;
 /// Length of an eventfd's counter.
 const COUNTER_LEN: usize = 8;
 /// Of what nobody waits for.
@@ -346,11 +349,14 @@ impl Ring {
 
     /// Only the driver runs callbacks: a caller of [`Ring::try_count`] may hold borrows that they need.
     pub(crate) fn run_callbacks(&self) {
-        loop {
+        for _ in 0..CALLBACKS_PER_ROUND {
             let Some((number, result)) = self.finished.borrow_mut().pop_front() else { return };
             let Operation { state, memory, .. } = self.operations.borrow_mut().remove(number);
             let State::Callback(callback) = state else { unreachable!("only these are listed") };
             callback.call(outcome(result, memory));
+        }
+        if !self.finished.borrow().is_empty() {
+            self.has_completed.set(true);
         }
     }
 

@@ -67,6 +67,27 @@ fn callbacks_get_data_and_errors_but_never_inside_a_signal() {
 }
 
 #[test]
+fn tasks_run_between_the_callbacks_of_reads_that_complete_together() {
+    const READS: usize = 4 * CALLBACKS_PER_ROUND + 1;
+    let file = OwnedFd::from(File::open("/dev/zero").unwrap());
+    on_executor(move |ring| async move {
+        let (file, progress) = (Rc::new(file), Rc::new((Cell::new(0), Signal::default())));
+        for progress in vec![progress.clone(); READS] {
+            ring.start_read(&file, 0, Buffer::new(PAGE), move |read| {
+                read.unwrap();
+                progress.0.update(|done| done + 1);
+                progress.1.set();
+            });
+        }
+        let (done, signal) = &*progress;
+        while let before @ ..READS = done.get() {
+            signal.wait().await;
+            assert!(done.get() - before <= CALLBACKS_PER_ROUND);
+        }
+    });
+}
+
+#[test]
 fn more_than_fits_the_ring_is_written_and_read_at_once() {
     const BLOCKS: u64 = 4 * ENTRIES as u64;
     let file = OwnedFd::from(tempfile::tempfile().unwrap());

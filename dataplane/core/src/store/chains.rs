@@ -69,11 +69,17 @@ impl Chains {
         self.pages.iter().any(Page::has_older)
     }
 
+    /// The page of a block, and the block's position in it.
+    #[inline]
+    pub fn page_of(&self, block: u32) -> Option<(&Page, u32)> {
+        let (page, at) = locate(block);
+        Some((self.pages.get(page)?, at))
+    }
+
     /// The entry of a block at a version.
     #[inline]
     pub fn get(&self, block: u32, version: Version) -> Slot {
-        let (page, at) = locate(block);
-        self.pages.get(page).map_or(Slot::ABSENT, |page| page.get(at, version))
+        self.page_of(block).map_or(Slot::ABSENT, |(page, at)| page.get(at, version))
     }
 
     /// Tells for each block of a range, in order, the entry that a view reads.

@@ -11,6 +11,7 @@ use super::index::Index;
 use super::inner::Inner;
 use super::layout::{BATCH_HEADER_LEN, BatchHeader, BatchId, SegmentHeader, SegmentUse};
 use super::limits::*;
+use super::prefetch::prefetch;
 use super::queue::Batch;
 use super::record::Record;
 use super::state::{OpenSegment, State};
@@ -213,6 +214,7 @@ fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, open: OpenSeg
         let s = &mut *inner.state.borrow_mut();
         let data_at = open.offset + len - batch.data_len() as u32;
         let mut location = inner.geometry.location(open.segment, data_at);
+        prefetch(&s.index, &batch.items);
         for item in &batch.items {
             s.index.apply(&item.record, s.next_record, location, &mut s.segments);
             location += item.record.data_blocks();

@@ -50,6 +50,7 @@ mod packed;
 mod page;
 mod pages;
 mod pieces;
+mod prefetch;
 mod prune;
 mod queue;
 mod read;

@@ -82,6 +82,11 @@ impl OpenPage {
         self.slots[..PAGE_SLOTS].iter().filter(|head| head.place != Place::ABSENT).map(|head| head.version).max()
     }
 
+    #[inline]
+    pub fn head(&self, block: u32) -> &Slot {
+        &self.slots[block as usize]
+    }
+
     /// The entry of a block at a version.
     #[inline]
     pub fn get(&self, block: u32, version: Version) -> Slot {

@@ -34,6 +34,12 @@ impl Page {
         }
     }
 
+    /// The newest entry of a block, if the page is open.
+    #[inline]
+    pub fn open_head(&self, block: u32) -> Option<&Slot> {
+        if let Page::Open(page) = self { Some(page.head(block)) } else { None }
+    }
+
     /// Tells for each block of a range, in order, the entry that a view reads.
     #[inline]
     pub fn visible(&self, blocks: Range<u32>, view: &View, mut each: impl FnMut(u32, Slot)) {
