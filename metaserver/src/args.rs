@@ -94,6 +94,8 @@ pub struct Args {
     pub down_after: u64,
 
     /// Re-replicate the data of a storage daemon that has been unreachable for this long
+    ///
+    /// Copies follow a volume that has migrated or failed over after the same time.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_seconds)]
     pub repair_after: u64,
 

@@ -74,7 +74,7 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} copies wait to be moved off dead or draining disks, and nothing was copied for half an hour"
+          summary: "{{ $value }} copies wait to be moved to other disks, and nothing was copied for half an hour"
           description: Check the free space on other nodes. `levee doctor` shows what repair waits for.
           page: repair.md
 

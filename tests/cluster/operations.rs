@@ -70,6 +70,33 @@ fn a_node_is_emptied_removed_and_another_takes_its_share() {
 }
 
 #[test]
+fn copies_follow_a_migrated_volume_under_load() {
+    let cluster = Cluster::start(&["--nodes", "4", "--disk-size", "2G", "--repair-after", "2"]);
+    cluster.create("vol", &["--size", "512M", "--copies", "2"]);
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    (1..8).for_each(|i| guest.write(i * 64 * MIB, 4 * MIB));
+    guest.close();
+    assert!(disk_of(&cluster, "node-4")["replicas"].as_u64() < Some(8));
+
+    cluster.ok(&["volume", "migrate", "vol", "--to", "node-4"]);
+    cluster.ok(&["volume", "migrate", "vol", "--finish"]);
+    let socket = cluster.attach("vol", "node-4");
+    let load = Load::start(&socket, 64 * MIB, 5, None);
+    cluster.until("each chunk having one of two copies on the new node", |c| {
+        let all: u64 = disks(c).iter().map(|disk| disk["replicas"].as_u64().unwrap()).sum();
+        (disk_of(c, "node-4")["replicas"] == 8 && all == 16).then_some(())
+    });
+    load.progress(200);
+    load.finish();
+    assert_eq!(cluster.ok(&["rebalance", "status"])["state"], "none");
+    until_whole(&cluster, "vol");
+    cluster.verify_equal("vol");
+    let mut guest = Guest::connect(&socket);
+    (1..8).for_each(|i| guest.check(i * 64 * MIB, 4 * MIB));
+    guest.close();
+}
+
+#[test]
 fn a_new_disk_takes_its_share_and_an_old_one_is_replaced() {
     let cluster = Cluster::start(&["--nodes", "3", "--disk-size", "2G"]);
     cluster.create("vol", &["--size", "1G", "--copies", "2", "--min-copies", "1"]);

@@ -17,6 +17,7 @@ use uuid::Uuid;
 mod damage;
 mod disks;
 mod failover;
+mod local_copies;
 mod schedules;
 mod space;
 

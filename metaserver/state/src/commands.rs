@@ -18,6 +18,7 @@ use crate::machine::{
 use crate::placement::deletions::ConfirmDeleted;
 use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
+use crate::placement::local_copies::MoveToGateway;
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
@@ -190,6 +191,7 @@ commands! {
     RestoreBackup(RestoreBackup),
     ExpectNodes(ExpectNodes),
     RecordMetaBackup(RecordMetaBackup),
+    MoveToGateway(MoveToGateway),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -61,16 +61,17 @@ pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
     Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace,
-    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, META_BACKUPS, MOBILITY, Member, NODE_FEATURES, Node, Note,
-    OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits, ProjectKey,
-    ProviderKey, RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume, VolumeAttachment,
-    VolumeKey,
+    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, LocalPass, META_BACKUPS, MOBILITY, Member, NODE_FEATURES,
+    Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits,
+    ProjectKey, ProviderKey, RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume,
+    VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;
 pub use placement::deletions::ConfirmDeleted;
 pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
+pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 pub use placement::salvage::{EndSalvage, Salvage};
 pub use placement::what_if::Surroundings;

@@ -75,7 +75,7 @@ pub const MIN_GROUP: usize = 3;
 pub const MAX_ERAS: usize = 10_000;
 /// Uuids of disks that were taken out of the cluster, and are not let in again as they are.
 pub const MAX_REMOVED_DISKS: usize = 10_000;
-/// Moves of a rebalance that are under way at a time, in all, and to or from one disk.
+/// Moves that are under way at a time, in all, and to or from one disk.
 pub const MAX_MOVES_UNDER_WAY: usize = 64;
 pub const MAX_MOVES_PER_DISK: usize = 2;
 /// Moves that wait which are looked at when others are done.

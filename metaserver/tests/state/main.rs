@@ -17,6 +17,7 @@ mod histories;
 mod hostile;
 mod jobs;
 mod keys;
+mod local_copies;
 mod maps;
 mod migration;
 mod mirrors;

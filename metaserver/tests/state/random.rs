@@ -380,7 +380,9 @@ pub fn aim(command: Command, state: &State) -> Command {
             Command::ChangeReplicas(Placing { name, request: ChangeReplicas { epoch, changes }, alive, full, space })
         }
         Command::StartRebalance(StartRebalance { goal, moves }) => {
-            Command::StartRebalance(StartRebalance { goal, moves: aim_moves(moves, state) })
+            let step = state.volume_ids().find_map(|id| state.plan_local_step(id, &BTreeSet::new(), &[]));
+            let step = step.filter(|_| moves.len().is_multiple_of(2));
+            step.map_or_else(|| StartRebalance { goal, moves: aim_moves(moves, state) }.into(), Command::from)
         }
         Command::Claim(OnVolume { name, request }) => {
             Command::Claim(OnVolume { request: aim_claim(&name, &request, state).unwrap_or(request), name })

@@ -8,7 +8,7 @@ use levee_proto::api::*;
 use levee_proto::*;
 
 /// Four nodes; a volume on the first three, served by the first. The fourth is empty.
-fn uneven() -> (State, Vec<ChunkInfo>) {
+pub fn uneven() -> (State, Vec<ChunkInfo>) {
     let mut state = cluster(&[100, 100, 100]);
     create(&mut state, "v", 1 << 40, 3).unwrap();
     attach(&mut state, "v", Some("n1")).unwrap();
@@ -23,22 +23,22 @@ fn on(chunk: &ChunkInfo, disk: u32) -> ReplicaPlace {
 }
 
 /// Of the only volume.
-fn to_fourth(chunk: &ChunkInfo, from: u32) -> PlannedMove {
+pub fn to_fourth(chunk: &ChunkInfo, from: u32) -> PlannedMove {
     let volume = VolumeId(1);
     let replica = on(chunk, from).replica;
     PlannedMove { volume, index: chunk.index, replica, from: DiskId(from), to: DiskId(4), bytes: 1 << 20 }
 }
 
-fn start(state: &mut State, moves: Vec<PlannedMove>) -> Result<RebalanceStatus, Problem> {
+pub fn start(state: &mut State, moves: Vec<PlannedMove>) -> Result<RebalanceStatus, Problem> {
     state.apply(&StartRebalance { goal: RebalanceGoal::Space, moves })
 }
 
 fn moving(state: &State) -> Vec<MoveReplica> {
-    state.intent(NodeId(1), 0).expect("a node").moves
+    state.intent(attachment(state, "v").node, 0).expect("a node").moves
 }
 
 /// What the gateway does for every copy that its intent names. Returns how many it moved.
-fn obey(state: &mut State) -> usize {
+pub fn obey(state: &mut State) -> usize {
     let moves = moving(state);
     let volume = state.volume_named("v").unwrap();
     let done = moves.iter().filter(|one| {

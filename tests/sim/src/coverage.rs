@@ -15,6 +15,7 @@ pub const PLACES: &[&str] = &[
     "checkpoint written",
     "chunk freed",
     "clone flattened",
+    "copies followed a gateway",
     "copies moved one by one",
     "crash during a recovery",
     "disk: bad sector",

@@ -30,6 +30,7 @@ pub async fn strike(world: &World, unsettle: fn(&World)) {
         let keep = if world.one_in(2) { MigrationSide::Source } else { MigrationSide::Target };
         let _ = world.meta().apply(&OnVolume { name, request: EndMigration { keep, migration: None } });
     }
+    crate::moves::follow_gateways(world);
 }
 
 fn claim(world: &World, node: NodeId, volume: VolumeId, claim: Claim) {

@@ -4,7 +4,7 @@ use crate::faults;
 use crate::world::World;
 use levee_core::ports::Runtime;
 use levee_core::reached;
-use levee_meta_state::{CancelRebalance, StartRebalance, State};
+use levee_meta_state::{CancelRebalance, SkipMoves, StartRebalance, State};
 use levee_proto::api::{PlannedMove, RebalanceGoal, RebalanceState};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::BTreeSet;
@@ -37,12 +37,27 @@ pub async fn strike(world: &World) {
     }
 }
 
+/// Lets copies follow the volumes that have migrated, as the leader would.
+pub fn follow_gateways(world: &World) {
+    let attached: Vec<_> = world.meta().state().attachments().collect();
+    for (_, volume) in attached {
+        let step = world.meta().state().plan_local_step(volume, &BTreeSet::new(), &[]);
+        if step.is_some_and(|step| world.meta().apply(&step).is_ok() && !step.moves.is_empty()) {
+            reached!("copies followed a gateway");
+        }
+    }
+}
+
 /// Copies that stay where they are from now on.
 pub fn cancel(world: &World) {
     if world.meta().state().rebalance_status().state == RebalanceState::Running {
         world.log(|| "no copies are moved any more".into());
         let cancelled = world.meta().apply(&CancelRebalance);
         debug_assert!(cancelled.is_ok());
+    }
+    let replicas: BTreeSet<_> = world.meta().state().local_moves().map(|one| one.replica).collect();
+    if !replicas.is_empty() {
+        world.meta().apply(&SkipMoves { replicas }).expect("moves can always be skipped");
     }
 }
 

@@ -10,6 +10,7 @@
 mod abandoned_jobs;
 mod background_rate;
 mod features;
+pub mod local_copies;
 mod lost_disks;
 pub mod planning;
 pub mod salvages;
@@ -40,6 +41,7 @@ struct Memory {
     salvages: salvages::Salvages,
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
+    passes: local_copies::Passes,
     jobs: abandoned_jobs::Jobs,
     schedules: schedules::Schedules,
     trash: trash::Trash,
@@ -89,6 +91,7 @@ fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
             memory.jobs.tend(&view, &mut commands);
             memory.schedules.run(&view, &mut commands);
             features::tend(&view, &mut commands);
+            memory.passes.tend(&view, &mut commands);
             held
         })
     });

@@ -1,4 +1,4 @@
-//! Moves of a rebalance that get nowhere make room for others.
+//! Moves that get nowhere make room for others.
 
 use crate::health::View;
 use crate::limits::MOVE_STALL;

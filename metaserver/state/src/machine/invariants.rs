@@ -52,6 +52,7 @@ impl State {
             self.check_snapshots(*id, volume, &seen)?;
         }
         self.check_groups_of_snapshots()?;
+        self.check_rebalance()?;
         self.check_moves()?;
         self.check_qos()?;
         let is_there = |id: &VolumeId| self.tables.volumes.get(id).is_some_and(|volume| !volume.is_hidden());
@@ -117,7 +118,7 @@ impl State {
         Ok(())
     }
 
-    fn check_moves(&self) -> Result<(), Error> {
+    fn check_rebalance(&self) -> Result<(), Error> {
         let Some(rebalance) = &self.tables.rebalance else { return Ok(()) };
         let runs = rebalance.state == RebalanceState::Running;
         let left = rebalance.waiting.len() + rebalance.under_way.len();
@@ -125,8 +126,13 @@ impl State {
         let sum = rebalance.done.moves + rebalance.skipped + left as u64;
         let cancelled = rebalance.state == RebalanceState::Cancelled;
         ensure!(cancelled || sum == rebalance.all.moves, "moves are lost: {rebalance:?}");
-        let mut busy: BTreeMap<DiskId, usize> = BTreeMap::new();
-        for (replica, one) in &rebalance.under_way {
+        Ok(())
+    }
+
+    fn check_moves(&self) -> Result<(), Error> {
+        let (mut busy, mut chunks) = (BTreeMap::<DiskId, usize>::new(), BTreeSet::new());
+        for (replica, one) in self.tables.rebalance.iter().flat_map(|r| &r.under_way).chain(&self.tables.local_moves) {
+            ensure!(chunks.insert((one.volume, one.index)), "the chunk of replica {replica} has two moves");
             ensure!(one.replica == *replica, "the move of replica {replica} is that of {}", one.replica);
             for disk in [one.from, one.to] {
                 *busy.entry(disk).or_default() += 1;

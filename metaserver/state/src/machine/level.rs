@@ -80,6 +80,9 @@ pub const RESTORE_SOURCES: u32 = 13;
 /// From this one on metadata backups are recorded, and a recovery can wait for nodes that it does not know.
 pub const META_BACKUPS: u32 = 13;
 
+/// From this one on copies follow a volume that has migrated or failed over.
+pub const LOCAL_COPIES: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

@@ -32,6 +32,10 @@ struct Share {
 }
 
 impl Share {
+    fn is_overcommitted(&self) -> bool {
+        self.is_filling || self.used >= self.whole_slots
+    }
+
     /// `used / total` in units so small that different shares of real disks differ; larger than any such ratio
     /// if the disks are filling.
     fn ratio(&self) -> u128 {
@@ -77,7 +81,7 @@ impl<'a> NodeRoom<'a> {
     }
 
     fn is_overcommitted(&self) -> bool {
-        self.disks.values().all(|share| share.is_filling || share.used >= share.whole_slots)
+        self.disks.values().all(Share::is_overcommitted)
     }
 }
 
@@ -244,6 +248,18 @@ impl<'a> Room<'a> {
         Some((node, disk))
     }
 
+    /// The emptiest disk of `node` that can take a copy of the chunk without being overcommitted.
+    pub fn pick_local(&self, node: NodeId, chunk: ChunkId) -> Option<DiskId> {
+        let disks = self.nodes.get(&node)?.disks.iter();
+        let fitting = disks.filter(|(id, share)| !share.is_overcommitted() && !self.deletes(**id, chunk));
+        fitting.min_by_key(|(id, share)| (share.ratio(), **id)).map(|(id, _)| *id)
+    }
+
+    /// Orders disks from the emptiest to the fullest, without the copies that they are about to delete.
+    pub fn usage(&self, id: DiskId) -> u128 {
+        self.state.disk(id).map_or(u128::MAX, |disk| Share { used: disk.live(), ..self.share(id, disk, None) }.ratio())
+    }
+
     /// Whether this very disk can take one more member of a chunk.
     pub fn takes(&self, node: NodeId, disk: DiskId, taken: &Taken) -> bool {
         let has_room = self.nodes.get(&node).is_some_and(|at| at.disks.contains_key(&disk));
@@ -252,8 +268,11 @@ impl<'a> Room<'a> {
 
     /// Never a disk that still has an earlier replica of the chunk to delete.
     fn fits(&self, disk: DiskId, taken: &Taken) -> bool {
-        let deletes = || self.state.tables.disks.get(&disk).is_some_and(|d| d.deletes_chunk(disk, taken.chunk));
-        !taken.disks.contains(&disk) && !deletes()
+        !taken.disks.contains(&disk) && !self.deletes(disk, taken.chunk)
+    }
+
+    fn deletes(&self, disk: DiskId, chunk: ChunkId) -> bool {
+        self.state.tables.disks.get(&disk).is_some_and(|d| d.deletes_chunk(disk, chunk))
     }
 
     /// The live node that is the best place among those that have a disk for it.

@@ -56,6 +56,9 @@ impl Change for ChangePlacement {
         if before.scatter_width != after.scatter_width {
             state.regroup();
         }
+        if !after.local_copy {
+            state.cancel_local_moves();
+        }
         if before != after {
             let width = after.scatter_width.map_or("no limit".into(), |width| width.to_string());
             let overcommit = after.chunk_overcommit.map(|n| format!(", chunk overcommit {n}")).unwrap_or_default();

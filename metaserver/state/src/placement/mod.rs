@@ -1,7 +1,8 @@
 //! On which disks the copies of chunks are, and what they may come to take there.
 //!
 //! `choose_disks` decides where each new copy goes. `new_chunks` and `replica_changes` ask it for gateways; `moves`
-//! carries a `balance_plan` out. `disk_service` and `leaving` say which disks copies have to leave.
+//! carries out a `balance_plan`, or the steps of `local_copies`. `disk_service` and `leaving` say which disks copies
+//! have to leave.
 
 pub mod balance_plan;
 pub mod capacity;
@@ -10,6 +11,7 @@ pub mod copysets;
 pub mod deletions;
 pub mod disk_service;
 pub mod leaving;
+pub mod local_copies;
 pub mod moves;
 pub mod new_chunks;
 pub mod overcommit;

@@ -12,7 +12,7 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_MOVES_UNDER_WAY, MOVES_LOOKED_AT};
-use crate::machine::{Change, Chunk, Rebalance, State, Tally, conflict, invalid};
+use crate::machine::{Change, Chunk, Rebalance, State, Tally, conflict, invalid, may_begin};
 use crate::placement::choose_disks::{Room, Taken};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, ReplicaId, VolumeId};
@@ -46,11 +46,12 @@ impl Change for StartRebalance {
 
     fn apply(&self, state: &mut State) -> Result<RebalanceStatus, Problem> {
         let StartRebalance { goal, moves } = self;
-        if state.tables.rebalance.as_ref().is_some_and(|r| r.state == RebalanceState::Running) {
+        if state.is_rebalancing() {
             return Err(conflict(
                 "a rebalance is running: `levee rebalance status` shows it, `levee rebalance cancel` ends it",
             ));
         }
+        state.end_local_passes(moves);
         let mut all = Tally::default();
         moves.iter().for_each(|m| all.add(m));
         state.tables.rebalance = Some(Rebalance {
@@ -118,13 +119,14 @@ impl State {
     }
 
     pub(crate) fn give_up_moves(&mut self, which: impl Fn(&PlannedMove) -> bool, why: &str) {
+        let has_ended_local = self.end_local_moves(&which);
         let Some(rebalance) = &mut self.tables.rebalance else { return };
         let gone: Vec<PlannedMove> = rebalance.under_way.values().filter(|m| which(m)).copied().collect();
         for one in &gone {
             rebalance.under_way.remove(&one.replica);
             rebalance.skip(why);
         }
-        if !gone.is_empty() {
+        if has_ended_local || !gone.is_empty() {
             self.touch_servers(gone.iter().map(|m| m.volume).collect());
             self.go_on();
         }
@@ -132,6 +134,7 @@ impl State {
 
     /// These copies have left their chunks.
     pub(crate) fn finish_moves(&mut self, gone: &[ReplicaId]) {
+        let has_ended_local = self.end_local_moves(|one| gone.contains(&one.replica));
         let Some(rebalance) = &mut self.tables.rebalance else { return };
         let mut volumes = BTreeSet::new();
         for replica in gone {
@@ -144,10 +147,25 @@ impl State {
             }
             volumes.insert(one.volume);
         }
-        if !volumes.is_empty() {
+        if has_ended_local || !volumes.is_empty() {
             self.touch_servers(volumes);
             self.go_on();
         }
+    }
+
+    pub(crate) fn cancel_local_moves(&mut self) {
+        if self.end_local_moves(|_| true) {
+            self.go_on();
+        }
+    }
+
+    /// Returns whether there were any. A rebalance may have been waiting for them.
+    fn end_local_moves(&mut self, which: impl Fn(&PlannedMove) -> bool) -> bool {
+        let ended = self.tables.local_moves.extract_if(.., |_, one| which(one));
+        let volumes: BTreeSet<VolumeId> = ended.map(|(_, one)| one.volume).collect();
+        let has_ended = !volumes.is_empty();
+        self.touch_servers(volumes);
+        has_ended
     }
 
     /// Sends waiting moves on their way, as far as their disks are free.
@@ -162,13 +180,14 @@ impl State {
             let Some(next) = rebalance.waiting.pop_front() else { break };
             // A later move of a chunk may be fine only after the ones before it.
             let same_chunk = |m: &PlannedMove| (m.volume, m.index) == (next.volume, next.index);
-            if kept.iter().chain(rebalance.under_way.values()).any(same_chunk) {
+            let under_way = rebalance.under_way.values().chain(self.tables.local_moves.values());
+            if kept.iter().chain(under_way.clone()).any(same_chunk) {
                 kept.push_back(next);
                 continue;
             }
             match self.check_move(&next) {
                 Err(why) => rebalance.skip(&why.context),
-                Ok(()) if rebalance.is_free(&next) => {
+                Ok(()) if may_begin(&next, under_way) => {
                     begun.insert(next.volume);
                     rebalance.under_way.insert(next.replica, next);
                 }
@@ -242,8 +261,7 @@ impl State {
         if chunk.replicas.iter().any(evacuated) {
             return None;
         }
-        let under_way = &self.tables.rebalance.as_ref()?.under_way;
-        chunk.replicas.iter().find_map(|r| under_way.get(&r.replica)).copied()
+        chunk.replicas.iter().find_map(|r| self.moves_under_way().find(|one| one.replica == r.replica)).copied()
     }
 
     /// The target, if it can take the copy now. The node that the old copy is on does not count as taken.
@@ -271,26 +289,29 @@ impl State {
 
     /// Copies to be moved of the volumes that a node serves.
     pub(crate) fn move_intents(&self, node: NodeId) -> Vec<MoveReplica> {
-        let Some(rebalance) = &self.tables.rebalance else { return Vec::new() };
         let served = |volume: &VolumeId| self.index.attached.get(&node).is_some_and(|volumes| volumes.contains(volume));
-        let moves = rebalance.under_way.values().filter(|m| served(&m.volume));
+        let moves = self.moves_under_way().filter(|m| served(&m.volume));
         moves.map(|m| MoveReplica { volume: m.volume, replica: m.replica }).collect()
     }
 
     /// Volumes with moves under way.
     pub fn moving_volumes(&self) -> BTreeSet<VolumeId> {
-        self.tables.rebalance.iter().flat_map(|r| r.under_way.values()).map(|m| m.volume).collect()
+        self.moves_under_way().map(|m| m.volume).collect()
     }
 
-    /// Moves under way.
-    pub fn moves_under_way(&self) -> impl Iterator<Item = &PlannedMove> + '_ {
-        self.tables.rebalance.iter().flat_map(|r| r.under_way.values())
+    /// Moves under way: those of the rebalance, and those to gateways.
+    pub fn moves_under_way(&self) -> impl Iterator<Item = &PlannedMove> + Clone {
+        self.tables.rebalance.iter().flat_map(|r| r.under_way.values()).chain(self.tables.local_moves.values())
     }
 
     fn touch_servers(&mut self, volumes: BTreeSet<VolumeId>) {
         let nodes: BTreeSet<NodeId> =
             volumes.iter().filter_map(|id| Some(self.tables.volumes.get(id)?.attachment.as_ref()?.node)).collect();
         nodes.into_iter().for_each(|node| self.touch(node));
+    }
+
+    pub fn is_rebalancing(&self) -> bool {
+        self.tables.rebalance.as_ref().is_some_and(|rebalance| rebalance.state == RebalanceState::Running)
     }
 
     pub fn rebalance_status(&self) -> RebalanceStatus {

@@ -173,6 +173,7 @@ impl State {
         self.replace_migration(id, None);
         if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|_| keep == MigrationSide::Target) {
             (volume.moved_by, volume.writer) = (Some(party.tenure), None);
+            self.begin_local_pass(id, party.node);
         }
         let name = self.tables.volumes[&id].name.clone();
         self.tell(EventKind::Volume, &name, format!("{what} node '{}'", self.node_name(party.node)));

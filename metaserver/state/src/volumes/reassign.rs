@@ -69,6 +69,10 @@ impl Change for Reassign {
         if why != Reassignment::Keep {
             state.set_attachment(id, to, false);
         }
+        // Copies do not follow a volume that may still fail back.
+        if to != old.home.unwrap_or(old.node) && why != Reassignment::Failover {
+            state.begin_local_pass(id, to);
+        }
         match why {
             Reassignment::Failover => state.set_tenure(id, tenure, old.home.or(Some(old.node))),
             Reassignment::Failback | Reassignment::Resume => state.set_tenure(id, tenure, None),

@@ -80,7 +80,7 @@ pub fn lines(volume: &VolumeInfo, report: &VolumeReport, nodes: &[NodeInfo]) -> 
     }
     if report.leaving_replicas > 0 {
         let count = report.leaving_replicas;
-        lines.push(format!("{} on dead or draining disks, to be moved", counted(count.into(), "copy", "copies")));
+        lines.push(format!("{} to be moved to other disks", counted(count.into(), "copy", "copies")));
     }
     let ranges = ranges(volume, report, nodes);
     lines.extend(ranges.iter().take(MAX_SHOWN).map(Range::describe));

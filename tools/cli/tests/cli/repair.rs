@@ -170,7 +170,7 @@ fn ranges_below_their_copies_are_named_with_their_volume() {
         "3 copies, writes acknowledged by 2",
         "2 below 3 copies, 1 of them without a quorum",
         "Repaired    3 GiB copied",
-        "Repair      1 copy on dead or draining disks",
+        "Repair      1 copy to be moved to other disks",
         "chunk 5 (256 MiB to 512 MiB, stripe 2 of 4): 1 of 3 copies, unavailable until more are reachable",
         "node-2, disk 2: waiting to be compared with another copy",
         "chunk 0 (0 B to 256 MiB, stripe 1 of 4): 2 of 3 copies",

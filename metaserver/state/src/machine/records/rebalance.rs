@@ -1,6 +1,6 @@
 //! The last rebalance: see [`crate::placement::moves`].
 
-use crate::limits::MAX_MOVES_PER_DISK;
+use crate::limits::{MAX_MOVES_PER_DISK, MAX_MOVES_UNDER_WAY};
 use levee_proto::api::{PlannedMove, RebalanceGoal, RebalanceState};
 use levee_proto::{DiskId, ReplicaId};
 use serde::{Deserialize, Serialize};
@@ -40,9 +40,14 @@ impl Rebalance {
         self.skipped += 1;
         self.last_skip = Some(why.into());
     }
+}
 
-    pub fn is_free(&self, next: &PlannedMove) -> bool {
-        let busy = |disk: DiskId| self.under_way.values().filter(|m| m.from == disk || m.to == disk).count();
-        busy(next.from) < MAX_MOVES_PER_DISK && busy(next.to) < MAX_MOVES_PER_DISK
-    }
+/// Whether a move may begin beside those that are under way.
+pub(crate) fn may_begin<'a>(next: &PlannedMove, under_way: impl Iterator<Item = &'a PlannedMove> + Clone) -> bool {
+    let is_free =
+        |disk: DiskId| under_way.clone().filter(|m| m.from == disk || m.to == disk).count() < MAX_MOVES_PER_DISK;
+    is_free(next.from)
+        && is_free(next.to)
+        && under_way.clone().count() < MAX_MOVES_UNDER_WAY
+        && under_way.clone().all(|m| (m.volume, m.index) != (next.volume, next.index))
 }

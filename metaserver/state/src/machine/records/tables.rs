@@ -15,7 +15,7 @@ use crate::machine::records::recovery::Recovery;
 use crate::machine::records::schedules::Schedules;
 use crate::machine::records::security::Security;
 use crate::machine::records::volumes::Volume;
-use levee_proto::api::{CapacityLimits, PlacementPolicy, VolumeJob};
+use levee_proto::api::{CapacityLimits, PlacementPolicy, PlannedMove, VolumeJob};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -57,6 +57,9 @@ pub(crate) struct Tables {
     pub maintenance: Windows,
     #[serde(default)]
     pub rebalance: Option<Rebalance>,
+    /// Those under way: see [`crate::placement::local_copies`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub local_moves: BTreeMap<ReplicaId, PlannedMove>,
     /// Of disks that have left the cluster, oldest first: what is on them is old.
     #[serde(default)]
     pub removed_disks: VecDeque<Uuid>,

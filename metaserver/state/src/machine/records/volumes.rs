@@ -85,6 +85,17 @@ pub struct Volume {
     /// A tenure, and the command that owns its attachments: see [`crate::volumes::temporary`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub temporary: Option<Box<(u64, TemporaryUse)>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_pass: Option<LocalPass>,
+}
+
+/// How far copies have followed a volume to its new node: see [`crate::placement::local_copies`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LocalPass {
+    pub node: NodeId,
+    /// The first chunk that has not been examined.
+    pub next: u32,
+    pub has_moved: bool,
 }
 
 /// A volume's most recent salvage.
@@ -160,6 +171,7 @@ impl Volume {
             salvage: None,
             last_backup: None,
             temporary: None,
+            local_pass: None,
         }
     }
 
