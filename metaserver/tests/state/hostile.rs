@@ -68,6 +68,8 @@ fn samples() -> Vec<Value> {
         json!({ "start-rebalance": { "goal": "space", "moves": [
             { "volume": 1, "index": 0, "chunk": 1, "replica": 1, "from": 1, "to": 3, "bytes": 7 }] } }),
         json!({ "skip-moves": { "replicas": [1] } }),
+        json!({ "move-to-gateway": { "volume": 1, "pass": { "node": 2, "next": 0, "has_moved": false }, "next": 4,
+            "moves": [{ "volume": 1, "index": 0, "replica": 1, "from": 1, "to": 3, "bytes": 0 }] } }),
         json!({ "start-maintenance": { "node": "n1", "seconds": 600 } }),
         json!({ "set-node": { "node": 1, "request": { "drain": true } } }),
         json!({ "remove-disk": { "disk": 2, "force": true } }),

@@ -2,8 +2,9 @@
 
 use crate::common::*;
 use crate::rebalance::{obey, start, to_fourth, uneven};
+use crate::recovery::{World, recover, recovered};
 use levee_meta_state::{
-    BeginMigration, Decider, DeleteVolume, Detach, MoveToGateway, OnVolume, Reassign, Reassignment, State,
+    BeginMigration, Decider, DeleteVolume, Detach, MoveToGateway, OnVolume, Reassign, Reassignment, SkipMoves, State,
 };
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, VolumeId};
@@ -29,6 +30,10 @@ fn migrated() -> (State, Vec<ChunkInfo>) {
 
 fn plan(state: &State) -> Option<MoveToGateway> {
     state.plan_local_step(VOLUME, &BTreeSet::new(), &[])
+}
+
+fn has_event(state: &State, text: &str) -> bool {
+    format!("{:?}", state.events_after(0, 1000)).contains(text)
 }
 
 /// Completes the pass, and returns the copies on each disk.
@@ -128,6 +133,7 @@ fn a_rebalance_off_the_node_is_not_undone() {
     start(&mut state, vec![PlannedMove { replica, from: DiskId(4), to: DiskId(5), ..step.moves[0] }]).unwrap();
     assert_eq!(obey(&mut state), 1);
     assert_eq!(finish(&mut state)[3..], [1, 1]);
+    assert!(has_event(&state, "keeps 38 chunks without a local copy"));
 }
 
 #[test]
@@ -152,4 +158,54 @@ fn moves_end_with_their_target_or_their_volume() {
     assert_eq!((plan(&state), state.moving_volumes().len()), (None, 1));
     state.apply(&DeleteVolume { name: "v".into() }).unwrap();
     assert_eq!(state.moves_under_way().count(), 0);
+}
+
+#[test]
+fn a_recovery_ends_moves_that_the_lost_changes_may_have_completed() {
+    let (mut old, _) = migrated();
+    let step = plan(&old).unwrap();
+    assert_eq!(kind(recover(&old).apply(&step)), ProblemKind::Conflict);
+    old.apply(&step).unwrap();
+    let (mut lost, mut world) = (old.clone(), World::default());
+    obey(&mut lost);
+    for (index, chunk) in lost.volume(VOLUME).unwrap().chunks.iter() {
+        let replicas = chunk.replicas.clone();
+        world.hold(VOLUME, &ChunkInfo { index: *index, chunk: chunk.id, config: chunk.config, replicas }, 1);
+    }
+    assert_eq!(recovered(&old, &world).local_moves().count(), 0);
+}
+
+#[test]
+fn a_move_ends_when_its_newcomer_replaces_a_dead_copy() {
+    for is_rebalance in [false, true] {
+        let (mut state, chunks) = migrated();
+        let step = plan(&state).unwrap();
+        let one = step.moves[0];
+        match is_rebalance {
+            true => drop(start(&mut state, vec![one]).unwrap()),
+            false => state.apply(&step).unwrap(),
+        }
+        let is_moving = |state: &State| state.moves_under_way().any(|other| *other == one);
+        let (chunk, epoch) = (&chunks[one.index as usize], state.volume_named("v").unwrap().epoch);
+        let grown = change(&mut state, "v", epoch, &[(chunk, &[], 1)]).unwrap().chunks.remove(0);
+        let dead = chunk.replicas.iter().find(|place| place.replica != one.replica).unwrap();
+        set_disk(&mut state, dead.disk.0, DiskState::Dead, Decider::Failure);
+        assert!(is_moving(&state));
+        change(&mut state, "v", epoch, &[(&grown, &[dead.replica], 0)]).unwrap();
+        assert!(!is_moving(&state) && !state.is_rebalancing());
+        state.check().unwrap();
+    }
+}
+
+#[test]
+fn a_move_that_is_abandoned_after_the_last_step_is_reported() {
+    let (mut state, _) = migrated();
+    while state.local_pass(VOLUME).is_some() {
+        obey(&mut state);
+        state.apply(&plan(&state).unwrap()).unwrap();
+    }
+    assert!(!has_event(&state, "without a local copy"));
+    let replicas = state.local_moves().map(|one| one.replica).take(1).collect();
+    state.apply(&SkipMoves { replicas }).unwrap();
+    assert!(has_event(&state, "keeps 1 chunk without a local copy"));
 }

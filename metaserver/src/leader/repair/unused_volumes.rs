@@ -127,7 +127,7 @@ impl Repairs {
         in_turn(view.state.chores().filter(tried), &mut self.last_chore, slots).into_iter().collect()
     }
 
-    /// Volumes with damaged copies that others can repair, then those with copies that a rebalance moves.
+    /// Volumes with damaged copies that others can repair, then those with copies that are being moved.
     fn named(&mut self, view: &View<'_>, slots: usize) -> Vec<VolumeId> {
         let is_free = |id: &VolumeId| !view.state.is_attached(*id) && !self.resting.contains_key(id);
         let damage = view.observed.damage(view.state, view.now);

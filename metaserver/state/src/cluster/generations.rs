@@ -145,6 +145,7 @@ impl State {
         groups.into_iter().for_each(|group| self.give_up_group(group));
         let cancelled = CancelRebalance.apply(self);
         debug_assert!(cancelled.is_ok());
+        self.cancel_local_moves();
         let volumes: Vec<VolumeId> = self.tables.volumes.iter().map(|(id, _)| *id).collect();
         volumes.into_iter().for_each(|id| self.leap_epoch(id));
         let text = "the meta servers' state may be outdated: volumes stay offline until all nodes report their disks";

@@ -51,7 +51,8 @@ impl Change for MoveToGateway {
                 && state.disk(one.to).is_some_and(|disk| disk.node == pass.node)
                 && may_begin(one, state.moves_under_way().chain(&moves[..earlier]))
         };
-        if state.local_pass(id) != Some(pass) || state.is_rebalancing() || !moves.iter().enumerate().all(is_possible) {
+        let must_wait = state.is_rebalancing() || state.is_recovering();
+        if state.local_pass(id) != Some(pass) || must_wait || !moves.iter().enumerate().all(is_possible) {
             return Err(conflict("the volume or its copies have changed meanwhile"));
         }
         state.tables.local_moves.extend(moves.iter().map(|one| (one.replica, *one)));
@@ -87,7 +88,20 @@ impl State {
         let nodes: BTreeSet<_> = rebalance.iter().filter_map(|one| Some(self.disk(one.from)?.node)).collect();
         let is_ended = |id: &VolumeId| self.tables.volumes[id].local_pass.is_some_and(|it| nodes.contains(&it.node));
         for id in self.volume_ids().filter(is_ended).collect::<Vec<_>>() {
+            if let Some(pass) = self.local_pass(id) {
+                self.report_remote_chunks(id, pass.node);
+            }
             self.tables.volumes.get_mut(&id).expect("it is listed").local_pass = None;
+        }
+    }
+
+    /// These volumes have lost moves. Those with an unfinished pass are reported at its end.
+    pub(crate) fn report_abandoned_moves(&mut self, volumes: BTreeSet<VolumeId>) {
+        for id in volumes {
+            let volume = self.volume(id).filter(|volume| volume.local_pass.is_none());
+            if let Some(node) = volume.and_then(|volume| Some(volume.user()?.node)) {
+                self.report_remote_chunks(id, node);
+            }
         }
     }
 

@@ -12,7 +12,7 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_MOVES_UNDER_WAY, MOVES_LOOKED_AT};
-use crate::machine::{Change, Chunk, Rebalance, State, Tally, conflict, invalid, may_begin};
+use crate::machine::{Change, Chunk, LOCAL_COPIES, Rebalance, State, Tally, conflict, invalid, may_begin};
 use crate::placement::choose_disks::{Room, Taken};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId, ReplicaId, VolumeId};
@@ -119,7 +119,9 @@ impl State {
     }
 
     pub(crate) fn give_up_moves(&mut self, which: impl Fn(&PlannedMove) -> bool, why: &str) {
+        let volumes = self.local_moves().filter(|one| which(one)).map(|one| one.volume).collect();
         let has_ended_local = self.end_local_moves(&which);
+        self.report_abandoned_moves(volumes);
         let Some(rebalance) = &mut self.tables.rebalance else { return };
         let gone: Vec<PlannedMove> = rebalance.under_way.values().filter(|m| which(m)).copied().collect();
         for one in &gone {
@@ -129,6 +131,20 @@ impl State {
         if has_ended_local || !gone.is_empty() {
             self.touch_servers(gone.iter().map(|m| m.volume).collect());
             self.go_on();
+        }
+    }
+
+    /// Abandons the moves that a change of a volume's replica sets has made impossible, as when a repair has taken
+    /// their target. A chunk with one more member is still being moved.
+    pub(crate) fn give_up_overtaken_moves(&mut self, id: VolumeId, changed: &[u32]) {
+        let Some(volume) = self.volume(id).filter(|_| self.level() >= LOCAL_COPIES) else { return };
+        let copies = usize::from(volume.copies);
+        let is_settled = |index: u32| volume.chunks.get(&index).is_some_and(|c| c.replicas.len() == copies);
+        let moves = self.moves_under_way().filter(|one| one.volume == id && changed.contains(&one.index));
+        let overtaken = moves.filter(|one| is_settled(one.index) && self.check_move(one).is_err());
+        let replicas: BTreeSet<_> = overtaken.map(|one| one.replica).collect();
+        if !replicas.is_empty() {
+            self.give_up_moves(|one| replicas.contains(&one.replica), "a repair has changed its chunk");
         }
     }
 

@@ -98,7 +98,9 @@ impl Change for Placing<ChangeReplicas> {
                 Err(why) => refusals.push(format!("chunk {}: {why}", change.index)),
             }
         }
+        let changed: Vec<u32> = plans.iter().map(|plan| plan.index).collect();
         state.carry_out(id, plans);
+        state.give_up_overtaken_moves(id, &changed);
         state.free_chunks(id, &freed);
         let indexes: Vec<u32> = request.changes.iter().map(|c| c.index).collect();
         Ok(ChangedReplicas { chunks: state.chunk_infos(id, &indexes), refused: one_line(&refusals) })
