@@ -113,7 +113,7 @@ fn copies(out: &mut Text, volumes: &[&VolumeStatus]) {
         ("chunks_waiting", "Chunks that lack a quorum, so that writes there wait, or all requests.", |v| {
             v.report.waiting_chunks.into()
         }),
-        ("replicas_leaving", "Copies on dead or draining disks.", |v| v.report.leaving_replicas.into()),
+        ("replicas_leaving", "Copies to be moved to other disks.", |v| v.report.leaving_replicas.into()),
         ("full", "1 while writes wait because disks are full.", |v| v.report.full.into()),
         ("stalled_requests", "Guest's requests that have waited for more than a second.", |v| {
             v.report.stall.as_ref().map_or(0, |stall| stall.requests.into())

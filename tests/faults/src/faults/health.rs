@@ -103,7 +103,7 @@ fn missing_copies(name: &str, volume: &Value) -> Option<String> {
         return Some(format!("volume {name} has {degraded} degraded chunks: {}", report["degraded"]));
     }
     let leaving = report["leaving_replicas"].as_u64().unwrap_or(0);
-    (leaving > 0).then(|| format!("volume {name} has {leaving} copies on dead or draining disks"))
+    (leaving > 0).then(|| format!("volume {name} has {leaving} copies to be moved to other disks"))
 }
 
 #[cfg(test)]
