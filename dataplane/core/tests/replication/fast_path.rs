@@ -1,10 +1,13 @@
 //! What the fast path accepts, and what it leaves to the general path.
 
-use crate::cases::{content, pass, told};
-use crate::world::{TestGateway, World};
+use crate::cases::{N1, N2, N3, content, get, pass, told};
+use crate::world::{Fate, TestGateway, World};
 use levee_core::gateway::Completed;
 use levee_core::ports::Completions;
+use levee_proto::wire::{Request, Status};
 use levee_proto::{BLOCK_SIZE, NodeId};
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
@@ -60,6 +63,46 @@ fn a_late_read_releases_its_blocks_and_the_next_one_avoids_the_disk() {
         assert!(gateway.start_read(0, BLOCK_SIZE, &read, 0));
         assert!(read.single().await.unwrap().0 == content(1));
         assert!(start_write(&gateway, 0, &write) && write.single().await.is_some());
+    });
+}
+
+#[test]
+fn a_late_read_is_not_repeated_on_the_same_disk_while_all_are_slow() {
+    told(5, 3, 2, |world| async move {
+        let gateway = written(&world).await;
+        let reads = Rc::new(RefCell::new(Vec::new()));
+        let delay_reads = |slow: &'static [NodeId]| {
+            let reads = reads.clone();
+            world.rule(move |_, node, request| {
+                let is_read = matches!(request, Request::Read { .. });
+                reads.borrow_mut().extend(is_read.then_some(node));
+                if is_read && slow.contains(&node) { Fate::Slow(400) } else { Fate::Deliver }
+            });
+        };
+        delay_reads(&[N1]);
+        get(&world, &gateway, 0).await;
+        pass(&world, 3000).await;
+        delay_reads(&[N2, N3]);
+        get(&world, &gateway, 0).await;
+        // The local disk is the first choice again, while the others are still avoided.
+        pass(&world, 2500).await;
+        reads.take();
+        delay_reads(&[N1]);
+        assert_eq!(get(&world, &gateway, 0).await, 1);
+        assert_eq!(reads.take().iter().map(|node| *node == N1).collect::<Vec<_>>(), [true, false]);
+    });
+}
+
+#[test]
+fn a_block_that_is_corrupt_only_once_is_counted() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, has_failed) = (written(&world).await, Cell::new(false));
+        world.rule(move |_, _, request| match request {
+            Request::Read { .. } if !has_failed.replace(true) => Fate::Refuse(Status::Corrupt),
+            _ => Fate::Deliver,
+        });
+        assert_eq!(get(&world, &gateway, 0).await, 1);
+        assert_eq!(gateway.report().bad_blocks, 1);
     });
 }
 

@@ -94,7 +94,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     }
 
     /// A version of a block is bad at a member.
-    fn note_bad(&self, chunk: &Rc<Chunk>, slot: Slot, block: u32, version: Version) {
+    pub(super) fn note_bad(&self, chunk: &Rc<Chunk>, slot: Slot, block: u32, version: Version) {
         count(&self.volume.counters.bad_blocks, 1);
         if chunk.stage() == Stage::InDoubt {
             chunk.unreadable.borrow_mut().entry((block, version)).or_default().insert(slot);

@@ -52,8 +52,8 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         }
     }
 
-    /// A member that has every acknowledged write of the blocks, the local one first, and last one that was late not
-    /// long ago; not one of `tried`, which it joins.
+    /// A member that has every acknowledged write of the blocks, and that is not in `tried`, which it joins. The
+    /// local one comes first, and the one that was late most recently comes last.
     fn choose(&self, chunk: &Chunk, blocks: &Range<u32>, tried: &Cell<Slots>) -> Option<Slot> {
         let slot = self.readable(chunk, blocks, tried.get())?;
         tried.set(tried.get().with(slot));
@@ -63,7 +63,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// The same, but `tried` stays as it is.
     pub fn readable(&self, chunk: &Chunk, blocks: &Range<u32>, tried: Slots) -> Option<Slot> {
         let node = self.volume.node;
-        let order = |m: &Member| (self.peers.is_shunned(m.place.disk), m.place.node != node);
+        let order = |m: &Member| (self.peers.shunned_until(m.place.disk), m.place.node != node);
         chunk.readable(blocks, |slot| !tried.contains(slot), order)
     }
 

@@ -12,6 +12,7 @@ use crate::gateway::peers::{PeerError, ReadResponses, SentRead};
 use crate::gateway::volume::{Volume, count};
 use crate::ports::{Completions, Runtime};
 use levee_buffer::Bytes;
+use levee_proto::Version;
 use levee_proto::units::Extent;
 use levee_proto::wire::{BlockKind, Crcs};
 use std::rc::Rc;
@@ -112,7 +113,11 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
         let SentRead { chunk, slot, blocks, is_clone, session, sent, waiter } = read;
         let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
         if let Err(PeerError::Refused(_, detail)) = &checked {
-            warn!(chunk = %chunk.id, node = %session.node, "bad copy, reading again: {detail}");
+            warn!(chunk = %chunk.id, node = %session.node, "bad copy: {detail}");
+            // The repeated read may succeed, and would then leave no trace of a disk that returns wrong data.
+            if waiter.is_some() && blocks.len() == 1 && self.volume.versions.head() == Version::FIRST {
+                self.note_bad(&chunk, slot, blocks.start, Version::FIRST);
+            }
         }
         let (Ok((found, trip)), Some((_held, completer))) = (checked, waiter) else {
             crate::reached!("fast path: read repeated");

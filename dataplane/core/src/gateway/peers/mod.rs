@@ -208,9 +208,11 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         session.shunned_until.set(self.volume.rt.now() + SHUN_FOR);
     }
 
-    /// Whether the disk was late not long ago, or is in quarantine.
-    pub fn is_shunned(&self, disk: DiskId) -> bool {
-        self.sessions.borrow().get(&disk).is_some_and(|session| session.is_shunned(&self.volume.rt))
+    /// Until when reads avoid the disk, if it was late not long ago or is in quarantine.
+    pub fn shunned_until(&self, disk: DiskId) -> Option<Duration> {
+        let sessions = self.sessions.borrow();
+        let session = sessions.get(&disk).filter(|session| session.is_shunned(&self.volume.rt))?;
+        Some(if session.evictions.is_quarantined() { Duration::MAX } else { session.shunned_until.get() })
     }
 
     /// Completes when something is asked of a disk again: to be called when nothing is outstanding.
