@@ -1,6 +1,6 @@
 //! Which extents are worth rewriting in the order of their blocks.
 //!
-//! An extent qualifies when its second fragmented read is seen. One pass, such as a repair, causes no writes.
+//! An extent qualifies when its second fragmented read is seen. A single pass causes no writes.
 
 use super::limits::{EXTENT_BLOCKS, MAX_FRAGMENTED};
 use levee_proto::ChunkId;

@@ -1,7 +1,7 @@
 //! A batch as the pieces of one gathered write.
 //!
 //! Data goes to the disk from the buffer that the guest's request or the link has filled. Only what is not aligned for
-//! direct I/O, such as small writes that a link has received together, is copied behind the headers.
+//! direct I/O, such as a small frame's writes, is copied behind the headers.
 
 use levee_buffer::{Buffer, Bytes};
 

@@ -31,7 +31,7 @@ struct Plan {
     runs: List<Run>,
     /// Which entries' data is known to be gone, or not to be readable now.
     lost: Vec<usize>,
-    /// It is a gateway's read. Scans and reads of snapshots do not cause defragmentation.
+    /// Whether it counts towards defragmentation. Scans, repairs and reads of snapshots do not.
     counts_fragments: bool,
 }
 
@@ -82,7 +82,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
             Ok(plan) => {
-                let plan = Plan { counts_fragments: true, ..plan };
+                // Only a repair's view of a single version hides version 0.
+                let plan = Plan { counts_fragments: view.sees(Version(0)), ..plan };
                 self.in_task(async move |shard| shard.fetch(chunk, plan).await, done);
             }
             Err(e) => done(&self, Err(e)),

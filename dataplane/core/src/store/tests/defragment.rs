@@ -3,6 +3,7 @@
 use super::world::*;
 use crate::ports::Runtime;
 use crate::sync::oneshot;
+use levee_proto::{Version, View};
 use levee_testing::CrashStyle;
 use std::time::Duration;
 
@@ -18,9 +19,9 @@ fn scattered(seed: u64) -> (World, TestShard, Model) {
     (w, shard, model)
 }
 
-fn read(w: &World, shard: &TestShard) {
+fn read(w: &World, shard: &TestShard, view: View) {
     let (sender, result) = oneshot();
-    shard.clone().start_read(CHUNK, 0..8, newest(), |_, read| sender.send(read));
+    shard.clone().start_read(CHUNK, 0..8, view, |_, read| sender.send(read));
     w.rt.block_on(result).expect("completes").expect("good");
 }
 
@@ -39,7 +40,7 @@ fn the_second_read_has_an_extent_rewritten_once() {
     let (w, shard, model) = scattered(1);
     let pass = || {
         let (reads, writes) = (w.disk.reads(), w.disk.writes());
-        read(&w, &shard);
+        read(&w, &shard, newest());
         settle(&w);
         (w.disk.reads() - reads, w.disk.writes() > writes)
     };
@@ -47,6 +48,16 @@ fn the_second_read_has_an_extent_rewritten_once() {
     assert_eq!([pass(), pass(), pass(), pass()], [(8, false), (16, true), (1, false), (1, false)]);
     w.crash(CrashStyle::LoseAll);
     w.assert_state(&w.open(), &model);
+}
+
+#[test]
+fn the_reads_of_a_repair_cause_no_writes() {
+    let (w, shard, _) = scattered(1);
+    settle(&w);
+    let (reads, writes) = (w.disk.reads(), w.disk.writes());
+    (0..3).for_each(|_| read(&w, &shard, View::only(Version::FIRST)));
+    settle(&w);
+    assert_eq!((w.disk.reads() - reads, w.disk.writes()), (24, writes));
 }
 
 /// The background task writes no checkpoint while it waits for a move.
