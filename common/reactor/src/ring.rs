@@ -349,7 +349,9 @@ impl Ring {
 
     /// Only the driver runs callbacks: a caller of [`Ring::try_count`] may hold borrows that they need.
     pub(crate) fn run_callbacks(&self) {
-        for _ in 0..CALLBACKS_PER_ROUND {
+        // A long backlog shrinks faster, so that a neighbour's read does not wait behind it for many turns.
+        let count = CALLBACKS_PER_ROUND.max(self.finished.borrow().len() / 4);
+        for _ in 0..count {
             let Some((number, result)) = self.finished.borrow_mut().pop_front() else { return };
             let Operation { state, memory, .. } = self.operations.borrow_mut().remove(number);
             let State::Callback(callback) = state else { unreachable!("only these are listed") };

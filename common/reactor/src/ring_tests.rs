@@ -66,25 +66,36 @@ fn callbacks_get_data_and_errors_but_never_inside_a_signal() {
     });
 }
 
-#[test]
-fn tasks_run_between_the_callbacks_of_reads_that_complete_together() {
-    const READS: usize = 4 * CALLBACKS_PER_ROUND + 1;
+/// Checks how many callbacks of reads that complete together run between two turns of a task.
+fn check_callbacks_per_turn(reads: usize, is_right: fn(&[usize]) -> bool) {
     let file = OwnedFd::from(File::open("/dev/zero").unwrap());
     on_executor(move |ring| async move {
         let (file, progress) = (Rc::new(file), Rc::new((Cell::new(0), Signal::default())));
-        for progress in vec![progress.clone(); READS] {
+        for progress in vec![progress.clone(); reads] {
             ring.start_read(&file, 0, Buffer::new(PAGE), move |read| {
                 read.unwrap();
                 progress.0.update(|done| done + 1);
                 progress.1.set();
             });
         }
-        let (done, signal) = &*progress;
-        while let before @ ..READS = done.get() {
+        let ((done, signal), mut counts) = (&*progress, Vec::new());
+        while done.get() < reads {
+            let before = done.get();
             signal.wait().await;
-            assert!(done.get() - before <= CALLBACKS_PER_ROUND);
+            counts.push(done.get() - before);
         }
+        assert!(is_right(&counts), "{counts:?}");
     });
+}
+
+#[test]
+fn tasks_run_between_the_callbacks_of_reads_that_complete_together() {
+    check_callbacks_per_turn(4 * CALLBACKS_PER_ROUND + 1, |counts| counts.iter().all(|n| *n <= CALLBACKS_PER_ROUND));
+}
+
+#[test]
+fn a_long_backlog_of_callbacks_takes_few_turns() {
+    check_callbacks_per_turn(ENTRIES as usize, |counts| counts.len() <= 16);
 }
 
 #[test]
