@@ -32,6 +32,9 @@ impl DirectDisk {
         // A device that hangs should not stop the executor.
         let opened = glommio::executor().spawn_blocking(move || {
             let is_mapped = MemoryDisk::is_wanted(&path)?;
+            if is_mapped {
+                tracing::warn!("{} is a disk in memory, for benchmarks only", path.display());
+            }
             // Older kernels refuse direct I/O on tmpfs.
             let flags = if is_mapped { 0 } else { libc::O_DIRECT };
             let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path)?;
