@@ -3,7 +3,9 @@
 use crate::common::*;
 use levee_buffer::Bytes;
 use levee_proto::callers::Ticket;
-use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Hello, MAX_DATA, REPLY_BIT, Reply, Request, Status, Versions};
+use levee_proto::wire::{
+    BUNDLE, FrameHeader, HEADER_LEN, HELLO, Hello, MAX_DATA, REPLY_BIT, Reply, Request, Status, Versions,
+};
 use levee_proto::{Caller, NodeId};
 use levee_rdma::{Client, Responder, ServerLimits, Service};
 use proptest::prelude::*;
@@ -122,6 +124,18 @@ fn request(id: u64, request: &Request) -> Vec<u8> {
     frame(request.kind(), id, &meta, &[])
 }
 
+/// A bundle of these frames, which have no data.
+fn bundle(frames: &[Vec<u8>]) -> Vec<u8> {
+    let entry = |frame: &Vec<u8>| {
+        let (header, meta) = frame.split_at(HEADER_LEN);
+        let FrameHeader { kind, id, meta_len, data_len, status, spent, .. } =
+            FrameHeader::parse(header).expect("a valid header");
+        let lengths = [meta_len, data_len];
+        [kind.as_bytes(), id.as_bytes(), lengths.as_bytes(), status.as_bytes(), spent.as_bytes(), meta].concat()
+    };
+    frame(BUNDLE, 0, &frames.iter().flat_map(entry).collect::<Vec<_>>(), &[])
+}
+
 /// A hello of a caller like no other.
 fn greeting() -> Vec<u8> {
     request(0, &hello(caller()))
@@ -182,7 +196,14 @@ fn every_breach_of_the_protocol_closes_the_link_and_only_that() {
         ("unexpected data", frame(10, 1, &[], &[0; 4096])),
         ("a damaged message", damaged),
         ("an oversized frame", oversized()),
+        ("an empty bundle", bundle(&[])),
+        ("a nested bundle", bundle(&[bundle(&[request(1, &numbered(1))])])),
+        ("a bundled hello", bundle(&[request(1, &numbered(1)), greeting()])),
+        ("a bundled entry", bundle(&[request(1, &numbered(1)), entry(1)])),
     ];
+    let mut link = victim.link();
+    link.write_all(&bundle(&[request(1, &numbered(2))])).expect("sent");
+    link.read_exact(&mut [0; HEADER_LEN]).expect("a valid bundle gets a response");
     for (what, bytes) in breaches {
         victim.attack_link(&bytes);
         println!("closed after {what}");

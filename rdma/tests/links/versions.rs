@@ -3,7 +3,7 @@
 use crate::common::*;
 use levee_buffer::Bytes;
 use levee_proto::callers::Ticket;
-use levee_proto::wire::{FrameHeader, HEADER_LEN, HELLO, Hello, REPLY_BIT, Reply, Request, Status, Versions};
+use levee_proto::wire::{BUNDLE, FrameHeader, HEADER_LEN, HELLO, Hello, REPLY_BIT, Reply, Request, Status, Versions};
 use levee_rdma::{Client, LinkError};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -29,8 +29,19 @@ fn read_frame(stream: &mut TcpStream) -> (FrameHeader, Bytes) {
     (header, meta.into())
 }
 
+fn request_frame(id: u64, request: &Request) -> Vec<u8> {
+    let mut meta = vec![];
+    request.encode(&mut meta);
+    frame(2, request.kind(), id, &meta)
+}
+
 /// The server's response to a hello that offers these versions; `None` offers nothing, like release 0.2.0.
 fn response_to(frame_version: u16, offer: Option<Versions>) -> Reply {
+    after_hello(frame_version, offer, |_, response| response)
+}
+
+/// Sends such a hello, and continues as the client.
+fn after_hello<T: Send + 'static>(frame_version: u16, offer: Option<Versions>, client: fn(TcpStream, Reply) -> T) -> T {
     let versions = offer.unwrap_or(Versions::IMPLIED);
     let mut meta = vec![];
     Request::Hello(Hello { cluster: cluster(), caller: caller(), to: SERVER, core: 3, versions }).encode(&mut meta);
@@ -42,7 +53,7 @@ fn response_to(frame_version: u16, offer: Option<Versions>) -> Reply {
             let mut stream = TcpStream::connect(address).expect("it listens");
             stream.write_all(&frame(frame_version, HELLO, 0, &meta)).expect("sent");
             let (header, meta) = read_frame(&mut stream);
-            Reply::decode(header.kind.get(), header.status.get(), meta, 0).expect("a response")
+            client(stream, Reply::decode(header.kind.get(), header.status.get(), meta, 0).expect("a response"))
         });
         until(|| peer.is_finished()).await;
         peer.join().expect("no panic")
@@ -106,23 +117,50 @@ fn a_client_reports_a_version_mismatch() {
     }
 }
 
+/// The first frame that a server of this version receives, once the client has entered.
+fn first_frame_at(version: u16, requests: Vec<Request>) -> (FrameHeader, Bytes) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("its address");
+    let server = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("a client");
+        read_frame(&mut stream);
+        let mut meta = vec![];
+        Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version }.encode(&mut meta);
+        stream.write_all(&frame(2, HELLO | REPLY_BIT, 0, &meta)).expect("sent");
+        assert_eq!(read_frame(&mut stream).0.kind.get(), Request::Enter { ticket: Ticket(1) }.kind());
+        read_frame(&mut stream)
+    });
+    run(move || async move {
+        let client = Client::remote(config(address));
+        requests.into_iter().for_each(|request| client.call(request, Bytes::new(), drop));
+        until(|| server.is_finished()).await;
+        server.join().expect("no panic")
+    })
+}
+
 #[test]
 fn a_server_of_version_2_gets_no_chunk_index() {
     let create = |index| Request::Create { target: target(), adopted: true, index };
     for (version, expected) in [(2, None), (3, Some(5))] {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("its address");
-        let server = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("a client");
-            read_frame(&mut stream);
-            let mut meta = vec![];
-            Reply::Hello { max_requests: 8, max_bytes: 1 << 20, ticket: Ticket(1), version }.encode(&mut meta);
-            stream.write_all(&frame(2, HELLO | REPLY_BIT, 0, &meta)).expect("sent");
-            let mut frames = std::iter::repeat_with(|| read_frame(&mut stream));
-            let (header, meta) = frames.find(|(header, _)| header.kind.get() == create(None).kind()).expect("endless");
-            Request::decode(header.kind.get(), meta, 0)
-        });
-        run(move || async move { drop(Client::remote(config(address)).request(create(Some(5)), Bytes::new()).await) });
-        assert_eq!(server.join().expect("no panic"), Ok(create(expected)));
+        let (header, meta) = first_frame_at(version, vec![create(Some(5))]);
+        assert_eq!(Request::decode(header.kind.get(), meta, 0), Ok(create(expected)));
     }
+}
+
+#[test]
+fn only_a_server_of_version_4_gets_bundles() {
+    let kinds = [2, 3, 4].map(|version| first_frame_at(version, (0..3).map(numbered).collect()).0.kind.get());
+    assert_eq!(kinds, [numbered(0).kind(), numbered(0).kind(), BUNDLE]);
+}
+
+#[test]
+fn a_client_of_version_2_gets_no_bundles() {
+    let kind = after_hello(2, None, |mut stream, response| {
+        let Reply::Hello { ticket, .. } = response else { panic!("refused: {response:?}") };
+        let requests = [Request::Enter { ticket }, numbered(1), numbered(2), numbered(3)];
+        let frames: Vec<_> = (0..).zip(&requests).flat_map(|(id, request)| request_frame(id, request)).collect();
+        stream.write_all(&frames).expect("sent");
+        read_frame(&mut stream).0.kind.get()
+    });
+    assert_eq!(kind, numbered(1).kind() | REPLY_BIT);
 }
