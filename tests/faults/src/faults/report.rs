@@ -215,7 +215,7 @@ impl FaultReport {
             );
         }
         for (kind, rounds) in &self.skipped {
-            let _ = writeln!(out, "{kind:<24} {rounds:>6} skipped");
+            let _ = writeln!(out, "SKIPPED: {rounds} rounds of {kind}, which this machine cannot do");
         }
         let restarts: Vec<_> = self.restart_ms.iter().map(|ms| show_ms(Some(*ms))).collect();
         let _ = writeln!(out, "restart of a gateway, measured by itself: {}", restarts.join(", "));

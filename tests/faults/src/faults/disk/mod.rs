@@ -116,7 +116,7 @@ mod tests {
     fn mount(dir: &Path) -> Option<FaultDisk> {
         let path = dir.join("disk-1.img");
         std::fs::write(&path, vec![7; 1 << 20]).unwrap();
-        FaultDisk::mount(&path).inspect_err(|e| eprintln!("nothing is tested: {e:#}")).ok()
+        FaultDisk::mount(&path).inspect_err(|e| eprintln!("skipped: FUSE mounts are not possible: {e:#}")).ok()
     }
 
     fn open(path: &Path) -> File {
