@@ -1,8 +1,8 @@
 //! The meta server: a Raft group that holds what the cluster should be, behind an HTTP API.
 //!
-//! - [`raft`]: consensus. The log, the vote and snapshots are in one redb file; the replicated state is
-//!   `levee-meta-state`, kept in memory and rebuilt from snapshot and log at start. [`raft::Proposer`] packs requests
-//!   that wait into one entry; [`raft::Barrier`] shares one leadership check among the reads that wait.
+//! - [`raft`]: consensus. The log and the vote are in one redb file, and snapshots in files beside it. The replicated
+//!   state is `levee-meta-state`, kept in memory and rebuilt from snapshot and log at start. [`raft::Proposer`] packs
+//!   requests that wait into one entry; [`raft::Barrier`] shares one leadership check among the reads that wait.
 //! - [`observed`]: what daemons report. In the leader's memory only: it is worthless after seconds.
 //! - [`health`]: every state that an operator should know of, derived once from both.
 //! - [`api`]: HTTP. Any member takes requests; those that are not the leader pass them on.

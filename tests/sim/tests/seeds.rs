@@ -2,7 +2,7 @@
 
 use levee_sim::campaign::run_caught;
 
-/// Seeds that once found something, and those that every change should pass.
+/// The seeds that every change must pass.
 const SEEDS: std::ops::Range<u64> = 0..40;
 
 #[test]
