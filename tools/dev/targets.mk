@@ -1,12 +1,18 @@
 # Steps of `make test`.
 
-.PHONY: deps format unit-build unit deb-check levee-sim unit-paths sim-backups
+.PHONY: deps format alone unit-build unit deb-check levee-sim unit-paths sim-backups
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
 
 format:
 	$(CARGO) fmt --all --check
+
+# One command each: together they would get each other's features.
+alone: ## Check that each of the three programs compiles alone, as `cargo install` compiles it
+	$(CARGO) check --locked --release -p levee-tools $(FEATURES)
+	$(CARGO) check --locked --release -p levee-metaserver $(FEATURES)
+	$(CARGO) check --locked --release -p levee-dataplane $(FEATURES)
 
 unit-build:
 	tools/dev/unit build core $(MARKED_TESTS)
