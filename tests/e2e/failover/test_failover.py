@@ -5,5 +5,6 @@ import pytest
 
 @pytest.mark.root
 def test_failover(script):
-    script("failover-test")
+    # A skip ends the test, so the part that needs no root comes first.
     script("failover-local")
+    script("failover-test")
