@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from framework import ports, scripts
-from framework.cluster import Cluster
+from framework.cluster import Cluster, cluster_up
 from framework.paths import TARGET
 
 
@@ -60,7 +60,7 @@ def cluster(reserve_ports):
             directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="e2e-", dir=TARGET))
             started = Cluster(Path(directory))
             stack.callback(started.destroy)
-            started.levee("up", "--detach", "--base-port", str(port), *options)
+            cluster_up(started.levee, port, *options)
             return started
 
         yield start

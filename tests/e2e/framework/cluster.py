@@ -9,6 +9,11 @@ from framework.paths import BIN
 TIMEOUT_S = 120
 
 
+def cluster_up(levee, port, *options):
+    """Starts a new cluster with options of `levee up`. `levee` is the function that runs its commands."""
+    levee("up", "--detach", "--base-port", str(port), *options)
+
+
 class Cluster:
     def __init__(self, directory):
         self.directory = directory

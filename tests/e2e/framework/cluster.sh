@@ -10,6 +10,18 @@ unset LEVEE_CLUSTER LEVEE_TOKEN LEVEE_TOKEN_FILE LEVEE_CA_FILE
 # Daemons must not inherit what a script keeps open (8: a guest's console).
 levee() { "$BIN/levee" --dir "$CLUSTER_DIR" --yes "$@" 8>&-; }
 
+# Sets BASE_PORT, unless the caller has. It is exported for scripts that start themselves again in a namespace.
+reserve_ports() {
+    BASE_PORT=${BASE_PORT:-$("$ROOT/tests/e2e/framework/reserve-ports" $$)}
+    export BASE_PORT
+}
+
+# The upgrade test replaces it, because its clusters begin with the programs of a release.
+CLUSTER_UP_WITH=(levee)
+
+# cluster_up OPTION...: starts a new cluster at BASE_PORT, with options of `levee up`.
+cluster_up() { "${CLUSTER_UP_WITH[@]}" up --detach --base-port "$BASE_PORT" "$@"; }
+
 need_binaries() {
     local name
     for name in levee levee-metad levee-stored; do

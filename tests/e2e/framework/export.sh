@@ -31,7 +31,7 @@ start_cluster() {
     rm -rf "$CLUSTER_DIR"
     trap cleanup EXIT
     trap 'exit 143' TERM INT HUP
-    levee up --detach --base-port "$BASE_PORT" --nodes "$NODES" --disk-size "${DISK_SIZE:-4G}" "$@" >/dev/null
+    cluster_up --nodes "$NODES" --disk-size "${DISK_SIZE:-4G}" "$@" >/dev/null
     mkdir "$WORK"
 }
 

@@ -5,6 +5,7 @@ import signal
 import subprocess
 from pathlib import Path
 
+from framework.cluster import cluster_up
 from shared import PATIENCE_S, check
 
 
@@ -28,7 +29,7 @@ class Cluster:
         return self.levee("token", "create", name, "--role", role, *options).strip()
 
     def __enter__(self):
-        self.levee("up", "--detach", *self.options, "--base-port", str(self.port), "--disk-size", "1G")
+        cluster_up(self.levee, self.port, *self.options, "--disk-size", "1G")
         return self
 
     def __exit__(self, *_):

@@ -43,7 +43,8 @@ checksum() {
 # create_cluster VERSION: with volumes for the load, and with snapshots and clones whose checksums are recorded.
 create_cluster() {
     local release=$1 volume name daemon options
-    must "$release" up --detach --base-port "$BASE_PORT" --metas 3 --nodes 3 --disk-size 8G
+    local CLUSTER_UP_WITH=(must "$release")
+    cluster_up --metas 3 --nodes 3 --disk-size 8G
     for daemon in "${METAS[@]}" "${NODES[@]}"; do RUNS[$daemon]=$release; done
     for volume in "${LOADED[@]}"; do
         options=()

@@ -2,6 +2,8 @@
 set -e -o pipefail
 # Encrypted links between nodes would take most of the time of emulated processors.
 export NODES=1
+# The guest has its ports to itself, and no Perl to reserve them.
+export BASE_PORT=16600
 while read -r module; do insmod "/modules/$module.ko"; done </modules/map
 ip link set lo up
 mount -t tmpfs -o size=80% tmp /tmp
