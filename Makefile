@@ -14,6 +14,9 @@ MARKED_TESTS := $(MARKED) --lib --bins --tests
 SIM := MIMALLOC_PURGE_DELAY=-1 $(BIN)/levee-sim
 OTHER_TESTS = --workspace --exclude levee-core --exclude levee-sim $(FEATURES)
 
+# The ports stay reserved until the recipe's shell ends.
+FREE_PORTS := --base-port $$(tests/e2e/framework/reserve-ports $$$$)
+
 # SC2034 and SC2154: a file that is sourced has variables of the other's. SC2054: the commas are QEMU's.
 SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
 
@@ -104,7 +107,8 @@ mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the 
 	$(SIM) mutants $$(tools/dev/unit paths core $(MARKED_TESTS) | grep -E '/(levee_core|replication)-' | tac)
 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
-	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults
+	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults \
+		$(FREE_PORTS)
 
 fuzz: fuzz-ports fuzz-api ## Send random and mutated messages to the daemons' ports and to the API
 

@@ -6,10 +6,11 @@
 	cinder-short fuzz-short fuzz-ports dashboard-test guest-short guest-uefi guest-rdma walk guide-test
 
 kill: build ## Like `faults`, but daemons are only killed or halted
-	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill
+	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill \
+		$(FREE_PORTS)
 
 soak: build ## Load a nearly full cluster for half an hour: no eviction, no stall
-	$(BIN)/levee-bench soak --dir $(TARGET)/bench --out $(TARGET)/bench/soak.json
+	$(BIN)/levee-bench soak --dir $(TARGET)/bench --out $(TARGET)/bench/soak.json $(FREE_PORTS)
 
 upgrade-test: build deps ## Upgrade clusters of each release under verified load (builds the releases once); SCENARIOS chooses
 	tests/e2e/upgrade/upgrade-test $(SCENARIOS)
