@@ -11,7 +11,7 @@ use levee_proto::api::{
     CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, EventKind, Health, MaintenanceInfo, NodeInfo, NodeState,
     RebalanceState, RebalanceStatus, Severity, VolumeInfo,
 };
-use levee_proto::units::{counted, show_size};
+use levee_proto::units::show_size;
 use serde::Serialize;
 use serde_json::json;
 
@@ -69,7 +69,7 @@ struct RepairTotals {
     degraded_chunks: u64,
     /// Those of them that are not served.
     waiting_chunks: u64,
-    /// Copies that are to be moved to other disks.
+    /// Copies on disks that are dead or being drained.
     leaving_replicas: u64,
     dead_disks: usize,
     draining_disks: usize,
@@ -179,17 +179,9 @@ fn repair_line(repair: &RepairTotals) -> Option<String> {
     if degraded_chunks + leaving_replicas == 0 && dead_disks + draining_disks == 0 {
         return None;
     }
-    if *degraded_chunks == 0 && dead_disks + draining_disks == 0 {
-        let copies = counted(*leaving_replicas, "copy", "copies");
-        return Some(format!("Moves         {copies} to be moved to other disks\n"));
-    }
-    let moves = match dead_disks + draining_disks {
-        0 => format!("{leaving_replicas} copies to move"),
-        _ => format!("{leaving_replicas} copies to move off {dead_disks} dead and {draining_disks} draining disks"),
-    };
     Some(format!(
-        "Repair        {degraded_chunks} chunks degraded, {waiting_chunks} of them unwritable; {moves}: see \
-         `levee doctor`\n"
+        "Repair        {degraded_chunks} chunks degraded, {waiting_chunks} of them unwritable; {leaving_replicas} \
+         copies to move off {dead_disks} dead and {draining_disks} draining disks: see `levee doctor`\n"
     ))
 }
 

@@ -187,15 +187,6 @@ fn ranges_below_their_copies_are_named_with_their_volume() {
     assert_eq!(status["volumes"]["stalled"], 1);
 }
 
-#[test]
-fn moves_between_healthy_disks_are_no_repair() {
-    let (mut seen, mut moving) = (Seen::well(), report("serving", None, None));
-    moving["leaving_replicas"] = 2.into();
-    seen.volumes = vec![volume(attachment(moving))];
-    let status = seen.server().run(&["status"]).expect(0).stdout;
-    assert!(status.contains("2 copies to be moved to other disks") && !status.contains("dead"), "{status}");
-}
-
 /// Soon, and with who is missing: nobody waits for a leader to find out that there is none.
 #[test]
 fn the_loss_of_most_meta_servers_is_told_by_those_that_are_left() {
