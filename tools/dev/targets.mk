@@ -8,11 +8,11 @@ deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 format:
 	$(CARGO) fmt --all --check
 
-# One command each: together they would get each other's features.
+# One command each: together they would get each other's features. No other step compiles them without RDMA.
 alone: ## Check that each of the three programs compiles alone, as `cargo install` compiles it
-	$(CARGO) check --locked --release -p levee-tools $(FEATURES)
-	$(CARGO) check --locked --release -p levee-metaserver $(FEATURES)
-	$(CARGO) check --locked --release -p levee-dataplane $(FEATURES)
+	$(CARGO) check --locked --release -p levee-tools --no-default-features
+	$(CARGO) check --locked --release -p levee-metaserver --no-default-features
+	$(CARGO) check --locked --release -p levee-dataplane --no-default-features
 
 unit-build:
 	tools/dev/unit build core $(MARKED_TESTS)
