@@ -79,7 +79,10 @@ demo: ## Build the programs, kill daemons under a guest that writes, and check e
 	$(CARGO) build --no-default-features -p levee-tools -p levee-metaserver -p levee-dataplane
 	tests/e2e/demo/demo --unoptimized
 
-check: lint ## Check format and lints, and test the crates that uncommitted changes affect: for use before each commit
+# If only Rust source has changed, the lints of scripts and dependencies have nothing new to read.
+CHANGED = $(shell git diff --name-only --no-renames HEAD; git ls-files --others --exclude-standard)
+check: ## Check format and lints, and test the crates that uncommitted changes affect: for use before each commit
+	@$(MAKE) --no-print-directory $(if $(filter-out %.rs,$(or $(CHANGED),none)),lint,format clippy)
 	@tools/dev/test-affected $(FEATURES)
 
 test: ## Everything a change must pass: format, lints, tests, a few faults, a short guest round
@@ -91,7 +94,7 @@ lint: format deps ## Format, lints and the rules for dependencies, warnings bein
 	@tools/dev/lint-python
 	@tools/dev/deny
 	@tools/dev/check-features
-	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
+	@$(MAKE) --no-print-directory clippy
 
 e2e: build deps ## Run the end-to-end tests, or ONLY=NAME
 	tests/e2e/run $(if $(ONLY),--only $(ONLY))

@@ -1,12 +1,15 @@
 # Steps of `make test`.
 
-.PHONY: deps format alone unit-build unit deb-check levee-sim unit-paths sim-backups
+.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
 
 format:
 	$(CARGO) fmt --all --check
+
+clippy: deps
+	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 # One command each: together they would get each other's features. No other step compiles them without RDMA.
 alone: ## Check that each of the three programs compiles alone, as `cargo install` compiles it
