@@ -32,7 +32,8 @@ PATH=$PATH:/usr/sbin:/sbin
 
 # Of nextest's last run. A test that lacks a program says so and passes.
 list_skipped_tests() {
-    sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$ROOT/target/nextest/${NEXTEST_PROFILE:-default}/junit.xml" | sort -u
+    local report=$ROOT/target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
+    sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$report" | sort -u
 }
 
 # Milliseconds since some fixed moment, without starting a process.
