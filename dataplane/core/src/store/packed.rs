@@ -17,7 +17,7 @@ use super::limits::{EDITS_WHILE_PACKED, PAGE_SLOTS};
 use super::slot::{Place, Slot};
 use levee_buffer::{List, spare};
 use levee_proto::wire::BlockKind;
-use levee_proto::{Seq, Version};
+use levee_proto::{Seq, Version, View};
 use std::cell::Cell;
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -107,6 +107,13 @@ impl Packed {
     pub fn get(&self, block: u32, version: Version) -> Slot {
         let run = self.runs().find(|run| run.end() > order(block, version)).filter(|run| run.version() == version);
         run.and_then(|run| run.entries(&(block..block + 1)).next()).map_or(Slot::ABSENT, |(_, slot)| slot)
+    }
+
+    /// The entry of a block that a view reads. Only the runs up to it are decoded.
+    pub fn visible(&self, block: u32, view: &View) -> Slot {
+        let has_block = |run: &Run| (run.block..run.block + run.count).contains(&block);
+        let run = self.runs().find(|run| has_block(run) && view.sees(run.version()));
+        run.map_or(Slot::ABSENT, |run| run.slot(block - run.block))
     }
 
     /// Whether the next change should be made by [`Packed::put`], instead of unpacking the entries.
@@ -321,6 +328,20 @@ mod tests {
                 }
             }
             prop_assert_eq!(Packed::new(&listed(&entries)).entries().collect::<Vec<_>>(), listed(&entries));
+        }
+
+        #[test]
+        fn a_view_reads_the_newest_entry_that_it_sees(edits in prop::collection::vec(edits(), 0..60)) {
+            let present = edits.into_iter().filter(|(_, _, slot)| *slot != Slot::ABSENT);
+            let entries = listed(&present.map(|(block, version, slot)| (order(block, version), slot)).collect());
+            let packed = Packed::new(&entries);
+            let rolled_back = View { version: Version::MAX, hidden: [(Version(2), Version(2))].into_iter().collect() };
+            for view in [View::of(Version(1)), View::of(Version(2)), View::only(Version(2)), rolled_back] {
+                for block in (0..10).chain(250..256) {
+                    let newest = entries.iter().find(|(at, slot)| *at == block && view.sees(slot.version));
+                    prop_assert_eq!(packed.visible(block, &view), newest.map_or(Slot::ABSENT, |(_, slot)| *slot));
+                }
+            }
         }
 
         /// A replay recognizes the pages that the log has by their bytes.

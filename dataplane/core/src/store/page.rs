@@ -46,6 +46,7 @@ impl Page {
         match self {
             Page::Empty => blocks.for_each(|block| each(block, Slot::ABSENT)),
             Page::Open(page) => blocks.for_each(|block| each(block, page.visible(block, view))),
+            Page::Packed(page, _) if blocks.len() == 1 => each(blocks.start, page.visible(blocks.start, view)),
             Page::Packed(page, _) => {
                 let mut found: List<_> = blocks.clone().map(|_| Slot::ABSENT).collect();
                 for run in page.runs().filter(|run| view.sees(run.version())) {

@@ -82,8 +82,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
             Ok(plan) => {
-                // Only a repair's view of a single version hides version 0.
-                let plan = Plan { counts_fragments: view.sees(Version(0)), ..plan };
+                let plan = Plan { counts_fragments: !is_of_repair(&view), ..plan };
                 self.in_task(async move |shard| shard.fetch(chunk, plan).await, done);
             }
             Err(e) => done(&self, Err(e)),
@@ -265,6 +264,11 @@ impl Plan {
             _ => self.runs.push(Run { location, count: 1, _pin: pin(segment) }),
         }
     }
+}
+
+/// Only a repair's view of a single version hides version 0.
+fn is_of_repair(view: &View) -> bool {
+    !view.sees(Version(0))
 }
 
 /// What was read, in one piece: as it came if it was one.
