@@ -25,7 +25,7 @@ use levee_buffer::Bytes;
 use levee_proto::VolumeId;
 use levee_proto::callers::Ticket;
 use levee_proto::wire::{GRANT, Hello, REPLY_BIT, Reply, Request, Status, Versions};
-use levee_reactor::sleep;
+use levee_reactor::{ExpectedResponse, sleep};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
@@ -323,8 +323,8 @@ fn transmit_call(
         // If it does not fit, the request is denied.
         let _ = link.send(Label::request(GRANT, HELLO_ID), |out| out.extend(grant.0.as_bytes()), Bytes::new());
     }
-    let kind = request.kind();
-    let id = table.insert(Pending { kind, cost, done });
+    let (kind, is_read) = (request.kind(), matches!(request, Request::Read { .. } | Request::ReadShared { .. }));
+    let id = table.insert(Pending { kind, cost, done, _expected: is_read.then(ExpectedResponse::begin) });
     let label = Label::request(kind, id);
     peer.latency.sent(id);
     if link.send(label, |out| request.encode(out), data).is_err() {

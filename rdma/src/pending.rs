@@ -2,6 +2,7 @@
 
 use crate::Answer;
 use levee_buffer::Callback;
+use levee_reactor::ExpectedResponse;
 
 /// What takes the answer to one request.
 pub(crate) struct Done(Callback<Answer, 4>);
@@ -21,6 +22,8 @@ pub(crate) struct Pending {
     pub kind: u16,
     pub cost: usize,
     pub done: Done,
+    /// Present for a read from another process.
+    pub _expected: Option<ExpectedResponse>,
 }
 
 /// A table with a slot per request. An id holds the slot in its lower half and a running number in its
@@ -72,7 +75,7 @@ mod tests {
     use super::*;
 
     fn pending(cost: usize) -> Pending {
-        Pending { kind: 1, cost, done: Done::new(|_| {}) }
+        Pending { kind: 1, cost, done: Done::new(|_| {}), _expected: None }
     }
 
     #[test]

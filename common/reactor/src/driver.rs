@@ -1,9 +1,11 @@
 //! The task that works an executor's ring.
 
 use crate::clock;
+use crate::expected::ExpectedResponse;
 use crate::ring::Ring;
+use crate::spin::{Awaited, Spin};
 use crate::timer::is_due_soon;
-use crate::turn::{Habit, REACTOR_PAUSE, reacted, runs, set_awake, time_to_reactor, turn};
+use crate::turn::{REACTOR_PAUSE, reacted, runs, set_awake, time_to_reactor, turn};
 use glommio::io::BufferedFile;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::OnceCell;
@@ -14,10 +16,6 @@ use std::time::Duration;
 
 /// Before the kernel is asked again.
 const RETRY: Duration = Duration::from_millis(1);
-/// How long a read's completion is looked for before the executor sleeps.
-const READ_SPIN: Duration = Duration::from_micros(100);
-/// How long anything is looked for.
-const SPIN: Duration = Duration::from_micros(20);
 /// If nothing has completed for so long when the reactor is due, the executor sleeps there at once.
 const QUIET: Duration = Duration::from_millis(2);
 /// How often tasks get their turn before what they have asked for is handed over. A completion passes through a few of
@@ -75,8 +73,7 @@ enum Next {
 }
 
 struct Driver {
-    reads_are_quick: Habit,
-    all_is_quick: Habit,
+    spin: Spin,
     /// When something last completed, or the driver woke.
     since: Duration,
     /// How often tasks had run in the last round.
@@ -89,32 +86,20 @@ struct Driver {
 
 impl Driver {
     fn new() -> Driver {
-        Driver {
-            reads_are_quick: Habit::default(),
-            all_is_quick: Habit::default(),
-            since: clock::now(),
-            runs: 0,
-            waited: 0,
-            passing: 0,
-        }
+        Driver { spin: Spin::default(), since: clock::now(), runs: 0, waited: 0, passing: 0 }
     }
 
     fn round(&mut self, ring: &Ring) -> io::Result<Next> {
-        let was_reading = ring.is_reading();
+        let was_awaited = awaited(ring);
         let has_completed = ring.reap();
         let now = clock::polled_now();
         if has_completed {
             clock::in_task(|| ring.run_callbacks());
-            let took = now - self.since;
-            if was_reading {
-                self.reads_are_quick.learn(took < READ_SPIN);
-            }
-            self.all_is_quick.learn(took < SPIN);
+            self.spin.learn(was_awaited, now - self.since);
             self.since = now;
         }
         let idle_for = now - self.since;
-        let expects_soon = ring.is_reading() && self.reads_are_quick.pays() && idle_for < READ_SPIN
-            || self.all_is_quick.pays() && idle_for < SPIN;
+        let expects_soon = self.spin.goes_on(awaited(ring), idle_for);
         let has_run = std::mem::replace(&mut self.runs, runs()) != runs();
         let is_busy = has_completed || has_run;
         // A queue that stopped polling just before its answer would have to be woken for the guest's next request.
@@ -138,6 +123,10 @@ impl Driver {
             None => ring.submit().map(|()| Next::Turn),
         }
     }
+}
+
+fn awaited(ring: &Ring) -> Awaited {
+    Awaited { read: ring.is_reading(), response: ExpectedResponse::is_single() }
 }
 
 /// Wakes the driver when the kernel tells of completions.

@@ -16,12 +16,15 @@
 
 pub mod clock;
 mod driver;
+mod expected;
 mod ring;
 mod run;
 mod signal;
+mod spin;
 mod timer;
 mod turn;
 
+pub use expected::ExpectedResponse;
 pub use ring::Ring;
 pub use run::run;
 pub use signal::Signal;

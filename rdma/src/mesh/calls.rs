@@ -62,7 +62,7 @@ impl Calls {
         if let Some(reason) = self.refusal(to) {
             return self.failed.push((done, down(to, reason)));
         }
-        let pending = Pending { kind: request.kind(), cost: cost(&request, data.len()), done };
+        let pending = Pending { kind: request.kind(), cost: cost(&request, data.len()), done, _expected: None };
         let link = &mut *self.links[usize::from(to)].borrow_mut();
         match link.waiting.is_empty() && link.credits.take(pending.cost) {
             true => self.send(to, link, request, data, pending),

@@ -6,6 +6,7 @@ use levee_proto::callers::Ticket;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Reply, Request, Scope, Spent, Status};
 use levee_proto::{BLOCK_SIZE, Epoch, NodeId, Seq, Version, View};
 use levee_rdma::{Callers, Client, LinkError, Responder, ServeError, Server, ServerLimits, Service};
+use levee_reactor::ExpectedResponse;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,6 +31,36 @@ fn a_link_uses_rdma_if_there_is_a_device() {
             glommio::timer::sleep(Duration::from_millis(500)).await;
         }
         assert_eq!(client.is_rdma(), has_device);
+        server.stop().await;
+    });
+}
+
+#[test]
+fn only_a_single_outstanding_read_is_polled_for() {
+    #[derive(Default)]
+    struct Silent(RefCell<Vec<Responder>>);
+    impl Service for Silent {
+        fn handle(&self, _from: NodeId, _request: Request, _data: Bytes, reply: Responder) {
+            self.0.borrow_mut().push(reply);
+        }
+    }
+    run(|| async {
+        let service = Rc::new(Silent::default());
+        let server = serve(service.clone()).await;
+        let (client, ended) = (client(&server), Rc::new(Cell::new(0)));
+        let read = Request::Read { target: target(), block: 0, count: 1, view: View::default(), reconcile: false };
+        for (sent, (request, is_polled)) in (1..).zip([(numbered(1), false), (read.clone(), true), (read, false)]) {
+            let ended = ended.clone();
+            client.call(request, Bytes::new(), move |_| ended.set(ended.get() + 1));
+            until(|| service.0.borrow().len() == sent).await;
+            assert_eq!(ExpectedResponse::is_single(), is_polled);
+        }
+        drop(service.0.borrow_mut().pop());
+        until(|| ended.get() == 1).await;
+        assert!(ExpectedResponse::is_single());
+        drop(client);
+        until(|| ended.get() == 3).await;
+        assert!(!ExpectedResponse::is_single());
         server.stop().await;
     });
 }
