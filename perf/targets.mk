@@ -4,6 +4,8 @@
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions
 
+USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
+
 # If the release cannot be built, as in a shallow clone, the suite runs without it.
 BASELINE_OPTION = $(if $(findstring /,$(BASELINE)),--baseline $(BASELINE), \
 	$$(dir=$$(tools/dev/build-release $(BASELINE)) && echo --baseline $$dir))
@@ -13,7 +15,7 @@ bench-suite: build deps ## Compare with the raw disk and qemu-storage-daemon: RO
 		LEVEE_PROGRAMS_COMMIT=$$(cut -c -12 tests/compatibility/releases/$(RELEASE)/commit) &&) \
 	$(BIN)/levee-bench suite --time $(TIME) --rounds $(or $(ROUNDS),3) $(if $(SWEEP),--sweep) \
 		--workloads $(WORKLOADS) $(if $(filter 0,$(TIMELINE)),--no-timeline) $(if $(BASELINE),$(BASELINE_OPTION)) \
-		$(if $(PEERS),--systems raw$(comma)raw-dsync$(comma)raw-3$(comma)qsd$(comma)qsd-null$(comma)levee$(comma)$(PEERS)) \
+		$(if $(PEERS),--systems $(USUAL_SYSTEMS)$(comma)$(PEERS)) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json
 
 bench-memory: build deps ## Compare one daemon on a disk in memory with qemu-storage-daemon's null device (4 GiB in /dev/shm)

@@ -128,7 +128,7 @@ mod tests {
         let spread = |value| Spread::of([value, value * 2.0]).unwrap();
         let text = draw(vec![(1.0, spread(5.0)), (2.0, spread(50.0))]);
         assert!(text.contains("a&lt;b, one &amp; only: 7.5"), "{text}");
-        assert!(text.contains("class=\"line c7\""), "{text}");
+        assert!(text.contains("class=\"line c8\""), "{text}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub mod svg;
 pub mod well_formed;
 
 /// Colours of `style.css`. Who comes after the last one is drawn in the last one.
-const COLOURS: usize = 8;
+const COLOURS: usize = 9;
 
 /// The class that gives a bar or a line its colour.
 fn colour(number: usize) -> String {

@@ -22,9 +22,9 @@ pub use origin::Origin;
 pub use workload::{Setup, Workload};
 
 /// Systems in the order of their turns.
-pub const SYSTEMS: [&str; 8] = ["raw", "raw-dsync", "qsd", "levee", "baseline", "ceph", "raw-3", "qsd-null"];
+pub const SYSTEMS: [&str; 9] = ["raw", "raw-dsync", "qsd", "levee", "baseline", "ceph", "raw-3", "qsd-null", "raw-log"];
 /// Those that need nothing special.
-pub const USUAL_SYSTEMS: [&str; 6] = ["raw", "raw-dsync", "qsd", "levee", "raw-3", "qsd-null"];
+pub const USUAL_SYSTEMS: [&str; 7] = ["raw", "raw-dsync", "qsd", "levee", "raw-3", "qsd-null", "raw-log"];
 /// The one that the others are there to be compared with.
 pub const SUBJECT: &str = "levee";
 /// Another build of Levee, such as a release.
@@ -163,6 +163,7 @@ fn explain(system: &str) -> &'static str {
         "raw" => "the disk by fio, one copy in place",
         "raw-dsync" => "the same, but each write is durable when it is acknowledged",
         "raw-3" => "as raw-dsync, but written three times at once, as three copies on one disk are",
+        "raw-log" => "three logs in new files, by fio; each durable append holds all writes in flight",
         "qsd" => "qemu-storage-daemon, one copy; writes are not flushed",
         "qsd-null" => "qemu-storage-daemon's null-co, which neither stores nor copies data",
         "levee" => "three copies, unless the workload has one; a write is acknowledged when a majority has it durably",

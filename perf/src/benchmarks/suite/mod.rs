@@ -131,7 +131,7 @@ fn measure(options: &SuiteOptions, systems: &Systems, round: u32, workloads: &[W
     for workload in workloads {
         for system in options.turns(round, workload.setup) {
             interrupt::check()?;
-            if system == "raw-3" && !workload.pattern.is_write() {
+            if matches!(system, "raw-3" | "raw-log") && !workload.pattern.is_write() {
                 continue; // A read needs one copy.
             }
             let turn = format!("{} on {system}", workload.name);
@@ -178,7 +178,7 @@ mod tests {
     fn the_setup_decides_the_peers() {
         assert_eq!(options("suite").turns(1, Setup::Memory), ["levee", "qsd-null"]);
         let turns = options("suite --baseline old").turns(1, Setup::Diskless);
-        assert_eq!(turns, ["raw", "raw-dsync", "levee", "baseline", "raw-3"]);
+        assert_eq!(turns, ["raw", "raw-dsync", "levee", "baseline", "raw-3", "raw-log"]);
     }
 
     #[test]

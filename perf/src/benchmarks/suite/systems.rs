@@ -51,7 +51,7 @@ impl Systems {
     /// below meets data for the first time while it is measured.
     pub fn start(options: &SuiteOptions, dir: &Path, setup: Setup) -> Result<Systems> {
         let (takes_part, port) = (|system| options.takes_part(system, setup), options.place.base_port);
-        let uses_fio = ["raw", "raw-dsync", "raw-3"].into_iter().any(takes_part);
+        let uses_fio = ["raw", "raw-dsync", "raw-3", "raw-log"].into_iter().any(takes_part);
         if uses_fio {
             fio::check()?;
         }
@@ -95,6 +95,7 @@ impl Systems {
             "raw" => raw(Durability::Cached),
             "raw-dsync" => raw(Durability::Dsync),
             "raw-3" => raw(Durability::Copies(COPIES)),
+            "raw-log" => self.raw.parent().map(|dir| fio::measure_logs(dir, workload, COPIES, time, self.fio_startup)),
             "qsd" | "qsd-null" => self.qsd.as_ref().map(|(_, served)| served.measure(workload, time)),
             "ceph" => self.ceph.as_ref().map(|(_, served)| served.measure(workload, time)),
             SUBJECT => self.levee.as_ref().map(|levee| levee.measure(workload, time)),

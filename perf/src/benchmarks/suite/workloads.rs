@@ -19,7 +19,7 @@ fn groups() -> Vec<(&'static str, Vec<Workload>)> {
     let streams = |block| [Write, Read].map(|pattern| Workload::new(pattern, block, 8));
     let basic = [small(Randwrite, 1), small(Randwrite, 32), small(Randread, 1), small(Randread, 32)];
     let sweep = SWEEP.into_iter().flat_map(|depth| random(depth, Setup::Standard));
-    let unwritten = small(Randread, 32).on(Setup::Unwritten);
+    let unwritten = [32, 1].map(|depth| small(Randread, depth).on(Setup::Unwritten));
     vec![
         ("default", [&basic[..], &streams(128 << 10)].concat()),
         ("sweep", sweep.map(|workload| Workload { sweep: true, ..workload }).collect()),
@@ -31,7 +31,7 @@ fn groups() -> Vec<(&'static str, Vec<Workload>)> {
         ("cores", random(32, Setup::TwoCores).into()),
         ("full", vec![small(Randwrite, 32).on(Setup::Full)]),
         ("fragmented", vec![Workload::new(Read, 128 << 10, 8).on(Setup::Fragmented)]),
-        ("memory", [&random(64, Setup::Memory)[..], &random(64, Setup::MemoryTwoCores), &[unwritten]].concat()),
+        ("memory", [&random(64, Setup::Memory)[..], &random(64, Setup::MemoryTwoCores), &unwritten].concat()),
     ]
 }
 
