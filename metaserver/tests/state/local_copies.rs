@@ -199,13 +199,23 @@ fn a_move_ends_when_its_newcomer_replaces_a_dead_copy() {
 
 #[test]
 fn a_move_that_is_abandoned_after_the_last_step_is_reported() {
-    let (mut state, _) = migrated();
-    while state.local_pass(VOLUME).is_some() {
-        obey(&mut state);
-        state.apply(&plan(&state).unwrap()).unwrap();
+    for (has_begun, is_turned_off) in [(false, false), (true, false), (true, true)] {
+        let (mut state, chunks) = migrated();
+        while state.local_pass(VOLUME).is_some() {
+            obey(&mut state);
+            state.apply(&plan(&state).unwrap()).unwrap();
+        }
+        let (one, epoch) = (*state.local_moves().next().unwrap(), state.volume_named("v").unwrap().epoch);
+        if has_begun {
+            change(&mut state, "v", epoch, &[(&chunks[one.index as usize], &[], 1)]).unwrap();
+        }
+        assert!(!has_event(&state, "without a local copy"));
+        if is_turned_off {
+            state.apply(&ChangePlacement { local_copy: Some(false), ..Default::default() }).unwrap();
+            assert!(has_event(&state, "keeps 2 chunks without a local copy"));
+        } else {
+            state.apply(&SkipMoves { replicas: [one.replica].into() }).unwrap();
+            assert!(has_event(&state, "keeps 1 chunk without a local copy"));
+        }
     }
-    assert!(!has_event(&state, "without a local copy"));
-    let replicas = state.local_moves().map(|one| one.replica).take(1).collect();
-    state.apply(&SkipMoves { replicas }).unwrap();
-    assert!(has_event(&state, "keeps 1 chunk without a local copy"));
 }

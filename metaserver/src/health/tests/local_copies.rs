@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::leader::repair::local_copies::Passes;
-use levee_meta_state::{EndMaintenance, Reassign, Reassignment};
+use levee_meta_state::{BeginSnapshots, EndMaintenance, Reassign, Reassignment};
 
 /// The volume's user has resumed it on a fourth node, ten minutes ago.
 fn resumed() -> (Scene, Passes) {
@@ -45,8 +45,14 @@ fn copies_follow_after_repairs_and_maintenance() {
 
 #[test]
 fn a_disk_is_not_filled_up_to_its_warning_level() {
-    let (mut scene, mut passes) = resumed();
-    for (percent, moves) in [(69, 1), (71, 0)] {
+    // The only chunk takes a tenth of the disk for each of its versions.
+    for (snapshots, percent, moves) in [(0, 69, 1), (0, 71, 0), (2, 49, 1), (2, 51, 0)] {
+        let (mut scene, mut passes) = resumed();
+        for n in 0..snapshots {
+            let snapshots = vec![SnapshotName { volume: "v".into(), snapshot: format!("s{n}") }];
+            let request = CreateSnapshots { snapshots, ..Default::default() };
+            scene.apply(BeginSnapshots { request, created_ms: 5 }.into());
+        }
         scene.beats.get_mut(&4).unwrap().disks[0].used = CHUNKS * CHUNK_SIZE * percent / 100;
         let step = proposed_after(&mut scene, &mut passes, 1);
         assert!(matches!(&step, Some(Command::MoveToGateway(step)) if step.moves.len() == moves), "{step:?}");

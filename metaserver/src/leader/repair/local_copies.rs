@@ -2,16 +2,17 @@
 
 use crate::health::View;
 use crate::observed::free_space::fullest_percent;
-use levee_meta_state::{Command, SkipMoves};
+use levee_meta_state::limits::MAX_MOVES_PER_DISK;
+use levee_meta_state::{Command, SkipMoves, Volume};
 use levee_proto::api::{DiskState, NodeCondition, PlannedMove, ServeState};
-use levee_proto::{DiskId, NodeId, VolumeId};
+use levee_proto::{CHUNK_SIZE, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// Planning a step looks at all disks.
 const STEPS_PER_TICK: usize = 16;
-/// Local copies fill a disk up to so many points below its warning level, so that they cause no alert.
-const MARGIN_PERCENT: u8 = 10;
+/// A step begins only if the disk is at least so many points below its warning level.
+const MARGIN_PERCENT: u64 = 10;
 const HIGHEST_LEVEL_PERCENT: u8 = 90;
 /// A repair or drain that has moved no copy for so long is not waited for.
 const REPAIR_STALL: Duration = Duration::from_secs(60);
@@ -42,10 +43,10 @@ impl Passes {
         // Volumes take turns, so one that cannot proceed holds up no other.
         due.sort_by_key(|(_, at)| **at);
         let mut busy: BTreeSet<_> = state.local_moves().filter_map(|one| Some(state.disk(one.to)?.node)).collect();
-        let (full, mut planned) = (disks_without_room(view), Vec::new());
-        for ((_, id), at) in due.into_iter().filter(|((node, _), _)| busy.insert(*node)).take(STEPS_PER_TICK) {
+        let mut planned = Vec::new();
+        for ((node, id), at) in due.into_iter().filter(|((node, _), _)| busy.insert(*node)).take(STEPS_PER_TICK) {
             *at = now;
-            if let Some(step) = state.plan_local_step(*id, &full, &planned) {
+            if let Some(step) = state.plan_local_step(*id, &disks_without_room(view, *node, *id), &planned) {
                 planned.extend(&step.moves);
                 commands.push(step.into());
             }
@@ -73,11 +74,28 @@ fn is_ready(view: &View<'_>, (node, id): (NodeId, VolumeId)) -> bool {
         && view.state.node(node).is_some_and(|node| node.disks.iter().copied().all(is_known))
 }
 
-fn disks_without_room(view: &View<'_>) -> BTreeSet<DiskId> {
+/// The node's disks that one step of the volume could take to their warning level.
+fn disks_without_room(view: &View<'_>, node: NodeId, id: VolumeId) -> BTreeSet<DiskId> {
     let limits = view.state.limits();
     let level = limits.warn_percent.into_iter().chain(limits.full_percent).fold(HIGHEST_LEVEL_PERCENT, u8::min);
-    let is_full = |id, disk| fullest_percent(view.observed, id, disk).is_none_or(|is| is + MARGIN_PERCENT >= level);
-    view.state.disks().filter(|(id, disk)| is_full(*id, disk)).map(|(id, _)| id).collect()
+    let bytes = view.state.volume(id).map_or(0, largest_step);
+    let has_room = |id: DiskId| {
+        let disk = view.state.disk(id)?;
+        // All copies of a step may go to the fullest shard.
+        let growth = bytes.saturating_mul(100) / (disk.capacity / u64::from(disk.shards.max(1))).max(1);
+        let room = level.checked_sub(fullest_percent(view.observed, id, disk)?)?;
+        Some(growth.max(MARGIN_PERCENT) < u64::from(room))
+    };
+    let disks = view.state.node(node).into_iter().flat_map(|node| node.disks.iter().copied());
+    disks.filter(|id| has_room(*id) != Some(true)).collect()
+}
+
+/// The most bytes that one step adds to a disk. The leader does not know the sizes of copies, so it assumes that each
+/// snapshot has its own version of every block.
+fn largest_step(volume: &Volume) -> u64 {
+    let versions = 1 + volume.history().snapshots.len() as u64;
+    let chunks = volume.chunks.len().min(MAX_MOVES_PER_DISK) as u64;
+    (chunks * CHUNK_SIZE).min(volume.size) * versions
 }
 
 /// Moves to a node or disk that accepts no copies now. They would hold up a rebalance.

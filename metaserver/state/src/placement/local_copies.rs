@@ -67,7 +67,7 @@ impl Change for MoveToGateway {
             }
         }
         if next.is_none() {
-            state.report_remote_chunks(id, pass.node);
+            state.report_remote_chunks(id, pass.node, &[]);
         }
         Ok(())
     }
@@ -89,27 +89,33 @@ impl State {
         let is_ended = |id: &VolumeId| self.tables.volumes[id].local_pass.is_some_and(|it| nodes.contains(&it.node));
         for id in self.volume_ids().filter(is_ended).collect::<Vec<_>>() {
             if let Some(pass) = self.local_pass(id) {
-                self.report_remote_chunks(id, pass.node);
+                self.report_remote_chunks(id, pass.node, &[]);
             }
             self.tables.volumes.get_mut(&id).expect("it is listed").local_pass = None;
         }
     }
 
-    /// These volumes have lost moves. Those with an unfinished pass are reported at its end.
-    pub(crate) fn report_abandoned_moves(&mut self, volumes: BTreeSet<VolumeId>) {
-        for id in volumes {
+    /// Volumes with an unfinished pass are reported at its end instead.
+    pub(crate) fn report_abandoned_moves(&mut self, abandoned: &[PlannedMove]) {
+        for id in abandoned.iter().map(|one| one.volume).collect::<BTreeSet<_>>() {
             let volume = self.volume(id).filter(|volume| volume.local_pass.is_none());
             if let Some(node) = volume.and_then(|volume| Some(volume.user()?.node)) {
-                self.report_remote_chunks(id, node);
+                self.report_remote_chunks(id, node, abandoned);
             }
         }
     }
 
-    fn report_remote_chunks(&mut self, id: VolumeId, node: NodeId) {
+    fn report_remote_chunks(&mut self, id: VolumeId, node: NodeId, abandoned: &[PlannedMove]) {
         let volume = &self.tables.volumes[&id];
         let is_local =
             |place: &ReplicaPlace| place.node == node || self.tables.local_moves.contains_key(&place.replica);
-        let remote = volume.chunks.values().filter(|chunk| !chunk.replicas.iter().any(is_local)).count();
+        let is_remote = |(index, chunk): &(&u32, &Chunk)| {
+            // The incomplete copy of an abandoned move is still a member, and is about to be dropped.
+            let is_surplus = chunk.replicas.len() > usize::from(volume.copies);
+            !chunk.replicas.iter().any(is_local)
+                || is_surplus && abandoned.iter().any(|one| (one.volume, one.index) == (id, **index))
+        };
+        let remote = volume.chunks.iter().filter(is_remote).count();
         if remote > 0 && self.node(node).is_some_and(|node| !node.disks.is_empty()) {
             let (name, chunks) = (volume.name.clone(), counted(remote as u64, "chunk", "chunks"));
             let text = format!("keeps {chunks} without a local copy on node '{}'", self.node_name(node));

@@ -119,9 +119,7 @@ impl State {
     }
 
     pub(crate) fn give_up_moves(&mut self, which: impl Fn(&PlannedMove) -> bool, why: &str) {
-        let volumes = self.local_moves().filter(|one| which(one)).map(|one| one.volume).collect();
-        let has_ended_local = self.end_local_moves(&which);
-        self.report_abandoned_moves(volumes);
+        let has_ended_local = self.abandon_local_moves(&which);
         let Some(rebalance) = &mut self.tables.rebalance else { return };
         let gone: Vec<PlannedMove> = rebalance.under_way.values().filter(|m| which(m)).copied().collect();
         for one in &gone {
@@ -150,7 +148,7 @@ impl State {
 
     /// These copies have left their chunks.
     pub(crate) fn finish_moves(&mut self, gone: &[ReplicaId]) {
-        let has_ended_local = self.end_local_moves(|one| gone.contains(&one.replica));
+        let has_ended_local = !self.end_local_moves(|one| gone.contains(&one.replica)).is_empty();
         let Some(rebalance) = &mut self.tables.rebalance else { return };
         let mut volumes = BTreeSet::new();
         for replica in gone {
@@ -170,18 +168,22 @@ impl State {
     }
 
     pub(crate) fn cancel_local_moves(&mut self) {
-        if self.end_local_moves(|_| true) {
+        if self.abandon_local_moves(|_| true) {
             self.go_on();
         }
     }
 
     /// Returns whether there were any. A rebalance may have been waiting for them.
-    fn end_local_moves(&mut self, which: impl Fn(&PlannedMove) -> bool) -> bool {
-        let ended = self.tables.local_moves.extract_if(.., |_, one| which(one));
-        let volumes: BTreeSet<VolumeId> = ended.map(|(_, one)| one.volume).collect();
-        let has_ended = !volumes.is_empty();
-        self.touch_servers(volumes);
-        has_ended
+    fn abandon_local_moves(&mut self, which: impl Fn(&PlannedMove) -> bool) -> bool {
+        let abandoned = self.end_local_moves(which);
+        self.report_abandoned_moves(&abandoned);
+        !abandoned.is_empty()
+    }
+
+    fn end_local_moves(&mut self, which: impl Fn(&PlannedMove) -> bool) -> Vec<PlannedMove> {
+        let ended: Vec<_> = self.tables.local_moves.extract_if(.., |_, one| which(one)).map(|(_, one)| one).collect();
+        self.touch_servers(ended.iter().map(|one| one.volume).collect());
+        ended
     }
 
     /// Sends waiting moves on their way, as far as their disks are free.
