@@ -2,6 +2,7 @@
 //! shards on them, from recovery to failure and back.
 
 mod class;
+mod exclusive;
 mod format;
 mod found;
 mod holdings;

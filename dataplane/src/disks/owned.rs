@@ -1,7 +1,9 @@
 //! Disks before any executor runs: locking them, and reading what they are.
 
+use super::exclusive;
 use super::lock::{self, DiskLock};
 use anyhow::{Context, Result, ensure};
+use futures_lite::future::block_on;
 use levee_core::ports::Disk;
 use levee_core::store::{self, FormatError, Superblock};
 use levee_proto::units::show_size;
@@ -19,6 +21,7 @@ pub struct OwnedDisk {
     /// What others know the lock by.
     pub lock_name: String,
     lock: DiskLock,
+    _claim: Option<File>,
 }
 
 /// Why a disk cannot be used.
@@ -49,14 +52,18 @@ impl OwnedDisk {
             }
             _ => anyhow::anyhow!("cannot open disk {show}: {e}"),
         })?;
-        let lock = lock::take_disk(file, path, patience).map_err(|why| Unusable { is_intact: true, why })?;
-        Ok(Self::read(lock, path)?)
+        let in_use = |why| Unusable { is_intact: true, why };
+        let lock = lock::take_disk(file, path, patience).map_err(in_use)?;
+        // After a reboot the path may name a mounted device. That is a missing disk, not one that is in use.
+        block_on(store::read_superblock(&PlainDisk::of(&lock)?)).with_context(|| unusable(path))?;
+        let claim = exclusive::claim(&lock, path, patience).map_err(in_use)?;
+        Ok(Self::read(lock, claim, path)?)
     }
 
-    fn read(lock: DiskLock, path: &Path) -> Result<OwnedDisk> {
+    fn read(lock: DiskLock, claim: Option<File>, path: &Path) -> Result<OwnedDisk> {
         let show = path.display();
-        let (superblock, bad) = futures_lite::future::block_on(store::mend_superblock(&PlainDisk::of(&lock)?))
-            .with_context(|| format!("disk {show} cannot be used"))?;
+        let (superblock, bad) =
+            block_on(store::mend_superblock(&PlainDisk::of(&lock)?)).with_context(|| unusable(path))?;
         if let Some(bad) = bad {
             let mended = bad.stays.map_or("it was rewritten".into(), |e| format!("it cannot be rewritten: {e}"));
             warn!("disk {show}: its superblock at byte {} was bad ({}); {mended}", bad.pos, bad.why);
@@ -69,7 +76,7 @@ impl OwnedDisk {
             show_size(superblock.size)
         );
         let lock_name = lock::name(&lock)?;
-        Ok(OwnedDisk { superblock, lock_name, lock })
+        Ok(OwnedDisk { superblock, lock_name, lock, _claim: claim })
     }
 
     pub fn uuid(&self) -> Uuid {
@@ -86,10 +93,14 @@ impl OwnedDisk {
     ) -> Result<()> {
         let plain = PlainDisk::of(&self.lock)?;
         let claim = store::claim(&plain, &self.superblock, *cluster.as_bytes(), disk, node);
-        self.superblock = futures_lite::future::block_on(claim)
-            .with_context(|| format!("disk {} cannot join the cluster", path.display()))?;
+        self.superblock =
+            block_on(claim).with_context(|| format!("disk {} cannot join the cluster", path.display()))?;
         Ok(())
     }
+}
+
+fn unusable(path: &Path) -> String {
+    format!("disk {} cannot be used", path.display())
 }
 
 /// Opening something else, such as a watchdog or a pipe, may have an effect of its own.

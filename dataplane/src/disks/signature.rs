@@ -37,6 +37,8 @@ const MARKS: &[Mark] = &[
 const ZFS: [u8; 8] = 0x00ba_b10cu64.to_le_bytes();
 /// Bytes at the start of a device that are looked at: more than any mark needs.
 const HEAD: usize = 1 << 20;
+/// Bytes that are zeroed at each end. LUKS2 has the innermost signature, at 4 MiB.
+const WIPED: u64 = 8 << 20;
 
 /// What was found, for a person; `None`: nothing but zeros.
 pub fn find(device: &File) -> io::Result<Option<String>> {
@@ -75,6 +77,25 @@ pub fn find_data(file: &File) -> io::Result<Option<String>> {
     }
 }
 
+/// Zeroes both ends of a disk of `size` bytes. Formatting overwrites only a few blocks, and a signature that is left
+/// lets udev assemble a RAID on the disk, or a partitioning tool restore its table.
+pub fn wipe(disk: &File, size: u64) -> io::Result<()> {
+    let (len, mut piece) = (WIPED.min(size), vec![0; HEAD]);
+    for start in [0, size - len] {
+        for at in (start..start + len).step_by(HEAD) {
+            let piece = &mut piece[..(start + len - at).min(HEAD as u64) as usize];
+            // Holes of a file stay holes.
+            if disk.read_exact_at(piece, at).is_err() || piece.iter().any(|byte| *byte != 0) {
+                piece.fill(0);
+                disk.write_all_at(piece, at)?;
+                // An old superblock has to be gone before anything that it describes.
+                disk.sync_data()?;
+            }
+        }
+    }
+    Ok(())
+}
+
 fn name(head: &[u8]) -> Option<String> {
     let found = MARKS.iter().find(|(_, at, mark)| head.get(*at as usize..).is_some_and(|rest| rest.starts_with(mark)));
     if let Some((name, ..)) = found {
@@ -111,6 +132,21 @@ mod tests {
         assert_eq!(find_data(&file).unwrap(), None);
         file.write_all_at(b"x", (40 << 20) + 5).unwrap();
         assert!(find_data(&file).unwrap().is_some_and(|what| what.contains(&((40 << 20) + 5).to_string())));
+    }
+
+    #[test]
+    fn wiping_clears_both_ends_and_nothing_else() {
+        let (file, size) = (tempfile::tempfile().unwrap(), (64 << 20) + 512);
+        let places = [0, 4 << 20, WIPED - 1, WIPED, size - WIPED - 1, size - WIPED, size - 1];
+        places.iter().for_each(|at| file.write_all_at(b"x", *at).unwrap());
+        wipe(&file, size).unwrap();
+        let is_left = |at: &u64| {
+            let mut byte = [0];
+            file.read_exact_at(&mut byte, *at).unwrap();
+            byte != [0]
+        };
+        assert_eq!(places.into_iter().filter(is_left).collect::<Vec<_>>(), [WIPED, size - WIPED - 1]);
+        assert_eq!(file.metadata().unwrap().len(), size);
     }
 
     #[test]

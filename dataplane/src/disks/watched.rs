@@ -195,13 +195,16 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
     /// Finds out whether the disk still answers, and reaches to `pos`. A file that was cut short would grow again with
     /// the next write, and a disk that nobody uses would hang unnoticed.
     pub async fn probe(&self, pos: u64) {
-        let disk = self.disk.clone();
-        let read = self.run(async move { disk.read(pos, BLOCK_SIZE).await }).await;
-        if let Err(e) = read
+        if let Err(e) = self.uncounted().read(pos, BLOCK_SIZE).await
             && e.kind() == io::ErrorKind::UnexpectedEof
         {
             self.watch.read_failed(&e, pos, BLOCK_SIZE, self.rt.now());
         }
+    }
+
+    /// A view of the disk whose reads are timed, but count neither as load nor as errors.
+    pub fn uncounted(&self) -> impl Disk + use<D, R> {
+        Uncounted(self.clone())
     }
 
     /// Runs an operation on the disk; `Err` at once if it is taken out of service.
@@ -235,6 +238,30 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
             self.watch.fail(&format!("{what} it failed: {e}"));
         }
         result
+    }
+}
+
+struct Uncounted<D: Disk, R: Runtime>(Watched<D, R>);
+
+impl<D: Disk, R: Runtime> Disk for Uncounted<D, R> {
+    type WriteBuf = D::WriteBuf;
+    type ReadBuf = D::ReadBuf;
+
+    fn alloc(&self, len: usize) -> D::WriteBuf {
+        self.0.alloc(len)
+    }
+
+    async fn write(&self, pos: u64, buf: D::WriteBuf) -> io::Result<()> {
+        self.0.write(pos, buf).await
+    }
+
+    async fn read(&self, pos: u64, len: usize) -> io::Result<D::ReadBuf> {
+        let disk = self.0.disk.clone();
+        self.0.run(async move { disk.read(pos, len).await }).await
+    }
+
+    async fn sync(&self) -> io::Result<()> {
+        self.0.sync().await
     }
 }
 

@@ -22,7 +22,7 @@ use levee_core::replica::DiskShards;
 use levee_core::store::{self, LargestIds, Superblock, Usage};
 use levee_proto::api::{DiskLoad, Load};
 use levee_proto::{ChunkId, DiskId};
-use recover::{last_block, recover, recover_soundly};
+use recover::{check, recover, recover_soundly};
 use slot::{Attempts, Slot, Standing};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ use tracing::{error, info, warn};
 
 pub(super) type ServedShards = DiskShards<DaemonDisk, GlommioRuntime>;
 
-/// Between two looks at the end of each disk.
+/// Between two checks of each disk's end and superblock.
 pub const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// A disk that is removed may take so long to write out what it owes; then it is taken out of service.
 const CLOSING: Duration = Duration::from_secs(10);
@@ -180,14 +180,14 @@ impl Shards {
         found
     }
 
-    /// Asks every disk whether it is still there, unless it owes an answer already.
+    /// Checks that each disk is still there and still ours, unless an earlier request to it is overdue.
     pub fn probe(&self) {
         for ((_, number), disk) in self.places() {
             let standing = disk.mine[&number].standing.borrow();
             let Some((_, watched)) = standing.shard.as_ref().filter(|_| standing.out.is_none()) else { continue };
-            let (watched, last) = (watched.clone(), disk.superblock.as_ref().map(last_block).unwrap_or_default());
+            let (watched, Some(superblock)) = (watched.clone(), disk.superblock.clone()) else { continue };
             if watched.watch().failed().is_none() && watched.oldest() < PROBE_EVERY {
-                levee_reactor::spawn_local(async move { watched.probe(last).await }).detach();
+                levee_reactor::spawn_local(async move { check(&watched, &superblock).await }).detach();
             }
         }
     }

@@ -4,7 +4,7 @@ use crate::disks::watched::Watched;
 use crate::error::{Error, ErrorKind};
 use crate::ports::{DirectDisk, GlommioRuntime};
 use levee_core::ports::Disk as _;
-use levee_core::store::{self, RecoveryReport, Shard, Superblock};
+use levee_core::store::{self, FormatError, RecoveryReport, Shard, Superblock};
 use levee_proto::BLOCK_SIZE;
 use std::path::Path;
 
@@ -66,7 +66,20 @@ pub async fn recover_soundly(
     Err(Error::new(ErrorKind::Disk, why))
 }
 
+/// Takes a shard out of service if its disk has shrunk, or if another program has overwritten it.
+pub async fn check(disk: &DaemonDisk, superblock: &Superblock) {
+    disk.probe(last_block(superblock)).await;
+    match store::read_superblock(&disk.uncounted()).await {
+        Ok(found) if found.disk_uuid != superblock.disk_uuid => disk.watch().fail("it was formatted again"),
+        Err(FormatError::NotLevee | FormatError::Damaged) => {
+            disk.watch().fail("both copies of its superblock are gone: did another program write to it?");
+        }
+        // A failed read says nothing about the content.
+        _ => {}
+    }
+}
+
 /// Where the last block of the disk begins, bytes.
-pub fn last_block(superblock: &Superblock) -> u64 {
+fn last_block(superblock: &Superblock) -> u64 {
     (superblock.size - 1) / BLOCK_SIZE as u64 * BLOCK_SIZE as u64
 }

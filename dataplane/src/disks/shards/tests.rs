@@ -4,6 +4,7 @@ use super::*;
 use crate::args::FormatArgs;
 use crate::disks::OwnedDisk;
 use crate::ports::DirectDisk;
+use std::os::unix::fs::FileExt;
 
 const LOOK: Duration = Duration::from_millis(10);
 
@@ -77,6 +78,29 @@ fn a_shard_whose_disk_hangs_is_not_recovered_before_the_disk_has_answered() {
         assert!(shards.try_again((0, 0)).await);
         shards.close().await;
     });
+}
+
+#[test]
+fn a_shard_stops_when_both_copies_of_its_superblock_are_overwritten() {
+    let dir = tempfile::tempdir().unwrap();
+    format(&dir.path().join("other"));
+    let mut other = vec![0; 8192];
+    std::fs::File::open(dir.path().join("other")).unwrap().read_exact_at(&mut other, 0).unwrap();
+    for (bytes, reason) in [(vec![0; 8192], "superblock"), (other, "formatted again")] {
+        test(move |shards| async move {
+            let (of_core, (_, disk)) = (shards.disks.borrow()[&0].clone(), live(&shards));
+            let file = std::fs::File::options().write(true).open(&of_core.path).unwrap();
+            let (superblock, totals) = (of_core.superblock.as_ref().unwrap(), disk.watch().totals());
+            file.write_all_at(&[0xff; 4096], 0).unwrap();
+            check(&disk, superblock).await;
+            assert_eq!((disk.watch().failed(), disk.watch().totals()), (None, totals), "one copy is enough");
+            file.write_all_at(&bytes, 0).unwrap();
+            check(&disk, superblock).await;
+            assert!(disk.watch().failed().is_some_and(|why| why.contains(reason)) && shards.look());
+            until_due(&shards).await;
+            assert!(!shards.try_again((0, 0)).await);
+        });
+    }
 }
 
 /// Its operations are as old as they are, by whichever clock the core looks at them.

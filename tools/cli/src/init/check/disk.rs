@@ -44,7 +44,7 @@ pub fn look(path: &Path, cores: usize) -> Finding {
         return Finding::missing(what, "is neither a file nor a block device", "name another one in the configuration");
     }
     match content(path, &metadata) {
-        Ok(Content::Levee(shares)) if usize::from(shares) != cores => Finding::missing(
+        Ok(Content::Levee(shares)) if !usize::from(shares).is_multiple_of(cores) => Finding::missing(
             what,
             format!("was formatted for {shares} core(s), and `data` has {cores} address(es)"),
             "give `data` as many addresses",

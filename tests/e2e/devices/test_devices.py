@@ -1,0 +1,100 @@
+"""Block devices as disks: formatting them, and keeping other programs away from them."""
+
+import fcntl
+import os
+import stat
+import subprocess
+import tempfile
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+from framework.paths import BIN, TARGET
+
+TIMEOUT_S = 120
+
+
+def run(*command):
+    return subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+
+
+def succeed(*command):
+    done = run(*command)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
+
+
+@contextmanager
+def loop_device(image):
+    image.touch()
+    os.truncate(image, 512 << 20)
+    attached = run("losetup", "--find", "--show", "--sector-size", "4096", image)
+    if attached.returncode != 0:
+        pytest.skip(f"no loop device: {attached.stderr}")
+    try:
+        yield attached.stdout.strip()
+    finally:
+        succeed("losetup", "--detach", attached.stdout.strip())
+
+
+def disk_at(levee, path):
+    return next(disk for disk in levee("disk", "list") if disk["path"] == str(path))
+
+
+def wait_until(what, condition):
+    deadline = time.monotonic() + TIMEOUT_S
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out: {what}"
+        time.sleep(0.2)
+
+
+def check_formatting(device, link):
+    succeed("mkfs.ext4", "-q", device)
+    assert "ext4" in run(BIN / "levee-stored", "format", link).stderr
+    # udev holds this lock while it probes a device.
+    with open(device, "rb") as probed:
+        fcntl.flock(probed, fcntl.LOCK_SH)
+        command = [BIN / "levee-stored", "format", link, "--force"]
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as formatting:
+            time.sleep(0.5)
+            fcntl.flock(probed, fcntl.LOCK_UN)
+    assert formatting.returncode == 0
+    with open(device, "rb") as disk:
+        assert not any(disk.read(1 << 20)[8192:]), "metadata of ext4 is left"
+
+
+def check_refused(device, other_node):
+    assert "in use" in run(BIN / "levee-stored", "format", other_node, "--force").stderr
+    assert "in use" in run("mkfs.ext4", "-q", device).stderr
+    assert "busy" in run("wipefs", "--all", device).stderr
+
+
+@pytest.mark.root
+def test_devices(cluster):
+    with ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="devices-", dir=TARGET)))
+        device, link, other_node = stack.enter_context(loop_device(work / "image")), work / "by-id", work / "node"
+        link.symlink_to(device)
+        os.mknod(other_node, stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
+        check_formatting(device, link)
+
+        started = cluster("--nodes", "1", "--disk-size", "512M")
+        stack.callback(started.destroy)
+        levee = started.levee
+        levee("disk", "add", "node-1", str(link))
+        check_refused(device, other_node)
+        levee("down", "--kill", "node-1")
+        levee("up", "--detach")
+        check_refused(device, other_node)
+        assert disk_at(levee, link)["state"] == "in-service"
+
+        # dd does not ask whether a device is in use.
+        succeed("dd", "if=/dev/zero", f"of={device}", "bs=64K", "count=1", "conv=fsync")
+        wait_until("the overwritten disk fails", lambda: disk_at(levee, link)["state"] == "dead")
+
+        # As after a reboot that gave the disk's name to a mounted device.
+        levee("down", "node-1")
+        stack.callback(os.close, os.open(device, os.O_RDONLY | os.O_EXCL))
+        levee("up", "--detach")
+        assert disk_at(levee, link)["state"] == "dead"
