@@ -5,6 +5,7 @@ use clap::{Args, Parser, Subcommand};
 use levee_proto::api::{DiskClass, MAX_NAME, is_valid_name};
 use levee_proto::units::parse_size;
 use levee_vhost::Access;
+use levee_vhost::limits::MAX_QUEUES;
 use nix::unistd::{Gid, Group, Uid, User};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -41,7 +42,7 @@ pub struct FormatArgs {
     /// Size of the file, such as 100G; not for block devices, or files that already have their size
     #[arg(long, value_parser = parse_size)]
     pub size: Option<u64>,
-    /// Cores that will share the disk, one log each
+    /// Cores that will share the disk; each gets one log for every 16 TiB of its part
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub cores: u16,
     /// The device has power loss protection: writes need not be flushed from its cache
@@ -115,7 +116,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "GROUP")]
     pub socket_group: Option<String>,
     /// Virtqueues offered to each virtual machine
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=64))]
+    #[arg(long, default_value_t = MAX_QUEUES, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_QUEUES)))]
     pub queues: u16,
     /// Memory for the data of guests' requests in flight, shared by all volumes of the host; further requests wait
     #[arg(long, default_value = "512M", value_parser = memory)]

@@ -36,6 +36,7 @@ use args::{FormatArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
 use levee_rdma::{Callers, Mesh, Security};
 use levee_trust::Keyring;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
 
 /// Makes a file or device a Levee disk.
@@ -48,6 +49,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     abort_on_panic();
+    raise_file_limit();
     make_absolute(&mut args)?;
     let cpus = pinning::assign(&args.cpus, args.data.len())?;
     levee_buffer::create_arenas(args.data.len());
@@ -73,6 +75,14 @@ pub fn run(mut args: RunArgs) -> Result<()> {
         let _ = thread.join();
     }
     done
+}
+
+/// Each virtqueue takes three descriptors, so one large guest can use up the usual soft limit of 1,024.
+fn raise_file_limit() {
+    let files = Resource::RLIMIT_NOFILE;
+    if let Err(e) = getrlimit(files).and_then(|(_, hard)| setrlimit(files, hard, hard)) {
+        tracing::warn!("cannot raise the limit on open files: {e}");
+    }
 }
 
 /// Paths are told to others: virtual machines' owners, operators.

@@ -6,6 +6,8 @@ use crate::limits;
 const CONFIG_LEN: usize = 60;
 /// Where the guest switches between write-back and write-through.
 pub(crate) const WRITEBACK_OFFSET: u32 = 32;
+/// cloud-hypervisor up to v50 adds this to the offset of a read, but not to that of a write.
+const LEGACY_BASE: u32 = 0x100;
 
 /// What the guest can read about the device.
 pub(crate) struct DeviceConfig {
@@ -40,7 +42,7 @@ impl DeviceConfig {
 
     /// The bytes at `offset`; those beyond the fields known here read as zero.
     pub fn read(&self, offset: u32, len: u32) -> Vec<u8> {
-        let space = self.encode();
+        let (space, offset) = (self.encode(), offset.checked_sub(LEGACY_BASE).unwrap_or(offset));
         (u64::from(offset)..u64::from(offset) + u64::from(len))
             .map(|at| space.get(at as usize).copied().unwrap_or(0))
             .collect()
@@ -91,6 +93,12 @@ mod tests {
         assert_eq!(config.read(0, 60), config.encode());
         assert_eq!(config.read(56, 8), [1, 0, 0, 0, 0, 0, 0, 0]);
         assert_eq!(config.read(u32::MAX, 2), [0, 0]);
+    }
+
+    #[test]
+    fn the_configuration_is_also_where_cloud_hypervisor_reads_it() {
+        let config = DeviceConfig { capacity: 1 << 30, queues: 1, writeback: true };
+        assert_eq!(config.read(0x100, 60), config.encode());
     }
 
     /// A guest that keeps to the announced limits never meets the bound on a request's length.

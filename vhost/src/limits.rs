@@ -9,8 +9,8 @@ pub const SECTOR_SIZE: u64 = 512;
 /// Preferred alignment of requests as told to the guest, as a power of two of sectors: 4 KiB.
 pub const PHYSICAL_BLOCK_EXP: u8 = 3;
 
-/// Queues of one device.
-pub const MAX_QUEUES: u16 = 64;
+/// Queues of one device. Some messages of vhost-user have only 8 bits for a queue's index.
+pub const MAX_QUEUES: u16 = 256;
 /// Descriptors in one queue; what QEMU allows at most.
 pub const MAX_QUEUE_SIZE: u16 = 1024;
 /// Descriptors in one chain, with those of its indirect table.
@@ -18,8 +18,9 @@ pub const MAX_CHAIN_LEN: usize = 1024;
 
 /// Data segments of one request as told to the guest: with header and status a chain of 128.
 pub const MAX_SEGMENTS: u32 = 126;
-/// Length of one data segment as told to the guest, bytes. A driver that does not ask for it may send any.
-pub const MAX_SEGMENT_LEN: u32 = 32 << 10;
+/// Length of one data segment as told to the guest, bytes. A driver that does not ask for it may send any. Linux
+/// needs at least its page size.
+pub const MAX_SEGMENT_LEN: u32 = 64 << 10;
 /// Data of one request, bytes: the used ring tells lengths in 32 bits. A longer one is answered with an I/O error.
 pub const MAX_REQUEST_LEN: u64 = u32::MAX as u64 / SECTOR_SIZE * SECTOR_SIZE;
 /// A request is carried out in pieces of at most so many bytes.

@@ -3,7 +3,8 @@
 //! QEMU transfers guest memory and the ring's index, but not the in-flight region. So two things are kept in parts of
 //! the used ring that the guest does not read:
 //!
-//! - The heads of unfinished requests, in the entries that their completions will take.
+//! - The heads of unfinished requests, in the entries that their completions will take. Those that were not taken yet
+//!   are included, because cloud-hypervisor up to v50 starts a ring behind all that the guest has made available.
 //! - A flag that is set while the ring runs. If it arrives set, QEMU moved the guest while its daemon was gone, and has
 //!   lost dirty pages and requests. Such a guest must not write to its disk. The flags field is free only with
 //!   EVENT_IDX, which the drivers of operating systems use.
@@ -41,13 +42,24 @@ pub(crate) fn park(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) 
     if queue.used_idx(mem, Acquire)?.0 != used {
         return Ok(());
     }
-    for (head, n) in inflight.resume(queue.size(), used)?.into_iter().flatten().zip(0..) {
+    let taken = inflight.resume(queue.size(), used)?.unwrap_or_default();
+    let waiting = untaken(queue, mem, used.wrapping_add(taken.len() as u16));
+    for (head, n) in taken.into_iter().chain(waiting).zip(0..queue.size()) {
         mem.write_obj((UNFINISHED | u64::from(head)).to_le(), used_entry(queue, used.wrapping_add(n)))?;
     }
     if mem.read_obj::<u16>(flags)? == RUNNING {
         mem.write_obj(0u16, flags)?;
     }
     Ok(())
+}
+
+/// The heads in the available ring from the index `from` on, up to the first invalid one.
+fn untaken<'a>(queue: &'a Queue, mem: &'a GuestRegions, from: u16) -> impl Iterator<Item = u16> + 'a {
+    let count = queue.avail_idx(mem, Acquire).map_or(0, |end| end.0.wrapping_sub(from));
+    (0..if count <= queue.size() { count } else { 0 }).map_while(move |n| {
+        let at = queue.avail_ring().saturating_add(HEADER_LEN + 2 * u64::from(from.wrapping_add(n) % queue.size()));
+        mem.read_obj(GuestAddress(at)).ok().map(u16::from_le).filter(|head| *head < queue.size())
+    })
 }
 
 /// Refuses a ring that another QEMU has sent while it was running.

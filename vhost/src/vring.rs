@@ -153,6 +153,8 @@ impl Vring {
             (true, false) => self.start(inflight.and_then(|region| region.queue(index))),
             (false, true) => {
                 self.halt(Stopping::Drain);
+                // cloud-hypervisor saves or migrates a guest without stopping its rings any further.
+                self.park_halted(inflight.and_then(|region| region.queue(index)));
                 Ok(())
             }
             _ => Ok(()),
@@ -198,13 +200,17 @@ impl Vring {
     pub fn park(&mut self, inflight: Option<InflightQueue>) -> u16 {
         let has_run = self.ring.get_ref().get_queue().ready();
         let base = self.stop(Stopping::Drain);
-        if let Some(inflight) = inflight.filter(|_| has_run && !has_hung_up(&self.link.connection)) {
+        self.park_halted(inflight.filter(|_| has_run));
+        base
+    }
+
+    fn park_halted(&self, inflight: Option<InflightQueue>) {
+        if let Some(inflight) = inflight.filter(|_| !has_hung_up(&self.link.connection)) {
             let ring = self.ring.get_ref();
             // A broken ring can be stopped all the same. Elsewhere it is refused, because it was not parked.
             let _ = park(ring.get_queue(), &self.link.memory.memory(), &inflight);
             mark_used_ring(ring.get_queue(), &self.link.dirty);
         }
-        base
     }
 
     /// Stops the ring for good and returns the index of the next entry to take.

@@ -9,6 +9,7 @@ use crate::common::front::{FREE, Front, GET_ID, MEMORY_LEN, READ, USED, Vm, WRIT
 use crate::common::held::{Desk, Verdict};
 use crate::common::{Served, wait_until};
 use nix::sys::memfd::{MFdFlags, memfd_create};
+use vhost::vhost_user::VhostUserFrontend;
 use vhost::{VhostBackend, VhostUserDirtyLogRegion};
 
 const PAGE: u64 = 4096;
@@ -124,6 +125,35 @@ fn unfinished_requests_move_with_the_guest() {
         desk.wait_for_writes(1);
         assert_eq!((front.stop_ring(), vm.used(), vm.used()), (2, Some((6, 1)), None));
     }
+}
+
+/// As cloud-hypervisor does it. Up to v50 it starts the ring at the available index, 3, and later at the used index.
+#[test]
+fn a_ring_that_was_only_paused_moves_with_all_its_requests() {
+    for base in [3, 1] {
+        let (mut vm, _source, mut front) = overtaken();
+        vm.request(9, FREE + 2 * PAGE, WRITE_OUT, 9, 512);
+        // Without a kick, the daemon has normally not taken it.
+        vm.submit(9);
+        front.frontend.set_vring_enable(0, false).unwrap();
+        let desk = Desk::new(Verdict::Complete);
+        let target = desk.serve();
+        let front = arrive(&mut vm, &target, base).unwrap();
+        desk.wait_for_writes(2);
+        assert_eq!(front.stop_ring(), 3);
+        let mut completed: Vec<_> = std::iter::from_fn(|| vm.used()).collect();
+        completed.sort_unstable();
+        assert_eq!(completed, [(6, 1), (9, 1)]);
+    }
+}
+
+#[test]
+fn a_ring_that_was_paused_and_resumed_is_refused_elsewhere() {
+    let (mut vm, source, mut front) = overtaken();
+    front.frontend.set_vring_enable(0, false).unwrap();
+    front.frontend.set_vring_enable(0, true).unwrap();
+    source.stop();
+    assert!(arrive(&mut vm, &Desk::new(Verdict::Complete).serve(), 1).is_err());
 }
 
 #[test]
