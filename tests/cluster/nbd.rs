@@ -4,16 +4,19 @@ use crate::cluster::Cluster;
 use levee_harness::guest::Guest;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use serde_json::Value;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const READ: u16 = 0;
 const WRITE: u16 = 1;
+const WRITE_ZEROES: u16 = 6;
+const NO_HOLE: u16 = 2;
 const SECTOR: usize = 512;
 /// More requests than the server accepts from one connection at a time.
 const BACKLOG: u64 = 300;
@@ -168,4 +171,27 @@ fn an_export_fails_once_another_user_has_written() {
     assert_ne!(reply[4..8], [0; 4], "the write must fail");
     drop(server);
     assert_eq!(Guest::connect(&socket).read(0, 4096), [3; 4096]);
+}
+
+#[test]
+fn zeros_stay_allocated_only_with_no_hole() {
+    const LEN: u32 = 1 << 20;
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "64M", "--copies", "1"]);
+    let server = Server::start(&cluster);
+    let mut client = server.connect(&cluster);
+    for (flags, allocated) in [(NO_HOLE, LEN), (0, 0)] {
+        client.write(600, 1);
+        let mut zero = request(WRITE_ZEROES, 0, &[]);
+        zero[4..6].copy_from_slice(&flags.to_be_bytes());
+        zero[24..].copy_from_slice(&LEN.to_be_bytes());
+        client.send(&zero);
+        client.expect_success();
+        assert_eq!(client.read(600), 0);
+        let uri = format!("nbd+unix:///vol?socket={}", server.socket.display());
+        let map = Command::new("qemu-img").args(["map", "--output=json", "-f", "raw", &uri]).output().unwrap();
+        let extents: Vec<Value> = serde_json::from_slice(&map.stdout).unwrap();
+        let data = extents.iter().filter(|extent| extent["data"] == true).map(|extent| &extent["length"]);
+        assert_eq!(data.filter_map(Value::as_u64).sum::<u64>(), u64::from(allocated));
+    }
 }

@@ -143,7 +143,7 @@ impl Disk {
         let is_inside = offset.checked_add(len).is_some_and(|end| end <= self.size());
         if kind.modifies() && self.read_only {
             Err(Errno::EPERM)
-        } else if !is_inside && matches!(kind, Kind::Write | Kind::Zero { .. }) {
+        } else if !is_inside && matches!(kind, Kind::Write | Kind::Zero { .. } | Kind::Fill) {
             Err(Errno::ENOSPC)
         } else if !is_inside || !(offset | len).is_multiple_of(SECTOR) || (len == 0) != (kind == Kind::Flush) {
             Err(Errno::EINVAL)

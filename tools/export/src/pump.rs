@@ -11,12 +11,18 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Instant;
 
+static ZEROS: [u8; PIECE] = [0; _];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Read,
     Write,
     Discard,
-    Zero { unmap: bool },
+    Zero {
+        unmap: bool,
+    },
+    /// Writes zeros as data. [`Kind::Zero`] frees the space even without `unmap`.
+    Fill,
     Flush,
 }
 
@@ -160,7 +166,7 @@ impl Pump {
         let most = match job.command.kind {
             Kind::Discard => self.front.config().max_discard,
             Kind::Zero { .. } => self.front.config().max_write_zeroes,
-            Kind::Read | Kind::Write | Kind::Flush => PIECE as u64,
+            Kind::Read | Kind::Write | Kind::Fill | Kind::Flush => PIECE as u64,
         };
         // Cuts are at multiples of the limit, never inside a block: that could tear it.
         let offset = job.command.offset + at;
@@ -170,6 +176,10 @@ impl Pump {
             Kind::Read => Operation::Read { offset, len: piece.len },
             Kind::Write => {
                 self.front.put_data(tag, 0, &job.command.data[piece.at..][..piece.len]);
+                Operation::Write { offset, len: piece.len }
+            }
+            Kind::Fill => {
+                self.front.put_data(tag, 0, &ZEROS[..piece.len]);
                 Operation::Write { offset, len: piece.len }
             }
             Kind::Discard => Operation::Discard { offset, len },

@@ -157,12 +157,12 @@ async fn send(
 
 fn put_request(out: &mut Vec<u8>, cookie: u64, command: &Command) -> Result<()> {
     out.put_u32(REQUEST_MAGIC);
-    out.put_u16(if command.kind == (Kind::Zero { unmap: false }) { NO_HOLE } else { 0 });
+    out.put_u16(if command.kind == Kind::Fill { NO_HOLE } else { 0 });
     out.put_u16(match command.kind {
         Kind::Read => CMD_READ,
         Kind::Write => CMD_WRITE,
         Kind::Discard => CMD_TRIM,
-        Kind::Zero { .. } => CMD_WRITE_ZEROES,
+        Kind::Zero { .. } | Kind::Fill => CMD_WRITE_ZEROES,
         Kind::Flush => CMD_FLUSH,
     });
     out.put_u64(cookie);

@@ -91,7 +91,8 @@ impl Request {
             (CMD_WRITE, 0) => return Some(Command::write(self.offset, data)),
             (CMD_FLUSH, 0) => return Some(Command::new(Kind::Flush, 0, 0)),
             (CMD_TRIM, 0) => Kind::Discard,
-            (CMD_WRITE_ZEROES, flags @ (0 | NO_HOLE)) => Kind::Zero { unmap: flags == 0 },
+            (CMD_WRITE_ZEROES, 0) => Kind::Zero { unmap: true },
+            (CMD_WRITE_ZEROES, NO_HOLE) => Kind::Fill,
             _ => return None,
         };
         Some(Command::new(kind, self.offset, self.len.into()))
