@@ -4,12 +4,11 @@ use crate::cluster::Cluster;
 use levee_harness::guest::Guest;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -180,7 +179,7 @@ fn zeros_stay_allocated_only_with_no_hole() {
     cluster.create("vol", &["--size", "64M", "--copies", "1"]);
     let server = Server::start(&cluster);
     let mut client = server.connect(&cluster);
-    for (flags, allocated) in [(NO_HOLE, LEN), (0, 0)] {
+    for (flags, allocated) in [(0, 0), (NO_HOLE, LEN)] {
         client.write(600, 1);
         let mut zero = request(WRITE_ZEROES, 0, &[]);
         zero[4..6].copy_from_slice(&flags.to_be_bytes());
@@ -188,10 +187,7 @@ fn zeros_stay_allocated_only_with_no_hole() {
         client.send(&zero);
         client.expect_success();
         assert_eq!(client.read(600), 0);
-        let uri = format!("nbd+unix:///vol?socket={}", server.socket.display());
-        let map = Command::new("qemu-img").args(["map", "--output=json", "-f", "raw", &uri]).output().unwrap();
-        let extents: Vec<Value> = serde_json::from_slice(&map.stdout).unwrap();
-        let data = extents.iter().filter(|extent| extent["data"] == true).map(|extent| &extent["length"]);
-        assert_eq!(data.filter_map(Value::as_u64).sum::<u64>(), u64::from(allocated));
+        let shown = cluster.ok(&["volume", "show", "vol", "--measure", "--timeout", "60s"]);
+        assert_eq!(shown["usage"]["stored"], allocated, "{shown}");
     }
 }

@@ -43,11 +43,13 @@ pub(crate) fn park(queue: &Queue, mem: &GuestRegions, inflight: &InflightQueue) 
         return Ok(());
     }
     let taken = inflight.resume(queue.size(), used)?.unwrap_or_default();
-    let waiting = untaken(queue, mem, used.wrapping_add(taken.len() as u16));
-    for (head, n) in taken.into_iter().chain(waiting).zip(0..queue.size()) {
+    // The available ring is believed only with this flag: the used index of an unused ring is 0, as in reused memory.
+    let is_running = mem.read_obj::<u16>(flags)? == RUNNING;
+    let waiting = is_running.then(|| untaken(queue, mem, used.wrapping_add(taken.len() as u16)));
+    for (head, n) in taken.into_iter().chain(waiting.into_iter().flatten()).zip(0..queue.size()) {
         mem.write_obj((UNFINISHED | u64::from(head)).to_le(), used_entry(queue, used.wrapping_add(n)))?;
     }
-    if mem.read_obj::<u16>(flags)? == RUNNING {
+    if is_running {
         mem.write_obj(0u16, flags)?;
     }
     Ok(())

@@ -83,7 +83,7 @@ impl ServerConfig {
 
     fn check(&self) -> Result<(), ServeError> {
         if !(1..=MAX_QUEUES).contains(&self.queues) {
-            return Err(ServeError::Config("the number of queues must be between 1 and 64"));
+            return Err(ServeError::Config("the number of queues must be between 1 and 256"));
         }
         if !self.queue_size.is_power_of_two() || self.queue_size > MAX_QUEUE_SIZE {
             return Err(ServeError::Config("the queue size must be a power of two up to 1024"));

@@ -3,7 +3,7 @@
 //! Unlike the [lock](super::lock), the claim belongs to the device, whichever device node it is opened through. It
 //! does not cover writes of a killed predecessor, so both are needed.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -32,7 +32,8 @@ pub fn claim(disk: &File, path: &Path, patience: Duration) -> Result<Option<File
     loop {
         match OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(&same) {
             Err(e) if e.kind() != io::ErrorKind::ResourceBusy => {
-                return Err(e).with_context(|| format!("cannot claim disk {show}"));
+                warn!("cannot claim disk {show}, so other programs can overwrite it: {e}");
+                return Ok(None);
             }
             Err(_) if begun.elapsed() < patience => std::thread::sleep(RETRY),
             Err(_) => bail!("{show} {BUSY}"),

@@ -97,4 +97,4 @@ def test_devices(cluster):
         levee("down", "node-1")
         stack.callback(os.close, os.open(device, os.O_RDONLY | os.O_EXCL))
         levee("up", "--detach")
-        assert disk_at(levee, link)["state"] == "dead"
+        assert [node["state"] for node in levee("node", "list")] == ["up"]

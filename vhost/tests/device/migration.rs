@@ -148,6 +148,19 @@ fn a_ring_that_was_only_paused_moves_with_all_its_requests() {
 }
 
 #[test]
+fn stopping_an_unused_ring_leaves_memory_alone_that_the_guest_has_reused() {
+    let served = Desk::new(Verdict::HoldWrites).serve();
+    let mut vm = Vm::new(16);
+    let mut front = arrive(&mut vm, &served, 0).unwrap();
+    // The daemon would take what is available if the ring still ran.
+    front.frontend.set_vring_enable(0, false).unwrap();
+    vm.put(USED, 0u64);
+    vm.set_avail_idx(4);
+    front.stop_ring();
+    assert!((USED..USED + 64).all(|at| vm.byte(at) == 0));
+}
+
+#[test]
 fn a_ring_that_was_paused_and_resumed_is_refused_elsewhere() {
     let (mut vm, source, mut front) = overtaken();
     front.frontend.set_vring_enable(0, false).unwrap();

@@ -13,6 +13,9 @@ use std::path::Path;
 /// How a Levee disk begins, and where it says for how many cores: see docs/internals/disk-format.md.
 const MAGIC: &[u8] = b"LEVEEDSK";
 const SHARES_AT: std::ops::Range<usize> = 76..78;
+const SIZE_AT: usize = 56;
+/// Formatting may give a core several shards if its part of the disk is larger than this, bytes.
+const LARGE_PART: u64 = 15 << 40;
 /// Copies of that, a block each.
 const SUPERBLOCKS: usize = 2;
 
@@ -43,8 +46,8 @@ pub fn look(path: &Path, cores: usize) -> Finding {
     if !metadata.is_file() && !metadata.file_type().is_block_device() {
         return Finding::missing(what, "is neither a file nor a block device", "name another one in the configuration");
     }
-    match content(path, &metadata) {
-        Ok(Content::Levee(shares)) if !usize::from(shares).is_multiple_of(cores) => Finding::missing(
+    match content(path, &metadata, cores) {
+        Ok(Content::Levee(shares)) if usize::from(shares) != cores => Finding::missing(
             what,
             format!("was formatted for {shares} core(s), and `data` has {cores} address(es)"),
             "give `data` as many addresses",
@@ -80,22 +83,30 @@ fn unusable(what: String, error: &io::Error) -> Finding {
     Finding::missing(what, detail, to_do)
 }
 
-/// Reads the beginning as the daemon will: directly. The kernel grants a device exclusively only if it is not mounted.
-fn content(path: &Path, metadata: &Metadata) -> io::Result<Content> {
-    let exclusive = if metadata.file_type().is_block_device() { libc::O_EXCL } else { 0 };
-    let file = OpenOptions::new().read(true).custom_flags(libc::O_DIRECT | libc::O_CLOEXEC | exclusive).open(path)?;
+/// Reads the beginning as the daemon will: directly. A busy device is an error unless it is a Levee disk, which its
+/// daemon holds exclusively.
+fn content(path: &Path, metadata: &Metadata, cores: usize) -> io::Result<Content> {
+    let open = |flags| OpenOptions::new().read(true).custom_flags(libc::O_DIRECT | libc::O_CLOEXEC | flags).open(path);
+    let file = open(0)?;
     let mut memory = vec![0; DISK_HEAD + BLOCK_SIZE];
     let aligned = memory.as_ptr().align_offset(BLOCK_SIZE);
     let head = &mut memory[aligned..aligned + DISK_HEAD];
     let read = file.read_at(head, 0)?;
-    Ok(classify(&head[..read]))
+    let content = classify(&head[..read], cores);
+    if metadata.file_type().is_block_device() && !matches!(content, Content::Levee(_)) {
+        open(libc::O_EXCL)?;
+    }
+    Ok(content)
 }
 
 /// Either of the two superblocks is enough: the daemon writes the other one again.
-fn classify(head: &[u8]) -> Content {
+fn classify(head: &[u8], cores: usize) -> Content {
     let superblock = |copy: &&[u8]| copy.starts_with(MAGIC) && copy.len() >= SHARES_AT.end;
     if let Some(copy) = head.chunks(BLOCK_SIZE).take(SUPERBLOCKS).find(superblock) {
-        return Content::Levee(u16::from_le_bytes([copy[SHARES_AT.start], copy[SHARES_AT.start + 1]]));
+        let shards = u16::from_le_bytes([copy[SHARES_AT.start], copy[SHARES_AT.start + 1]]);
+        let size = copy[SIZE_AT..].first_chunk().map_or(0, |size| u64::from_le_bytes(*size));
+        let is_split = usize::from(shards).is_multiple_of(cores) && size > LARGE_PART.saturating_mul(cores as u64);
+        return Content::Levee(if is_split { cores as u16 } else { shards });
     }
     if head.iter().all(|byte| *byte == 0) { Content::Nothing } else { Content::Something }
 }
@@ -115,7 +126,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_large_disk_may_have_several_shards_for_each_core() {
+        let mut head = [0; 4096];
+        head[..8].copy_from_slice(MAGIC);
+        head[56..64].copy_from_slice(&(62u64 << 40).to_le_bytes());
+        head[76] = 6;
+        assert_eq!([3, 4, 6].map(|cores| classify(&head, cores)), [3, 6, 6].map(Content::Levee));
+    }
+
+    #[test]
     fn heads_are_told_apart() {
+        let classify = |head: &[u8]| classify(head, 1);
         assert_eq!(classify(&[0; 4096]), Content::Nothing);
         assert_eq!(classify(&[]), Content::Nothing);
         assert_eq!(classify(b"LEVEEDSK"), Content::Something, "cut short");
