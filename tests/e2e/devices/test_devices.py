@@ -1,6 +1,7 @@
 """Block devices as disks: formatting them, and keeping other programs away from them."""
 
 import fcntl
+import json
 import os
 import stat
 import subprocess
@@ -70,8 +71,15 @@ def check_refused(device, other_node):
     assert "busy" in run("wipefs", "--all", device).stderr
 
 
+def check_recognized(work, link, port):
+    addresses = f"meta = ['http://127.0.0.1:{port}']\nadmin = '127.0.0.1:{port + 1}'\ndata = ['127.0.0.1:{port + 2}']"
+    (work / "levee-stored.toml").write_text(f"name = 'h'\ndir = '/d'\nsockets = '/s'\ndisk = ['{link}']\n{addresses}")
+    findings = json.loads(run(BIN / "levee", "init", "check", "--config", work, "--json").stdout)["findings"]
+    assert "a Levee disk" in next(one["detail"] for one in findings if one["what"].startswith("disk "))
+
+
 @pytest.mark.root
-def test_devices(cluster):
+def test_devices(cluster, reserve_ports):
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="devices-", dir=TARGET)))
         device, link, other_node = stack.enter_context(loop_device(work / "image")), work / "by-id", work / "node"
@@ -84,6 +92,7 @@ def test_devices(cluster):
         levee = started.levee
         levee("disk", "add", "node-1", str(link))
         check_refused(device, other_node)
+        check_recognized(work, link, reserve_ports())
         levee("down", "--kill", "node-1")
         levee("up", "--detach")
         check_refused(device, other_node)
