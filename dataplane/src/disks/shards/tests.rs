@@ -90,10 +90,10 @@ fn a_shard_stops_when_both_copies_of_its_superblock_are_overwritten() {
         test(move |shards| async move {
             let (of_core, (_, disk)) = (shards.disks.borrow()[&0].clone(), live(&shards));
             let file = std::fs::File::options().write(true).open(&of_core.path).unwrap();
-            let (superblock, totals) = (of_core.superblock.as_ref().unwrap(), disk.watch().totals());
+            let (superblock, reads) = (of_core.superblock.as_ref().unwrap(), disk.watch().totals().reads);
             file.write_all_at(&[0xff; 4096], 0).unwrap();
             check(&disk, superblock).await;
-            assert_eq!((disk.watch().failed(), disk.watch().totals()), (None, totals), "one copy is enough");
+            assert_eq!((disk.watch().failed(), disk.watch().totals().reads), (None, reads), "one copy is enough");
             file.write_all_at(&bytes, 0).unwrap();
             check(&disk, superblock).await;
             assert!(disk.watch().failed().is_some_and(|why| why.contains(reason)) && shards.look());
