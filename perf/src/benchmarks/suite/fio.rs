@@ -51,8 +51,8 @@ pub fn measure(
     figures(&answer, cpu.saturating_sub(startup), 1.0 / f64::from(durability.copies()))
 }
 
-/// The limit that the disk sets for so many logs in new files. Each appends all writes in flight behind one header
-/// block, durably, and waits for nothing else.
+/// Measures so many logs in new files. Each appends all writes in flight behind one header block, durably, and waits
+/// for nothing else.
 pub fn measure_logs(dir: &Path, workload: &Workload, logs: u32, time: Duration, startup: Duration) -> Result<Measured> {
     let writes = batch_writes(workload);
     let batch = Workload::new(Pattern::Write, BLOCK_SIZE + writes * workload.block, 1);
