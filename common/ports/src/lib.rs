@@ -81,6 +81,17 @@ pub trait Disk: 'static {
         true
     }
 
+    /// Whether [`Disk::discard`] is worth trying.
+    fn can_discard(&self) -> bool {
+        false
+    }
+
+    /// Tells the disk that the bytes are not needed. What they read as afterwards is undefined, and they may have to be
+    /// [allocated](Disk::allocate) again. An error says nothing about the disk's health.
+    fn discard(&self, _pos: u64, _len: usize) -> impl Future<Output = io::Result<()>> {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
+
     /// Makes every completed write durable on the medium.
     fn sync(&self) -> impl Future<Output = io::Result<()>>;
 

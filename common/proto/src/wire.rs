@@ -28,7 +28,7 @@ pub use codes::{BlockKind, Status};
 pub use frame::{FrameHeader, HEADER_LEN, Malformed, REPLY_BIT};
 pub use limits::*;
 pub use needs::Need;
-pub use reply::{ReadEntries, ReplicaSummary, Reply};
+pub use reply::{FencedShards, ReadEntries, ReplicaSummary, Reply};
 pub use request::{BUNDLE, GRANT, HELLO, Hello, Request, Scope, Target};
 pub use spent::Spent;
 pub use versions::{VersionMismatch, Versions};

@@ -137,7 +137,7 @@ fn replies() -> Vec<(u16, Reply, usize)> {
     };
     vec![
         (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3), version: 2 }, 0),
-        (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)] }, 0),
+        (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)], shards: None }, 0),
         (kind::REPLICAS, Reply::Replicas { replicas: vec![summary; 3], more: true }, 0),
         (kind::WRITE, Reply::Written { spent: Spent::default() }, 0),
         (kind::READ, Reply::read(vec![entry(1), BlockEntry::absent(2)]), BLOCK_SIZE),
@@ -164,13 +164,27 @@ fn messages_survive_a_round_trip_and_no_prefix_decodes() {
             let short = Bytes::copy_from_slice(&meta[..cut]);
             assert!(Request::decode(request.kind(), short, data_len).is_err(), "{request:?} cut at {cut}");
         }
-        assert!(Request::decode(request.kind(), meta.into(), data_len + 1).is_err());
+        let takes_any_data = request == Request::Ping;
+        assert_eq!(Request::decode(request.kind(), meta.into(), data_len + 1).is_ok(), takes_any_data);
     }
     for (kind, reply, data_len) in replies() {
         let mut meta = vec![];
         reply.encode(&mut meta);
         let back = Reply::decode(kind | REPLY_BIT, reply.status() as u16, meta.into(), data_len);
         assert_eq!(back, Ok(reply));
+    }
+}
+
+#[test]
+fn only_protocol_version_4_counts_the_fenced_shards() {
+    let fenced = |shards| Reply::Fenced { disks: vec![DiskId(1)], gaps: vec![], shards };
+    let counted = Some(FencedShards { here: 2, total: 5 });
+    for (version, shards, tail) in [(3, None, &[][..]), (4, counted, &[2, 0, 0, 0, 5, 0, 0, 0])] {
+        let (mut reply, mut bytes) = (fenced(counted), Vec::new());
+        reply.downgrade(version);
+        reply.encode(&mut bytes);
+        assert_eq!(bytes[12..], *tail);
+        assert_eq!(Reply::decode(kind::FENCE | REPLY_BIT, 0, bytes.into(), 0), Ok(fenced(shards)));
     }
 }
 

@@ -53,12 +53,18 @@ impl MemDisk {
             pace: None,
             needs_allocation: true,
             zeros_ahead: 0,
+            can_discard: false,
         })))
     }
 
     /// From now on it is a block device, for which writing zeros first gains nothing.
     pub fn become_device(&self) {
         self.0.borrow_mut().needs_allocation = false;
+    }
+
+    /// From now on it takes discards.
+    pub fn allow_discards(&self) {
+        self.0.borrow_mut().can_discard = true;
     }
 
     /// Sets what [`Disk::zeros_ahead`] returns.
@@ -101,6 +107,7 @@ impl MemDisk {
             pace: None,
             needs_allocation: s.needs_allocation,
             zeros_ahead: s.zeros_ahead,
+            can_discard: s.can_discard,
         })));
         copy.crash(style);
         copy
@@ -368,6 +375,20 @@ impl Disk for MemDisk {
             bytes[at] ^= 1 << s.rng.below(8);
         }
         Ok(bytes)
+    }
+
+    fn can_discard(&self) -> bool {
+        self.0.borrow().can_discard
+    }
+
+    async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
+        self.0.borrow().check_range(pos, len)?;
+        // Slower than a write, so that one that is issued meanwhile lands first.
+        for _ in 0..4 {
+            self.delay().await;
+        }
+        self.0.borrow_mut().discard(pos, len);
+        Ok(())
     }
 
     async fn sync(&self) -> io::Result<()> {

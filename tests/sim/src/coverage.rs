@@ -10,6 +10,7 @@ const ENOUGH: u64 = 10_000;
 pub const PLACES: &[&str] = &[
     "a name was given to another volume",
     "a write precedes the record of its writer",
+    "all segments scanned",
     "another page of a fence",
     "answer held back",
     "checkpoint written",
@@ -66,6 +67,7 @@ pub const PLACES: &[&str] = &[
     "root converted",
     "segment compacted",
     "segment continued after a start",
+    "segment discarded",
     "shard failed",
     "shard filled",
     "slow disk waited for",

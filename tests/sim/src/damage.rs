@@ -103,7 +103,7 @@ fn is_fair(part: &Part, unreadable: bool) -> bool {
         Kind::Superblock => part.pos == 0,
         Kind::Root | Kind::Checkpoint => unreadable,
         Kind::Other => false,
-        Kind::SegmentHeader => true,
+        Kind::SegmentHeader | Kind::SegmentList => true,
         Kind::BatchHeader => !part.tail && !part.creates,
         Kind::BatchData => !part.tail,
         Kind::IndexPage => !part.tail || part.only_pages,

@@ -22,6 +22,7 @@ pub const MUTANTS: &[&str] = &[
     "a damaged copy is a witness",
     "a disk is left behind though it is needed",
     "a fence does not wait for a slow disk",
+    "a fence misses a new core",
     "a freed chunk is still written to",
     "a lost copy misses nothing",
     "a new gateway forgets the writer",
@@ -32,9 +33,11 @@ pub const MUTANTS: &[&str] = &[
     "a removed copy is still read",
     "a repair clears later damage",
     "a repeated write does not wait for the first",
+    "a replay begins before the segment list",
     "a replica hides that it lost entries",
     "a retry without a response counts as failed",
     "a root is converted without a backup",
+    "a segment is opened while it is discarded",
     "a snapshot is written to",
     "a stuck copy leaves before its successor is filled",
     "a takeover gives a block up unconfirmed",
@@ -42,6 +45,7 @@ pub const MUTANTS: &[&str] = &[
     "acknowledged by one copy too few",
     "adoptions forgotten at a restart",
     "an ancestor's answer is not checked",
+    "an outdated segment list is trusted",
     "an unreadable sector is the whole disk's",
     "ancestors are read with the clone's key",
     "answers before its group has moved",
@@ -106,6 +110,7 @@ pub const MUTANTS: &[&str] = &[
     "the fast path ignores ancestors",
     "the fast path ignores overlaps",
     "the last batch is dropped",
+    "the log opens an unlisted segment",
     "the only source is evicted",
     "the order begins with the chunk",
     "the source of a comparison is whole",
@@ -131,6 +136,19 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    ("a fence misses a new core", "cores::a_gateway_waits_until_it_knows_all_cores_of_a_node"),
+    (
+        "a replay begins before the segment list",
+        "store::tests::start::a_fallback_to_a_root_that_the_list_does_not_cover_scans_the_disk",
+    ),
+    (
+        "a segment is opened while it is discarded",
+        "store::tests::discard::writes_never_land_in_a_segment_that_is_being_discarded",
+    ),
+    (
+        "an outdated segment list is trusted",
+        "store::tests::start::a_list_that_an_older_release_has_not_maintained_is_ignored",
+    ),
     (
         "a checkpoint shifts the index of a chunk",
         "store::tests::history::only_a_disk_of_version_2_records_the_index_of_a_chunk",

@@ -131,6 +131,10 @@ impl World {
                     disk.edit(shard.root_pos(slot), store::limits::BLOCK, |block| store::to_old_layout(&shard, block));
                 }
             }
+            if !(id.0 + d).is_multiple_of(2) {
+                disk.become_device();
+            }
+            disk.allow_discards();
             disk.set_pace(&self.0.rt, setup.disk_delay.0, setup.disk_delay.1);
             let (id, tainted) = (Cell::new(DiskId(0)), Cell::new(false));
             disks.push(Rc::new(SimDisk { uuid, disk, layout: superblock, id, tainted }));

@@ -38,6 +38,15 @@ pub struct ReplicaSummary {
     pub sealed: Version,
 }
 
+/// The shards of the disks that a core has fenced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FencedShards {
+    /// Those of this core.
+    pub here: u32,
+    /// Those of all cores.
+    pub total: u32,
+}
+
 /// What comes back. Block data travels beside it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
@@ -52,7 +61,9 @@ pub enum Reply {
     /// `gaps`: those of `disks` whose log has once lost something. They may have forgotten replicas: one that is not
     /// there counts for nothing, like a damaged one, and not for one that holds nothing. Recreated (not adopted from
     /// birth), it is damaged.
-    Fenced { disks: Vec<DiskId>, gaps: Vec<DiskId> },
+    ///
+    /// `shards`: absent before protocol version 4.
+    Fenced { disks: Vec<DiskId>, gaps: Vec<DiskId>, shards: Option<FencedShards> },
     /// The volume's replicas on the disk, by chunk; `more` if there are others behind the last.
     Replicas { replicas: Vec<ReplicaSummary>, more: bool },
     /// One entry per block asked for; the data of those with kind `Data` follows in order.
@@ -110,6 +121,13 @@ impl Reply {
         }
     }
 
+    /// Removes what a peer of this protocol version does not know.
+    pub fn downgrade(&mut self, version: u16) {
+        if let (Reply::Fenced { shards, .. }, ..=3) = (self, version) {
+            *shards = None;
+        }
+    }
+
     /// Appends the message to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let mut o = Out(out);
@@ -118,12 +136,15 @@ impl Reply {
             Reply::Hello { max_requests, max_bytes, ticket, version } => {
                 o.u32(*max_requests).u32(*max_bytes).u64(ticket.0).versions(Versions::only(*version));
             }
-            Reply::Fenced { disks, gaps } => {
+            Reply::Fenced { disks, gaps, shards } => {
                 for list in [disks, gaps] {
                     o.u32(list.len() as u32);
                     for disk in list {
                         o.u32(disk.0);
                     }
+                }
+                if let Some(shards) = shards {
+                    o.u32(shards.here).u32(shards.total);
                 }
             }
             Reply::Replicas { replicas, more } => {
@@ -173,10 +194,7 @@ impl Reply {
                 let (max_requests, max_bytes, ticket) = (i.u32()?, i.u32()?, Ticket(i.u64()?));
                 Reply::Hello { max_requests, max_bytes, ticket, version: i.extensions()?.newest }
             }
-            kind::FENCE => Reply::Fenced {
-                disks: i.list(4, MAX_FENCED_DISKS, |i| Ok(DiskId(i.u32()?)))?,
-                gaps: i.list(4, MAX_FENCED_DISKS, |i| Ok(DiskId(i.u32()?)))?,
-            },
+            kind::FENCE => Self::decode_fenced(&mut i)?,
             kind::REPLICAS => {
                 let more = i.bool()?;
                 Reply::Replicas { replicas: i.list(SUMMARY_LEN, MAX_SUMMARIES, Self::decode_summary)?, more }
@@ -223,6 +241,13 @@ impl Reply {
         let entries: ReadEntries = i.collect(ENTRY_LEN, MAX_BLOCKS as usize, In::entry)?;
         let blocks = entries.iter().filter(|e| e.kind == BlockKind::Data).count();
         if data_len == blocks * BLOCK_SIZE { Ok(entries) } else { Err(Malformed("length of read")) }
+    }
+
+    fn decode_fenced(i: &mut In) -> Decoded<Reply> {
+        let mut list = || i.list(4, MAX_FENCED_DISKS, |i| Ok(DiskId(i.u32()?)));
+        let (disks, gaps) = (list()?, list()?);
+        let shards = if i.0.is_empty() { None } else { Some(FencedShards { here: i.u32()?, total: i.u32()? }) };
+        Ok(Reply::Fenced { disks, gaps, shards })
     }
 
     fn decode_summary(i: &mut In) -> Decoded<ReplicaSummary> {

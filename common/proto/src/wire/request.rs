@@ -301,7 +301,8 @@ impl Request {
                 }
                 Request::Scan { target, block, count }
             }
-            kind::PING => Request::Ping,
+            // Link tests send data with it, which is dropped.
+            kind::PING => return i.end(Request::Ping),
             other => Self::decode_versions(other, &mut i)?,
         };
         if data_len != 0 {

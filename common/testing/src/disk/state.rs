@@ -31,6 +31,7 @@ pub struct State {
     pub pace: Option<Pace>,
     pub needs_allocation: bool,
     pub zeros_ahead: usize,
+    pub can_discard: bool,
 }
 
 /// A write: the first page's number, and its pages.
@@ -170,6 +171,21 @@ impl State {
             self.bad.retain(|page| !new.range().contains(page));
         }
         self.unsynced.push(Landed { id, new, old, doomed: false });
+    }
+
+    /// A file gets a hole. A device may also keep the content, or begin with ones. A power failure can undo either.
+    pub fn discard(&mut self, pos: u64, len: usize) {
+        let mut hole = Flight { first: pos / PAGE as u64, pages: vec![None; len / PAGE] };
+        match if self.needs_allocation { 0 } else { self.rng.below(3) } {
+            0 => {}
+            1 => hole.pages[..2].fill(Some(Rc::new([0xff; PAGE]))),
+            _ => return,
+        }
+        if let Some(space) = &mut self.faults.space {
+            space.left += hole.range().filter(|page| space.taken.remove(page)).count() as u64;
+        }
+        self.next_id += 1;
+        self.land(self.next_id, hole);
     }
 
     /// Makes the covered writes durable, or dooms them.

@@ -19,7 +19,7 @@ use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
 use crate::sync::{join_all, timeout};
 use levee_buffer::Bytes;
-use levee_proto::wire::{MAX_FENCED_DISKS, MAX_SUMMARIES, ReplicaSummary, Reply, Status};
+use levee_proto::wire::{FencedShards, MAX_FENCED_DISKS, MAX_SUMMARIES, ReplicaSummary, Reply, Status};
 use levee_proto::{ChunkId, DiskId, Epoch, Era, Fence, VolumeId};
 use std::rc::Rc;
 use std::time::Duration;
@@ -131,7 +131,10 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             return Reply::error(Status::Invalid, format!("more than {MAX_FENCED_DISKS} disks on a core"));
         }
         done.iter().for_each(|(_, disk)| disk.serve(volume, fence.epoch()));
-        Reply::Fenced { disks: done.into_iter().map(|(id, _)| id).collect(), gaps }
+        let here = done.iter().map(|(_, disk)| disk.shards.mine.len() as u32).sum();
+        let total = done.iter().map(|(_, disk)| u32::from(disk.shards.total)).sum();
+        let disks = done.into_iter().map(|(id, _)| id).collect();
+        Reply::Fenced { disks, gaps, shards: Some(FencedShards { here, total }) }
     }
 
     /// A page of what this core's part of a disk holds of the volume, for the epoch that has fenced it.

@@ -1,13 +1,14 @@
-//! The background task of a shard: allocated segments ahead of need, checkpoints, compaction, defragmentation.
+//! The background task of a shard: allocated segments ahead of need, checkpoints, compaction, defragmentation,
+//! discards.
 //!
 //! It does one thing at a time, so checkpoints and compaction never meet.
 
 use super::checkpoint::{self, Outcome};
 use super::compact::{self, BadBlocks};
-use super::defragment;
 use super::inner::Inner;
 use super::limits::*;
 use super::state::State;
+use super::{defragment, discard};
 use crate::ports::{Disk, Runtime};
 use crate::sync::timeout;
 use std::rc::Rc;
@@ -25,6 +26,7 @@ enum Action {
     /// The same, and blocks that cannot be read are lost.
     GiveUp(u32),
     Defragment,
+    Discard,
     /// The checkpoint before was abandoned: its segments are free now.
     FreeOld,
     /// Nothing can be done now, but somebody waits for space: look again soon.
@@ -82,6 +84,10 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
                 defragment::step(&inner).await;
                 Ok(())
             }
+            Action::Discard => {
+                discard::step(&inner).await;
+                Ok(())
+            }
             Action::FreeOld => Ok(()),
             Action::Idle => {
                 idle(&inner, changed).await;
@@ -95,17 +101,20 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
     }
 }
 
-/// Waits for a change, or until it is worth looking for room below the disk or defragmenting again.
+/// Waits for a change, or until it is worth looking for room below the disk, defragmenting or discarding again.
 async fn idle<D: Disk, R: Runtime>(inner: &Inner<D, R>, changed: impl Future<Output = ()>) {
     let pause = match &*inner.state.borrow() {
         s if s.segments.is_starved() => Some(Duration::from_millis(NO_SPACE_PAUSE_MS)),
-        s if s.fragmented.has_due() && s.may_defragment() => Some(s.defragment_at.saturating_sub(inner.rt.now())),
-        _ => None,
+        s => defragment_at(s).into_iter().chain(discard::due_at(s)).min().map(|at| at.saturating_sub(inner.rt.now())),
     };
     match pause {
         Some(pause) => _ = timeout(&inner.rt, pause, changed).await,
         None => changed.await,
     }
+}
+
+fn defragment_at(s: &State) -> Option<Duration> {
+    (s.fragmented.has_due() && s.may_defragment()).then_some(s.defragment_at)
 }
 
 fn decide(s: &mut State, now: Duration) -> Action {
@@ -134,8 +143,11 @@ fn decide(s: &mut State, now: Duration) -> Action {
         return Action::Shrink;
     }
     if !s.is_low() {
-        let is_due = s.fragmented.has_due() && s.may_defragment() && now >= s.defragment_at;
-        return if is_due { Action::Defragment } else { Action::Idle };
+        return match (defragment_at(s), discard::due_at(s)) {
+            (_, Some(at)) if at <= now => Action::Discard,
+            (Some(at), _) if at <= now => Action::Defragment,
+            _ => Action::Idle,
+        };
     }
     if s.segments.drop_retained() { Action::FreeOld } else { make_space(s) }
 }

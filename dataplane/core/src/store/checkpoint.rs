@@ -218,9 +218,9 @@ impl Writer {
 }
 
 async fn write_root<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &Writer, replay: LogPosition) -> io::Result<()> {
-    let (sequence, log_gap, starts) = {
+    let (sequence, log_gap, has_list, starts) = {
         let s = inner.state.borrow();
-        (s.checkpoint.root_sequence + 1, s.log_gap, s.starts)
+        (s.checkpoint.root_sequence + 1, s.log_gap, s.listed.is_some(), s.starts)
     };
     let root = Root {
         sequence,
@@ -230,6 +230,7 @@ async fn write_root<D: Disk, R: Runtime>(inner: &Inner<D, R>, w: &Writer, replay
         first_entries: w.first_entries,
         checkpoint_len: w.len,
         log_gap,
+        has_list,
         starts,
         segments: w.segments.clone(),
     };

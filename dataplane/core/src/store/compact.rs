@@ -9,6 +9,7 @@
 use super::image::StoredPage;
 use super::index::Index;
 use super::inner::Inner;
+use super::layout::SegmentHeader;
 use super::limits::*;
 use super::queue::Item;
 use super::record::{Moved, Record};
@@ -71,7 +72,12 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
 
     /// Follows the segment's own headers.
     async fn by_batches(&mut self, window: &mut Window<'_, D>) -> Result<(), Interrupted> {
-        let generation = match self.inner.state.borrow().segments.state(self.segment) {
+        let state = self.inner.state.borrow().segments.state(self.segment);
+        let generation = match state {
+            Use::Log(0) => match SegmentHeader::parse(&self.inner.geometry, window.get(0, BLOCK).await) {
+                Some((_, header)) => header.generation.get(),
+                None => return Ok(()),
+            },
             Use::Log(generation) => generation,
             _ => return Ok(()),
         };

@@ -99,7 +99,8 @@ fn checksum(head: &[u8], list: &[u8]) -> [u8; 4] {
 
 /// Rewrites a block that holds a root in the layout of 0.1.0: for tests and the simulator. Other blocks stay unchanged.
 pub fn to_old_layout(g: &ShardGeometry, block: &mut [u8]) {
-    let Some(root) = Root::decode(g, block) else { return };
+    let Some(root) = Root::decode(g, block).map(|root| Root { has_list: false, ..root }) else { return };
+    block[..COMMON_LEN].copy_from_slice(&root.encode(g)[..COMMON_LEN]);
     let list: Vec<u8> = root.segments.iter().flat_map(|segment| segment.to_le_bytes()).collect();
     let (common, rest) = block.split_at_mut(COMMON_LEN);
     let tail = [&checksum(common, &list)[..], &list].concat();

@@ -19,6 +19,8 @@ pub struct Inner<D, R> {
     pub geometry: ShardGeometry,
     /// See [`Superblock::power_safe_cache`](super::Superblock::power_safe_cache).
     pub power_safe_cache: bool,
+    /// Of the whole disk.
+    pub shards: u16,
     pub state: RefCell<State>,
     /// The log writer has something to look at.
     pub work: Event,

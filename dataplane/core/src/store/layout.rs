@@ -25,6 +25,11 @@ impl ShardGeometry {
         self.start + slot as u64 * SECOND_ROOT
     }
 
+    /// Position of copy 0 or 1 of the segment list.
+    pub fn list_pos(&self, copy: usize) -> u64 {
+        self.root_pos(copy) + LIST_OFFSET
+    }
+
     /// Position of a segment.
     pub fn segment_pos(&self, segment: u32) -> u64 {
         self.start + ROOT_AREA + u64::from(segment) * u64::from(self.segment_size)

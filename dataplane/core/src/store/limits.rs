@@ -26,6 +26,8 @@ pub const SHARDS_START: u64 = 1 << 20;
 pub const ROOT_AREA: u64 = 64 << 10;
 /// The second root slot, from the start of the shard: apart from the first.
 pub const SECOND_ROOT: u64 = 32 << 10;
+/// From each root slot to its copy of the segment list.
+pub const LIST_OFFSET: u64 = 16 << 10;
 
 /// Most data in one batch.
 pub const MAX_BATCH_DATA: usize = 1 << 20;
@@ -139,6 +141,21 @@ pub const DEFRAGMENT_REST: u32 = 3;
 /// A fuller shard is not defragmented: compaction would copy several blocks for each one that is rewritten.
 pub const DEFRAGMENT_MAX_PERCENT: u64 = 75;
 
+/// Free space that the segment list names in advance. A start may have to search all of it. Simulations have little.
+pub const LISTED_AHEAD: u32 = if cfg!(any(test, feature = "mutants")) { 4 << 20 } else { 256 << 20 };
+
+/// Most bytes in one discard request.
+pub const MAX_DISCARD: u64 = if cfg!(any(test, feature = "mutants")) { 4 << 20 } else { 256 << 20 };
+/// Shortest pause between two discard requests.
+pub const DISCARD_PAUSE_MS: u64 = 100;
+/// After a slow discard request, the pause is so many times as long as it took.
+pub const DISCARD_REST: u32 = 9;
+/// Pause after a discard request that failed.
+pub const DISCARD_RETRY_MS: u64 = 60_000;
+
+/// A full scan searches so many segments behind the last one with a header. Later ones were never used, and may hold
+/// whatever was on the disk before it was formatted.
+pub const SCAN_MARGIN: usize = 8;
 /// Segment headers read at a time while opening.
 pub const SCAN_PARALLEL: usize = 32;
 /// How much of a segment recovery reads at a time.

@@ -27,6 +27,7 @@ use zerocopy::IntoBytes;
 enum Step {
     Write(OpenSegment, BatchId),
     Allocate(u32),
+    ExtendList,
     /// Until there is work, or at most until this time.
     Wait(Option<Duration>),
     Stop,
@@ -52,6 +53,7 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
                 }
             }
             Step::Allocate(segment) => inner.allocate(segment).await,
+            Step::ExtendList => extend_list(&inner).await,
             Step::Wait(until) => {
                 inner.background.notify();
                 match until {
@@ -114,6 +116,9 @@ fn next_step(s: &mut State, batch: &mut Batch, now: Duration) -> Step {
         if !s.may_open() {
             return Step::Wait(s.pacer.blocks_until());
         }
+        if s.must_list() {
+            return Step::ExtendList;
+        }
         match s.segments.take_free() {
             Some((segment, true)) => return Step::Allocate(segment),
             Some((segment, false)) => open_segment(s, segment),
@@ -149,25 +154,48 @@ fn open_segment(s: &mut State, segment: u32) {
     let reserved = s.segments.free() < s.reserve();
     let is_fresh = s.segments.open(segment, s.next_generation);
     s.faulty_segments.remove(&segment);
+    s.listed.iter_mut().for_each(|listed| listed.retain(|other| *other != segment));
     let fresh_from = if is_fresh { 0 } else { s.geometry.segment_size };
     let recent_data = s.open.map_or(0, |before| before.recent_data);
     s.open = Some(OpenSegment { segment, generation: s.next_generation, offset: 0, fresh_from, recent_data, reserved });
     s.next_generation += 1;
 }
 
-/// Writes and syncs a batch, as soon as there is room for it below the disk. It stays the same at the same place:
-/// whatever was written of it before is written over.
+/// Lists the free segments that are next in turn.
+async fn extend_list<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> io::Result<()> {
+    let count = (LISTED_AHEAD / inner.geometry.segment_size).max(1) as usize;
+    let next: Vec<u32> = inner.state.borrow().segments.free_list().in_order().take(count).collect();
+    let list = inner.state.borrow().segments.list(&next);
+    until_there_is_space(inner, async || list.write(&inner.disk, &inner.geometry).await).await?;
+    inner.state.borrow_mut().listed = Some(next);
+    Ok(())
+}
+
+/// Writes and syncs a batch.
 async fn write<D: Disk, R: Runtime>(inner: &Inner<D, R>, open: OpenSegment, pieces: &Rc<Vec<Bytes>>) -> io::Result<()> {
     let pos = inner.geometry.segment_pos(open.segment) + u64::from(open.offset);
     let needs_sync = !(inner.power_safe_cache || crate::mutant!("log not synced"));
-    loop {
+    let attempt = async || {
         let begun = inner.rt.now();
-        match inner.disk.write_gathered(pos, pieces.clone(), needs_sync).await {
+        inner.disk.write_gathered(pos, pieces.clone(), needs_sync).await?;
+        inner.state.borrow_mut().last_batch = begun..inner.rt.now();
+        Ok(())
+    };
+    until_there_is_space(inner, attempt).await
+}
+
+/// Repeats a write while the file system is full. It stays the same at the same place, so it replaces partial attempts.
+async fn until_there_is_space<D: Disk, R: Runtime>(
+    inner: &Inner<D, R>,
+    attempt: impl AsyncFn() -> io::Result<()>,
+) -> io::Result<()> {
+    loop {
+        match attempt().await {
             Err(e) if is_no_space(&e) && !inner.state.borrow().closing => {
                 tracing::warn!(shard = inner.geometry.shard, "writing the log waits for space in the file system: {e}");
                 inner.rt.sleep(Duration::from_millis(NO_SPACE_PAUSE_MS)).await;
             }
-            done => return done.map(|()| inner.state.borrow_mut().last_batch = begun..inner.rt.now()),
+            done => return done,
         }
     }
 }

@@ -8,7 +8,8 @@
 //! - `index`, `chains`: replicas, fences, and per block its entries, one per version, and where the data is. Changed
 //!   only by applying durable records, at run time and in replay alike. `page`, `packed`: how they are kept in memory;
 //!   `pages`, `image`: or in the log, when that is short.
-//! - `segments`: which piece of the disk is what, and when it may be reused.
+//! - `segments`, `free`: which piece of the disk is what, and when it may be reused. `discard`: the disk is told so.
+//!   `segment_list`: which segments a start has to read.
 //! - `checkpoint`, `root`: the index on disk, so that replay is bounded. `convert`: roots of an earlier release.
 //! - `recovery`, `scan`, `load`, `walk`: from the disk to the state, whatever is on it; `rewrite`: and it stays there.
 //!   `start`: these steps in their order. `resume`: a start does not cost compaction its reserve.
@@ -32,8 +33,10 @@ mod convert;
 mod counts;
 mod damaged;
 mod defragment;
+mod discard;
 mod error;
 mod fragmented;
+mod free;
 mod gather;
 mod history;
 mod holding;
@@ -61,6 +64,7 @@ mod resume;
 mod rewrite;
 mod root;
 mod scan;
+mod segment_list;
 mod segments;
 mod shard;
 mod slot;

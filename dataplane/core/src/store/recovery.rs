@@ -20,7 +20,8 @@ use super::queue::Queue;
 use super::record::Record;
 use super::resume::LogEnd;
 use super::root::{self, Root};
-use super::scan::{self, Found};
+use super::scan::{Found, Scan};
+use super::segment_list::SegmentList;
 use super::segments::{SegmentTable, State as Use};
 use super::state::{CheckpointState, State};
 use super::unreadable::Unreadable;
@@ -156,18 +157,25 @@ pub struct Recovered {
     pub end: Option<LogEnd>,
     /// Unused segments whose header is neither valid nor zeros.
     pub garbled: Vec<u32>,
+    pub scan: Scan,
 }
 
 /// Recovers the state of a shard, whose entries may take `index_memory` bytes. Changes nothing on the disk.
 pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) -> Result<Recovered, StoreError> {
     let roots = root::read_all(disk, g).await.map_err(StoreError::Unrecoverable)?;
     let newest = &roots[0];
-    let needed_from = roots.iter().map(|r| r.replay.generation).min().unwrap_or(0);
-    let found = scan::scan(disk, g, needed_from).await;
+    let (list, has_list) = (SegmentList::read(disk, g).await, root::is_list_current(&roots));
+    let mut scan = match &list {
+        Some(list) if has_list => Scan::listed(disk, g, &roots, list).await,
+        _ => Scan::full(disk, g, &roots, list.as_ref().map_or(0, |list| list.used_below)).await,
+    };
     let mut best: Option<Attempt> = None;
     let mut reasons = Vec::new();
     for root in &roots {
-        match attempt(disk, g, root, &found, newest.replay.next_batch, index_memory).await {
+        if !scan.covers(root) && !crate::mutant!("a replay begins before the segment list") {
+            scan = Scan::full(disk, g, &roots, scan.used_below).await;
+        }
+        match attempt(disk, g, root, &scan.found, newest.replay.next_batch, index_memory).await {
             Ok(a) if a.report.is_complete() => {
                 best = Some(a);
                 break;
@@ -181,17 +189,17 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) ->
     best.report.log_gap = best.has_gap || roots.iter().any(|r| r.log_gap);
     best.report.damaged = best.index.replicas().filter(|r| r.damaged).map(|r| r.chunk).collect();
     let starts = roots.iter().map(|r| r.starts).max().unwrap_or(0).saturating_add(1);
-    let (tail, root) = (best.tail.take(), Root { starts, ..best.root.clone() });
+    let (tail, root) = (best.tail.take(), Root { starts, has_list, ..best.root.clone() });
     let has_lost_pages = best.has_lost_pages;
     // A segment without a whole batch is freed by the next checkpoint, and its header may not be durable.
     let end = best.end.filter(|end| end.offset as usize > BLOCK && best.report.is_clean());
-    let (mut state, report) = finish(g, best, &roots, &found, starts);
+    let (mut state, report) = finish(g, best, &roots, &scan, starts);
     if has_lost_pages {
         state.recover_from_lost_page();
     }
-    let is_garbled = |s: &u32| found[*s as usize] == Found::Garbage && state.segments.state(*s) == Use::Unused;
+    let is_garbled = |s: &u32| scan.found[*s as usize] == Found::Garbage && state.segments.state(*s) == Use::Unused;
     let garbled = (0..g.segments).filter(is_garbled).collect();
-    Ok(Recovered { state, report, tail, root, end, garbled })
+    Ok(Recovered { state, report, tail, root, end, garbled, scan })
 }
 
 async fn attempt<'a, D: Disk>(
@@ -370,18 +378,19 @@ impl Attempt<'_> {
     }
 }
 
-fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts: u32) -> (State, RecoveryReport) {
+fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], scan: &Scan, starts: u32) -> (State, RecoveryReport) {
     let Attempt { root, index, mut segments, report, next_batch, next_record, log_bytes, with_live_blocks, .. } = a;
     if index.uncounted() > 0 {
         segments.count_later();
     }
-    let needed_from = roots.iter().map(|r| r.replay.generation).min().unwrap_or(0);
+    let Scan { ref found, needed_from, used_below, .. } = *scan;
     for (segment, f) in (0..).zip(found) {
         let is_live = segments.live(segment) > 0 || with_live_blocks.binary_search(&segment).is_ok();
         segments.set_state(segment, usage(root, segment, *f, is_live, needed_from));
     }
     let (generation, checkpoint) = largest_numbers(roots, found);
-    if let Some(older) = roots.get(1).filter(|r| r.sequence < root.sequence && r.checkpoint != root.checkpoint) {
+    let is_fallback = |r: &&Root| r.sequence < root.sequence && r.checkpoint != root.checkpoint && scan.covers(r);
+    if let Some(older) = roots.get(1).filter(is_fallback) {
         for s in older.segments.iter().filter(|s| found[**s as usize] == Found::Checkpoint(older.checkpoint)) {
             if segments.state(*s) == Use::Ready {
                 segments.set_state(*s, Use::Checkpoint(older.checkpoint));
@@ -392,7 +401,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
     // What was lost may have had higher numbers than what was found: each start has numbers of its own.
     let first = u64::from(starts) << 32;
     let next_generation = first.max(generation + 1);
-    segments.collect_free(root.checkpoint, root.replay.generation, next_generation);
+    segments.collect_free(root.checkpoint, root.replay.generation, next_generation, used_below);
     let checkpoint = CheckpointState {
         number: first.max(checkpoint),
         root_sequence: root.sequence_to_continue(roots),
@@ -409,6 +418,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         moves: Queue::default(),
         pacer: Pacer::default(),
         open: None,
+        listed: Some(Vec::new()),
         next_generation,
         next_batch,
         next_record,
@@ -416,6 +426,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], found: &[Found], starts
         faulty_segments: Default::default(),
         fragmented: Default::default(),
         defragment_at: Duration::ZERO,
+        discard_at: None,
         unreadable: Unreadable::default(),
         thin: false,
         last_batch: Default::default(),
@@ -450,9 +461,9 @@ fn usage(root: &Root, segment: u32, found: Found, is_live: bool, needed_from: u6
         Found::Log { generation, .. } if !is_live && generation < needed_from => Use::Ready,
         Found::Log { generation, .. } => Use::Log(generation),
         _ if root.replay.offset > 0 && root.replay.segment == segment => Use::Log(root.replay.generation),
-        // Its header is gone, but blocks in it are still referred to.
+        // Its header is gone or was not read, but blocks in it are still referred to.
         _ if is_live => Use::Log(0),
         Found::Checkpoint(_) => Use::Ready,
-        Found::Zeros | Found::Garbage | Found::Unreadable => Use::Unused,
+        Found::Zeros | Found::Ones | Found::Garbage | Found::Unreadable | Found::Skipped => Use::Unused,
     }
 }

@@ -5,8 +5,8 @@
 
 use super::layout::{ShardGeometry, crc_before_last_word, write_block};
 use super::limits::*;
+use super::segment_list::SegmentList;
 use crate::ports::Disk;
-use crate::sync::join_all;
 use std::io;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
@@ -17,6 +17,7 @@ pub const MAX_CHECKPOINT_SEGMENTS: usize = (BLOCK - FIXED_LEN) / 4;
 const FIXED_LEN: usize = 104;
 /// In the flags.
 const LOG_GAP: u16 = 1;
+const HAS_LIST: u16 = 2;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
 #[repr(C)]
@@ -65,8 +66,10 @@ pub struct Root {
     pub checkpoint_len: u64,
     /// Replicas may have been forgotten: part of the log before was lost.
     pub log_gap: bool,
-    /// How often the shard was opened. The only thing that changes in a root after it was written: it lies within one
-    /// sector, which is written whole or not at all.
+    /// The process that wrote this root maintains the [`SegmentList`].
+    pub has_list: bool,
+    /// How often the shard was opened. Only this and `has_list` change in a root after it was written: they lie within
+    /// one sector, which is written whole or not at all.
     pub starts: u32,
     pub segments: Vec<u32>,
 }
@@ -82,6 +85,7 @@ impl Root {
             first_entries: 0,
             checkpoint_len: 0,
             log_gap: false,
+            has_list: true,
             starts: 0,
             segments: Vec::new(),
         }
@@ -104,7 +108,7 @@ impl Root {
             first_entries: self.first_entries.into(),
             segment_count: (self.segments.len() as u32).into(),
             shard: g.shard.into(),
-            flags: if self.log_gap { LOG_GAP } else { 0 }.into(),
+            flags: (if self.log_gap { LOG_GAP } else { 0 } | if self.has_list { HAS_LIST } else { 0 }).into(),
             starts: self.starts.into(),
             crc: 0.into(),
         };
@@ -141,6 +145,7 @@ impl Root {
             first_entries: raw.first_entries.get(),
             checkpoint_len: raw.checkpoint_len.get(),
             log_gap: raw.flags.get() & LOG_GAP != 0,
+            has_list: raw.flags.get() & HAS_LIST != 0,
             starts: raw.starts.get(),
             segments,
         })
@@ -159,21 +164,18 @@ impl Root {
     }
 }
 
-/// Writes the root of an empty shard, and clears the other slot and what segments begin with: an unused one that does
-/// not begin with zeros would be searched for batches at each start.
+/// Writes the roots and the segment list of an empty shard.
 pub async fn format<D: Disk>(disk: &D, g: &ShardGeometry) -> io::Result<()> {
-    for first in (0..g.segments).step_by(SCAN_PARALLEL) {
-        let group = first..g.segments.min(first + SCAN_PARALLEL as u32);
-        join_all(group.map(|s| clear(disk, g.segment_pos(s)))).await.into_iter().collect::<io::Result<()>>()?;
-    }
-    write_block(disk, g.root_pos(0), &[]).await?;
+    SegmentList::default().write(disk, g).await?;
+    Root { sequence: 0, ..Root::first() }.write(disk, g).await?;
     Root::first().write(disk, g).await
 }
 
-/// Two blocks are looked at: see [`super::scan`]. A file that is new gets no space for them.
-async fn clear<D: Disk>(disk: &D, pos: u64) -> io::Result<()> {
-    let is_clear = disk.read(pos, 2 * BLOCK).await.is_ok_and(|start| start.iter().all(|b| *b == 0));
-    if is_clear { Ok(()) } else { disk.write_zeros(pos, 2 * BLOCK).await }
+/// Whether the last process that used the shard maintained its segment list. A root that is lost may have denied it.
+pub fn is_list_current(roots: &[Root]) -> bool {
+    let last_written = roots.iter().max_by_key(|root| (root.starts, root.sequence));
+    roots.len() == 2
+        && last_written.is_some_and(|root| root.has_list || crate::mutant!("an outdated segment list is trusted"))
 }
 
 /// The valid roots, newest first, or the reason why there is none.

@@ -1,22 +1,27 @@
-//! What is at the start of every segment: the first thing recovery looks at.
+//! What is at the start of segments: the first thing recovery looks at.
 //!
-//! All segments are looked at, so that a segment that the checkpoint does not know of, and one that
-//! is missing, are both noticed.
+//! Normally that is only the segments that the roots and the segment list name. Without a list that covers the replay,
+//! it is all of them.
 
 use super::layout::{BatchHeader, SegmentHeader, SegmentUse, ShardGeometry};
 use super::limits::*;
+use super::root::Root;
+use super::segment_list::SegmentList;
 use super::walk::Window;
 use crate::ports::Disk;
 use crate::sync::join_all;
+use std::collections::BTreeSet;
 
 /// Stands for what cannot be read.
-const GARBAGE: u8 = 0xff;
+const GARBAGE: u8 = 0xa5;
 
 /// What a segment seems to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     /// Never written, or zeroed again.
     Zeros,
+    /// What some devices return after a discard.
+    Ones,
     Log {
         generation: u64,
         /// Batches of earlier generations from this number on are void.
@@ -26,27 +31,95 @@ pub enum Found {
     /// Neither.
     Garbage,
     Unreadable,
+    /// Not read, because no replay needs it.
+    Skipped,
 }
 
-/// Looks at every segment. `needed_from`: generations below are not looked for in damaged segments.
-pub async fn scan<D: Disk>(disk: &D, g: &ShardGeometry, needed_from: u64) -> Vec<Found> {
-    let mut found = Vec::with_capacity(g.segments as usize);
-    for first in (0..g.segments).step_by(SCAN_PARALLEL) {
-        let group = first..g.segments.min(first + SCAN_PARALLEL as u32);
-        found.extend(join_all(group.map(|s| look_at(disk, g, s, needed_from))).await);
+/// What the segments seem to be.
+pub struct Scan {
+    pub found: Vec<Found>,
+    /// Earlier generations are not needed for replay, or are not known to be complete.
+    pub needed_from: u64,
+    /// As the segment list says; 0 without one.
+    pub used_below: u32,
+    pub is_full: bool,
+}
+
+impl Scan {
+    /// Looks at the segments that the roots and the list name.
+    pub async fn listed<D: Disk>(disk: &D, g: &ShardGeometry, roots: &[Root], list: &SegmentList) -> Scan {
+        let named: BTreeSet<u32> = roots.iter().flat_map(|r| &r.segments).chain(&list.segments).copied().collect();
+        let (needed_from, used_below) = (oldest_replay(roots).max(list.from_generation), list.used_below);
+        let mut found = read_headers(disk, g, named, needed_from).await;
+        search_damaged(disk, g, &mut found, needed_from, |_, f| matches!(f, Found::Garbage | Found::Ones)).await;
+        Scan { found, needed_from, used_below, is_full: false }
     }
-    let headed = found.clone();
+
+    /// Looks at every segment.
+    pub async fn full<D: Disk>(disk: &D, g: &ShardGeometry, roots: &[Root], used_below: u32) -> Scan {
+        crate::reached!("all segments scanned");
+        tracing::info!(shard = g.shard, "reading the headers of all {} segments", g.segments);
+        let needed_from = oldest_replay(roots);
+        let mut found = read_headers(disk, g, 0..g.segments, needed_from).await;
+        let end = found.iter().rposition(Found::has_header).map_or(0, |last| last + 1).max(used_below as usize);
+        search_damaged(disk, g, &mut found, needed_from, |s, f| f == Found::Garbage && s < end + SCAN_MARGIN).await;
+        Scan { found, needed_from, used_below, is_full: true }
+    }
+
+    /// Whether it has all segments that a replay from this root needs.
+    pub fn covers(&self, root: &Root) -> bool {
+        root.replay.generation >= self.needed_from
+    }
+}
+
+impl Found {
+    fn has_header(&self) -> bool {
+        matches!(self, Found::Log { .. } | Found::Checkpoint(_))
+    }
+}
+
+fn oldest_replay(roots: &[Root]) -> u64 {
+    roots.iter().map(|r| r.replay.generation).min().unwrap_or(0)
+}
+
+/// Those of the segments that have a header. In a file, they are the ones whose space is allocated.
+pub async fn with_header<D: Disk>(disk: &D, g: &ShardGeometry, segments: Vec<u32>) -> BTreeSet<u32> {
+    let found = read_headers(disk, g, segments, u64::MAX).await;
+    (0..).zip(found).filter(|(_, found)| found.has_header()).map(|(segment, _)| segment).collect()
+}
+
+async fn read_headers<D: Disk>(
+    disk: &D,
+    g: &ShardGeometry,
+    segments: impl IntoIterator<Item = u32>,
+    needed_from: u64,
+) -> Vec<Found> {
+    let mut found = vec![Found::Skipped; g.segments as usize];
+    for group in Vec::from_iter(segments).chunks(SCAN_PARALLEL) {
+        let headers = join_all(group.iter().map(|s| look_at(disk, g, *s, needed_from))).await;
+        group.iter().zip(headers).for_each(|(segment, header)| found[*segment as usize] = header);
+    }
+    found
+}
+
+/// Identifies segments by their batches if their header is unreadable, or if they may be damaged.
+async fn search_damaged<D: Disk>(
+    disk: &D,
+    g: &ShardGeometry,
+    found: &mut [Found],
+    needed_from: u64,
+    may_be_damaged: impl Fn(usize, Found) -> bool,
+) {
+    let headed: BTreeSet<u64> = found.iter().filter_map(generation).collect();
     for (segment, f) in found.iter_mut().enumerate() {
-        if matches!(f, Found::Garbage | Found::Unreadable) {
+        if *f == Found::Unreadable || may_be_damaged(segment, *f) {
             let inside = look_inside(disk, g, segment as u32, needed_from).await.unwrap_or(*f);
             // A batch that was put where it does not belong does not make a segment of what has a good one.
-            let known = headed.iter().any(|h| generation(h).is_some_and(|g| Some(g) == generation(&inside)));
-            if !known {
+            if !generation(&inside).is_some_and(|generation| headed.contains(&generation)) {
                 *f = inside;
             }
         }
     }
-    found
 }
 
 fn generation(found: &Found) -> Option<u64> {
@@ -64,6 +137,7 @@ async fn look_at<D: Disk>(disk: &D, g: &ShardGeometry, segment: u32, needed_from
         Some((SegmentUse::Log, h)) => Found::Log { generation: h.generation.get(), first_batch: h.first_batch.get() },
         Some((SegmentUse::Checkpoint, h)) => Found::Checkpoint(h.generation.get()),
         None if start.iter().all(|b| *b == 0) => Found::Zeros,
+        None if start.iter().all(|b| *b == 0xff) => Found::Ones,
         None => Found::Garbage,
     }
 }

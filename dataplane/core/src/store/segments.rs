@@ -4,21 +4,23 @@
 //! (3) nobody is reading it. A reader that found its location in the index pins the segment first,
 //! so what it reads cannot be overwritten under it.
 
+use super::free::FreeSegments;
 use super::limits::*;
+use super::segment_list::SegmentList;
 use super::slot::{Ledger, Place};
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Has to be given room first: never used, or unsure.
     Unused,
-    /// Its space is being allocated.
+    /// Its space is being allocated or discarded.
     Preparing,
     /// May be opened at once.
     Ready,
-    /// Part of the log; generation.
+    /// Part of the log; generation, or 0 for an old one whose header was not read.
     Log(u64),
     /// Owned by the checkpoint of this number. Only that one can release it.
     Checkpoint(u64),
@@ -54,8 +56,7 @@ pub struct SegmentTable {
     readers: Readers,
     /// A segment without live blocks lost its last reader: look again.
     released: Rc<Cell<bool>>,
-    ready: VecDeque<u32>,
-    unused: VecDeque<u32>,
+    free: FreeSegments,
     /// What lies below the disk has no room for segments that are still to be written for the first time: they do not
     /// count as free.
     starved: bool,
@@ -124,8 +125,7 @@ impl SegmentTable {
             ],
             readers: Rc::new(RefCell::new(vec![0; count as usize])),
             released: Rc::default(),
-            ready: VecDeque::new(),
-            unused: VecDeque::new(),
+            free: FreeSegments::default(),
             starved: false,
             blocks_per_segment,
             live: 0,
@@ -200,34 +200,62 @@ impl SegmentTable {
     }
 
     /// Builds the free lists, after recovery set every state.
-    pub fn collect_free(&mut self, checkpoint: u64, replay_from: u64, open_generation: u64) {
+    pub fn collect_free(&mut self, checkpoint: u64, replay_from: u64, open_generation: u64, used_below: u32) {
         self.checkpoint = checkpoint;
         self.replay_from = replay_from;
         self.open_generation = open_generation;
+        let last_used = self.segments.iter().rposition(|s| s.state != State::Unused);
+        self.free.mark_used_below(used_below.max(last_used.map_or(0, |last| last as u32 + 1)));
         for s in 0..self.count() {
             match self.state(s) {
-                State::Unused => self.unused.push_back(s),
-                State::Ready => self.ready.push_back(s),
+                State::Unused => self.free.push_unused(s),
+                State::Ready => self.free.push_ready(s),
                 _ => self.reclaim(s),
             }
         }
     }
 
-    /// Nothing has to be allocated before it is used.
-    pub fn use_as_they_are(&mut self) {
-        while let Some(segment) = self.unused.pop_front() {
-            self.make_ready(segment);
-        }
+    /// The unused segments that match need no allocation.
+    pub fn use_as_they_are(&mut self, matches: impl Fn(u32) -> bool) {
+        self.free.extract_unused(matches).into_iter().for_each(|segment| self.make_ready(segment));
+    }
+
+    pub fn free_list(&self) -> &FreeSegments {
+        &self.free
     }
 
     /// Segments that can be opened, now or once they are allocated.
     pub fn free(&self) -> u32 {
-        let unused = if self.starved { 0 } else { self.unused.len() };
-        (self.ready.len() + unused) as u32
+        self.free.ready() + if self.starved { 0 } else { self.free.unused() }
     }
 
     pub fn ready(&self) -> u32 {
-        self.ready.len() as u32
+        self.free.ready()
+    }
+
+    /// The list of the segments that a replay from a usable root needs, and of `next`.
+    pub fn list(&self, next: &[u32]) -> SegmentList {
+        let from = self.needed_from();
+        let log = (0..self.count()).filter_map(|segment| match self.state(segment) {
+            State::Log(generation) if generation >= from => Some((generation, segment)),
+            _ => None,
+        });
+        SegmentList::new(from, log.collect(), next, self.free.used_below())
+    }
+
+    /// Withdraws a run of at most `max` free segments until [`Self::end_discard`].
+    pub fn begin_discard(&mut self, max: u32) -> Range<u32> {
+        let run = self.free.pop_undiscarded(max);
+        run.clone().for_each(|segment| self.set_state(segment, State::Preparing));
+        run
+    }
+
+    pub fn end_discard(&mut self, run: Range<u32>, needs_allocation: bool) {
+        run.clone().for_each(|s| self.set_state(s, if needs_allocation { State::Unused } else { State::Ready }));
+        match needs_allocation {
+            true => run.rev().for_each(|segment| self.free.return_unused(segment)),
+            false => run.for_each(|segment| self.free.push_discarded(segment)),
+        }
     }
 
     pub fn is_starved(&self) -> bool {
@@ -238,8 +266,7 @@ impl SegmentTable {
     pub fn starve(&mut self, segment: u32) {
         self.starved = true;
         self.set_state(segment, State::Unused);
-        // In their order: after a restart the first ones may have room that later ones have not.
-        self.unused.push_front(segment);
+        self.free.return_unused(segment);
     }
 
     /// Log segments that only a newer checkpoint keeps from being free.
@@ -253,20 +280,15 @@ impl SegmentTable {
 
     /// A free segment, and whether it has to be given room first.
     pub fn take_free(&mut self) -> Option<(u32, bool)> {
-        let taken = self.ready.pop_front().map(|s| (s, false));
-        let taken = match taken {
-            None if !self.starved => self.unused.pop_front().map(|s| (s, true)),
-            taken => taken,
-        };
-        if let Some((s, true)) = taken {
-            self.set_state(s, State::Preparing);
+        match self.free.pop_ready() {
+            None if !self.starved => self.take_unused().map(|s| (s, true)),
+            ready => ready.map(|s| (s, false)),
         }
-        taken
     }
 
     /// A segment to be allocated ahead of need.
     pub fn take_unused(&mut self) -> Option<u32> {
-        let s = self.unused.pop_front()?;
+        let s = self.free.pop_unused()?;
         self.set_state(s, State::Preparing);
         Some(s)
     }
@@ -331,10 +353,14 @@ impl SegmentTable {
         (0..self.count()).for_each(|s| self.reclaim(s));
     }
 
+    /// The first generation that a usable root replays.
+    fn needed_from(&self) -> u64 {
+        self.retained.as_ref().map_or(self.replay_from, |r| r.replay_from.min(self.replay_from))
+    }
+
     fn reclaim(&mut self, segment: u32) {
         let s = &self.segments[segment as usize];
-        let replay_from = self.retained.as_ref().map_or(self.replay_from, |r| r.replay_from.min(self.replay_from));
-        let needed_for_replay = |g: u64| g >= replay_from || g >= self.open_generation;
+        let needed_for_replay = |g: u64| g >= self.needed_from() || g >= self.open_generation;
         if s.live == 0
             && !self.uncounted
             && s.held == Held::default()
@@ -350,7 +376,7 @@ impl SegmentTable {
         let is_named = usable_roots.any(|root| self.state(segment) == State::Checkpoint(root));
         assert!(!is_named, "a usable root names segment {segment}");
         self.set_state(segment, State::Ready);
-        self.ready.push_back(segment);
+        self.free.push_ready(segment);
     }
 
     /// The log segment with the fewest live blocks, the open one excepted, if compaction of all that are not packed yet
@@ -393,7 +419,7 @@ impl SegmentTable {
 
     /// Segments that have been written, or are being written, for the first time.
     pub fn allocated(&self) -> u32 {
-        self.count() - self.unused.len() as u32
+        self.count() - self.free.unused()
     }
 
     /// Segments that there are as far as is known.
@@ -444,23 +470,5 @@ impl Drop for Pin {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn segments_that_are_packed_do_not_hide_those_that_are_nearly_empty() {
-        const BLOCKS: u32 = 100;
-        let mut table = SegmentTable::new(20, BLOCKS);
-        let write = |table: &mut SegmentTable, segment: u32, count: u32| {
-            (1..=count).for_each(|block| table.change(Place::ABSENT, Place(segment * BLOCKS + block)));
-        };
-        for segment in 0..20 {
-            table.open(segment, u64::from(segment) + 1);
-            write(&mut table, segment, if segment < 17 { BLOCKS - 1 } else { 1 });
-        }
-        assert_eq!(table.emptiest(), Some(17), "two of them fit into one");
-        table.set_unmovable(17);
-        assert_eq!(table.emptiest(), None, "one would only go elsewhere");
-        assert_eq!(table.least_unmovable(), Some(17));
-    }
-}
+#[path = "segments_tests.rs"]
+mod tests;

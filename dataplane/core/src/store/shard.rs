@@ -83,9 +83,9 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         state.index.histories.are_stored |= superblock.has_histories();
         let state = RefCell::new(state);
         let (work, background, checkpoints) = (Event::new(), Event::new(), Event::new());
-        let (power_safe_cache, tasks) = (superblock.power_safe_cache, Cell::new(0));
-        let inner =
-            Rc::new(Inner { disk, rt, geometry, power_safe_cache, state, work, background, checkpoints, tasks });
+        let (power_safe_cache, shards, tasks) = (superblock.power_safe_cache, superblock.shards, Cell::new(0));
+        let inner = Inner { disk, rt, geometry, power_safe_cache, shards, state, work, background, checkpoints, tasks };
+        let inner = Rc::new(inner);
         inner.spawn(log::run(inner.clone()));
         inner.spawn(background::run(inner.clone()));
         let shard = Shard(inner);

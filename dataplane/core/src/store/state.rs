@@ -71,6 +71,8 @@ pub struct State {
     pub moves: Queue,
     pub pacer: Pacer,
     pub open: Option<OpenSegment>,
+    /// Free segments that the segment list allows the log to open. `None`: the shard runs without a list.
+    pub listed: Option<Vec<u32>>,
     pub next_generation: u64,
     pub next_batch: u64,
     pub next_record: u64,
@@ -81,6 +83,8 @@ pub struct State {
     pub fragmented: Fragmented,
     /// The next extent is not defragmented before this time.
     pub defragment_at: Duration,
+    /// Nothing is discarded before this time. `None`: the disk cannot discard.
+    pub discard_at: Option<Duration>,
     /// What lies below the disk may run out of room.
     pub thin: bool,
     /// From when until when the disk had the last batch.
@@ -169,14 +173,30 @@ impl State {
     /// Whether one more segment should be made ready. Where there may be no room below the disk some day, so many are
     /// that the shard could do with those that it has: as a shard that is full, it goes on and can be emptied.
     pub fn wants_ready(&self) -> bool {
-        let (one, promised) = (
-            u64::from(self.segments.blocks()),
-            self.live_blocks() + self.index.image_blocks() + self.foreground.growth(),
-        );
-        let enough = || self.segments.usable_of(self.segments.allocated(), self.checkpoint_need());
         self.segments.ready() < READY_SEGMENTS
-            || (self.thin && promised > 0 && enough() < promised + one)
+            || (self.thin && !self.data_fits_in(self.segments.allocated()))
             || (self.thin && self.index.is_too_large() && !self.may_store())
+    }
+
+    /// Whether so many segments hold all that was promised, with one to spare.
+    fn data_fits_in(&self, segments: u32) -> bool {
+        let promised = self.live_blocks() + self.index.image_blocks() + self.foreground.growth();
+        let needed = promised + u64::from(self.segments.blocks());
+        promised == 0 || self.segments.usable_of(segments, self.checkpoint_need()) >= needed
+    }
+
+    /// Whether the shard would neither compact nor allocate if it had `count` ready segments less.
+    pub fn can_spare(&self, count: u32) -> bool {
+        self.spare() >= self.margin() + count
+            && self.segments.ready() >= self.reserve() + READY_SEGMENTS + count
+            && (!self.thin || self.data_fits_in(self.segments.allocated() - count))
+    }
+
+    /// Whether the segment list has to be extended before the log opens its next segment.
+    pub fn must_list(&self) -> bool {
+        let next = self.segments.free_list().next_ready();
+        let is_unlisted = self.listed.as_ref().zip(next).is_some_and(|(listed, next)| !listed.contains(&next));
+        is_unlisted && !crate::mutant!("the log opens an unlisted segment")
     }
 
     /// Whether entries of the index may be written to the log. Nobody waits for that: it takes nothing of what is kept
@@ -271,10 +291,14 @@ impl State {
             && !self.segments.some_come_free()
     }
 
+    /// Bytes of log between two checkpoints.
+    pub fn checkpoint_interval(&self) -> u64 {
+        let capacity = u64::from(self.geometry.segments) * u64::from(self.geometry.segment_size);
+        CHECKPOINT_LOG_BYTES.max(self.checkpoint.len * CHECKPOINT_LOG_RATIO).min(capacity / 4)
+    }
+
     /// The log since the last checkpoint is as long as replay may get.
     pub fn checkpoint_due(&self) -> bool {
-        let capacity = u64::from(self.geometry.segments) * u64::from(self.geometry.segment_size);
-        let limit = CHECKPOINT_LOG_BYTES.max(self.checkpoint.len * CHECKPOINT_LOG_RATIO).min(capacity / 4);
-        self.checkpoint.log_bytes >= limit
+        self.checkpoint.log_bytes >= self.checkpoint_interval()
     }
 }

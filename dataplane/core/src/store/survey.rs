@@ -4,6 +4,7 @@ use super::layout::{BatchHeader, PIECE_MAGIC, PieceHeader, SEGMENT_MAGIC, Segmen
 use super::limits::*;
 use super::record::Record;
 use super::root::{self, Root};
+use super::segment_list::SegmentList;
 use super::superblock::Superblock;
 use levee_proto::ChunkId;
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 pub enum Kind {
     Superblock,
     Root,
+    SegmentList,
     SegmentHeader,
     /// Header and records of a batch.
     BatchHeader,
@@ -86,6 +88,10 @@ fn survey_shard(g: &ShardGeometry, used: &[u64], read: &impl Fn(u64, usize) -> V
         if let Some(root) = Root::decode(g, &read(pos, BLOCK)) {
             parts.insert(pos, part(pos, Kind::Root));
             roots.push(root);
+        }
+        let pos = g.list_pos(slot);
+        if SegmentList::decode(g, &read(pos, BLOCK)).is_some() {
+            parts.insert(pos, part(pos, Kind::SegmentList));
         }
     }
     let mut known_to = 0;

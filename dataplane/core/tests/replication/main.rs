@@ -4,6 +4,7 @@ mod bad_sectors;
 mod cases;
 mod changes;
 mod clones;
+mod cores;
 mod corruption;
 mod damage;
 mod encryption;

@@ -140,6 +140,8 @@ struct Inner {
     /// Changes of replica sets that are carried out but whose answer is lost, and how many were made.
     mute_changes: Cell<bool>,
     fail_lookups: Cell<bool>,
+    /// How many cores of each node gateways know of.
+    known_cores: Cell<u16>,
     changes: Cell<u64>,
     /// Chunks that were given back.
     freed: Cell<u64>,
@@ -183,6 +185,7 @@ impl World {
             last_replica: Cell::new(1 << 40),
             mute_changes: Cell::new(false),
             fail_lookups: Cell::new(false),
+            known_cores: Cell::new(CORES),
             changes: Cell::new(0),
             freed: Cell::new(0),
             moves: RefCell::default(),

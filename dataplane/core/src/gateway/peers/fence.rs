@@ -11,7 +11,7 @@ use crate::ports::Runtime;
 use crate::replica::MAX_EPOCH_GAP;
 use crate::sync::join_all;
 use levee_buffer::Bytes;
-use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
+use levee_proto::wire::{FencedShards, ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, Epoch, ReplicaId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -28,6 +28,13 @@ impl NotFenced {
     }
 }
 
+/// A core's part of a disk that was fenced.
+struct FencedPart {
+    /// It may have forgotten replicas.
+    has_gap: bool,
+    shards: Option<FencedShards>,
+}
+
 impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// Fences the disk on all cores of the node and gathers what they hold of the volume.
     pub async fn fence(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
@@ -37,7 +44,10 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         }
         let generation = session.generation.get();
         let fenced = join_all((0..cores).map(|core| self.fence_core(session, core))).await;
-        let gaps = fenced.into_iter().collect::<Result<Vec<bool>, _>>()?;
+        let parts = fenced.into_iter().collect::<Result<Vec<FencedPart>, _>>()?;
+        if misses_shards(&parts) && !crate::mutant!("a fence misses a new core") {
+            return Err(NotFenced::because("its number of cores has changed"));
+        }
         let members = self.replicas_on(session);
         let held = join_all((0..cores).map(|core| self.held_on(session, core, &members))).await;
         let held = held.into_iter().collect::<Result<Vec<Held>, _>>()?;
@@ -45,18 +55,20 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         if session.generation.get() != generation {
             return Err(NotFenced::because("the link broke meanwhile"));
         }
-        session.forgetful.set(gaps.contains(&true));
+        session.forgetful.set(parts.iter().any(|part| part.has_gap));
         Ok(held.into_iter().flatten().collect())
     }
 
-    /// Fences a core's part of the disk; whether it may have forgotten replicas.
-    async fn fence_core(self: &Rc<Self>, session: &Rc<Session>, core: u16) -> Result<bool, NotFenced> {
+    /// Fences a core's part of the disk.
+    async fn fence_core(self: &Rc<Self>, session: &Rc<Session>, core: u16) -> Result<FencedPart, NotFenced> {
         let request = self.fence_at(self.volume.epoch(), session);
         match self.ask(Waits::Nobody, session, core, request, Bytes::new()).await {
             Ok((Reply::Fenced { disks, .. }, _)) if !disks.contains(&session.disk) => {
                 Err(NotFenced::because("the disk is not there, or has failed"))
             }
-            Ok((Reply::Fenced { gaps, .. }, _)) => Ok(gaps.contains(&session.disk)),
+            Ok((Reply::Fenced { gaps, shards, .. }, _)) => {
+                Ok(FencedPart { has_gap: gaps.contains(&session.disk), shards })
+            }
             Ok((Reply::Error { status: Status::FarAhead, detail }, _)) => {
                 self.come_nearer(session, core).await;
                 Err(NotFenced(detail))
@@ -143,6 +155,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             crate::reached!("another page of a fence");
         }
     }
+}
+
+/// A node may have restarted with more cores than this gateway knows of. The replicas on those would look absent.
+fn misses_shards(parts: &[FencedPart]) -> bool {
+    let counts = || parts.iter().filter_map(|part| part.shards);
+    let fenced: u64 = counts().map(|count| u64::from(count.here)).sum();
+    counts().any(|count| u64::from(count.total) != fenced)
 }
 
 /// Whether a page begins behind the one before, and comes nearer to the end.

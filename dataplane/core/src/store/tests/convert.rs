@@ -45,6 +45,7 @@ fn large_roots(w: &World, segments: usize) -> Vec<Root> {
         first_entries: 2,
         checkpoint_len: 65_536,
         log_gap: sequence == 9,
+        has_list: false,
         starts: 0,
         segments: (0..segments as u32).map(|i| (i + sequence as u32) % SEGMENTS).collect(),
     };

@@ -5,6 +5,7 @@ use crate::store::layout::*;
 use crate::store::pieces::{decode_replicas, encode_part};
 use crate::store::record::Record;
 use crate::store::root::{LogPosition, Root};
+use crate::store::segment_list::SegmentList;
 use crate::store::segments::SegmentTable;
 use crate::store::superblock::format_as;
 use crate::store::*;
@@ -219,6 +220,7 @@ fn root() {
         first_entries: 2,
         checkpoint_len: 65_536,
         log_gap: false,
+        has_list: false,
         starts: 3,
         segments: vec![],
     };
@@ -246,5 +248,18 @@ fn root() {
     root.log_gap = true;
     let bytes = root.encode(&geometry());
     assert_eq!((hex(&bytes[94..96]), hex(&bytes[104..])), ("0100".into(), "0700000008000000".into()));
-    assert_eq!(Root::decode(&geometry(), &bytes), Some(root));
+    assert_eq!(Root::decode(&geometry(), &bytes), Some(root.clone()));
+    assert_eq!(hex(&Root { has_list: true, ..root }.encode(&geometry())[94..96]), "0300");
+}
+
+#[test]
+fn segment_list() {
+    let mut list = SegmentList { from_generation: 5, used_below: 9, segments: vec![] };
+    let expected = ["4c455645454c5354", UUID, "0500000000000000", "09000000", "00000000", "0200", "0100", "CRC"];
+    check(&list.encode(&geometry()), &expected);
+    list.segments = vec![7, 8];
+    let bytes = list.encode(&geometry());
+    assert_eq!((hex(&bytes[36..40]), hex(&bytes[48..])), ("02000000".into(), "0700000008000000".into()));
+    assert_eq!(SegmentList::decode(&geometry(), &bytes), Some(list));
+    assert!((0..bytes.len()).all(|len| SegmentList::decode(&geometry(), &bytes[..len]).is_none()));
 }

@@ -73,13 +73,13 @@ impl Tail {
             }
         });
         w.crash(CrashStyle::LoseAll);
+        let g = w.sb.shard(0).expect("exists");
         let changed = |p: &u64| w.disk.peek(*p, 4096) != old.peek(*p, 4096);
-        let places: Vec<u64> = (0..w.disk.size()).step_by(4096).filter(changed).collect();
+        let places: Vec<u64> = (g.segment_pos(0)..w.disk.size()).step_by(4096).filter(changed).collect();
         let (start, end) = (places[0], places[places.len() - 1] + 4096);
         let len = (end - start) as usize;
         assert_eq!(len, if fresh { 16_384 } else { 12_288 }, "one batch: headers and two blocks");
         let (old, new) = (old.peek(start, len), w.disk.peek(start, len));
-        let g = w.sb.shard(0).expect("exists");
         Tail { w, g, before, after, start, old, new }
     }
 

@@ -274,6 +274,9 @@ impl World {
         let sb = Superblock::with_layout(size, 1, [7; 16], segment_size, segments);
         let disk = MemDisk::new(size, seed);
         rt.block_on(format_as(&disk, &sb)).expect("formats");
+        if seed.is_multiple_of(3) {
+            disk.allow_discards();
+        }
         // In every other world.
         let index = if seed % 2 == 1 { 1 } else { u64::MAX };
         World { rt, disk, sb, index }

@@ -190,7 +190,7 @@ fn a_disk_that_may_have_forgotten_replicas_says_so() {
         }
         service.replace_disk(DiskId(1), DiskShards { total: 2, mine });
         let fenced = async || match ask(&rt, &service, fence(2)).await {
-            Reply::Fenced { disks, gaps } => {
+            Reply::Fenced { disks, gaps, .. } => {
                 assert_eq!(disks, [DiskId(1), DiskId(2)]);
                 assert_eq!(gaps, [DiskId(1)]);
                 held(&service, 2, DiskId(1)).iter().map(|r| (r.chunk.0, r.damaged)).collect()

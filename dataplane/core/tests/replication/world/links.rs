@@ -1,6 +1,6 @@
 //! The network between a gateway and the nodes, and its way to the meta server.
 
-use super::{CORES, Fate, World, core_of};
+use super::{Fate, World, core_of};
 use crate::cases::content;
 use levee_buffer::Bytes;
 use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
@@ -14,6 +14,10 @@ use levee_proto::{BLOCK_SIZE, ChunkId, DiskId, Epoch, NodeId, VolumeId};
 use std::time::Duration;
 
 impl World {
+    pub fn set_known_cores(&self, cores: u16) {
+        self.0.known_cores.set(cores);
+    }
+
     /// A request arrives at a core of a node, in a life of it.
     fn deliver(&self, gateway: u64, (node, core, life): (NodeId, u16, u64), request: Request, data: Bytes, done: Done) {
         let rule = self.0.rule.borrow().clone();
@@ -76,11 +80,11 @@ impl Cluster for TestLinks {
     }
 
     fn cores(&self, _: NodeId) -> u16 {
-        CORES
+        self.world.0.known_cores.get()
     }
 
     fn core_of(&self, _: NodeId, _: DiskId, chunk: ChunkId) -> u16 {
-        core_of(chunk)
+        core_of(chunk) % self.world.0.known_cores.get()
     }
 
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {

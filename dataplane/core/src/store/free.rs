@@ -1,0 +1,95 @@
+//! The free segments of a shard, in the order in which they will be used.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+
+#[derive(Default)]
+pub struct FreeSegments {
+    /// May be opened at once.
+    ready: VecDeque<u32>,
+    /// Have to be allocated first.
+    unused: VecDeque<u32>,
+    /// The ready ones that still take space on the device.
+    undiscarded: BTreeSet<u32>,
+    /// No segment from this one on was ever used.
+    used_below: u32,
+}
+
+impl FreeSegments {
+    pub fn ready(&self) -> u32 {
+        self.ready.len() as u32
+    }
+
+    pub fn unused(&self) -> u32 {
+        self.unused.len() as u32
+    }
+
+    pub fn undiscarded(&self) -> u32 {
+        self.undiscarded.len() as u32
+    }
+
+    pub fn used_below(&self) -> u32 {
+        self.used_below
+    }
+
+    pub fn mark_used_below(&mut self, end: u32) {
+        self.used_below = self.used_below.max(end);
+    }
+
+    pub fn next_ready(&self) -> Option<u32> {
+        self.ready.front().copied()
+    }
+
+    pub fn in_order(&self) -> impl Iterator<Item = u32> {
+        self.ready.iter().chain(&self.unused).copied()
+    }
+
+    pub fn push_ready(&mut self, segment: u32) {
+        self.ready.push_back(segment);
+        if segment < self.used_below {
+            self.undiscarded.insert(segment);
+        }
+    }
+
+    pub fn push_discarded(&mut self, segment: u32) {
+        self.ready.push_back(segment);
+    }
+
+    pub fn push_unused(&mut self, segment: u32) {
+        self.unused.push_back(segment);
+    }
+
+    /// It comes first: after a restart, the first segments of a file may have space that later ones lack.
+    pub fn return_unused(&mut self, segment: u32) {
+        self.unused.push_front(segment);
+    }
+
+    pub fn pop_ready(&mut self) -> Option<u32> {
+        let segment = self.ready.pop_front()?;
+        self.undiscarded.remove(&segment);
+        self.mark_used_below(segment + 1);
+        Some(segment)
+    }
+
+    pub fn pop_unused(&mut self) -> Option<u32> {
+        self.unused.pop_front().inspect(|segment| self.mark_used_below(segment + 1))
+    }
+
+    /// Removes and returns the unused segments that match.
+    pub fn extract_unused(&mut self, matches: impl Fn(u32) -> bool) -> VecDeque<u32> {
+        let extracted;
+        (extracted, self.unused) = self.unused.drain(..).partition(|segment| matches(*segment));
+        extracted
+    }
+
+    /// Removes the highest run of adjacent segments that are not discarded, at most `max` of them.
+    pub fn pop_undiscarded(&mut self, max: u32) -> Range<u32> {
+        let end = self.undiscarded.last().map_or(0, |last| last + 1);
+        let len = (0..end).rev().take(max as usize).take_while(|segment| self.undiscarded.remove(segment)).count();
+        let run = end - len as u32..end;
+        if !crate::mutant!("a segment is opened while it is discarded") {
+            self.ready.retain(|segment| !run.contains(segment));
+        }
+        run
+    }
+}
