@@ -2,6 +2,7 @@
 
 mod common;
 mod end_to_end;
+mod firecracker;
 mod full_disk;
 mod hostile_front_end;
 mod hostile_guest;

@@ -144,9 +144,7 @@ impl Vm {
             )
             .unwrap();
         frontend.set_hdr_flags(VhostUserHeaderFlag::NEED_REPLY);
-        let connection = frontend.as_raw_fd();
-        let call = EventFd::new(EFD_NONBLOCK).unwrap();
-        Front { frontend, connection, kick: EventFd::new(0).unwrap(), call }
+        Front::new(frontend)
     }
 
     pub fn share_memory(&self, front: &mut Front) {
@@ -195,6 +193,11 @@ impl Vm {
 }
 
 impl Front {
+    pub fn new(frontend: Frontend) -> Front {
+        let connection = frontend.as_raw_fd();
+        Front { frontend, connection, kick: EventFd::new(0).unwrap(), call: EventFd::new(EFD_NONBLOCK).unwrap() }
+    }
+
     pub fn kick(&self) {
         self.kick.write(1).unwrap();
     }
