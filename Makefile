@@ -112,6 +112,8 @@ mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults \
 		$(FREE_PORTS)
+	$(if $(KINDS),,$(BIN)/levee-faults --rounds $$((1 + $(N) / 10)) --seed $(SEED) --loop-devices --cores 2 \
+		--dir $(TARGET)/faults-devices $(FREE_PORTS))
 
 fuzz: fuzz-ports fuzz-api ## Send random and mutated messages to the daemons' ports and to the API
 

@@ -42,9 +42,13 @@ pub struct FormatArgs {
     /// Size of the file, such as 100G; not for block devices, or files that already have their size
     #[arg(long, value_parser = parse_size)]
     pub size: Option<u64>,
-    /// Cores that will share the disk; each gets one log for every 16 TiB of its part
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
-    pub cores: u16,
+    /// Most cores that can share the disk; a daemon may have more or fewer [default: one for every 8 CPUs, at most 8,
+    /// and at most one for every 64 GiB; 1 for a hard disk]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub cores: Option<u16>,
+    /// Do not discard the device's content, or punch holes in the file
+    #[arg(long)]
+    pub no_discard: bool,
     /// The device has power loss protection: writes need not be flushed from its cache
     #[arg(long)]
     pub power_safe_cache: bool,
@@ -86,6 +90,15 @@ pub struct RunArgs {
     /// once; renewed credentials are kept in --dir. A daemon that has never had any is open to everybody
     #[arg(long, value_name = "FILE")]
     pub credentials: Option<PathBuf>,
+    /// Do not discard free space on devices, or punch holes in files
+    #[arg(long)]
+    pub no_discard: bool,
+    /// Locked memory for the RDMA buffers of each core, shared by all its links
+    #[arg(long, default_value = "32M", value_parser = rdma_memory)]
+    pub rdma_memory: u64,
+    /// Traffic class of RDMA packets: the DSCP value times 4
+    #[arg(long, value_name = "N")]
+    pub rdma_traffic_class: Option<u8>,
     /// Authenticate data between nodes without encrypting it, where the other node has this option too
     #[arg(long)]
     pub trusted_network: bool,
@@ -207,6 +220,12 @@ fn memory(text: &str) -> Result<u64, String> {
         size if size < least => Err(format!("the minimum is {}", levee_proto::units::show_size(least))),
         size => Ok(size),
     }
+}
+
+fn rdma_memory(text: &str) -> Result<u64, String> {
+    let (size, range) = (parse_size(text)?, levee_rdma::RdmaOptions::MEMORY);
+    let [least, most] = [range.start(), range.end()].map(|size| levee_proto::units::show_size(*size));
+    if range.contains(&size) { Ok(size) } else { Err(format!("it must be between {least} and {most}")) }
 }
 
 /// The name of a failure domain.

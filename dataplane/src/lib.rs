@@ -15,6 +15,7 @@ mod disks;
 mod error;
 mod executor;
 mod latency;
+mod link_test;
 mod links;
 mod meta_requests;
 mod open_links;
@@ -29,12 +30,12 @@ pub use crate::allocator::Allocator;
 use crate::backups::Backups;
 use crate::control::{Cores, Disks, FromCores};
 use crate::core::CoreConfig;
-use crate::disks::Disk;
+use crate::disks::{Disk, ShardOptions};
 pub use crate::error::NotTheNode;
 use anyhow::{Context, Result, anyhow};
 use args::{FormatArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
-use levee_rdma::{Callers, Mesh, Security};
+use levee_rdma::{Callers, Mesh, RdmaOptions, Security};
 use levee_trust::Keyring;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing_subscriber::EnvFilter;
@@ -54,6 +55,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     let cpus = pinning::assign(&args.cpus, args.data.len())?;
     levee_buffer::create_arenas(args.data.len());
     pinning::place_arenas(&cpus)?;
+    RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();
     // Held to the end: whoever takes it next knows that this process is dead.
     let dir = disks::lock_dir(&args.dir)?;
     control::check(&args)?;
@@ -110,7 +112,7 @@ fn start_cores(
     for (i, listen) in args.data.iter().enumerate() {
         let (sender, commands) = async_channel::bounded(control::QUEUE);
         let config = CoreConfig {
-            index_memory: args.index_memory,
+            shard_options: ShardOptions { index_memory: args.index_memory, no_discard: args.no_discard },
             core: i as u16,
             cores: args.data.len(),
             disks: disks.iter().map(|d| (d.path.clone(), d.superblock().cloned())).collect(),

@@ -14,10 +14,11 @@ use levee_proto::api::{
 };
 use levee_proto::wire::Request;
 use levee_proto::{Caller, ChunkId, DiskId, Epoch, NodeId};
-use levee_rdma::{Client, ClientConfig, ClientLimits, Security};
+use levee_rdma::{Client, ClientConfig, ClientLimits, Security, Transport};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -32,10 +33,16 @@ const WATCHED_CORE: u16 = 0;
 #[derive(Clone)]
 pub struct Links(Rc<Inner>);
 
+/// As whom, and from which address, a core calls others.
+pub struct Calling {
+    pub cluster: [u8; 16],
+    pub me: Caller,
+    pub source: IpAddr,
+    pub security: Security,
+}
+
 struct Inner {
-    cluster: [u8; 16],
-    me: Caller,
-    security: Security,
+    calling: Calling,
     /// Links to the cores of this daemon, indexed by core.
     local: Vec<Client>,
     peers: RefCell<BTreeMap<NodeId, PeerInfo>>,
@@ -49,16 +56,14 @@ struct Inner {
 impl Links {
     /// Links of this core. `local` has those to the cores of this daemon.
     pub fn new(
-        cluster: [u8; 16],
-        me: Caller,
-        security: Security,
+        calling: Calling,
         local: Vec<Client>,
         asks: Asks,
         shared: Option<SharedBlocks>,
         backups: Backups,
     ) -> Links {
         let (peers, clients) = (RefCell::default(), RefCell::new(OpenLinks::new(Instant::now())));
-        Links(Rc::new(Inner { cluster, me, security, local, peers, clients, asks, shared, backups }))
+        Links(Rc::new(Inner { calling, local, peers, clients, asks, shared, backups }))
     }
 
     /// The nodes and where their cores listen, as the meta server says now.
@@ -78,14 +83,14 @@ impl Links {
     fn watched(&self) -> Vec<NodeId> {
         let peers = self.0.peers.borrow();
         let stores: Vec<NodeId> = peers.values().filter(|p| !p.disks.is_empty()).map(|p| p.node).collect();
-        heartbeats::watched(self.0.me.node, &stores)
+        heartbeats::watched(self.0.calling.me.node, &stores)
     }
 
     /// How this core sees the nodes that are watched: those that it has links to. The first core keeps one to each of
     /// them, used or not; an idle link asks for a sign of life once a second. Surplus links are closed here, too.
     pub fn report(&self) -> Vec<LinkReport> {
         let watched = self.watched();
-        if self.0.me.core == WATCHING_CORE {
+        if self.0.calling.me.core == WATCHING_CORE {
             watched.iter().filter_map(|node| self.client(*node, WATCHED_CORE)).for_each(|client| client.connect());
         }
         let mut clients = self.0.clients.borrow_mut();
@@ -97,23 +102,30 @@ impl Links {
         self.0.peers.borrow().get(&node)?.cores.get(usize::from(core)).cloned()
     }
 
-    fn client(&self, node: NodeId, core: u16) -> Option<Client> {
-        if node == self.0.me.node {
-            return self.0.local.get(usize::from(core)).cloned();
-        }
-        if let Some(client) = self.0.clients.borrow_mut().touch((node, core)) {
-            return Some(client.clone());
-        }
-        let Inner { cluster, me, .. } = *self.0;
-        let client = Client::remote(ClientConfig {
+    /// The settings of a link to a core of another node, if its address is known.
+    pub fn config_for(&self, node: NodeId, core: u16) -> Option<ClientConfig> {
+        let Calling { cluster, me, source, ref security } = self.0.calling;
+        Some(ClientConfig {
             cluster,
             caller: me,
             to: node,
             core,
             address: self.address(node, core)?,
+            source: Some(source),
+            transport: Transport::Best,
             limits: ClientLimits::default(),
-            security: self.0.security.clone(),
-        });
+            security: security.clone(),
+        })
+    }
+
+    fn client(&self, node: NodeId, core: u16) -> Option<Client> {
+        if node == self.0.calling.me.node {
+            return self.0.local.get(usize::from(core)).cloned();
+        }
+        if let Some(client) = self.0.clients.borrow_mut().touch((node, core)) {
+            return Some(client.clone());
+        }
+        let client = Client::remote(self.config_for(node, core)?);
         self.0.clients.borrow_mut().insert((node, core), client.clone());
         Some(client)
     }
@@ -150,7 +162,7 @@ impl Cluster for VolumeLinks {
 
     /// Data from any core of this process arrives in the buffer that its store has verified.
     fn is_local(&self, node: NodeId) -> bool {
-        node == self.links.0.me.node
+        node == self.links.0.calling.me.node
     }
 
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {

@@ -84,6 +84,8 @@ async fn measure(address: String, blocks: usize, depth: u64, time: Duration) {
         to: NodeId(2),
         core: 0,
         address,
+        source: None,
+        transport: levee_rdma::Transport::Best,
         limits: ClientLimits::default(),
     };
     let client = Client::remote(config);

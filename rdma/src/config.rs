@@ -3,6 +3,7 @@
 use crate::handshake::Security;
 use crate::limits::ClientLimits;
 use levee_proto::{Caller, NodeId};
+use std::net::IpAddr;
 
 /// Whom a [`crate::Client`] calls, and as whom.
 #[derive(Clone, Debug)]
@@ -15,6 +16,17 @@ pub struct ClientConfig {
     pub core: u16,
     /// `HOST:PORT`.
     pub address: String,
+    /// The own address, which selects the RDMA device.
+    pub source: Option<IpAddr>,
+    pub transport: Transport,
     pub limits: ClientLimits,
     pub security: Security,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transport {
+    /// RDMA where it works, and else TCP.
+    Best,
+    Tcp,
+    Rdma,
 }

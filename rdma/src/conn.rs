@@ -9,7 +9,7 @@ use crate::rights::Rights;
 use crate::stream::Stream;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
-use levee_proto::wire::{Reply, Status};
+use levee_proto::wire::{Reply, Status, Versions};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 
@@ -22,6 +22,8 @@ pub(crate) struct Conn {
     pub peer: Cell<Option<NodeId>>,
     /// It has sent a valid preface, or the beginning of a frame in an open cluster.
     pub has_spoken: Cell<bool>,
+    /// The protocol version that both ends have agreed on.
+    pub version: Cell<u16>,
     pub rights: RefCell<Rights>,
     pub credits: RefCell<Credits>,
     /// Most bytes of answers that the peer may leave untaken.
@@ -35,6 +37,7 @@ impl Conn {
             seat: OnceCell::new(),
             peer: Cell::new(None),
             has_spoken: Cell::new(false),
+            version: Cell::new(Versions::IMPLIED.newest),
             rights: RefCell::default(),
             credits: RefCell::new(Credits::new(limits.max_requests.max(1), limits.max_bytes)),
             max_queued: limits.max_bytes as usize + MAX_FRAME + limits.max_requests as usize * 2 * MAX_DETAIL,
@@ -46,10 +49,11 @@ impl Conn {
     }
 
     /// Answers a request and gives its credits back.
-    pub fn answer(&self, id: u64, kind: u16, cost: usize, reply: &Reply, data: Bytes) {
+    pub fn answer(&self, id: u64, kind: u16, cost: usize, mut reply: Reply, data: Bytes) {
+        reply.downgrade(self.version.get());
         self.credits.borrow_mut().release(cost);
         if !self.link.is_closed() {
-            self.transmit(id, kind, reply, data);
+            self.transmit(id, kind, &reply, data);
         }
     }
     pub fn transmit(&self, id: u64, kind: u16, reply: &Reply, data: Bytes) {

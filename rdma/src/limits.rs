@@ -53,15 +53,21 @@ pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(10);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long a connection over RDMA is waited for at first. A peer without a device does not answer at all.
 pub(crate) const RDMA_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long it is waited for while no request does.
+pub(crate) const RDMA_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a new connection over RDMA waits for its link to be idle: less than the server waits for it to enter.
+pub(crate) const SWITCH_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const SWITCH_POLL: Duration = Duration::from_millis(1);
+/// Between two attempts to listen for RDMA, as when the device is away.
+pub(crate) const RDMA_LISTEN_RETRY: Duration = Duration::from_secs(2);
 /// Largest factor by which an attempt to connect may take longer after greetings have timed out.
 pub(crate) const MOST_PATIENCE: u32 = 4;
 /// Addresses of one host name that are tried.
 pub(crate) const MAX_ADDRESSES: usize = 4;
 /// Wait after a failed `accept`, so that a lack of file descriptors does not turn into a busy loop.
 pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(50);
-/// Each connection over RDMA has 2.6 MiB registered from its beginning. While so many callers have not said hello, no
-/// more are taken: they can use TCP.
-pub(crate) const MAX_RDMA_STRANGERS: usize = 32;
+/// While so many callers over RDMA have not said hello, no more are accepted: they can use TCP.
+pub(crate) const MAX_RDMA_STRANGERS: usize = 128;
 /// Reads from a peer that was refused, before its connection is closed.
 pub(crate) const MAX_DRAINED_READS: usize = 16;
 /// Sent but unacknowledged data older than this breaks the connection (`TCP_USER_TIMEOUT`).

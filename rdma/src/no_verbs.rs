@@ -3,14 +3,13 @@
 use crate::frame::Batch;
 use levee_buffer::Bytes;
 use std::io;
-use std::net::SocketAddr;
-use std::time::Duration;
+use std::net::{IpAddr, SocketAddr};
 
 pub(crate) enum Stream {}
 
 impl Stream {
-    pub async fn connect(_: &[SocketAddr], _: Duration) -> Option<Stream> {
-        None
+    pub async fn connect(_: Option<IpAddr>, _: SocketAddr) -> io::Result<Stream> {
+        Err(io::Error::other(why_no_devices()))
     }
 
     pub async fn readable(&self) -> io::Result<()> {
@@ -21,7 +20,7 @@ impl Stream {
         match *self {}
     }
 
-    pub fn take(&self, _: &mut [u8]) -> io::Result<usize> {
+    pub fn take(&self, _: &mut [u8]) -> usize {
         match *self {}
     }
 
@@ -37,7 +36,7 @@ impl Stream {
         match *self {}
     }
 
-    pub fn is_broken(&self) -> bool {
+    pub fn failure(&self) -> Option<&str> {
         match *self {}
     }
 
@@ -66,6 +65,10 @@ impl Caller {
     }
 }
 
-pub fn devices() -> &'static [String] {
-    &[]
+pub fn devices() -> Vec<String> {
+    vec![]
+}
+
+pub fn why_no_devices() -> &'static str {
+    "this daemon was built without RDMA"
 }

@@ -5,38 +5,31 @@
 //! borrow of `state` is held while a `done` runs.
 
 use crate::backoff::Backoff;
-use crate::config::ClientConfig;
+use crate::config::{ClientConfig, Transport};
+use crate::connect::{Attempt, Connected, HELLO_ID};
 use crate::credits::{Credits, cost};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
 use crate::later::{Job, Later};
-use crate::limits::{MAX_FRAME, MAX_HELLO_FRAME, MOST_PATIENCE, RDMA_TIMEOUT};
-use crate::link::{Link, receive, receive_one, transmit};
+use crate::limits::{MOST_PATIENCE, RDMA_PATIENCE, SWITCH_POLL, SWITCH_WAIT};
+use crate::link::{Link, receive, transmit};
 use crate::pending::{Done, Pending, Table};
-use crate::recv::RecvBuffer;
 use crate::responder::dropped;
 use crate::rights::Presented;
-use crate::stream::Stream;
-use crate::upgrade::{self, Upgrade};
-use crate::{bundle, tcp, verbs};
-use futures_lite::future;
+use crate::upgrade::Upgrade;
+use crate::{bundle, verbs};
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
-use levee_proto::callers::Ticket;
-use levee_proto::wire::{GRANT, Hello, REPLY_BIT, Reply, Request, Status, Versions};
+use levee_proto::wire::{GRANT, REPLY_BIT, Reply, Request, Status, Versions};
 use levee_reactor::{ExpectedResponse, sleep};
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::io;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 /// Id of the link's own pings; no request has it.
 const PING_ID: u64 = u64::MAX;
-/// Id of the hello.
-const HELLO_ID: u64 = 0;
 
 pub(crate) struct Peer {
     config: ClientConfig,
@@ -49,7 +42,9 @@ pub(crate) struct Peer {
     version: Cell<u16>,
     latency: Latency,
     presented: RefCell<Presented>,
-    pub upgrade: Upgrade,
+    upgrade: Upgrade,
+    /// The connection over RDMA that replaces the one that is ending.
+    successor: RefCell<Option<Connected>>,
 }
 
 struct State {
@@ -108,6 +103,7 @@ impl Peer {
             latency: Latency::default(),
             presented: RefCell::default(),
             upgrade: Upgrade::default(),
+            successor: RefCell::default(),
         })
     }
 
@@ -154,9 +150,15 @@ impl Peer {
         !self.is_owed() && self.state.borrow().waiting.is_empty()
     }
 
-    pub async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        let address = self.address.borrow().clone();
-        tcp::resolve(address).await
+    fn address(&self) -> String {
+        self.address.borrow().clone()
+    }
+
+    /// For when TCP is known to work.
+    fn report_fallback(&self) {
+        if let Some(why) = self.upgrade.unreported_failure() {
+            tracing::warn!("the link to {} uses TCP, because RDMA failed: {why}", self.name());
+        }
     }
 
     /// Starts the task that keeps the link connected, if it does not run yet.
@@ -371,6 +373,7 @@ async fn drive(peer: Rc<Peer>) {
 
 /// Serves one connection to its end.
 async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut buf }: Connected) -> Reason {
+    let begun = Instant::now();
     peer.version.set(version);
     peer.pinging.set(false);
     peer.latency.reset();
@@ -393,8 +396,9 @@ async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut bu
     levee_reactor::spawn_local(watch(peer.clone(), link.clone())).detach();
     let reason = receive(&link, &mut buf, |frame| peer.deliver(frame), || peer.pump()).await;
     link.close(reason.clone());
-    peer.upgrade.judge(link.stream());
-    link.closed().unwrap_or(reason)
+    let reason = link.closed().unwrap_or(reason);
+    peer.upgrade.judge(link.stream(), begun.elapsed(), &reason);
+    reason
 }
 
 async fn watch(peer: Rc<Peer>, link: Rc<Link>) {
@@ -404,90 +408,43 @@ async fn watch(peer: Rc<Peer>, link: Rc<Link>) {
             return;
         }
         peer.tick(&link);
-        if !link.stream().is_rdma() && !verbs::devices().is_empty() && peer.upgrade.is_due() {
+        let may_switch = peer.config.transport == Transport::Best && !link.stream().is_rdma();
+        if may_switch && peer.upgrade.is_due() && !verbs::devices().is_empty() {
             levee_reactor::spawn_local(switch_to_rdma(peer.clone(), link.clone())).detach();
         }
     }
 }
 
-/// A connection whose hello was taken.
-struct Connected {
-    version: u16,
-    link: Rc<Link>,
-    credits: Credits,
-    ticket: Ticket,
-    buf: RecvBuffer,
-}
-
-/// Connects and says hello. `patience` multiplies the time allowed, and grows while greetings time out. Each of those
-/// has cost both ends a handshake, so on overloaded hosts a fixed limit would keep all attempts from succeeding.
+/// Connects and says hello. `patience` is that of the attempt, and then that of the next one.
 async fn connect(peer: &Peer, patience: &mut u32) -> Result<Connected, Reason> {
-    let factor = std::mem::replace(patience, 1);
-    let stream = reach(peer, RDMA_TIMEOUT * factor).await?;
-    let (begun, allowed) = (Instant::now(), peer.config.limits.connect_timeout);
-    let greeted = within(allowed * factor, greet(peer, stream)).await;
-    greeted.inspect_err(|_| *patience = if begun.elapsed() < allowed { factor } else { MOST_PATIENCE.min(2 * factor) })
+    if let Some(connected) = peer.successor.take() {
+        return Ok(connected);
+    }
+    let mut attempt = Attempt::new(&peer.config, peer.address(), std::mem::replace(patience, 1)).await?;
+    let was_down = matches!(peer.state.borrow().phase, Phase::Down(_));
+    let connected = attempt.connect(&peer.upgrade, was_down).await;
+    let connected = connected.inspect_err(|_| *patience = attempt.next_patience())?;
+    peer.report_fallback();
+    Ok(connected)
 }
 
-/// Connects over RDMA if that may be tried and works within `rdma_timeout`, and else over TCP.
-async fn reach(peer: &Peer, rdma_timeout: Duration) -> Result<Stream, Reason> {
-    if let Some(stream) = peer.upgrade.take() {
-        return Ok(Stream::Rdma(stream));
-    }
-    let (allowed, io) = (peer.config.limits.connect_timeout, |e: io::Error| Reason::from(e.to_string()));
-    let addresses = within(allowed, async { peer.addresses().await.map_err(io) }).await?;
-    if peer.upgrade.is_trusted()
-        && let Some(stream) = verbs::Stream::connect(&addresses, rdma_timeout).await
-    {
-        return Ok(Stream::Rdma(stream));
-    }
-    within(allowed, async { tcp::Stream::connect(&addresses).await.map(Stream::Tcp).map_err(io) }).await
-}
-
-async fn within<T>(allowed: Duration, step: impl Future<Output = Result<T, Reason>>) -> Result<T, Reason> {
-    let late = async {
-        sleep(allowed).await;
-        Err(format!("no answer within {} ms", allowed.as_millis()).into())
-    };
-    future::or(step, late).await
-}
-
-async fn greet(peer: &Peer, stream: Stream) -> Result<Connected, Reason> {
-    let ClientConfig { cluster, caller, to, core, .. } = peer.config;
-    let hello = Request::Hello(Hello { cluster, caller, to, core, versions: Versions::SUPPORTED });
-    let label = Label::request(hello.kind(), HELLO_ID);
-    let (link, mut buf) = (Rc::new(Link::new(stream)), RecvBuffer::new(MAX_HELLO_FRAME));
-    if let Some(secured) = peer.config.security.call(link.stream(), cluster, to).await? {
-        link.secure(secured, &mut buf);
-    }
-    link.send_one(label, |out| hello.encode(out)).await?;
-    let frame = receive_one(link.stream(), &mut buf).await?;
-    buf.set_max_frame(MAX_FRAME);
-    let (credits, ticket, version) = granted(peer, &hello, frame)?;
-    Ok(Connected { link, credits, ticket, version, buf })
-}
-
-/// What the peer's answer to the hello grants.
-fn granted(peer: &Peer, hello: &Request, frame: Frame) -> Result<(Credits, Ticket, u16), Reason> {
-    if frame.header.kind.get() != hello.kind() | REPLY_BIT {
-        return Err("malformed frame: not an answer to the hello".into());
-    }
-    match Reply::decode(frame.header.kind.get(), frame.header.status.get(), frame.meta, frame.data.len()) {
-        Ok(Reply::Hello { max_requests, max_bytes, ticket, version }) if max_requests > 0 => {
-            Versions::SUPPORTED.agree(Versions::only(version)).map_err(|e| Reason::from(e.to_string()))?;
-            Ok((Credits::new(max_requests.min(peer.config.limits.max_in_flight.max(1)), max_bytes), ticket, version))
-        }
-        Ok(Reply::Error { detail, .. }) => Err(format!("it refuses: {detail}").into()),
-        Ok(_) => Err("malformed frame: a hello that grants nothing".into()),
-        Err(e) => Err(e.to_string().into()),
-    }
-}
-
+/// Tries RDMA beside a link over TCP, and replaces the link at a moment when no response is due.
 async fn switch_to_rdma(peer: Rc<Peer>, link: Rc<Link>) {
-    let Ok(addresses) = peer.addresses().await else { return };
-    let Some(stream) = verbs::Stream::connect(&addresses, upgrade::PATIENCE).await else { return };
+    let Ok(mut attempt) = Attempt::new(&peer.config, peer.address(), MOST_PATIENCE).await else { return };
+    let connected = match attempt.over_rdma(RDMA_PATIENCE).await {
+        Ok(connected) => connected,
+        Err(_) if link.is_closed() => return,
+        Err(why) => {
+            peer.upgrade.fail(why);
+            return peer.report_fallback();
+        }
+    };
+    let begun = Instant::now();
+    while peer.is_owed() && begun.elapsed() < SWITCH_WAIT {
+        sleep(SWITCH_POLL).await;
+    }
     if !peer.is_owed() && !link.is_closed() {
-        peer.upgrade.put(stream);
+        peer.successor.replace(Some(connected));
         link.close("it goes on over RDMA".into());
     }
 }

@@ -74,7 +74,7 @@ impl Responder {
 
     fn answer(&mut self, reply: Reply, data: Bytes) {
         match self.0.take() {
-            Some(Route::Link { conn, id, kind, cost }) => conn.answer(id, kind, cost, &bounded(reply), data),
+            Some(Route::Link { conn, id, kind, cost }) => conn.answer(id, kind, cost, bounded(reply), data),
             Some(Route::Local { later, done }) => later.push(LocalJob::Answer(done, Ok((reply, data)))),
             Some(Route::Mesh { outbox, caller, tag }) => outbox.push(caller, Message::Response(tag, reply, data)),
             None => {}

@@ -8,7 +8,7 @@
 use crate::callers::Callers;
 use crate::conn::Conn;
 use crate::credits::cost;
-use crate::errors::{Reason, ServeError};
+use crate::errors::{CLOSED_EARLY, Reason, ServeError};
 use crate::frame::{Frame, Label};
 use crate::handshake::{Opening, Security};
 use crate::limits::*;
@@ -23,7 +23,7 @@ use glommio::task::JoinHandle;
 use levee_buffer::Bytes;
 use levee_proto::NodeId;
 use levee_proto::wire::{GRANT, HELLO, Hello, PROTO_VERSION, Reply, Request, Status, Versions};
-use levee_reactor::sleep;
+use levee_reactor::{sleep, turn};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
@@ -43,7 +43,7 @@ pub struct Identity {
 pub struct Server {
     shared: Rc<Shared>,
     accepting: Option<JoinHandle<()>>,
-    _accepting_by_rdma: Option<Task<()>>,
+    _accepting_by_rdma: Task<()>,
 }
 
 struct Shared {
@@ -87,8 +87,7 @@ impl Server {
         });
         levee_reactor::spawn_local(sweep(Rc::downgrade(&shared))).detach();
         let accepting = levee_reactor::spawn_local(accept(shared.clone())).detach();
-        let by_rdma = listen_by_rdma(shared.listener.address);
-        let _accepting_by_rdma = by_rdma.map(|l| levee_reactor::spawn_local(accept_by_rdma(shared.clone(), l)));
+        let _accepting_by_rdma = levee_reactor::spawn_local(listen_by_rdma(shared.clone()));
         Ok(Server { shared, accepting: Some(accepting), _accepting_by_rdma })
     }
 
@@ -196,26 +195,39 @@ async fn accept(shared: Rc<Shared>) {
     }
 }
 
-/// Listens where it does for TCP, if a device has that address.
-fn listen_by_rdma(address: SocketAddr) -> Option<verbs::Listener> {
-    if verbs::devices().is_empty() {
-        return None;
+/// Listens where it does for TCP, whenever a device has that address.
+async fn listen_by_rdma(shared: Rc<Shared>) {
+    let (address, mut reported) = (shared.listener.address, None);
+    loop {
+        let why = match (!verbs::devices().is_empty()).then(|| verbs::Listener::bind(address)) {
+            Some(Ok(listener)) => {
+                reported.take().inspect(|_| tracing::info!("links to {address} can use RDMA again"));
+                Some(accept_by_rdma(&shared, &listener).await.to_string())
+            }
+            failed => failed.and_then(Result::err).map(|e| e.to_string()),
+        };
+        if let Some(why) = why.filter(|why| reported.as_ref() != Some(why)) {
+            tracing::warn!("links to {address} use TCP only: {why}");
+            reported = Some(why);
+        }
+        sleep(RDMA_LISTEN_RETRY).await;
     }
-    verbs::Listener::bind(address).inspect_err(|e| tracing::warn!("links to {address} use TCP only: {e}")).ok()
 }
 
-async fn accept_by_rdma(shared: Rc<Shared>, listener: verbs::Listener) {
+/// Returns when the listener has failed.
+async fn accept_by_rdma(shared: &Rc<Shared>, listener: &verbs::Listener) -> io::Error {
     loop {
-        let accepted = listener.next().await.and_then(|caller| match shared.strangers() {
-            MAX_RDMA_STRANGERS.. => Err(io::Error::other("too many others have not said hello yet")),
-            _ => caller.accept(),
-        });
+        let accepted = match listener.next().await {
+            Err(e) => return e,
+            Ok(_) if shared.strangers() >= MAX_RDMA_STRANGERS => {
+                Err(io::Error::other("too many others have not said hello yet"))
+            }
+            Ok(caller) => caller.accept(),
+        };
         match accepted {
             Ok(stream) => shared.admit(Stream::Rdma(stream)),
-            Err(e) => {
-                tracing::warn!("accepting a link by RDMA on {} failed: {e}", shared.listener.address);
-                sleep(ACCEPT_RETRY).await;
-            }
+            Err(_) if shared.refusals.replace(shared.refusals.get() + 1) >= REFUSALS_PER_TICK => turn().await,
+            Err(e) => tracing::warn!("accepting a link by RDMA on {} failed: {e}", shared.listener.address),
         }
     }
 }
@@ -292,6 +304,7 @@ async fn greet(shared: &Shared, conn: &Conn, buf: &mut RecvBuffer) -> Result<Hel
     let (reply, result) = match verdict {
         Ok((hello, version)) => {
             let ServerLimits { max_requests, max_bytes, .. } = shared.limits;
+            conn.version.set(version);
             let seat = conn.seat.get_or_init(|| shared.callers.offer(hello.caller, hello.core));
             (Reply::Hello { max_requests: max_requests.max(1), max_bytes, ticket: seat.ticket, version }, Ok(hello))
         }
@@ -400,6 +413,8 @@ impl Conn {
         match self.peer.get() {
             _ if shared.stopping.get() => {}
             Some(node) => tracing::info!("the link of node {node} ({address}) ended: {reason}"),
+            // A caller has only looked whether this daemon is back.
+            None if !self.has_spoken.get() && &**reason == CLOSED_EARLY => {}
             None if shared.refusals.replace(shared.refusals.get() + 1) >= REFUSALS_PER_TICK => {}
             None => tracing::warn!("a connection from {address} was refused (protocol {PROTO_VERSION}): {reason}"),
         }

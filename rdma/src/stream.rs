@@ -35,7 +35,7 @@ impl Stream {
                     buffer.lend(lent);
                     return Ok(len);
                 }
-                stream.take(buffer.room())?
+                stream.take(buffer.room())
             }
         };
         buffer.advance(len);
@@ -77,10 +77,5 @@ impl Stream {
 
     pub fn is_rdma(&self) -> bool {
         matches!(self, Stream::Rdma(_))
-    }
-
-    /// Whether RDMA failed on the way.
-    pub fn is_rdma_broken(&self) -> bool {
-        matches!(self, Stream::Rdma(stream) if stream.is_broken())
     }
 }

@@ -1,60 +1,63 @@
-//! A link over TCP goes over to RDMA if both ends can use it after all, once nobody waits for an answer.
+//! Decides when a link tries RDMA.
 //!
-//! Connecting does not wait long for RDMA: a peer without a device never answers. A slow one is found here. Where a
-//! connection over RDMA broke, the next one begins over TCP, too: a network that loses RDMA's frames must not keep a
-//! link from working.
+//! After any failure of RDMA, the next connection uses TCP. While it does, RDMA is tried beside it, with growing pauses.
 
+use crate::errors::Reason;
 use crate::stream::Stream;
-use crate::verbs;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-/// How long the peer may take.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(3);
 /// Ticks of a link between the first attempts; they double each time.
 const FIRST_PAUSE: u32 = 4;
 const LONGEST_PAUSE: u32 = 1200;
+/// A connection that ends sooner counts as failed: a verb that fails at the peer looks like a plain disconnect.
+const PROVEN_AFTER: Duration = Duration::from_secs(10);
 
-/// When a link is to be tried, and what came of it.
 pub(crate) struct Upgrade {
     pause: Cell<u32>,
     left: Cell<u32>,
-    /// What the next connection goes on with.
-    stream: RefCell<Option<verbs::Stream>>,
-    /// The last connection over RDMA broke.
-    has_failed: Cell<bool>,
+    /// Why RDMA has failed last.
+    failure: RefCell<Option<Reason>>,
+    /// The failure that was logged last.
+    reported: RefCell<Option<Reason>>,
 }
 
 impl Default for Upgrade {
     fn default() -> Upgrade {
         let pause = || Cell::new(FIRST_PAUSE);
-        Upgrade { pause: pause(), left: pause(), stream: RefCell::default(), has_failed: Cell::default() }
+        Upgrade { pause: pause(), left: pause(), failure: RefCell::default(), reported: RefCell::default() }
     }
 }
 
 impl Upgrade {
-    pub fn take(&self) -> Option<verbs::Stream> {
-        self.stream.take()
-    }
-
-    /// Keeps a stream for the next connection.
-    pub fn put(&self, stream: verbs::Stream) {
-        self.stream.replace(Some(stream));
-    }
-
     /// Whether a connection may begin over RDMA.
     pub fn is_trusted(&self) -> bool {
-        !self.has_failed.get()
+        self.failure.borrow().is_none()
     }
 
-    /// A connection has ended.
-    pub fn judge(&self, stream: &Stream) {
-        if stream.is_rdma() {
-            self.has_failed.set(stream.is_rdma_broken());
+    pub fn fail(&self, why: Reason) {
+        self.failure.replace(Some(why));
+    }
+
+    /// The last failure, unless it was returned before.
+    pub fn unreported_failure(&self) -> Option<Reason> {
+        let failure = self.failure.borrow().clone();
+        failure.clone().filter(|_| self.reported.replace(failure.clone()) != failure)
+    }
+
+    /// A connection has ended for `reason`, after `age`.
+    pub fn judge(&self, stream: &Stream, age: Duration, reason: &Reason) {
+        let Stream::Rdma(stream) = stream else { return };
+        let failure = stream.failure().map(Reason::from);
+        self.failure.replace(failure.or_else(|| (age < PROVEN_AFTER).then(|| reason.clone())));
+        if age >= PROVEN_AFTER {
+            self.reported.take();
+            self.pause.set(FIRST_PAUSE);
+            self.left.set(FIRST_PAUSE);
         }
     }
 
-    /// A tick of a link went by; whether to try now.
+    /// A tick of a link over TCP has passed; whether to try RDMA now.
     pub fn is_due(&self) -> bool {
         let left = self.left.get().saturating_sub(1);
         self.left.set(left);

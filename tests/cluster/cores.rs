@@ -54,6 +54,27 @@ fn a_migrated_volume_opens_on_the_core_of_its_standby_socket() {
     guest.close();
 }
 
+#[test]
+fn a_node_restarts_with_fewer_and_with_more_cores_than_its_disk_has_shards() {
+    let cluster = Cluster::start(&["--cores", "2", "--disk-size", "1G"]);
+    cluster.create("v", &["--size", "256M"]);
+    let load = Load::start(&cluster.attach("v", "node-1"), 256 << 20, 1, None);
+    let path = cluster.dir.join("cluster.json");
+    for cores in [1, 3, 2] {
+        load.progress(500);
+        cluster.kill("node-2");
+        let mut layout: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        let admin = layout["nodes"][1]["admin_port"].as_u64().unwrap();
+        layout["nodes"][1]["data_ports"] = (1..=cores).map(|core| admin + core).collect();
+        std::fs::write(&path, layout.to_string()).unwrap();
+        cluster.up();
+        let node = cluster.ok(&["node", "show", "node-2"]);
+        assert_eq!(node["node"]["cores"].as_array().unwrap().len() as u64, cores);
+        cluster.verify_equal("v");
+    }
+    load.finish();
+}
+
 /// Deletes the files with block data, so that restores cannot finish.
 fn remove_large_files(directory: &Path) {
     for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {

@@ -16,6 +16,7 @@ mod groups;
 mod images;
 mod init;
 mod large;
+mod link_test;
 mod meta_backup;
 mod metas;
 mod mirrors;

@@ -27,6 +27,11 @@ die() {
 
 have() { command -v "$1" >/dev/null 2>&1; }
 
+has_libclang() {
+    compgen -G '/usr/lib/llvm-*/lib/libclang[.-][s0-9]*' >/dev/null &&
+        compgen -G '/usr/lib/llvm-*/lib/clang/*/include/stddef.h' >/dev/null
+}
+
 # Debian keeps mkfs and its like where an ordinary user's PATH does not look.
 PATH=$PATH:/usr/sbin:/sbin
 

@@ -6,6 +6,8 @@
 //! unless it states a newer version.
 #![forbid(unsafe_code)]
 
+pub mod partition;
+
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display};

@@ -10,6 +10,7 @@
 mod error;
 pub mod file;
 mod limits;
+pub mod machine;
 mod merge;
 pub mod pages;
 pub mod sample;

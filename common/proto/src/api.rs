@@ -114,6 +114,7 @@
 //! | `GET /v1/replicas?after=` | [`Page`]`<`[`ReplicaSize`]`>` |
 //! | `POST /v1/disks` [`AddDisk`] | [`AddedDisk`] |
 //! | `POST /v1/disks/{id}/remove` | [`RemovedDisk`] |
+//! | `POST /v1/link-test` [`TestLink`] | [`LinkTest`] |
 //! | `GET /metrics` | Prometheus text |
 //!
 //! Errors are RFC 9457 problem details: [`Problem`].
@@ -132,6 +133,7 @@ mod health;
 mod intent;
 mod jobs;
 mod latency;
+mod link_test;
 mod load;
 mod maintenance;
 mod maps;
@@ -177,6 +179,7 @@ pub use health::*;
 pub use intent::*;
 pub use jobs::*;
 pub use latency::*;
+pub use link_test::*;
 pub use load::*;
 pub use maintenance::*;
 pub use maps::*;

@@ -73,8 +73,8 @@ pub async fn run(
     let (node, registration, reporter) = (&control.node, &control.registration, &control.reporter);
     let admin = Admin { node: node.clone(), registration: registration.clone(), reporter: reporter.clone(), shared };
     let admin = admin::listen(admin).await?;
-    match levee_rdma::devices() {
-        [] => info!("links to other nodes use TCP: there is no RDMA device, or LEVEE_RDMA=off"),
+    match &levee_rdma::devices()[..] {
+        [] => info!("links to other nodes use TCP: {}", levee_rdma::why_no_devices()),
         devices => info!("links to other nodes use RDMA ({}) where both ends can, else TCP", devices.join(", ")),
     }
     systemd::ready();

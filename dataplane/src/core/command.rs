@@ -6,8 +6,9 @@ use crate::volume::{ServeOptions, VolumeStatus};
 use levee_core::control::{Holdings, Leaving};
 use levee_core::store::{LargestIds, Superblock};
 use levee_proto::api::{
-    AttachIntent, DataMap, DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, OpenedVolume, PeerInfo, ReplicaRef,
-    ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency, VolumeVersions,
+    AttachIntent, DataMap, DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, LinkTest, OpenedVolume, PeerInfo,
+    ReplicaRef, ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency,
+    VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 use std::collections::BTreeMap;
@@ -106,6 +107,11 @@ pub enum Command {
     Examine {
         volume: VolumeId,
         what: Examine,
+    },
+    /// Measure the link to a node; `None` if its address is not known.
+    TestLink {
+        node: NodeId,
+        done: Reply<Option<LinkTest>>,
     },
     /// Close everything; the core ends.
     Stop {

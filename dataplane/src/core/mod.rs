@@ -7,9 +7,10 @@ mod command;
 pub use command::{Command, CoreReport, Examine, Reply};
 
 use crate::backups::Backups;
-use crate::disks::{PROBE_EVERY, Shards, add_holdings};
+use crate::disks::{PROBE_EVERY, ShardOptions, Shards, add_holdings};
 use crate::error::{Error, ErrorKind};
-use crate::links::{Links, VolumeLinks};
+use crate::link_test;
+use crate::links::{Calling, Links, VolumeLinks};
 use crate::meta_requests::Asks;
 use crate::ports::GlommioRuntime;
 use crate::service::{CoreLink, Replicas};
@@ -18,8 +19,8 @@ use levee_core::control::Holdings;
 use levee_core::shared::SharedBlocks;
 use levee_core::store::Superblock;
 use levee_proto::api::{
-    AttachIntent, DiffEvent, IoShare, IoTotals, OpenedVolume, ReplicaRef, ReplicaSize, StandbyIntent, UsageEvent,
-    VerifyEvent,
+    AttachIntent, DiffEvent, IoShare, IoTotals, LinkTest, OpenedVolume, ReplicaRef, ReplicaSize, StandbyIntent,
+    UsageEvent, VerifyEvent,
 };
 use levee_proto::{Caller, ChunkId, DiskId, NodeId, VolumeId};
 use levee_rdma::{Callers, ClientLimits, Identity, Mesh, MeshEndpoint, Security, Server, ServerLimits};
@@ -40,8 +41,7 @@ pub struct CoreConfig {
     pub cores: usize,
     /// Path and content; without, the disk cannot be used.
     pub disks: Vec<(PathBuf, Option<Superblock>)>,
-    /// Memory for the index, bytes for each TiB of disks.
-    pub index_memory: u64,
+    pub shard_options: ShardOptions,
     pub listen: SocketAddr,
     pub commands: async_channel::Receiver<Command>,
     pub asks: Asks,
@@ -80,7 +80,7 @@ struct Core {
 
 /// Recovers the core's shards, says so through `ready`, and serves until told to stop.
 pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
-    let shards = Shards::open(config.disks.clone(), config.core, config.cores, config.index_memory).await;
+    let shards = Shards::open(config.disks.clone(), config.core, config.cores, config.shard_options).await;
     let commands = config.commands.clone();
     let core = Rc::new(Core {
         config,
@@ -154,6 +154,7 @@ impl Core {
             Command::Report { done } => {
                 let _ = done.send(self.report()).await;
             }
+            Command::TestLink { node, done } => self.test_link(node, done),
             Command::Stop { .. } => unreachable!("handled by the caller"),
         }
     }
@@ -177,7 +178,8 @@ impl Core {
         let mesh = mesh.map_err(Error::because(ErrorKind::Unavailable, "cannot link to the other cores"))?;
         let local = mesh.clients();
         let CoreConfig { asks, shared, backups, security, .. } = &self.config;
-        let links = Links::new(cluster, me, security.clone(), local, asks.clone(), shared.clone(), backups.clone());
+        let calling = Calling { cluster, me, source: self.config.listen.ip(), security: security.clone() };
+        let links = Links::new(calling, local, asks.clone(), shared.clone(), backups.clone());
         let disks = RefCell::new(ids);
         *self.joined.borrow_mut() = Some(Joined { node, disks, replicas, links, server, mesh });
         Ok(())
@@ -225,6 +227,13 @@ impl Core {
                 volume.add_io(&mut self.closed_io.borrow_mut());
             }
         }));
+    }
+
+    fn test_link(&self, node: NodeId, done: Reply<Option<LinkTest>>) {
+        match self.joined.borrow().as_ref().and_then(|joined| joined.links.config_for(node, 0)) {
+            Some(config) => spawn(answer(done, async { Some(link_test::run(config).await) })),
+            None => drop(done.try_send(None)),
+        }
     }
 
     fn set_shares(&self, shares: &[IoShare]) {

@@ -2,13 +2,15 @@
 
 use super::exclusive::BUSY;
 use super::lock::exclusively;
-use super::owned::{PlainDisk, size_of_disk};
-use super::signature;
+use super::owned::PlainDisk;
+use super::{block_device, class_of, partition, signature};
 use crate::args::FormatArgs;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use levee_core::store::{self, FormatError, Superblock};
+use levee_proto::api::DiskClass;
 use levee_proto::units::show_size;
 use std::fs::{File, OpenOptions};
+use std::io;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::time::Duration;
 use uuid::Uuid;
@@ -16,15 +18,19 @@ use uuid::Uuid;
 /// How long a device's lock is waited for. udev holds it while it probes the device, as after each change.
 const UDEV_PATIENCE: Duration = Duration::from_secs(5);
 
+/// By default, no shard is smaller: each has reserves of its own, and can be full alone.
+const LEAST_DEFAULT_SHARD: u64 = 64 << 30;
+
 /// Carries `levee-stored format` out.
 pub fn format(args: &FormatArgs) -> Result<()> {
-    let size = make_disk(args)?;
-    println!("{} is a Levee disk of {} for {} core(s)", args.path.display(), show_size(size), args.cores);
+    let Superblock { size, shards, .. } = make_disk(args)?;
+    let cores = args.cores.unwrap_or(shards);
+    println!("{} is a Levee disk of {} for {cores} core(s)", args.path.display(), show_size(size));
     Ok(())
 }
 
-/// Makes a file or device a Levee disk; its size.
-pub fn make_disk(args: &FormatArgs) -> Result<u64> {
+/// Makes a file or device a Levee disk.
+pub fn make_disk(args: &FormatArgs) -> Result<Superblock> {
     let path = args.path.display();
     let existing = std::fs::metadata(&args.path).ok();
     ensure!(existing.is_some() || !args.path.is_symlink(), "{path} is a link to something that does not exist");
@@ -64,26 +70,52 @@ pub fn make_disk(args: &FormatArgs) -> Result<u64> {
 }
 
 /// `exists`: it may hold something.
-fn make(file: &File, args: &FormatArgs, exists: bool) -> Result<u64> {
+fn make(file: &File, args: &FormatArgs, exists: bool) -> Result<Superblock> {
+    if exists
+        && let Some(found) = signature::find(file)?.or(signature::find_data(file)?)
+        && !args.force
+    {
+        bail!("there is {found} on it: use --force if nothing on it is needed");
+    }
+    let total = args.size.map_or(partition::size_of(file), Ok)?;
+    let has_table = partition::is_whole_device(file)? && partition::len_within(total) >= store::limits::MIN_DISK_SIZE;
+    let (start, size) =
+        if has_table { (levee_format::partition::START, partition::len_within(total)) } else { (0, total) };
+    let machine_cores = levee_options::machine::default_cores();
+    let cores = args.cores.unwrap_or_else(|| default_cores(size, class_of(&args.path), machine_cores));
+    let superblock = Superblock { power_safe_cache: args.power_safe_cache, ..plan(size, cores)? };
     if exists {
-        if let Some(found) = signature::find(file)?.or(signature::find_data(file)?)
-            && !args.force
-        {
-            bail!("there is {found} on it: use --force if nothing on it is needed");
+        signature::wipe(file, total)?;
+        if !args.no_discard {
+            discard_all(file, total);
         }
-    } else if let Some(size) = args.size {
-        // Checked before the file grows, so that a refused size leaves nothing behind.
-        plan(size, args.cores)?;
-        file.set_len(size)?;
+    } else {
+        file.set_len(total)?;
     }
-    let size = size_of_disk(file)?;
-    let superblock = Superblock { power_safe_cache: args.power_safe_cache, ..plan(size, args.cores)? };
-    if exists {
-        signature::wipe(file, size)?;
+    futures_lite::future::block_on(store::format_as(&PlainDisk::at(file, start)?, &superblock))?;
+    if has_table {
+        partition::write_table(file, size).context("cannot write the partition table")?;
     }
-    futures_lite::future::block_on(store::format_as(&PlainDisk::of(file)?, &superblock))?;
     file.sync_all()?;
-    Ok(size)
+    if has_table {
+        block_device::reread_partitions(file);
+    }
+    Ok(superblock)
+}
+
+/// Leaves the wiped ends alone, because discarded blocks need not read as zeros.
+fn discard_all(file: &File, size: u64) {
+    let len = size / signature::WIPED * signature::WIPED - 2 * signature::WIPED;
+    match block_device::discard(file, signature::WIPED, len) {
+        Err(e) if e.kind() != io::ErrorKind::Unsupported => eprintln!("warning: discarding the disk failed: {e}"),
+        _ => {}
+    }
+}
+
+/// A hard disk gets one log, since it would seek between several.
+fn default_cores(size: u64, class: DiskClass, machine_cores: u16) -> u16 {
+    let most = if class == DiskClass::Hdd { 1 } else { (size / LEAST_DEFAULT_SHARD).max(1) };
+    u64::from(machine_cores).min(most) as u16
 }
 
 /// Gives each core the same number of shards, and as few as the limit on a shard's size allows.
@@ -107,5 +139,11 @@ mod tests {
         let shards = |(size, cores)| plan(size, cores).unwrap().shards;
         assert_eq!([(16 * TB, 1), (20 * TB, 1), (20 * TB, 2), (62 * TB, 1), (62 * TB, 3)].map(shards), [1, 2, 2, 4, 6]);
         assert!(plan(u64::MAX, 1).is_err());
+    }
+
+    #[test]
+    fn only_a_large_ssd_is_divided_among_all_cores_by_default() {
+        let disks = [(4000, DiskClass::Ssd), (200, DiskClass::Ssd), (1, DiskClass::Ssd), (4000, DiskClass::Hdd)];
+        assert_eq!(disks.map(|(gib, class)| default_cores(gib << 30, class, 8)), [8, 3, 1, 1]);
     }
 }

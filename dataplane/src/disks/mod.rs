@@ -1,6 +1,7 @@
 //! The daemon's disks: formatting and owning them, remembering those that were here before, and each core's
 //! shards on them, from recovery to failure and back.
 
+pub mod block_device;
 mod class;
 mod exclusive;
 mod format;
@@ -9,6 +10,7 @@ mod holdings;
 mod known;
 pub mod lock;
 mod owned;
+pub mod partition;
 mod shards;
 mod signature;
 mod watched;
@@ -22,7 +24,7 @@ pub use holdings::add_holdings;
 pub use known::{KnownDisk, KnownDisks};
 pub use lock::lock_dir;
 pub use owned::OwnedDisk;
-pub use shards::{DaemonDisk, DiskShare, PROBE_EVERY, ShardReport, Shards};
+pub use shards::{DaemonDisk, DiskShare, PROBE_EVERY, ShardOptions, ShardReport, Shards};
 
 use levee_core::store::Superblock;
 use levee_proto::api::DiskClass;

@@ -1,14 +1,14 @@
 //! Disks before any executor runs: locking them, and reading what they are.
 
-use super::exclusive;
 use super::lock::{self, DiskLock};
+use super::{exclusive, partition};
 use anyhow::{Context, Result, ensure};
 use futures_lite::future::block_on;
 use levee_core::ports::Disk;
 use levee_core::store::{self, FormatError, Superblock};
 use levee_proto::units::show_size;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Seek, SeekFrom};
+use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt};
 use std::path::Path;
 use std::time::Duration;
@@ -62,13 +62,13 @@ impl OwnedDisk {
 
     fn read(lock: DiskLock, claim: Option<File>, path: &Path) -> Result<OwnedDisk> {
         let show = path.display();
-        let (superblock, bad) =
-            block_on(store::mend_superblock(&PlainDisk::of(&lock)?)).with_context(|| unusable(path))?;
+        let disk = PlainDisk::of(&lock)?;
+        let (superblock, bad) = block_on(store::mend_superblock(&disk)).with_context(|| unusable(path))?;
         if let Some(bad) = bad {
             let mended = bad.stays.map_or("it was rewritten".into(), |e| format!("it cannot be rewritten: {e}"));
             warn!("disk {show}: its superblock at byte {} was bad ({}); {mended}", bad.pos, bad.why);
         }
-        let actual = size_of_disk(&lock)?;
+        let actual = partition::size_of(&lock)? - disk.start;
         ensure!(
             actual >= superblock.size,
             "disk {show} has {} but was formatted with {}: it was truncated; restore the complete disk",
@@ -111,16 +111,20 @@ fn check_kind(path: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn size_of_disk(mut file: &File) -> Result<u64> {
-    Ok(file.seek(SeekFrom::End(0))?)
-}
-
 /// Blocking I/O: for the few reads and writes before the executors start.
-pub(super) struct PlainDisk(File);
+pub(super) struct PlainDisk {
+    file: File,
+    /// Where the Levee disk begins in the file.
+    start: u64,
+}
 
 impl PlainDisk {
     pub fn of(file: &File) -> Result<PlainDisk> {
-        Ok(PlainDisk(file.try_clone()?))
+        PlainDisk::at(file, partition::start_of(file)?)
+    }
+
+    pub fn at(file: &File, start: u64) -> Result<PlainDisk> {
+        Ok(PlainDisk { file: file.try_clone()?, start })
     }
 }
 
@@ -133,16 +137,16 @@ impl Disk for PlainDisk {
     }
 
     async fn write(&self, pos: u64, buf: Vec<u8>) -> io::Result<()> {
-        self.0.write_all_at(&buf, pos)
+        self.file.write_all_at(&buf, self.start + pos)
     }
 
     async fn read(&self, pos: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut buf = vec![0; len];
-        self.0.read_exact_at(&mut buf, pos)?;
+        self.file.read_exact_at(&mut buf, self.start + pos)?;
         Ok(buf)
     }
 
     async fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 }

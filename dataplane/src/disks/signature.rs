@@ -1,5 +1,6 @@
 //! What lies on a block device that somebody wants to be formatted: formatting deletes it, so it is named first.
 
+use levee_format::partition;
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek64};
 use std::fs::File;
@@ -26,6 +27,7 @@ const MARKS: &[Mark] = &[
     ("a member of a RAID (md)", 0, &[0xfc, 0x4e, 0x2b, 0xa9]),
     ("a Ceph disk", 0, b"bluestore block device"),
     ("swap space", 0xff6, b"SWAPSPACE2"),
+    ("a Levee disk", partition::START, b"LEVEEDSK"),
     ("a GPT partition table", 0x200, b"EFI PART"),
     ("a GPT partition table", 0x1000, b"EFI PART"),
     ("a Levee disk", 0, b"LEVEEDSK"),
@@ -36,9 +38,9 @@ const MARKS: &[Mark] = &[
 /// ZFS keeps rings of these in its first and last label, one of them at least in the first 256 KiB.
 const ZFS: [u8; 8] = 0x00ba_b10cu64.to_le_bytes();
 /// Bytes at the start of a device that are looked at: more than any mark needs.
-const HEAD: usize = 1 << 20;
+const HEAD: usize = 2 << 20;
 /// Bytes that are zeroed at each end. LUKS2 has the innermost signature, at 4 MiB.
-const WIPED: u64 = 8 << 20;
+pub const WIPED: u64 = 8 << 20;
 
 /// What was found, for a person; `None`: nothing but zeros.
 pub fn find(device: &File) -> io::Result<Option<String>> {

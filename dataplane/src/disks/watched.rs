@@ -183,6 +183,11 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
         Watched { disk: Rc::new(disk), rt, watch: Watch::default() }
     }
 
+    /// The disk itself, for requests that are not watched.
+    pub fn unwatched(&self) -> &D {
+        &self.disk
+    }
+
     pub fn watch(&self) -> &Watch {
         &self.watch
     }
@@ -376,6 +381,15 @@ impl<D: Disk, R: Runtime> Disk for Watched<D, R> {
             self.rt.spawn(async move { finish(disk.read(pos, len).await.map(Into::into)) });
         }
         Ok(())
+    }
+
+    fn can_discard(&self) -> bool {
+        self.disk.can_discard()
+    }
+
+    async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
+        let disk = self.disk.clone();
+        self.run(async move { disk.discard(pos, len).await }).await
     }
 
     fn has_failed(&self) -> bool {

@@ -1,12 +1,12 @@
 //! A disk over direct I/O.
 
 use super::memory::MemoryDisk;
-use crate::disks::lock;
+use crate::disks::{block_device, lock, partition};
 use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
 use levee_reactor::{Ring, turn};
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
@@ -15,13 +15,20 @@ use std::rc::Rc;
 
 /// Enough for 32 of the smallest batches. More would lengthen the slowest writes: 1 MiB doubled their 99th percentile.
 const ZEROS_AHEAD: usize = 256 << 10;
+/// Bytes at each end of a device that hold a partition table.
+const TABLE_LEN: usize = 24 << 10;
 
 /// A file or block device, opened by one executor. Each executor opens its own.
 pub struct DirectDisk {
     file: Rc<OwnedFd>,
+    /// Where the Levee disk begins in the file.
+    start: u64,
+    /// Of the file, bytes.
+    size: u64,
     ring: Rc<Ring>,
     /// A file whose space is allocated as it is used.
     is_sparse: bool,
+    discards: bool,
     memory: Option<MemoryDisk>,
 }
 
@@ -37,14 +44,16 @@ impl DirectDisk {
             }
             // Older kernels refuse direct I/O on tmpfs.
             let flags = if is_mapped { 0 } else { libc::O_DIRECT };
-            let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(path)?;
+            let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(&path)?;
             lock::join(&file)?;
             let memory = is_mapped.then(|| MemoryDisk::map(&file)).transpose()?;
             let is_sparse = file.metadata()?.is_file() && !is_mapped;
-            io::Result::Ok((file, is_sparse, memory))
+            let size = partition::size_of(&file)?;
+            io::Result::Ok((file, partition::start_of(&File::open(&path)?)?, size, is_sparse, memory))
         });
-        let (file, is_sparse, memory) = opened.await?;
-        let disk = DirectDisk { file: Rc::new(file.into()), ring: Ring::of_executor()?, is_sparse, memory };
+        let (file, start, size, is_sparse, memory) = opened.await?;
+        let (file, ring) = (Rc::new(file.into()), Ring::of_executor()?);
+        let disk = DirectDisk { file, start, size, ring, is_sparse, discards: false, memory };
         // One of the two superblocks may be lost.
         let copies = [disk.read(0, BLOCK_SIZE).await, disk.read(BLOCK_SIZE as u64, BLOCK_SIZE).await];
         if copies.iter().flatten().all(|block| block.iter().all(|b| *b == 0)) {
@@ -52,6 +61,26 @@ impl DirectDisk {
             return Err(failed.unwrap_or_else(|| io::Error::other("direct reads of the disk return nothing")));
         }
         Ok(disk)
+    }
+
+    /// Whether both partition tables were erased, so that the next start would not find the disk.
+    pub async fn has_lost_table(&self) -> io::Result<bool> {
+        if self.start == 0 {
+            return Ok(false);
+        }
+        let mut ends = Vec::new();
+        for pos in [0, self.size - TABLE_LEN as u64] {
+            ends.push((pos, self.ring.read(&self.file, pos, Buffer::new(TABLE_LEN)).await?));
+        }
+        let has = |pos: u64, expected: &[u8]| {
+            let mut found = ends.iter().filter_map(|(start, bytes)| bytes.get(pos.checked_sub(*start)? as usize..));
+            found.any(|bytes| bytes.starts_with(expected))
+        };
+        Ok(levee_format::partition::find_start(self.size, has) != self.start)
+    }
+
+    pub fn with_discards(self, discards: bool) -> DirectDisk {
+        DirectDisk { discards: discards && self.memory.is_none(), ..self }
     }
 }
 
@@ -80,7 +109,7 @@ impl Disk for DirectDisk {
     }
 
     async fn allocate(&self, pos: u64, len: usize) -> io::Result<()> {
-        match self.ring.allocate(&self.file, pos, len).await {
+        match self.ring.allocate(&self.file, self.start + pos, len).await {
             // Not every file system can.
             Err(e) if e.kind() == io::ErrorKind::Unsupported => allocate_by_writing(self, pos, len).await,
             done => done,
@@ -88,6 +117,7 @@ impl Disk for DirectDisk {
     }
 
     async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
+        let pos = self.start + pos;
         let Some(memory) = &self.memory else { return self.ring.write(&self.file, pos, pieces, durable).await };
         // Callers rely on I/O to let other tasks run.
         turn().await;
@@ -95,6 +125,7 @@ impl Disk for DirectDisk {
     }
 
     async fn read(&self, pos: u64, len: usize) -> io::Result<Buffer> {
+        let pos = self.start + pos;
         let Some(memory) = &self.memory else { return self.ring.read(&self.file, pos, Buffer::new(len)).await };
         turn().await;
         memory.read(pos, len)
@@ -102,11 +133,25 @@ impl Disk for DirectDisk {
 
     fn start_read<F: FnOnce(io::Result<Bytes>) + 'static>(&self, pos: u64, len: usize, done: F) -> Result<(), F> {
         let done = move |read: io::Result<Buffer>| done(read.map(Bytes::from));
+        let pos = self.start + pos;
         match &self.memory {
             None => self.ring.start_read(&self.file, pos, Buffer::new(len), done),
             Some(memory) => done(memory.read(pos, len)),
         }
         Ok(())
+    }
+
+    fn can_discard(&self) -> bool {
+        self.discards
+    }
+
+    /// In a thread of its own: on the executor's single blocking thread, a disk that hangs would hold up the others.
+    async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
+        let (file, pos) = (File::from(self.file.try_clone()?), self.start + pos);
+        let (done, result) = async_channel::bounded(1);
+        let discard = move || done.try_send(block_device::discard(&file, pos, len as u64));
+        std::thread::Builder::new().name("discard".into()).spawn(discard)?;
+        result.recv().await.map_err(io::Error::other)?
     }
 
     async fn sync(&self) -> io::Result<()> {

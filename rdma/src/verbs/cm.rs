@@ -1,13 +1,15 @@
 //! The connection manager: it finds the device that leads to an address, and connects queue pairs.
 
-use super::errors::{check, named};
+use super::credits::LEAST_WINDOW;
+use super::errors::{check, created, named, released};
+use crate::options::RdmaOptions;
 use levee_reactor::Ring;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::socket::{SockaddrLike, SockaddrStorage};
 use rdma_sys::*;
 use std::ffi::CStr;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{BorrowedFd, OwnedFd, RawFd};
 use std::ptr::{self, NonNull};
 use std::rc::Rc;
@@ -20,13 +22,43 @@ const BACKLOG: i32 = 128;
 const ACK_TIMEOUT: u8 = 15;
 /// So often; then the connection has failed. 7 would mean for ever.
 const RETRIES: u8 = 6;
-/// For ever: nobody sends what the peer has no room for, but its room may be posted a moment later than it is told.
+/// For ever: a shared receive queue may be empty for a moment. The link notices a peer that stays silent.
 const ROOM_RETRIES: u8 = 7;
-/// `RDMA_OPTION_ID` and `RDMA_OPTION_ID_ACK_TIMEOUT` of `rdma/rdma_cma.h`.
-const OPTION_ACK_TIMEOUT: (i32, i32) = (0, 3);
+/// `RDMA_OPTION_ID_TOS` and `RDMA_OPTION_ID_ACK_TIMEOUT` of `rdma/rdma_cma.h`.
+const OPTION_TRAFFIC_CLASS: i32 = 0;
+const OPTION_ACK_TIMEOUT: i32 = 3;
+/// The smallest receive buffer that a peer may have: larger than any MTU.
+pub(super) const LEAST_SLOT_SIZE: u32 = 16 << 10;
+/// Environment variable that keeps a daemon from using RDMA, if it is `off`.
+const SWITCH: &str = "LEVEE_RDMA";
 
-/// The names of this machine's devices.
-pub(super) fn devices() -> Vec<String> {
+fn is_off() -> bool {
+    std::env::var_os(SWITCH).is_some_and(|value| value == "off")
+}
+
+/// What it means if [`devices`] is empty.
+pub fn why_no_devices() -> &'static str {
+    if is_off() { "LEVEE_RDMA=off" } else { "there is no RDMA device" }
+}
+
+/// librdmacm notices that a device was removed, and closes it, only when it lists the devices, and only if another
+/// one is left. Until then, the removal of a software device waits.
+pub(super) fn close_removed_devices() {
+    // SAFETY: the list is freed once.
+    unsafe {
+        let list = rdma_get_devices(ptr::null_mut());
+        if !list.is_null() {
+            rdma_free_devices(list);
+        }
+    }
+}
+
+/// The names of the RDMA devices that links may use now.
+pub fn devices() -> Vec<String> {
+    // Without the kernel's modules, each listing would try to load them.
+    if is_off() || !std::path::Path::new("/sys/class/infiniband_verbs").exists() {
+        return vec![];
+    }
     let mut count = 0;
     // SAFETY: the list is as long as it says, and freed once. Without devices there may be none.
     unsafe {
@@ -41,7 +73,7 @@ pub(super) fn devices() -> Vec<String> {
     }
 }
 
-/// What each end tells the other while they connect: the receives that it has posted.
+/// What each end tells the other while they connect: its window in messages, and the size of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Setup {
     pub slots: u16,
@@ -49,7 +81,7 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    const MAGIC: [u8; 4] = *b"LVE1";
+    const MAGIC: [u8; 4] = *b"LVE2";
     const LEN: usize = 10;
 
     fn encode(self) -> [u8; Setup::LEN] {
@@ -68,7 +100,7 @@ impl Setup {
             slots: u16::from_le_bytes(slots.try_into().ok()?),
             slot_size: u32::from_le_bytes(size.try_into().ok()?),
         };
-        (magic == Setup::MAGIC && setup.slots > 1 && setup.slot_size > 0).then_some(setup)
+        (magic == Setup::MAGIC && setup.slots >= LEAST_WINDOW && setup.slot_size >= LEAST_SLOT_SIZE).then_some(setup)
     }
 }
 
@@ -80,6 +112,14 @@ pub(super) struct Event {
     pub setup: Option<Setup>,
     /// Somebody wants to connect.
     pub incoming: Option<Id>,
+}
+
+impl Event {
+    pub fn describe(&self) -> String {
+        // SAFETY: it returns a static string for every number.
+        let name = unsafe { CStr::from_ptr(rdma_event_str(self.kind)) };
+        format!("{}, status {}", name.to_string_lossy(), self.status)
+    }
 }
 
 struct Channel(NonNull<rdma_event_channel>);
@@ -110,8 +150,7 @@ pub(super) fn never_blocks(fd: RawFd) -> io::Result<Rc<OwnedFd>> {
 impl Events {
     pub fn new() -> io::Result<Events> {
         // SAFETY: it has no conditions.
-        let raw = unsafe { rdma_create_event_channel() };
-        let raw = NonNull::new(raw).ok_or_else(|| named("rdma_create_event_channel", &io::Error::last_os_error()))?;
+        let raw = created("rdma_create_event_channel", unsafe { rdma_create_event_channel() })?;
         let channel = Channel(raw);
         // SAFETY: it was just made.
         let fd = never_blocks(unsafe { raw.as_ref() }.fd)?;
@@ -130,12 +169,7 @@ impl Events {
     /// Waits for one kind of event; any other means that there will be no connection.
     pub async fn expect(&self, kind: rdma_cm_event_type::Type) -> io::Result<Event> {
         let event = self.next().await?;
-        if event.kind == kind {
-            return Ok(event);
-        }
-        // SAFETY: it names every number.
-        let name = unsafe { CStr::from_ptr(rdma_event_str(event.kind)) }.to_string_lossy().into_owned();
-        Err(io::Error::other(format!("no RDMA connection: {name}, status {}", event.status)))
+        if event.kind == kind { Ok(event) } else { Err(io::Error::other(event.describe())) }
     }
 
     fn take(&self) -> io::Result<Option<Event>> {
@@ -172,13 +206,39 @@ pub(super) struct Id(NonNull<rdma_cm_id>);
 
 impl Id {
     pub fn new(events: &Events) -> io::Result<Id> {
-        let mut raw = ptr::null_mut();
-        let space = rdma_port_space::RDMA_PS_TCP;
-        // SAFETY: the channel is there, and nobody wants a context.
-        check("rdma_create_id", unsafe {
-            rdma_create_id(events.channel.0.as_ptr(), &mut raw, ptr::null_mut(), space)
-        })?;
-        NonNull::new(raw).map(Id).ok_or_else(|| io::Error::other("rdma_create_id made nothing"))
+        let id = Id::create(events.channel.0.as_ptr())?;
+        RdmaOptions::current().traffic_class.map_or(Ok(()), |class| id.set_option(OPTION_TRAFFIC_CLASS, class))?;
+        Ok(id)
+    }
+
+    fn create(channel: *mut rdma_event_channel) -> io::Result<Id> {
+        let (mut raw, space) = (ptr::null_mut(), rdma_port_space::RDMA_PS_TCP);
+        // SAFETY: the channel exists, or is null: then the id has one of its own.
+        check("rdma_create_id", unsafe { rdma_create_id(channel, &mut raw, ptr::null_mut(), space) })?;
+        created("rdma_create_id", raw).map(Id)
+    }
+
+    /// Another id on the same device, which does nothing but keep its context open.
+    pub fn pin(&self) -> io::Result<Id> {
+        // SAFETY: the id exists.
+        let own = unsafe { address_at((&raw const self.0.as_ref().route.addr.src_addr_union).cast()) };
+        let mut own = own.ok_or_else(|| io::Error::other("the connection has no address"))?;
+        own.set_port(0);
+        let pin = Id::create(ptr::null_mut())?;
+        pin.bind(own)?;
+        if pin.context()? == self.context()? { Ok(pin) } else { Err(io::Error::other("the RDMA device has changed")) }
+    }
+
+    fn set_option(&self, option: i32, mut value: u8) -> io::Result<()> {
+        // SAFETY: the value is copied.
+        check("rdma_set_option", unsafe { rdma_set_option(self.as_ptr(), 0, option, (&raw mut value).cast(), 1) })
+    }
+
+    fn bind(&self, address: SocketAddr) -> io::Result<()> {
+        let raw = SockaddrStorage::from(address);
+        // SAFETY: the address is only read.
+        let bound = check("rdma_bind_addr", unsafe { rdma_bind_addr(self.as_ptr(), raw.as_ptr().cast_mut()) });
+        bound.map_err(|e| io::Error::new(e.kind(), format!("no RDMA device has the address {}: {e}", address.ip())))
     }
 
     pub fn as_ptr(&self) -> *mut rdma_cm_id {
@@ -199,15 +259,17 @@ impl Id {
     }
 
     pub fn listen(&self, address: SocketAddr) -> io::Result<()> {
-        let address = SockaddrStorage::from(address);
-        // SAFETY: the address is read only.
-        check("rdma_bind_addr", unsafe { rdma_bind_addr(self.as_ptr(), address.as_ptr().cast_mut()) })?;
+        self.bind(address)?;
         // SAFETY: the id is there.
         check("rdma_listen", unsafe { rdma_listen(self.as_ptr(), BACKLOG) })
     }
 
-    /// Binds it to the device that leads to an address.
-    pub async fn resolve(&self, events: &Events, address: SocketAddr) -> io::Result<()> {
+    /// Binds it to the device that has the address `source`, or else to one that leads to `address`.
+    pub async fn resolve(&self, events: &Events, source: Option<IpAddr>, address: SocketAddr) -> io::Result<()> {
+        if let Some(source) = source.filter(|source| !source.is_unspecified() && source.is_ipv4() == address.is_ipv4())
+        {
+            self.bind(SocketAddr::new(source, 0))?;
+        }
         let to = SockaddrStorage::from(address);
         // SAFETY: the address is read only, and copied.
         let asked = unsafe { rdma_resolve_addr(self.as_ptr(), ptr::null_mut(), to.as_ptr().cast_mut(), RESOLVE_MS) };
@@ -237,12 +299,11 @@ impl Id {
         verb: &str,
         call: unsafe extern "C" fn(*mut rdma_cm_id, *mut rdma_conn_param) -> i32,
     ) -> io::Result<()> {
-        let (mut timeout, told) = (ACK_TIMEOUT, own.encode());
-        let (level, option) = OPTION_ACK_TIMEOUT;
+        // Kernels before 5.1 lack it, and iWARP ignores it: there it takes longer until a silent peer is noticed.
+        let _ = self.set_option(OPTION_ACK_TIMEOUT, ACK_TIMEOUT);
+        let told = own.encode();
         // SAFETY: all that is pointed to is there during the calls. Zeros are what the other parameters are by default.
         unsafe {
-            // Kernels before 5.1 have none: there it takes longer until a silent peer is noticed.
-            let _ = rdma_set_option(self.as_ptr(), level, option, (&raw mut timeout).cast(), 1);
             let mut parameters: rdma_conn_param = std::mem::zeroed();
             parameters.private_data = told.as_ptr().cast();
             parameters.private_data_len = told.len() as u8;
@@ -260,20 +321,25 @@ impl Id {
 
     /// The other end.
     pub fn peer(&self) -> Option<SocketAddr> {
-        // SAFETY: the union is large enough for any address, and says itself which kind it has.
-        let address = unsafe {
-            let address = &raw const self.0.as_ref().route.addr.dst_addr_union;
-            SockaddrStorage::from_raw(address.cast(), None)?
-        };
-        let v4 = address.as_sockaddr_in().map(|a| SocketAddr::V4((*a).into()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|a| SocketAddr::V6((*a).into())))
+        // SAFETY: the id exists.
+        unsafe { address_at((&raw const self.0.as_ref().route.addr.dst_addr_union).cast()) }
     }
+}
+
+/// # Safety
+///
+/// `address` points to storage for any kind of address.
+unsafe fn address_at(address: *const nix::libc::sockaddr) -> Option<SocketAddr> {
+    // SAFETY: as the caller promises; the address says which kind it is.
+    let address = unsafe { SockaddrStorage::from_raw(address, None) }?;
+    let v4 = address.as_sockaddr_in().map(|a| SocketAddr::V4((*a).into()));
+    v4.or_else(|| address.as_sockaddr_in6().map(|a| SocketAddr::V6((*a).into())))
 }
 
 impl Drop for Id {
     fn drop(&mut self) {
         // SAFETY: its queue pair has gone before, and it is destroyed once.
-        super::memory::report("rdma_destroy_id", unsafe { rdma_destroy_id(self.as_ptr()) });
+        released("rdma_destroy_id", unsafe { rdma_destroy_id(self.as_ptr()) });
     }
 }
 

@@ -1,20 +1,26 @@
 //! Messages to be sent: short parts are copied into a slot, and large data is read by the device where it is.
 
-use super::memory::{Domain, Slot};
+use super::device::Device;
+use super::memory::Slot;
 use crate::frame::Batch;
 use levee_buffer::{Bytes, List};
 use rdma_sys::ibv_sge;
 
 /// Data from which on it costs less to have it read where it is than to copy it, bytes.
 const LARGE: usize = 16 << 10;
-/// Pieces that a message may have. All devices can do so many.
-pub(super) const MAX_PIECES: usize = 4;
+/// Pieces that a message may have, if the device allows so many.
+const MAX_PIECES: usize = 4;
 pub(super) const NONE: [ibv_sge; MAX_PIECES] = [ibv_sge { addr: 0, length: 0, lkey: 0 }; MAX_PIECES];
+
+pub(super) fn pieces(device: &Device) -> usize {
+    device.limits.pieces.min(MAX_PIECES)
+}
 
 /// One message, with everything that the device reads for it.
 pub(super) struct Message {
     pieces: [ibv_sge; MAX_PIECES],
     count: usize,
+    max_count: usize,
     len: usize,
     slot: Slot,
     /// Bytes of the slot that are used.
@@ -26,15 +32,16 @@ pub(super) struct Message {
 impl Message {
     /// What comes next of a batch, `limit` bytes at most. Frames that fit into one message are not spread over two, so
     /// that the peer can use them where they arrive.
-    pub fn next_of(batch: &Batch, slot: Slot, domain: &Domain, limit: usize) -> Message {
-        let mut message = Message { pieces: NONE, count: 0, len: 0, slot, copied: 0, data: List::new() };
+    pub fn next_of(batch: &Batch, slot: Slot, device: &Device, limit: usize) -> Message {
+        let max_count = pieces(device);
+        let mut message = Message { pieces: NONE, count: 0, max_count, len: 0, slot, copied: 0, data: List::new() };
         for (head, data, owner) in batch.rest() {
             let (wanted, room) = (head.len() + data.len(), limit - message.len);
             let is_for_next = message.len > 0 && wanted > room && wanted <= limit;
             if is_for_next || !message.copy(head, limit) {
                 break;
             }
-            if !message.refer(data, owner, domain, limit) && !message.copy(data, limit) {
+            if !message.refer(data, owner, device, limit) && !message.copy(data, limit) {
                 break;
             }
         }
@@ -73,7 +80,7 @@ impl Message {
                 last.length += part as u32;
                 self.len += part;
             }
-            _ if self.count == MAX_PIECES => return false,
+            _ if self.count == self.max_count => return false,
             _ => self.add(piece),
         }
         self.slot[self.copied..end].copy_from_slice(&bytes[..part]);
@@ -82,9 +89,9 @@ impl Message {
     }
 
     /// Has large data read where it is, if the device can, and the whole of it fits.
-    fn refer(&mut self, data: &[u8], owner: &Bytes, domain: &Domain, limit: usize) -> bool {
-        let fits = data.len() >= LARGE && data.len() <= limit - self.len && self.count < MAX_PIECES;
-        let Some(piece) = domain.piece(data).filter(|_| fits) else { return false };
+    fn refer(&mut self, data: &[u8], owner: &Bytes, device: &Device, limit: usize) -> bool {
+        let fits = data.len() >= LARGE && data.len() <= limit - self.len && self.count < self.max_count;
+        let Some(piece) = device.piece(data).filter(|_| fits) else { return false };
         self.add(piece);
         self.data.push(owner.clone());
         true

@@ -8,4 +8,5 @@ mod loopback;
 mod mesh;
 mod secured;
 mod superseded;
+mod verbs;
 mod versions;

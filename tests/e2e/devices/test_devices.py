@@ -29,7 +29,7 @@ def succeed(*command):
 @contextmanager
 def loop_device(image):
     image.touch()
-    os.truncate(image, 512 << 20)
+    os.truncate(image, 2 << 30)
     attached = run("losetup", "--find", "--show", "--sector-size", "4096", image)
     if attached.returncode != 0:
         pytest.skip(f"no loop device: {attached.stderr}")
@@ -50,8 +50,13 @@ def wait_until(what, condition):
         time.sleep(0.2)
 
 
+def discards(device):
+    return int(Path("/sys/block", Path(device).name, "stat").read_text().split()[11])
+
+
 def check_formatting(device, link):
     succeed("mkfs.ext4", "-q", device)
+    before = discards(device)
     assert "ext4" in run(BIN / "levee-stored", "format", link).stderr
     # udev holds this lock while it probes a device.
     with open(device, "rb") as probed:
@@ -62,7 +67,25 @@ def check_formatting(device, link):
             fcntl.flock(probed, fcntl.LOCK_UN)
     assert formatting.returncode == 0
     with open(device, "rb") as disk:
-        assert not any(disk.read(1 << 20)[8192:]), "metadata of ext4 is left"
+        assert not any(disk.read(1 << 20)[24 << 10 :]), "metadata of ext4 is left"
+    assert succeed("blkid", "--probe", "--output", "value", "--match-tag", "PTTYPE", device) == "gpt"
+    [partition] = succeed("partx", "--noheadings", "--raw", "--output", "START,TYPE,NAME", device).splitlines()
+    assert partition == "2048 4c455645-4544-4953-8b21-6c6576656531 levee"
+    assert "a Levee disk" in run(BIN / "levee-stored", "format", link).stderr
+    assert discards(device) > before
+
+
+def check_discarding(levee, device, work):
+    (work / "data").write_bytes(os.urandom(1 << 20) * 64)
+    before = discards(device)
+    levee("disk", "drain", "1", "--wait")
+    names = [f"v-{number}" for number in range(6)]
+    for name in names:
+        levee("volume", "create", name, "--size", "64M", "--copies", "1")
+        for _ in range(3):
+            levee("volume", "import", str(work / "data"), name)
+    levee("volume", "delete", "--purge", *names)
+    wait_until("free space is discarded", lambda: discards(device) > before)
 
 
 def check_refused(device, other_node):
@@ -79,7 +102,8 @@ def check_recognized(work, link, port):
 
 
 @pytest.mark.root
-def test_devices(cluster, reserve_ports):
+@pytest.mark.parametrize("erased", ["superblock", "tables"])
+def test_devices(cluster, reserve_ports, erased):
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="devices-", dir=TARGET)))
         device, link, other_node = stack.enter_context(loop_device(work / "image")), work / "by-id", work / "node"
@@ -93,13 +117,19 @@ def test_devices(cluster, reserve_ports):
         levee("disk", "add", "node-1", str(link))
         check_refused(device, other_node)
         check_recognized(work, link, reserve_ports())
+        if erased == "superblock":
+            check_discarding(levee, device, work)
         levee("down", "--kill", "node-1")
         levee("up", "--detach")
         check_refused(device, other_node)
         assert disk_at(levee, link)["state"] == "in-service"
 
-        # dd does not ask whether a device is in use.
-        succeed("dd", "if=/dev/zero", f"of={device}", "bs=64K", "count=1", "conv=fsync")
+        # Neither asks whether a device is in use.
+        overwrite = {
+            "superblock": ["dd", "if=/dev/zero", f"of={device}", "bs=2M", "count=1", "conv=fsync"],
+            "tables": ["wipefs", "--all", "--force", device],
+        }
+        succeed(*overwrite[erased])
         wait_until("the overwritten disk fails", lambda: disk_at(levee, link)["state"] == "dead")
 
         # As after a reboot that gave the disk's name to a mounted device.

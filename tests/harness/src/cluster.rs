@@ -50,6 +50,7 @@ pub struct Shape {
     pub base_port: u16,
     pub nodes: usize,
     pub metas: usize,
+    pub cores: usize,
     pub disks_per_node: usize,
     /// Of each disk, bytes.
     pub disk_size: u64,
@@ -70,6 +71,7 @@ impl Shape {
             base_port,
             nodes,
             metas: 1,
+            cores: 1,
             disks_per_node: 1,
             disk_size,
             network,
@@ -84,6 +86,7 @@ impl Shape {
             ("--base-port", u64::from(self.base_port)),
             ("--nodes", self.nodes as u64),
             ("--metas", self.metas as u64),
+            ("--cores", self.cores as u64),
             ("--disks-per-node", self.disks_per_node as u64),
             ("--disk-size", self.disk_size),
         ];

@@ -40,7 +40,10 @@ pub const FORMATS: &[Format] = &[
         roots: &[
             Binary("dataplane/core/src/store/"),
             Named("dataplane/core/src/store/superblock.rs", &["MAGIC", "POWER_SAFE_CACHE"]),
-            Named("dataplane/core/src/store/root.rs", &["MAGIC", "LOG_GAP"]),
+            Named("dataplane/core/src/store/root.rs", &["MAGIC", "LOG_GAP", "HAS_LIST"]),
+            Named("dataplane/core/src/store/segment_list.rs", &["MAGIC", "VERSION"]),
+            Named("dataplane/core/src/store/limits.rs", &["LIST_OFFSET"]),
+            Named("common/format/src/partition.rs", &["TYPE", "START"]),
             Named("dataplane/core/src/store/layout.rs", &["SegmentUse", "SEGMENT_MAGIC", "BATCH_MAGIC", "PIECE_MAGIC"]),
             Named("dataplane/core/src/store/record.rs", &["kind", "BORN_DAMAGED"]),
             Named("dataplane/core/src/store/pieces.rs", &["FENCES", "DIRECTORY", "ENTRIES", "SEALS", "SEGMENTS"]),

@@ -7,7 +7,8 @@ use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, image, image_mount,
     key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu, qos,
-    rebalance, salvage, schedule, security, snapshot, status, token, top, transfer, trash, verify, version, volume,
+    rebalance, salvage, schedule, security, snapshot, status, test_link, token, top, transfer, trash, verify, version,
+    volume,
 };
 use crate::init;
 use crate::local;
@@ -109,6 +110,7 @@ async fn run_node(command: &Node, cli: &Cli, out: &Output) -> anyhow::Result<()>
         Node::Show { name } => node::show(&meta, name, out).await,
         Node::Token { name, expires } => token::join(&meta, Principal::Node(name.clone()), *expires, out).await,
         Node::Drain(args) => node::drain(&meta, args, out).await,
+        Node::TestLink { from, to } => test_link::run(&meta, from, to, out).await,
         Node::Undrain { name } => node::undrain(&meta, name, out).await,
         Node::Remove { name, force } => node::remove(&meta, name, *force, out).await,
     }

@@ -103,7 +103,7 @@ pub const MAX_DISK_SHARES: u16 = 64;
 /// Locked memory that a storage daemon needs at least, bytes.
 pub const MIN_LOCKED_MEMORY: u64 = 512 << 10;
 /// How much of a disk's beginning is looked at for what may be on it, bytes.
-pub const DISK_HEAD: usize = 1 << 20;
+pub const DISK_HEAD: usize = 2 << 20;
 
 /// How long it may take until it is known that the last user of a volume has gone, if that was ourselves, and if an
 /// operator says so; and how often it is looked at.

@@ -4,9 +4,9 @@ use crate::core::Examine;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use levee_proto::api::{
-    AddDisk, AddedDisk, DaemonStatus, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize,
+    AddDisk, AddedDisk, DaemonStatus, LinkTest, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize,
 };
-use levee_proto::{ChunkId, DiskId};
+use levee_proto::{ChunkId, DiskId, NodeId};
 use tokio::sync::{mpsc, oneshot};
 
 /// Questions that may wait for the control thread.
@@ -30,6 +30,10 @@ pub enum Ask {
     RemoveDisk {
         disk: DiskId,
         answer: oneshot::Sender<Result<RemovedDisk, Problem>>,
+    },
+    TestLink {
+        node: NodeId,
+        answer: oneshot::Sender<Result<LinkTest, Problem>>,
     },
     Replicas {
         from: (DiskId, ChunkId),

@@ -1,9 +1,10 @@
 //! The daemon's admin endpoint: status, verification, scrubbing, differences between snapshots, space used, latency,
-//! disks, metrics.
+//! disks, link tests, metrics.
 
 mod ask;
 mod disks;
 mod guard;
+mod link_test;
 mod log;
 mod metrics;
 
@@ -58,6 +59,7 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
         .route("/v1/disks", post(disks::add))
         .route("/v1/disks/{id}/remove", post(disks::remove))
         .route("/v1/replicas", get(disks::replicas))
+        .route("/v1/link-test", post(link_test::handle))
         .route("/metrics", get(show_metrics))
         .fallback(async || {
             problem(
@@ -82,6 +84,7 @@ pub async fn listen(admin: Admin) -> Result<impl Future<Output = Result<()>>> {
 
 /// Runs in a [`tokio::task::LocalSet`]: what takes long does not hold up other questions.
 async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
+    let link_tests = Rc::new(tokio::sync::Mutex::new(()));
     while let Some(ask) = questions.recv().await {
         match ask {
             Ask::Status(answer) => {
@@ -103,6 +106,10 @@ async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
             Ask::RemoveDisk { disk, answer } => {
                 let registration = admin.registration.clone();
                 tokio::task::spawn_local(async move { answer.send(registration.remove_disk(disk).await) });
+            }
+            Ask::TestLink { node, answer } => {
+                let (own, running) = (admin.node.clone(), link_tests.clone());
+                tokio::task::spawn_local(async move { answer.send(link_test::run(&own, node, &running).await) });
             }
             Ask::Replicas { from, answer } => {
                 let _ = answer.send(disks::page(admin.node.cores.replicas(from, disks::PAGE + 1).await));

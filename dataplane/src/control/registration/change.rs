@@ -134,7 +134,8 @@ impl Registration {
         let format = ask.format.then(|| FormatArgs {
             path: path.clone(),
             size: ask.size,
-            cores,
+            cores: Some(cores),
+            no_discard: self.node.args.no_discard,
             power_safe_cache: false,
             force: ask.force,
         });

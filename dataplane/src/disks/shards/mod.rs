@@ -10,7 +10,7 @@ mod slot;
 #[cfg(test)]
 mod tests;
 
-pub use recover::DaemonDisk;
+pub use recover::{DaemonDisk, ShardOptions};
 pub use slot::ShardReport;
 
 use crate::error::{Error, ErrorKind};
@@ -20,6 +20,7 @@ use levee_core::load::Totals;
 use levee_core::ports::Runtime;
 use levee_core::replica::DiskShards;
 use levee_core::store::{self, LargestIds, Superblock, Usage};
+use levee_core::sync::join_all;
 use levee_proto::api::{DiskLoad, Load};
 use levee_proto::{ChunkId, DiskId};
 use recover::{check, recover, recover_soundly};
@@ -43,8 +44,7 @@ pub struct Shards {
     rt: GlommioRuntime,
     core: u16,
     cores: usize,
-    /// Memory for the index, bytes for each TiB of disks.
-    index_memory: u64,
+    options: ShardOptions,
     /// By position. The position of a disk that was removed is not used again.
     disks: RefCell<BTreeMap<usize, Rc<DiskOfCore>>>,
 }
@@ -77,22 +77,25 @@ pub struct DiskShare {
 pub type Place = (usize, u16);
 
 impl Shards {
-    /// Recovers this core's shards. One that cannot be is out of service; the others go on.
-    pub async fn open(disks: Vec<(PathBuf, Option<Superblock>)>, core: u16, cores: usize, index_memory: u64) -> Shards {
-        let shards = Shards { rt: GlommioRuntime, core, cores, index_memory, disks: RefCell::default() };
-        for (position, (path, superblock)) in disks.into_iter().enumerate() {
-            let disk = shards.open_disk(path, superblock).await;
-            shards.disks.borrow_mut().insert(position, Rc::new(disk));
-        }
+    /// Recovers this core's shards, all at once. One that cannot be is out of service; the others go on.
+    pub async fn open(
+        disks: Vec<(PathBuf, Option<Superblock>)>,
+        core: u16,
+        cores: usize,
+        options: ShardOptions,
+    ) -> Shards {
+        let shards = Shards { rt: GlommioRuntime, core, cores, options, disks: RefCell::default() };
+        let opened = join_all(disks.into_iter().map(|(path, superblock)| shards.open_disk(path, superblock))).await;
+        shards.disks.replace(opened.into_iter().map(Rc::new).enumerate().collect());
         shards
     }
 
     async fn open_disk(&self, path: PathBuf, superblock: Option<Superblock>) -> DiskOfCore {
         let mut mine = BTreeMap::new();
-        let numbers = 0..superblock.as_ref().map_or(0, |s| s.shards);
-        for number in numbers.filter(|n| core_of_shard(*n, self.cores) == self.core) {
-            let superblock = superblock.as_ref().expect("there are numbers");
-            mine.insert(number, self.first_slot(&path, superblock, number).await);
+        if let Some(superblock) = &superblock {
+            let numbers = (0..superblock.shards).filter(|n| core_of_shard(*n, self.cores) == self.core);
+            let slots = join_all(numbers.clone().map(|number| self.first_slot(&path, superblock, number))).await;
+            mine.extend(numbers.zip(slots));
         }
         DiskOfCore { path, superblock, mine, removed: Cell::new(false) }
     }
@@ -128,7 +131,7 @@ impl Shards {
 
     async fn first_slot(&self, path: &Path, superblock: &Superblock, number: u16) -> Slot {
         let mut attempts = Attempts::default();
-        let standing = match recover(path, superblock, number, self.index_memory).await {
+        let standing = match recover(path, superblock, number, self.options).await {
             Ok((shard, disk, report)) => {
                 match report.is_clean() {
                     true => info!("disk {}, shard {number}: {report}", path.display()),
@@ -205,7 +208,7 @@ impl Shards {
         let slot = &disk.mine[&place.1];
         slot.attempts.borrow_mut().begin();
         let superblock = disk.superblock.as_ref().expect("it has shards");
-        let back = recover_soundly(&disk.path, superblock, place.1, self.index_memory).await;
+        let back = recover_soundly(&disk.path, superblock, place.1, self.options).await;
         slot.attempts.borrow_mut().under_way = false;
         let show = format!("disk {}, shard {}", disk.path.display(), place.1);
         match back {
@@ -258,9 +261,7 @@ impl Shards {
     /// Closes the shards gracefully.
     pub async fn close(&self) {
         let disks: Vec<_> = self.disks.borrow().values().cloned().collect();
-        for disk in disks {
-            disk.close_shards().await;
-        }
+        join_all(disks.iter().map(|disk| disk.close_shards())).await;
         info!("core {}: shards closed", self.core);
     }
 }

@@ -11,6 +11,14 @@ use std::path::Path;
 pub type DaemonDisk = Watched<DirectDisk, GlommioRuntime>;
 pub type DaemonShard = Shard<DaemonDisk, GlommioRuntime>;
 
+/// The daemon's options that concern shards.
+#[derive(Clone, Copy, Default)]
+pub struct ShardOptions {
+    /// Memory for the index, bytes for each TiB of disks.
+    pub index_memory: u64,
+    pub no_discard: bool,
+}
+
 /// Opens the disk, if it is at this path: names of devices shift.
 async fn open(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
     let disk = DirectDisk::open(path).await.map_err(Error::because(ErrorKind::Disk, "it cannot be opened"))?;
@@ -27,15 +35,15 @@ async fn open(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error>
 const LEAST_INDEX: u64 = 64 << 20;
 const TIB: u64 = 1 << 40;
 
-/// Recovers a shard, whatever the end of its log is like. Its index may take its part of `index_memory` for each TiB.
+/// Recovers a shard, whatever the end of its log is like. Its index may take its part of the memory for each TiB.
 pub async fn recover(
     path: &Path,
     superblock: &Superblock,
     number: u16,
-    index_memory: u64,
+    options: ShardOptions,
 ) -> Result<(DaemonShard, DaemonDisk, RecoveryReport), Error> {
-    let disk = Watched::new(open(path, superblock).await?, GlommioRuntime);
-    let of_disk = u128::from(superblock.size) * u128::from(index_memory) / u128::from(TIB);
+    let disk = Watched::new(open(path, superblock).await?.with_discards(!options.no_discard), GlommioRuntime);
+    let of_disk = u128::from(superblock.size) * u128::from(options.index_memory) / u128::from(TIB);
     let of_shard = LEAST_INDEX.max(of_disk as u64) / u64::from(superblock.shards);
     let opened = Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard).await;
     let (shard, report) = opened.map_err(|e| Error::new(ErrorKind::Disk, e.to_string()))?;
@@ -47,14 +55,14 @@ pub async fn recover_soundly(
     path: &Path,
     superblock: &Superblock,
     number: u16,
-    index_memory: u64,
+    options: ShardOptions,
 ) -> Result<(DaemonShard, DaemonDisk), Error> {
     let probe = open(path, superblock).await?;
     probe
         .read(last_block(superblock), BLOCK_SIZE)
         .await
         .map_err(Error::because(ErrorKind::Disk, "its end cannot be read"))?;
-    let (shard, disk, report) = recover(path, superblock, number, index_memory).await?;
+    let (shard, disk, report) = recover(path, superblock, number, options).await?;
     let watch = disk.watch();
     if report.is_clean() && watch.failed().is_none() {
         return Ok((shard, disk));
@@ -73,6 +81,9 @@ pub async fn check(disk: &DaemonDisk, superblock: &Superblock) {
         Ok(found) if found.disk_uuid != superblock.disk_uuid => disk.watch().fail("it was formatted again"),
         Err(FormatError::NotLevee | FormatError::Damaged) => {
             disk.watch().fail("both copies of its superblock are gone: did another program write to it?");
+        }
+        Ok(_) if disk.unwatched().has_lost_table().await.unwrap_or(false) => {
+            disk.watch().fail("both of its partition tables are gone: did another program write to it?");
         }
         // A failed read says nothing about the content.
         _ => {}

@@ -11,7 +11,8 @@ const LOOK: Duration = Duration::from_millis(10);
 /// Makes a disk with one shard.
 fn format(path: &Path) {
     let (path, size) = (path.to_path_buf(), Some(256 << 20));
-    crate::disks::format(&FormatArgs { path, size, cores: 1, power_safe_cache: false, force: false }).unwrap();
+    let args = FormatArgs { path, size, cores: None, no_discard: false, power_safe_cache: false, force: false };
+    crate::disks::format(&args).unwrap();
 }
 
 /// Runs on an executor as the daemon's cores do, with one shard of one disk.
@@ -21,7 +22,9 @@ fn test<F: Future<Output = ()> + 'static>(story: impl FnOnce(Shards) -> F + Send
     format(&path);
     let owned = OwnedDisk::open(&path, Duration::ZERO).map_err(|e| e.why).unwrap();
     let disks = vec![(path, Some(owned.superblock.clone()))];
-    let core = crate::executor::spawn("test", move || async move { story(Shards::open(disks, 0, 1, 0).await).await });
+    let core = crate::executor::spawn("test", move || async move {
+        story(Shards::open(disks, 0, 1, ShardOptions::default()).await).await
+    });
     core.unwrap().join().unwrap();
 }
 

@@ -53,6 +53,8 @@ pub fn config(address: impl ToString) -> ClientConfig {
         to: SERVER,
         core: 3,
         address: address.to_string(),
+        source: None,
+        transport: levee_rdma::Transport::Best,
         limits: patient(),
         security: Default::default(),
     }

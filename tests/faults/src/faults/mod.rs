@@ -5,6 +5,7 @@
 //! the cluster must become whole by itself, all copies must be equal, and every block must hold what the
 //! model says. The first violation ends the run.
 
+mod devices;
 mod disk;
 mod fill;
 mod health;
@@ -17,9 +18,10 @@ mod schedule;
 mod volumes;
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::net::Ipv4Addr;
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
@@ -81,6 +83,12 @@ pub struct FaultOptions {
     /// Meta servers: 1, 3 or 5
     #[arg(long, default_value_t = 3)]
     pub metas: usize,
+    /// Cores of each node
+    #[arg(long, default_value_t = 1)]
+    pub cores: usize,
+    /// Use loop devices with sectors of 4 KiB as disks; this needs root, and leaves out the faults of disks
+    #[arg(long)]
+    pub loop_devices: bool,
     /// How long a node may be unreachable before its data is re-replicated
     #[arg(long, default_value = "600", value_parser = seconds, value_name = "SECONDS")]
     pub repair_after: Duration,
@@ -114,12 +122,15 @@ impl FaultOptions {
         ensure!((3..=MAX_FAULT_NODES).contains(&self.nodes), "the number of nodes must be 3 to {MAX_FAULT_NODES}");
         ensure!([1, 3, 5].contains(&self.metas), "the number of meta servers must be 1, 3 or 5");
         ensure!((1..=MAX_FAULT_VOLUMES).contains(&self.volumes), "the volumes must be 1 to {MAX_FAULT_VOLUMES}");
+        ensure!(!self.kinds().is_empty(), "faults of disks cannot be combined with loop devices");
         Ok(())
     }
 
     /// Those that are asked for.
     fn kinds(&self) -> BTreeSet<Kind> {
-        if self.kinds.is_empty() { kind::all() } else { self.kinds.iter().copied().collect() }
+        let mut kinds = if self.kinds.is_empty() { kind::all() } else { self.kinds.iter().copied().collect() };
+        kinds.retain(|kind| !self.loop_devices || !(kind.is_of_disks() || *kind == Kind::DiskNames));
+        kinds
     }
 
     /// Where names of disks are exchanged, each node has two that no file system lies over.
@@ -143,6 +154,7 @@ pub fn run(options: &FaultOptions) -> Result<FaultReport> {
     let network = network_if_possible(options);
     let shape = Shape {
         metas: options.metas,
+        cores: options.cores,
         disks_per_node: options.disks_per_node(),
         network: network.as_ref().map(Network::argument).or(options.address.map(|address| address.to_string())),
         repair_after: Some(options.repair_after),
@@ -150,6 +162,7 @@ pub fn run(options: &FaultOptions) -> Result<FaultReport> {
     };
     let cluster = Cluster::create_shaped(&folder, &shape)?;
     let disks = disks_if_possible(options, &cluster)?;
+    let _devices = loop_devices(options, &cluster)?;
     let mut report = FaultReport::new(options.seed);
     let injector = Injector {
         cluster: &cluster,
@@ -175,11 +188,24 @@ fn disks_if_possible(options: &FaultOptions, cluster: &Cluster) -> Result<Vec<Fa
         return Ok(Vec::new());
     }
     cluster.down()?;
-    let path = |index| cluster.dir().join(inject::node_name(index)).join("disk-1.img");
-    let mounted = (0..options.nodes).map(|index| FaultDisk::mount(&path(index))).collect::<Result<Vec<_>>>();
+    let mounted = first_disks(options, cluster).map(|path| FaultDisk::mount(&path)).collect::<Result<Vec<_>>>();
     let disks = mounted.inspect_err(|e| say(&format!("disks do not fail: {e:#}"))).unwrap_or_default();
     cluster.up()?;
     Ok(disks)
+}
+
+fn loop_devices(options: &FaultOptions, cluster: &Cluster) -> Result<Vec<File>> {
+    if !options.loop_devices {
+        return Ok(Vec::new());
+    }
+    cluster.down()?;
+    let devices = first_disks(options, cluster).map(|path| devices::attach(&path)).collect::<Result<_>>()?;
+    cluster.up()?;
+    Ok(devices)
+}
+
+fn first_disks(options: &FaultOptions, cluster: &Cluster) -> impl Iterator<Item = PathBuf> {
+    (0..options.nodes).map(|index| cluster.dir().join(inject::node_name(index)).join("disk-1.img"))
 }
 
 /// Without one, faults that need it are skipped.

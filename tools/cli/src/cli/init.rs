@@ -48,10 +48,9 @@ pub struct InitPlan {
     /// New directory for the files
     #[arg(long, value_name = "DIR", required = true)]
     pub out: Option<PathBuf>,
-    /// Cores of each storage daemon; fixed once its disks are formatted
-    #[arg(long, value_name = "N", default_value_t = 1,
-          value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_DISK_SHARES)))]
-    pub cores: u16,
+    /// Cores of each storage daemon [default: one for every 8 CPUs of this host, at most 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_DISK_SHARES)))]
+    pub cores: Option<u16>,
     /// Size of disks that are files, such as 100G; not for block devices
     #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks)]
     pub disk_size: Option<u64>,

@@ -22,6 +22,21 @@ pub enum Node {
         #[arg(value_parser = values::name)]
         name: String,
     },
+    /// Measure latency and bandwidth from one node to another, over TCP and RDMA
+    #[command(after_help = "\
+It takes a few seconds, and saturates the first core of both nodes for a part of them. The exit status is 1 if a \
+transport fails; RDMA is tested only if FROM has a device.
+
+Example:
+  levee node test-link host-1 host-2")]
+    TestLink {
+        /// Name or number of the node that sends
+        #[arg(value_parser = values::name)]
+        from: String,
+        /// Name or number of the node that receives
+        #[arg(value_parser = values::name)]
+        to: String,
+    },
     /// Print a token with which a node can join once
     #[command(after_help = "\
 Example, on the new node:

@@ -134,6 +134,10 @@ impl AdminClient {
         self.change(&format!("/v1/disks/{disk}/remove"), None::<&()>).await
     }
 
+    pub async fn test_link(&self, request: &TestLink) -> Result<LinkTest> {
+        self.change("/v1/link-test", Some(request)).await
+    }
+
     async fn change<B: Serialize, T: DeserializeOwned>(&self, path: &str, body: Option<&B>) -> Result<T> {
         let url = format!("{}{path}", self.url);
         let answer = match attempt(&self.http, &Method::POST, &url, encode(body)?.as_deref(), None).await {

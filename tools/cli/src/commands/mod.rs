@@ -46,6 +46,7 @@ pub mod snapshot;
 pub mod status;
 pub mod temporary_attach;
 pub mod tenure;
+pub mod test_link;
 pub mod token;
 pub mod top;
 pub mod transfer;

@@ -56,9 +56,9 @@ impl<'a> Plan<'a> {
         if let Some(place) = args.zone.iter().chain(&args.rack).find(|place| !named(place)) {
             return refuse(format!("no --node is called {}: its zone or rack cannot be set", place.node));
         }
-        let ports = args.node_port..=args.node_port.saturating_add(args.cores);
+        let ports = args.node_port..=args.node_port.saturating_add(cores(args));
         let collides = |offset| args.meta_port.checked_add(offset).is_none_or(|port| ports.contains(&port));
-        if collides(0) || collides(INTERNAL_PORT_OFFSET) || args.node_port.checked_add(args.cores).is_none() {
+        if collides(0) || collides(INTERNAL_PORT_OFFSET) || args.node_port.checked_add(cores(args)).is_none() {
             return refuse(format!(
                 "nodes would use the ports {} to {}, the meta servers {} and {}: choose others with --node-port and \
                  --meta-port",
@@ -100,7 +100,7 @@ impl<'a> Plan<'a> {
 
     /// One address for each core.
     pub fn data(&self, node: &NodeSpec) -> Vec<SocketAddr> {
-        (1..=self.args.cores).map(|core| SocketAddr::new(node.address, self.args.node_port + core)).collect()
+        (1..=cores(self.args)).map(|core| SocketAddr::new(node.address, self.args.node_port + core)).collect()
     }
 
     pub fn zone(&self, node: &NodeSpec) -> Option<&'a str> {
@@ -162,6 +162,10 @@ fn duplicate<T: Ord>(all: impl Iterator<Item = T>) -> Option<T> {
         seen.insert(one);
     }
     None
+}
+
+fn cores(args: &InitPlan) -> u16 {
+    args.cores.unwrap_or_else(levee_options::machine::default_cores)
 }
 
 #[cfg(test)]

@@ -179,11 +179,7 @@ fn superblock(cores: u8) -> Vec<u8> {
 #[test]
 fn disks_are_looked_at() {
     let dir = folder();
-    for (head, part) in [
-        (vec![], "not formatted yet"),
-        (b"MBR".to_vec(), "something that is not Levee's"),
-        (superblock(2), "formatted for 2 core(s), and `data` has 1"),
-    ] {
+    for (head, part) in [(vec![], "not formatted yet"), (b"MBR".to_vec(), "something that is not Levee's")] {
         let disk = disk_with(dir.path(), &head);
         let before = std::fs::read(&disk).unwrap();
         let config = host(&disk, free(), free());
@@ -191,6 +187,9 @@ fn disks_are_looked_at() {
         assert!(verdict == "missing" && detail.contains(part), "{verdict}: {detail}");
         assert_eq!(std::fs::read(&disk).unwrap(), before, "looking changes nothing");
     }
+    let config = host(&disk_with(dir.path(), &superblock(2)), free(), free());
+    let (_, detail) = finding(&check(config.path()).json(), "disk ");
+    assert!(detail.starts_with("a Levee disk for 2 core(s)"), "a daemon with one core can use it: {detail}");
     let config = host(&dir.path().join("none"), free(), free());
     assert!(finding(&check(config.path()).expect(1).json(), "disk ").1.contains("is not there"));
 }

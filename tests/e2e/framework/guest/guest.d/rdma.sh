@@ -25,6 +25,8 @@ until_so() {
     done
 }
 
+add_device() { rdma link add rxe0 type rxe netdev dummy0 || fail 'no RDMA device can be made'; }
+
 make_device() {
     while read -r module; do
         insmod "/modules/$module.ko" || fail "cannot load $module"
@@ -32,8 +34,18 @@ make_device() {
     ip link set lo up
     ip addr add $HOST/24 dev dummy0
     ip link set dummy0 up
-    rdma link add rxe0 type rxe netdev dummy0 || fail 'no RDMA device can be made'
+    add_device
+    # librdmacm closes a removed device only if another one is left.
+    { ip link add spare type dummy && rdma link add rxe1 type rxe netdev spare; } || fail 'no second device'
     echo "$HOST localhost" >/etc/hosts
+}
+
+link_tests() {
+    export LEVEE_TEST_HOST=$HOST RUST_TEST_THREADS=1
+    links --skip hostile:: || exit # These speak TCP.
+    LD_PRELOAD=/faulty-verbs.so SMALL_CARD=1 links calls:: || exit
+    LD_PRELOAD=/faulty-verbs.so links --ignored whichever_verb_fails || exit
+    links --ignored --skip whichever_verb_fails --nocapture
 }
 
 links_use_rdma() {
@@ -55,7 +67,12 @@ cluster() {
     kill -STOP $faults
     until_so 'the cluster is secured' is_secured
     until_so 'all links use RDMA' links_use_rdma
+    levee --dir $CLUSTER node test-link node-1 node-2 | tee /tmp/link.log
+    grep -q '^RDMA  *round trip' /tmp/link.log || fail 'the link test measured nothing'
     kill -CONT $faults
+    until_so 'the first round ends' grep '^round 1/' /tmp/faults.log
+    rdma link delete rxe0 || fail 'the device cannot be removed'
+    add_device
     wait $faults || fail 'something was lost, wrong or stuck'
     tail -n 4 /tmp/faults.log
 }
@@ -80,7 +97,7 @@ bench() {
 mount -t tmpfs -o size=80% tmp /tmp
 make_device
 case $DO in
-links) LEVEE_TEST_HOST=$HOST links --test-threads 1 --skip hostile:: ;; # These speak TCP.
+links) link_tests ;;
 cluster) cluster ;;
 bench) bench ;;
 esac

@@ -3,27 +3,24 @@
 use super::Finding;
 use crate::init::files::NODE_USER;
 use crate::limits::DISK_HEAD;
+use levee_format::partition::{SUPERBLOCK_MAGIC, find_start};
 use levee_proto::BLOCK_SIZE;
 use nix::unistd::{Group, User};
-use std::fs::{Metadata, OpenOptions};
-use std::io;
+use std::fs::{File, Metadata, OpenOptions};
+use std::io::{self, Seek, SeekFrom};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-/// How a Levee disk begins, and where it says for how many cores: see docs/internals/disk-format.md.
-const MAGIC: &[u8] = b"LEVEEDSK";
-const SHARES_AT: std::ops::Range<usize> = 76..78;
-const SIZE_AT: usize = 56;
-/// Formatting may give a core several shards if its part of the disk is larger than this, bytes.
-const LARGE_PART: u64 = 15 << 40;
-/// Copies of that, a block each.
+/// Where a superblock has the number of shards: see docs/internals/disk-format.md.
+const SHARDS_AT: usize = 76;
+/// Copies of the superblock, a block each.
 const SUPERBLOCKS: usize = 2;
 
 /// What was found at the beginning of a disk.
 #[derive(Debug, PartialEq, Eq)]
 enum Content {
     Nothing,
-    /// A Levee disk, for so many cores.
+    /// A Levee disk with so many shards.
     Levee(u16),
     Something,
 }
@@ -46,18 +43,13 @@ pub fn look(path: &Path, cores: usize) -> Finding {
     if !metadata.is_file() && !metadata.file_type().is_block_device() {
         return Finding::missing(what, "is neither a file nor a block device", "name another one in the configuration");
     }
-    match content(path, &metadata, cores) {
-        Ok(Content::Levee(shares)) if usize::from(shares) != cores => Finding::missing(
+    match content(path, &metadata) {
+        Ok(Content::Levee(shards)) if !may_use(&metadata) => Finding::missing(
             what,
-            format!("was formatted for {shares} core(s), and `data` has {cores} address(es)"),
-            "give `data` as many addresses",
-        ),
-        Ok(Content::Levee(shares)) if !may_use(&metadata) => Finding::missing(
-            what,
-            format!("a Levee disk for {shares} core(s), which the user {NODE_USER} may not use"),
+            format!("a Levee disk for {shards} core(s), which the user {NODE_USER} may not use"),
             format!("chown {NODE_USER}: {}", path.display()),
         ),
-        Ok(Content::Levee(shares)) => Finding::ok(what, format!("a Levee disk for {shares} core(s)")),
+        Ok(Content::Levee(shards)) => Finding::ok(what, format!("a Levee disk for {shards} core(s)")),
         Ok(Content::Nothing) if metadata.is_file() && metadata.len() == 0 => {
             Finding::missing(what, "empty, and not formatted yet", format!("{format} --size SIZE"))
         }
@@ -85,28 +77,34 @@ fn unusable(what: String, error: &io::Error) -> Finding {
 
 /// Reads the beginning as the daemon will: directly. A busy device is an error unless it is a Levee disk, which its
 /// daemon holds exclusively.
-fn content(path: &Path, metadata: &Metadata, cores: usize) -> io::Result<Content> {
+fn content(path: &Path, metadata: &Metadata) -> io::Result<Content> {
     let open = |flags| OpenOptions::new().read(true).custom_flags(libc::O_DIRECT | libc::O_CLOEXEC | flags).open(path);
     let file = open(0)?;
     let mut memory = vec![0; DISK_HEAD + BLOCK_SIZE];
     let aligned = memory.as_ptr().align_offset(BLOCK_SIZE);
     let head = &mut memory[aligned..aligned + DISK_HEAD];
     let read = file.read_at(head, 0)?;
-    let content = classify(&head[..read], cores);
+    let content = classify(head[..read].get(start_of(path)? as usize..).unwrap_or_default());
     if metadata.file_type().is_block_device() && !matches!(content, Content::Levee(_)) {
         open(libc::O_EXCL)?;
     }
     Ok(content)
 }
 
+fn start_of(path: &Path) -> io::Result<u64> {
+    let mut file = File::open(path)?;
+    let size = file.seek(SeekFrom::End(0))?;
+    Ok(find_start(size, |pos, expected| {
+        let mut found = vec![0; expected.len()];
+        file.read_exact_at(&mut found, pos).is_ok() && found == expected
+    }))
+}
+
 /// Either of the two superblocks is enough: the daemon writes the other one again.
-fn classify(head: &[u8], cores: usize) -> Content {
-    let superblock = |copy: &&[u8]| copy.starts_with(MAGIC) && copy.len() >= SHARES_AT.end;
-    if let Some(copy) = head.chunks(BLOCK_SIZE).take(SUPERBLOCKS).find(superblock) {
-        let shards = u16::from_le_bytes([copy[SHARES_AT.start], copy[SHARES_AT.start + 1]]);
-        let size = copy[SIZE_AT..].first_chunk().map_or(0, |size| u64::from_le_bytes(*size));
-        let is_split = usize::from(shards).is_multiple_of(cores) && size > LARGE_PART.saturating_mul(cores as u64);
-        return Content::Levee(if is_split { cores as u16 } else { shards });
+fn classify(head: &[u8]) -> Content {
+    let copies = head.chunks(BLOCK_SIZE).take(SUPERBLOCKS).filter(|copy| copy.starts_with(&SUPERBLOCK_MAGIC));
+    if let Some(shards) = copies.filter_map(|copy| copy.get(SHARDS_AT..)?.first_chunk()).next() {
+        return Content::Levee(u16::from_le_bytes(*shards));
     }
     if head.iter().all(|byte| *byte == 0) { Content::Nothing } else { Content::Something }
 }
@@ -126,22 +124,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_disk_may_have_several_shards_for_each_core() {
-        let mut head = [0; 4096];
-        head[..8].copy_from_slice(MAGIC);
-        head[56..64].copy_from_slice(&(62u64 << 40).to_le_bytes());
-        head[76] = 6;
-        assert_eq!([3, 4, 6].map(|cores| classify(&head, cores)), [3, 6, 6].map(Content::Levee));
-    }
-
-    #[test]
     fn heads_are_told_apart() {
-        let classify = |head: &[u8]| classify(head, 1);
         assert_eq!(classify(&[0; 4096]), Content::Nothing);
         assert_eq!(classify(&[]), Content::Nothing);
         assert_eq!(classify(b"LEVEEDSK"), Content::Something, "cut short");
         let mut head = [0; 4096];
-        head[..8].copy_from_slice(MAGIC);
+        head[..8].copy_from_slice(&SUPERBLOCK_MAGIC);
         head[76] = 2;
         assert_eq!(classify(&head), Content::Levee(2));
         head[0] = b'X';
@@ -149,7 +137,7 @@ mod tests {
         let second = [[0; 4096], [0; 4096]].concat();
         assert_eq!(classify(&second), Content::Nothing);
         let mut second = second;
-        second[4096..4104].copy_from_slice(MAGIC);
+        second[4096..4104].copy_from_slice(&SUPERBLOCK_MAGIC);
         second[4096 + 76] = 2;
         assert_eq!(classify(&second), Content::Levee(2), "the first one is lost");
     }

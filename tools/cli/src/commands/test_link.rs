@@ -1,0 +1,78 @@
+//! `levee node test-link`.
+
+use super::node::find;
+use crate::client::MetaClient;
+use crate::errors::{Found, Usage};
+use crate::output::Output;
+use anyhow::ensure;
+use levee_proto::api::{FEATURE_DISK_2, LinkTest, TestLink, TransportTest};
+use levee_proto::units::show_size;
+
+/// What to check, by a part of the error.
+const RDMA_ADVICE: [(&str, &str); 6] = [
+    ("no RDMA device", "`data` must be an address of an interface that `rdma link` lists."),
+    ("ulimit", "Raise the limit on locked memory, or lower `rdma-memory`."),
+    ("rdma-memory", "Raise `rdma-memory`."),
+    ("retry counter", "Packets are lost: compare the MTU of both hosts and the switches, and check flow control."),
+    ("REJECTED", "The other node has no RDMA listener at this address: see its log."),
+    ("no answer", "Check that the other node has an RDMA device, that UDP port 4791 is open, and the MTU."),
+];
+
+pub async fn run(meta: &MetaClient, from: &str, to: &str, out: &Output) -> anyhow::Result<()> {
+    let (from, to) = (find(meta, from).await?, find(meta, to).await?);
+    ensure!(from.id != to.id, Usage("name two different nodes".into()));
+    for node in [&from, &to] {
+        // The feature came with the same release.
+        let is_old = node.software.as_ref().is_some_and(|software| !software.features.contains(FEATURE_DISK_2));
+        ensure!(!is_old, "node {} runs a release without link tests: upgrade it first", node.name);
+    }
+    let test = meta.admin(&from).test_link(&TestLink { node: to.id }).await?;
+    out.result(&test, || format!("From {} to {} at {}\n{}", from.name, to.name, test.address, describe(&test)))?;
+    for (name, result) in [("TCP", &test.tcp), ("RDMA", &test.rdma)] {
+        let has_failed = matches!(result, TransportTest::Failed { .. });
+        ensure!(!has_failed, Found(format!("{} does not reach {} by {name}", from.name, to.name)));
+    }
+    Ok(())
+}
+
+fn describe(test: &LinkTest) -> String {
+    let mut lines = vec![format!("TCP      {}", result(&test.tcp))];
+    if matches!(test.tcp, TransportTest::Failed { .. }) {
+        lines.push("         Check that the other daemon runs, and that no firewall blocks this port.".into());
+    }
+    lines.push(format!("RDMA     {}", result(&test.rdma)));
+    if let (TransportTest::Works { .. }, TransportTest::Failed { detail }) = (&test.tcp, &test.rdma) {
+        let advice = RDMA_ADVICE.iter().find(|(part, _)| detail.contains(part)).map(|(_, advice)| *advice);
+        lines.push(format!("         Links use TCP instead. {}", advice.unwrap_or("See the logs of both daemons.")));
+    }
+    if !test.devices.is_empty() {
+        lines.push(format!("Devices  {}", test.devices.join(", ")));
+    }
+    lines.join("\n")
+}
+
+fn result(test: &TransportTest) -> String {
+    match test {
+        TransportTest::Works { p50_ns, p99_ns, bytes_per_second } => {
+            let [p50, p99] = [p50_ns, p99_ns].map(|ns| *ns as f64 / 1000.0);
+            format!("round trip {p50:.1} µs (p99 {p99:.1}), {}/s", show_size(*bytes_per_second))
+        }
+        TransportTest::Unavailable { detail } => format!("not tested: {detail}"),
+        TransportTest::Failed { detail } => format!("failed: {detail}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rdma_is_blamed_only_if_tcp_works() {
+        let failed = TransportTest::Failed { detail: "transport retry counter exceeded".into() };
+        let works = TransportTest::Works { p50_ns: 51_250, p99_ns: 90_000, bytes_per_second: 1 << 30 };
+        let test = |tcp| LinkTest { address: String::new(), devices: vec![], tcp, rdma: failed.clone() };
+        assert!(describe(&test(works)).contains("MTU"));
+        let text = describe(&test(failed.clone()));
+        assert!(text.contains("firewall") && !text.contains("MTU"), "{text}");
+    }
+}
