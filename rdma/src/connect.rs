@@ -51,15 +51,11 @@ impl<'a> Attempt<'a> {
         if self.has_timed_out { MOST_PATIENCE.min(2 * self.patience) } else { self.patience }
     }
 
-    /// RDMA counts as failed only if TCP then works: otherwise the peer is down. If it `was_down`, TCP first shows
-    /// whether it is back, because an attempt over RDMA may register the core's whole pool.
-    pub async fn connect(&mut self, upgrade: &Upgrade, was_down: bool) -> Result<Connected, Reason> {
+    /// RDMA counts as failed only if TCP then works: otherwise the peer is down.
+    pub async fn connect(&mut self, upgrade: &Upgrade) -> Result<Connected, Reason> {
         match self.config.transport {
-            Transport::Rdma => self.over_rdma(RDMA_PATIENCE).await,
+            Transport::Rdma => self.over_rdma(RDMA_PATIENCE.max(self.config.limits.connect_timeout)).await,
             Transport::Best if upgrade.is_trusted() && !verbs::devices().is_empty() => {
-                if was_down {
-                    self.reach_by_tcp().await?;
-                }
                 match self.over_rdma(RDMA_TIMEOUT * self.patience).await {
                     Err(why) => self.over_tcp().await.inspect(|_| upgrade.fail(why)),
                     connected => connected,
@@ -83,15 +79,9 @@ impl<'a> Attempt<'a> {
     }
 
     async fn over_tcp(&mut self) -> Result<Connected, Reason> {
-        let stream = self.reach_by_tcp().await?;
+        let connecting = async { tcp::Stream::connect(&self.addresses).await.map_err(reason) };
+        let stream = within(self.config.limits.connect_timeout, connecting).await?;
         self.greet(Stream::Tcp(stream)).await
-    }
-
-    async fn reach_by_tcp(&self) -> Result<tcp::Stream, Reason> {
-        within(self.config.limits.connect_timeout, async {
-            tcp::Stream::connect(&self.addresses).await.map_err(reason)
-        })
-        .await
     }
 
     async fn greet(&mut self, stream: Stream) -> Result<Connected, Reason> {

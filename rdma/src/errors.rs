@@ -7,8 +7,6 @@ use thiserror::Error;
 /// Why a link ended, for a person. Shared, since it answers every request that was outstanding.
 pub(crate) type Reason = Arc<str>;
 
-pub(crate) const CLOSED_EARLY: &str = "the peer closed the connection before the greeting was over";
-
 /// Why a request has no reply.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum LinkError {

@@ -6,7 +6,7 @@
 //! The preface has the cluster's id. That is no credential, but strangers cannot ask anybody for it, and without it
 //! they cannot make a core spend its guests' time on signatures.
 
-use crate::errors::{CLOSED_EARLY, Reason};
+use crate::errors::Reason;
 use crate::frame::Batch;
 use crate::limits::MAX_HANDSHAKE;
 use crate::seal::Seal;
@@ -133,7 +133,7 @@ fn export(tls: &Connection, keys: &Keys) -> Result<Secured, Reason> {
 async fn read_exactly(stream: &Stream, mut room: &mut [u8]) -> Result<(), Reason> {
     while !room.is_empty() {
         match stream.read(room).await.map_err(failed)? {
-            0 => return Err(CLOSED_EARLY.into()),
+            0 => return Err("the peer closed the connection before the greeting was over".into()),
             len => room = &mut room[len..],
         }
     }

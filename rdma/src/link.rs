@@ -6,7 +6,7 @@
 //! then come to their end, and only then the owner says so to those who wait.
 
 use crate::bundle::{self, Bundle};
-use crate::errors::{CLOSED_EARLY, Reason};
+use crate::errors::Reason;
 use crate::frame::{Batch, Frame, Label, TooLarge};
 use crate::handshake::Secured;
 use crate::recv::RecvBuffer;
@@ -252,7 +252,7 @@ pub(crate) async fn receive_one(stream: &Stream, buf: &mut RecvBuffer) -> Result
             return Ok(frame);
         }
         match stream.fill(buf).await {
-            Ok(0) => return Err(CLOSED_EARLY.into()),
+            Ok(0) => return Err("the peer closed the connection before the greeting was over".into()),
             Ok(_) => {}
             Err(e) => return Err(format!("the connection broke: {e}").into()),
         }

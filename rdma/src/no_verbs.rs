@@ -55,15 +55,13 @@ impl Listener {
     pub async fn next(&self) -> io::Result<Caller> {
         match *self {}
     }
+
+    pub fn accept(&self, caller: Caller) -> io::Result<Stream> {
+        match caller {}
+    }
 }
 
 pub(crate) enum Caller {}
-
-impl Caller {
-    pub fn accept(self) -> io::Result<Stream> {
-        match self {}
-    }
-}
 
 pub fn devices() -> Vec<String> {
     vec![]

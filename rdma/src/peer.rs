@@ -350,6 +350,10 @@ async fn drive(peer: Rc<Peer>) {
                 tracing::debug!("link to {} is up", peer.name());
                 backoff.reset();
                 let reason = run(&peer, connected).await;
+                if peer.successor.borrow().is_some() {
+                    tracing::info!("the link to {} goes on over RDMA", peer.name());
+                    continue;
+                }
                 let reason: Reason = format!("lost the link to {}: {reason}", peer.name()).into();
                 if peer.enter(Phase::Connecting) {
                     tracing::warn!("{reason}");
@@ -421,9 +425,7 @@ async fn connect(peer: &Peer, patience: &mut u32) -> Result<Connected, Reason> {
         return Ok(connected);
     }
     let mut attempt = Attempt::new(&peer.config, peer.address(), std::mem::replace(patience, 1)).await?;
-    let was_down = matches!(peer.state.borrow().phase, Phase::Down(_));
-    let connected = attempt.connect(&peer.upgrade, was_down).await;
-    let connected = connected.inspect_err(|_| *patience = attempt.next_patience())?;
+    let connected = attempt.connect(&peer.upgrade).await.inspect_err(|_| *patience = attempt.next_patience())?;
     peer.report_fallback();
     Ok(connected)
 }
@@ -443,7 +445,8 @@ async fn switch_to_rdma(peer: Rc<Peer>, link: Rc<Link>) {
     while peer.is_owed() && begun.elapsed() < SWITCH_WAIT {
         sleep(SWITCH_POLL).await;
     }
-    if !peer.is_owed() && !link.is_closed() {
+    // From here on, calls wait for the successor.
+    if !peer.is_owed() && !link.is_closed() && peer.enter(Phase::Connecting) {
         peer.successor.replace(Some(connected));
         link.close("it goes on over RDMA".into());
     }

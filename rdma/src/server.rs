@@ -8,7 +8,7 @@
 use crate::callers::Callers;
 use crate::conn::Conn;
 use crate::credits::cost;
-use crate::errors::{CLOSED_EARLY, Reason, ServeError};
+use crate::errors::{Reason, ServeError};
 use crate::frame::{Frame, Label};
 use crate::handshake::{Opening, Security};
 use crate::limits::*;
@@ -222,7 +222,7 @@ async fn accept_by_rdma(shared: &Rc<Shared>, listener: &verbs::Listener) -> io::
             Ok(_) if shared.strangers() >= MAX_RDMA_STRANGERS => {
                 Err(io::Error::other("too many others have not said hello yet"))
             }
-            Ok(caller) => caller.accept(),
+            Ok(caller) => listener.accept(caller),
         };
         match accepted {
             Ok(stream) => shared.admit(Stream::Rdma(stream)),
@@ -413,8 +413,6 @@ impl Conn {
         match self.peer.get() {
             _ if shared.stopping.get() => {}
             Some(node) => tracing::info!("the link of node {node} ({address}) ended: {reason}"),
-            // A caller has only looked whether this daemon is back.
-            None if !self.has_spoken.get() && &**reason == CLOSED_EARLY => {}
             None if shared.refusals.replace(shared.refusals.get() + 1) >= REFUSALS_PER_TICK => {}
             None => tracing::warn!("a connection from {address} was refused (protocol {PROTO_VERSION}): {reason}"),
         }

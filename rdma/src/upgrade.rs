@@ -1,6 +1,6 @@
 //! Decides when a link tries RDMA.
 //!
-//! After any failure of RDMA, the next connection uses TCP. While it does, RDMA is tried beside it, with growing pauses.
+//! After any failure of RDMA, the next connection uses TCP. RDMA is then tried beside it, with growing pauses.
 
 use crate::errors::Reason;
 use crate::stream::Stream;

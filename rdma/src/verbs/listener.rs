@@ -1,12 +1,17 @@
 //! Accepts connections over RDMA.
 
 use super::cm::{self, Events, Id, Setup};
+use super::pool::Pool;
 use super::stream::Stream;
 use rdma_sys::rdma_cm_event_type::*;
+use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 pub(crate) struct Listener {
+    /// Registering it stalls the core, so that is done at the start and not for each attempt to connect.
+    pool: RefCell<Option<Rc<Pool>>>,
     _id: Id,
     events: Events,
 }
@@ -17,7 +22,9 @@ impl Listener {
         let events = Events::new()?;
         let id = Id::new(&events)?;
         id.listen(address)?;
-        Ok(Listener { _id: id, events })
+        // The wildcard address has no device.
+        let pool = id.context().is_ok().then(|| Pool::of(&id)).transpose()?;
+        Ok(Listener { pool: RefCell::new(pool), _id: id, events })
     }
 
     /// The next peer that wants to connect. After an error, the listener has to be bound again.
@@ -32,17 +39,17 @@ impl Listener {
             }
         }
     }
+
+    pub fn accept(&self, Caller { id, theirs }: Caller) -> io::Result<Stream> {
+        let unknown = || io::Error::other("the caller is no storage daemon, or runs Levee 0.2.0 and will use TCP");
+        let theirs = theirs.ok_or_else(unknown)?;
+        self.pool.replace(Some(Pool::of(&id)?));
+        Stream::accept(id, theirs)
+    }
 }
 
 /// A peer that wants to connect; dropping it refuses.
 pub(crate) struct Caller {
     id: Id,
     theirs: Option<Setup>,
-}
-
-impl Caller {
-    pub fn accept(self) -> io::Result<Stream> {
-        let unknown = || io::Error::other("the caller is no storage daemon, or runs Levee 0.2.0 and will use TCP");
-        Stream::accept(self.id, self.theirs.ok_or_else(unknown)?)
-    }
 }

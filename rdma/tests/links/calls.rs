@@ -20,7 +20,7 @@ fn written() -> Reply {
 fn a_link_uses_rdma_if_there_is_a_device() {
     run(|| async {
         let server = serve(Rc::new(Echo::default())).await;
-        let client = client(&server);
+        let client = Client::remote(config(server.local_addr()));
         let has_device = !levee_rdma::devices().is_empty();
         // On a slow machine a link begins over TCP, and changes to RDMA between two requests.
         for _ in 0..120 {

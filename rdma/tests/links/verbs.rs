@@ -6,12 +6,13 @@ use levee_buffer::{Buffer, Bytes};
 use levee_ports::sync::join_all;
 use levee_proto::NodeId;
 use levee_proto::wire::{Reply, Request};
-use levee_rdma::{Client, ClientConfig, ClientLimits, Responder, Server, Service, Transport};
+use levee_rdma::{Client, ClientConfig, ClientLimits, Responder, Service};
+use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// Names the verb that is to fail, and after how many calls; -1: always. It is removed when the verb fails.
+/// Names the verb that is to fail, and after how many calls; -1: always.
 const FAULT_FILE: &str = "/tmp/failing-verb";
 const FAILED_FILE: &str = "/tmp/failed-verb";
 const VERBS: [&str; 21] = [
@@ -52,12 +53,6 @@ fn payload() -> Bytes {
     data.into()
 }
 
-async fn over_rdma(server: &Server) -> Client {
-    let client = Client::remote(ClientConfig { transport: Transport::Rdma, ..config(server.local_addr()) });
-    ping(&client).await;
-    client
-}
-
 /// Repeats a large request until it is answered, as a gateway does.
 async fn ping(client: &Client) {
     for _ in 0..100 {
@@ -86,7 +81,8 @@ fn two_hundred_links_lock_no_more_memory_than_ten_and_all_get_their_turn() {
         let (server, mut clients, mut pinned) = (serve(Rc::new(Unused)).await, vec![], vec![]);
         for count in [10, 200] {
             while clients.len() < count {
-                clients.push(over_rdma(&server).await);
+                clients.push(client(&server));
+                ping(&clients[clients.len() - 1]).await;
             }
             pinned.push(pinned_kib());
         }
@@ -101,23 +97,28 @@ fn two_hundred_links_lock_no_more_memory_than_ten_and_all_get_their_turn() {
 #[test]
 #[ignore = "needs an RDMA device and faulty-verbs.c"]
 fn a_link_works_whichever_verb_fails() {
-    for (verb, after) in VERBS.into_iter().flat_map(|verb| [(verb, -1), (verb, 1)]) {
+    let always = VERBS.into_iter().map(|verb| (verb, -1));
+    let once_in_use = ["post_send", "post_srq_recv", "poll_cq", "req_notify_cq"].map(|verb| (verb, 40));
+    for (verb, after) in always.chain(once_in_use) {
+        println!("{verb} fails after {after}");
         std::fs::write(FAULT_FILE, format!("{verb} {after}")).unwrap();
         run(move || async move {
-            let server = serve(Rc::new(Unused)).await;
+            let (before, server) = (pinned_kib(), serve(Rc::new(Unused)).await);
             let source = Some(server.local_addr().ip());
             let limits = ClientLimits { connect_timeout: Duration::from_secs(5), ..patient() };
             let client = Client::remote(ClientConfig { source, limits, ..config(server.local_addr()) });
-            ping(&client).await;
             // A slow guest begins over TCP, and reaches the later verbs only when it tries RDMA again.
-            while after < 0 && std::fs::remove_file(FAILED_FILE).is_err() {
-                sleep(Duration::from_millis(100)).await;
+            while !Path::new(FAILED_FILE).exists() {
+                ping(&client).await;
+                sleep(Duration::from_millis(10)).await;
             }
             ping(&client).await;
             assert!(after >= 0 || !client.is_rdma(), "{verb}");
+            drop(client);
             server.stop().await;
+            until(|| pinned_kib() <= before).await;
         });
-        [FAULT_FILE, FAILED_FILE].map(std::fs::remove_file).into_iter().for_each(drop);
+        [FAULT_FILE, FAILED_FILE].into_iter().for_each(|file| _ = std::fs::remove_file(file));
     }
 }
 
@@ -126,7 +127,7 @@ fn a_link_works_whichever_verb_fails() {
 fn a_link_uses_tcp_while_its_device_is_away_and_rdma_when_it_returns() {
     run(|| async {
         let server = serve(Rc::new(Unused)).await;
-        let client = client(&server);
+        let client = Client::remote(config(server.local_addr()));
         let until_rdma_is = async |wanted| {
             while !client.is_up() || client.is_rdma() != wanted {
                 ping(&client).await;

@@ -83,7 +83,7 @@ def check_discarding(levee, device, work):
     for name in names:
         levee("volume", "create", name, "--size", "64M", "--copies", "1")
         for _ in range(3):
-            levee("volume", "import", str(work / "data"), name)
+            levee("volume", "import", str(work / "data"), name, "--overwrite")
     levee("volume", "delete", "--purge", *names)
     wait_until("free space is discarded", lambda: discards(device) > before)
 

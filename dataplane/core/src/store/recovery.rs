@@ -389,15 +389,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], scan: &Scan, starts: u3
         segments.set_state(segment, usage(root, segment, *f, is_live, needed_from));
     }
     let (generation, checkpoint) = largest_numbers(roots, found);
-    let is_fallback = |r: &&Root| r.sequence < root.sequence && r.checkpoint != root.checkpoint && scan.covers(r);
-    if let Some(older) = roots.get(1).filter(is_fallback) {
-        for s in older.segments.iter().filter(|s| found[**s as usize] == Found::Checkpoint(older.checkpoint)) {
-            if segments.state(*s) == Use::Ready {
-                segments.set_state(*s, Use::Checkpoint(older.checkpoint));
-            }
-        }
-        segments.retain(older.checkpoint, older.segments.clone(), older.replay.generation);
-    }
+    retain_older_root(&mut segments, root, roots, scan);
     // What was lost may have had higher numbers than what was found: each start has numbers of its own.
     let first = u64::from(starts) << 32;
     let next_generation = first.max(generation + 1);
@@ -438,6 +430,18 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], scan: &Scan, starts: u3
         stopping: false,
     };
     (state, report)
+}
+
+/// Keeps what a fallback to the root before `root` needs.
+fn retain_older_root(segments: &mut SegmentTable, root: &Root, roots: &[Root], scan: &Scan) {
+    let is_fallback = |r: &&Root| r.sequence < root.sequence && r.checkpoint != root.checkpoint && scan.covers(r);
+    let Some(older) = roots.get(1).filter(is_fallback) else { return };
+    for s in older.segments.iter().filter(|s| scan.found[**s as usize] == Found::Checkpoint(older.checkpoint)) {
+        if segments.state(*s) == Use::Ready {
+            segments.set_state(*s, Use::Checkpoint(older.checkpoint));
+        }
+    }
+    segments.retain(older.checkpoint, older.segments.clone(), older.replay.generation);
 }
 
 /// The largest generation and the largest number of a checkpoint that anything on the disk has.

@@ -5,7 +5,9 @@ use glommio::timer::sleep;
 use levee_buffer::Bytes;
 use levee_proto::wire::{BlockEntry, Hello, Reply, Request, Target, Versions};
 use levee_proto::{Caller, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
-use levee_rdma::{Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service};
+use levee_rdma::{
+    Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service, Transport,
+};
 pub use levee_reactor::run;
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -54,14 +56,16 @@ pub fn config(address: impl ToString) -> ClientConfig {
         core: 3,
         address: address.to_string(),
         source: None,
-        transport: levee_rdma::Transport::Best,
+        transport: Transport::Best,
         limits: patient(),
         security: Default::default(),
     }
 }
 
+/// Uses RDMA if the server has a device: on a slow machine, short tests would otherwise never leave TCP.
 pub fn client(server: &Server) -> Client {
-    Client::remote(config(server.local_addr()))
+    let transport = if std::env::var_os("LEVEE_TEST_HOST").is_some() { Transport::Rdma } else { Transport::Best };
+    Client::remote(ClientConfig { transport, ..config(server.local_addr()) })
 }
 
 pub async fn serve(service: Rc<dyn Service>) -> Server {

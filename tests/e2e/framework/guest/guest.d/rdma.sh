@@ -44,8 +44,9 @@ link_tests() {
     export LEVEE_TEST_HOST=$HOST RUST_TEST_THREADS=1
     links --skip hostile:: || exit # These speak TCP.
     LD_PRELOAD=/faulty-verbs.so SMALL_CARD=1 links calls:: || exit
-    LD_PRELOAD=/faulty-verbs.so links --ignored whichever_verb_fails || exit
-    links --ignored --skip whichever_verb_fails --nocapture
+    LD_PRELOAD=/faulty-verbs.so links --ignored --nocapture whichever_verb_fails || exit
+    links --ignored --nocapture two_hundred_links || exit
+    links --ignored device_is_away
 }
 
 links_use_rdma() {
@@ -70,7 +71,8 @@ cluster() {
     levee --dir $CLUSTER node test-link node-1 node-2 | tee /tmp/link.log
     grep -q '^RDMA  *round trip' /tmp/link.log || fail 'the link test measured nothing'
     kill -CONT $faults
-    until_so 'the first round ends' grep '^round 1/' /tmp/faults.log
+    until_so 'the load begins' test -S $CLUSTER/run/vol-2.sock
+    sleep 3
     rdma link delete rxe0 || fail 'the device cannot be removed'
     add_device
     wait $faults || fail 'something was lost, wrong or stuck'
