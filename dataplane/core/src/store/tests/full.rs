@@ -312,18 +312,20 @@ fn a_crash_loop_does_not_use_up_the_reserve() {
         let (seq, block) = (seq(1, counter.into()), run % RUNS * RUN);
         Op::Write { chunk: CHUNK, version: 1, seq, block, count: RUN, n: block.into() }
     };
-    for seed in 0..4 {
+    for seed in 0..16 {
         let (w, mut model) = (World::sized(seed, 12), Model::default());
         let shard = w.open();
         soon(&w, &shard, &mut model, Op::Create(CHUNK, 1));
         (0..RUNS).for_each(|run| soon(&w, &shard, &mut model, write(1 + run, run)));
         w.crash(CrashStyle::Random);
         for life in 0..24 {
-            let is_fatal = move |block: &[u8]| match life {
-                0..6 => kind_by_magic(block) == Kind::Checkpoint,
-                _ => block.starts_with(b"LVBA"),
+            // Log and checkpoint race after a start, so the seeds try each combination of which one is interrupted.
+            let in_checkpoint = life < 6 && seed >> (life % 3) & 1 == 1;
+            let is_fatal = move |block: &[u8]| match in_checkpoint {
+                true => kind_by_magic(block) == Kind::Checkpoint,
+                false => block.starts_with(b"LVBA"),
             };
-            w.disk.power_off_at_write(if life > 6 { u64::from(life % 3) } else { 0 }, is_fatal);
+            w.disk.power_off_at_write(if life < 6 { 1 } else { u64::from(life % 3) }, is_fatal);
             let work = async {
                 let (shard, _) = Shard::open(w.disk.clone(), w.rt.clone(), &w.sb, 0, w.index).await?;
                 if life == 6 {
@@ -336,7 +338,7 @@ fn a_crash_loop_does_not_use_up_the_reserve() {
             let end = w.rt.now() + SOON;
             let done = w.rt.run_until(work, || w.disk.is_off() || w.rt.now() > end);
             assert!(done == Some(Ok(())) || w.disk.is_off(), "seed {seed}, life {life}: the shard is stuck");
-            w.crash(if life == 6 { CrashStyle::LoseAll } else { CrashStyle::Random });
+            w.crash(if life <= 6 { CrashStyle::LoseAll } else { CrashStyle::Random });
             w.disk.clear_faults();
         }
         let shard = w.open();
