@@ -16,7 +16,7 @@ use levee_buffer::Bytes;
 use levee_proto::BLOCK_SIZE;
 use std::future::Future;
 use std::io::{self, Write};
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -58,6 +58,11 @@ pub trait Disk: 'static {
     /// Reserves space below the disk. What it reads as afterwards is undefined.
     fn allocate(&self, pos: u64, len: usize) -> impl Future<Output = io::Result<()>> {
         allocate_by_writing(self, pos, len)
+    }
+
+    /// The parts of `range` whose space is reserved, written or not, in ascending order.
+    fn allocated(&self, _range: Range<u64>) -> impl Future<Output = io::Result<Vec<Range<u64>>>> {
+        async { Err(io::ErrorKind::Unsupported.into()) }
     }
 
     /// Bytes of zeros that a small write into freshly allocated space should carry behind it; a multiple of the block

@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -375,6 +376,12 @@ impl Disk for MemDisk {
             bytes[at] ^= 1 << s.rng.below(8);
         }
         Ok(bytes)
+    }
+
+    async fn allocated(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
+        let (s, len) = (self.0.borrow(), PAGE as u64);
+        let space = s.faults.space.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        Ok(space.taken.range(range.start / len..range.end / len).map(|page| page * len..(page + 1) * len).collect())
     }
 
     fn can_discard(&self) -> bool {

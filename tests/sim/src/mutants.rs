@@ -39,6 +39,7 @@ pub const MUTANTS: &[&str] = &[
     "a root is converted without a backup",
     "a segment is opened while it is discarded",
     "a snapshot is written to",
+    "a start forgets the space that was allocated ahead",
     "a stuck copy leaves before its successor is filled",
     "a takeover gives a block up unconfirmed",
     "a torn tail is taken for whole",
@@ -81,6 +82,7 @@ pub const MUTANTS: &[&str] = &[
     "moved before it is fenced",
     "newcomers alone decide",
     "nothing is told of what disks hold",
+    "one copy of the segment list is trusted",
     "one holder is enough to adopt",
     "only healthy chunks are pruned",
     "overlaps not ordered",
@@ -148,6 +150,14 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "an outdated segment list is trusted",
         "store::tests::start::a_list_that_an_older_release_has_not_maintained_is_ignored",
+    ),
+    (
+        "one copy of the segment list is trusted",
+        "store::tests::start::an_outdated_copy_of_the_list_hides_nothing_and_a_damaged_one_costs_one_scan",
+    ),
+    (
+        "a start forgets the space that was allocated ahead",
+        "store::tests::discard::a_file_with_holes_finds_its_reserve_after_a_restart_in_a_full_file_system",
     ),
     (
         "a checkpoint shifts the index of a chunk",

@@ -164,10 +164,10 @@ pub struct Recovered {
 pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) -> Result<Recovered, StoreError> {
     let roots = root::read_all(disk, g).await.map_err(StoreError::Unrecoverable)?;
     let newest = &roots[0];
-    let (list, has_list) = (SegmentList::read(disk, g).await, root::is_list_current(&roots));
-    let mut scan = match &list {
-        Some(list) if has_list => Scan::listed(disk, g, &roots, list).await,
-        _ => Scan::full(disk, g, &roots, list.as_ref().map_or(0, |list| list.used_below)).await,
+    let ((list, is_whole), has_list) = (SegmentList::read(disk, g).await, root::is_list_current(&roots));
+    let mut scan = match is_whole && has_list {
+        true => Scan::listed(disk, g, &roots, &list).await,
+        false => Scan::full(disk, g, &roots, list.used_below).await,
     };
     let mut best: Option<Attempt> = None;
     let mut reasons = Vec::new();
@@ -196,6 +196,11 @@ pub async fn recover<D: Disk>(disk: &D, g: &ShardGeometry, index_memory: u64) ->
     let (mut state, report) = finish(g, best, &roots, &scan, starts);
     if has_lost_pages {
         state.recover_from_lost_page();
+    }
+    if roots.len() < 2 {
+        // Until then another damaged root would lose the shard, and each start would scan it.
+        tracing::warn!(shard = g.shard, "one of the two roots is missing or damaged: a checkpoint replaces it");
+        state.checkpoint.requested += 1;
     }
     let is_garbled = |s: &u32| scan.found[*s as usize] == Found::Garbage && state.segments.state(*s) == Use::Unused;
     let garbled = (0..g.segments).filter(is_garbled).collect();

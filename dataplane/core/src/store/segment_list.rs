@@ -1,7 +1,7 @@
 //! The segment list: which segments a replay may need, so that a start does not read the header of every segment.
 //!
-//! Invariant: the log opens a segment only after both copies of the list name it durably. One lost or damaged copy
-//! therefore hides nothing, and readers use the union of the valid copies.
+//! Invariant: the log opens a segment only after both copies of the list name it durably. Readers use their union, so
+//! a lost write hides nothing. A single valid copy is not trusted, since it may be the one that lost a write.
 //!
 //! Releases up to 0.2.0 do not maintain the list. They clear the root's flag when they start, which makes it void.
 
@@ -95,14 +95,15 @@ impl SegmentList {
         Ok(())
     }
 
-    /// The union of the valid copies, if there are any.
-    pub async fn read<D: Disk>(disk: &D, g: &ShardGeometry) -> Option<SegmentList> {
+    /// The union of the valid copies, and whether both are valid.
+    pub async fn read<D: Disk>(disk: &D, g: &ShardGeometry) -> (SegmentList, bool) {
         let read = async |copy| SegmentList::decode(g, &disk.read(g.list_pos(copy), BLOCK).await.ok()?);
-        [read(0).await, read(1).await].into_iter().flatten().reduce(|a, b| SegmentList {
-            from_generation: a.from_generation.max(b.from_generation),
-            used_below: a.used_below.max(b.used_below),
-            segments: [a.segments, b.segments].concat(),
-        })
+        let copies = [read(0).await, read(1).await];
+        let needed = if crate::mutant!("one copy of the segment list is trusted") { 1 } else { 2 };
+        let is_whole = copies.iter().flatten().count() >= needed;
+        let [a, b] = copies.map(Option::unwrap_or_default);
+        let (from_generation, used_below) = (a.from_generation.max(b.from_generation), a.used_below.max(b.used_below));
+        (SegmentList { from_generation, used_below, segments: [a.segments, b.segments].concat() }, is_whole)
     }
 }
 

@@ -220,6 +220,11 @@ impl SegmentTable {
         self.free.extract_unused(matches).into_iter().for_each(|segment| self.make_ready(segment));
     }
 
+    /// The same for segments that were allocated and never written.
+    pub fn mark_allocated(&mut self, matches: impl Fn(u32) -> bool) {
+        self.free.extract_unused(matches).into_iter().for_each(|segment| self.has_room(segment));
+    }
+
     pub fn free_list(&self) -> &FreeSegments {
         &self.free
     }

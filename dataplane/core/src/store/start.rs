@@ -7,6 +7,7 @@ use super::scan::{self, Found, Scan};
 use super::state::State;
 use super::{convert, resume, rewrite};
 use crate::ports::{Disk, is_no_space};
+use std::ops::Range;
 use std::time::Duration;
 
 /// Recovers the shard's state, and prepares its log for writing.
@@ -52,4 +53,32 @@ async fn find_ready<D: Disk>(disk: &D, state: &mut State, scan: &Scan) {
     let unknown = state.segments.free_list().in_order().filter(is_unknown).collect();
     let allocated = scan::with_header(disk, &state.geometry, unknown).await;
     state.segments.use_as_they_are(|segment| allocated.contains(&segment));
+    // Segments that were allocated ahead have no header, and may lie anywhere between the holes that discards leave.
+    let g = &state.geometry;
+    match disk.allocated(g.segment_pos(0)..g.segment_pos(g.segments)).await {
+        Ok(_) if crate::mutant!("a start forgets the space that was allocated ahead") => {}
+        Ok(extents) => {
+            let extents = merge_adjacent(extents);
+            state
+                .segments
+                .mark_allocated(|segment| covers(&extents, g.segment_pos(segment)..g.segment_pos(segment + 1)));
+        }
+        Err(e) => tracing::debug!(shard = g.shard, "the file system does not list the allocated space: {e}"),
+    }
+}
+
+fn merge_adjacent(mut extents: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    extents.dedup_by(|next, merged| {
+        let is_adjacent = merged.end == next.start;
+        if is_adjacent {
+            merged.end = next.end;
+        }
+        is_adjacent
+    });
+    extents
+}
+
+fn covers(extents: &[Range<u64>], range: Range<u64>) -> bool {
+    let first = extents.get(extents.partition_point(|extent| extent.end <= range.start));
+    first.is_some_and(|extent| extent.start <= range.start && range.end <= extent.end)
 }

@@ -95,3 +95,36 @@ fn a_file_keeps_the_space_that_its_data_needs_to_be_overwritten() {
     w.crash(CrashStyle::Random);
     w.assert_state(&w.open(), &model);
 }
+
+#[test]
+fn a_file_with_holes_finds_its_reserve_after_a_restart_in_a_full_file_system() {
+    let (w, mut model) = (World::sized(2, 128), Model::default());
+    let limit = |bytes| w.disk.limit_space(SHARDS_START + ROOT_AREA, Some(bytes));
+    let settle = || w.rt.block_on(w.rt.sleep(Duration::from_secs(10)));
+    let allocated = |shard: &TestShard| shard.inner().state.borrow().segments.allocated();
+    let mut counter = 0;
+    let mut fill = |shard: &TestShard, model: &mut Model, mib: u32| {
+        for i in 0..mib {
+            counter += 1;
+            must(&w, shard, model, write(counter, i * 256, 256));
+        }
+    };
+    limit(1024 * MIB);
+    w.disk.allow_discards();
+    let shard = w.open();
+    must(&w, &shard, &mut model, Op::Create(CHUNK, 1));
+    fill(&shard, &mut model, 60);
+    must(&w, &shard, &mut model, Op::Delete(CHUNK, 1));
+    (0..2).for_each(|_| w.rt.block_on(shard.checkpoint()).expect("works"));
+    settle();
+    must(&w, &shard, &mut model, Op::Create(CHUNK, 2));
+    fill(&shard, &mut model, 20);
+    settle();
+    limit(0);
+    let before = allocated(&shard);
+    w.crash(CrashStyle::KeepAll);
+    let shard = w.open();
+    assert_eq!(allocated(&shard), before);
+    (0..4).for_each(|_| fill(&shard, &mut model, 20));
+    w.assert_state(&shard, &model);
+}

@@ -1,10 +1,12 @@
 //! A start reads only what the roots and the segment list name, and still finds the whole log.
 
 use super::world::*;
+use crate::ports::Runtime;
 use crate::store::layout::ShardGeometry;
 use crate::store::root::{self, Root};
 use crate::store::segment_list::SegmentList;
 use levee_testing::CrashStyle;
+use std::time::Duration;
 
 const LARGE: u32 = 20_000;
 /// Of 1 MiB, so two segments for every three.
@@ -70,15 +72,31 @@ fn formatting_and_starting_do_not_take_longer_on_a_larger_disk() {
 }
 
 #[test]
-fn either_copy_of_the_list_is_enough_and_without_both_the_disk_is_scanned_once() {
+fn an_outdated_copy_of_the_list_hides_nothing_and_a_damaged_one_costs_one_scan() {
     let (w, model) = used(500, true);
     let g = geometry(&w);
-    let stale = SegmentList::default().encode(&g);
-    for (copies, content) in [(0..1, &stale[..]), (1..2, &stale), (0..1, &[0; 48]), (1..2, &[0; 48]), (0..2, &[0; 48])]
-    {
+    let (stale, damaged) = (SegmentList::default().encode(&g), vec![0; 48]);
+    let states = [None, Some(&stale), Some(&damaged)];
+    let pairs = states.iter().flat_map(|first| states.map(|second| [*first, second]));
+    for copies in pairs.filter(|copies| *copies != [Some(&stale); 2]) {
         let w = w.fork(CrashStyle::KeepAll, 1);
-        copies.clone().for_each(|copy| w.disk.edit(g.list_pos(copy), content.len(), |b| b.copy_from_slice(content)));
-        assert_eq!([start_scans(&w, &model), start_scans(&w, &model)], [copies.len() == 2, false]);
+        for (copy, content) in (0..).zip(copies).filter_map(|(copy, content)| Some((copy, content?))) {
+            w.disk.edit(g.list_pos(copy), content.len(), |b| b.copy_from_slice(content));
+        }
+        assert_eq!([start_scans(&w, &model), start_scans(&w, &model)], [copies.contains(&Some(&damaged)), false]);
+    }
+}
+
+#[test]
+fn a_damaged_root_is_replaced_soon_after_the_start() {
+    let (w, model) = used(500, true);
+    for slot in [0, 1, 1, 0] {
+        w.disk.flip_bit(geometry(&w).root_pos(slot) + 30, 0);
+        let _shard = w.open();
+        w.rt.block_on(w.rt.sleep(Duration::from_secs(1)));
+        w.crash(CrashStyle::LoseAll);
+        assert_eq!(roots(&w).len(), 2);
+        assert!(!start_scans(&w, &model));
     }
 }
 
@@ -109,7 +127,7 @@ fn a_list_that_an_older_release_has_not_maintained_is_ignored() {
 fn a_fallback_to_a_root_that_the_list_does_not_cover_scans_the_disk() {
     let (w, model) = used(500, true);
     let (g, newest) = (geometry(&w), roots(&w).remove(0));
-    let all = w.rt.block_on(SegmentList::read(&w.disk, &g)).expect("a list");
+    let (all, _) = w.rt.block_on(SegmentList::read(&w.disk, &g));
     let segments = all.segments.iter().copied().filter(|segment| *segment >= newest.replay.segment).collect();
     let short = SegmentList { from_generation: newest.replay.generation, segments, ..all };
     w.rt.block_on(short.write(&w.disk, &g)).expect("works");
@@ -158,7 +176,7 @@ fn a_scan_does_not_search_what_was_on_the_disk_before() {
 fn a_scan_searches_all_segments_that_an_outdated_list_knows_as_used() {
     let (w, model) = used(500, true);
     let (g, all) = (geometry(&w), roots(&w));
-    let list = w.rt.block_on(SegmentList::read(&w.disk, &g)).expect("a list");
+    let (list, _) = w.rt.block_on(SegmentList::read(&w.disk, &g));
     (0..list.used_below).for_each(|segment| w.disk.flip_bit(g.segment_pos(segment) + 20, 0));
     w.disk.flip_bit(g.root_pos((all[1].sequence % 2) as usize) + 30, 0);
     assert!(start_scans(&w, &model));
