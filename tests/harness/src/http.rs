@@ -6,7 +6,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use levee_proto::api::{NodeInfo, Principal};
@@ -14,8 +14,11 @@ use levee_trust::{Keys, Token, tls};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::Value;
 
-/// How long [`Endpoint::get`] waits. Whoever must not wait for a server that does not answer says so.
-pub const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long [`Endpoint::get`] waits for a response: longer than a meta server waits for a leader.
+pub const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long it retries after status 503, and the delay between attempts. A busy machine causes elections at any time.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Largest answer that is read.
 const MAX_ANSWER: u64 = 16 << 20;
 /// The APIs take only bodies that are declared as JSON.
@@ -95,10 +98,14 @@ impl Endpoint {
 
     /// The JSON document at a path.
     pub fn get(&self, path: &str) -> Result<Value> {
-        let asked = || {
+        let deadline = Instant::now() + RETRY_TIME;
+        let asked = || loop {
             let answer = self.ask("GET", path, "", TIMEOUT)?;
-            ensure!(answer.status == 200, "it answered {}", answer.status);
-            answer.json()
+            if answer.status != 503 || Instant::now() >= deadline {
+                ensure!(answer.status == 200, "it answered {}: {}", answer.status, answer.text());
+                return answer.json();
+            }
+            std::thread::sleep(RETRY_DELAY);
         };
         asked().with_context(|| format!("cannot get {}{path} from {}", self.prefix, self.address))
     }
@@ -171,6 +178,23 @@ pub fn parse(answer: &[u8]) -> Result<Answer> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn get_retries_during_an_election_and_after_no_other_error() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = Endpoint::open(listener.local_addr().unwrap().port());
+        let request_len = endpoint.request("GET / HTTP/1.0", &JSON, b"").len();
+        let server = std::thread::spawn(move || {
+            for (status, body) in [(503, ""), (503, ""), (200, "7"), (500, "broken")] {
+                let (mut stream, _) = listener.accept().unwrap();
+                stream.read_exact(&mut vec![0; request_len]).unwrap();
+                write!(stream, "HTTP/1.0 {status} X\r\n\r\n{body}").unwrap();
+            }
+        });
+        assert_eq!(endpoint.get("/").unwrap(), 7);
+        assert!(format!("{:#}", endpoint.get("/").unwrap_err()).ends_with("it answered 500: broken"));
+        server.join().unwrap();
+    }
 
     #[test]
     fn status_and_body_are_told_apart() {
