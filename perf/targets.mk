@@ -2,7 +2,7 @@
 
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
-	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions
+	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -80,6 +80,9 @@ bench-idle: build deps ## Measure what idle volumes cost, and how long the first
 
 bench-index: build ## Measure the memory of a daemon with 200 GiB of random 4 KiB writes, and its restart (root, 12 GiB of memory)
 	@perf/scripts/bench-index
+
+bench-start: build deps ## Measure how soon a daemon with eight slow disks of 20 TB serves after a start (root, nbdkit)
+	@perf/scripts/bench-start
 
 bench-api: build ## Measure how many volumes a second a meta server creates, one by one and in batches
 	$(BIN)/levee-bench api --dir $(TARGET)/bench --out $(TARGET)/bench/api.json
