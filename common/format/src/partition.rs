@@ -22,9 +22,13 @@ pub fn find_start(size: u64, has: impl Fn(u64, &[u8]) -> bool) -> u64 {
     if size < START || SUPERBLOCKS.iter().any(|at| has(*at, &SUPERBLOCK_MAGIC)) {
         return 0;
     }
-    let tables = |sector: u64| [(sector, 2 * sector), (size - sector, size - sector - ENTRIES_LEN)];
-    let is_ours = |(header, first_entry)| has(header, &HEADER_MAGIC) && has(first_entry, &stored_type());
-    if SECTOR_SIZES.into_iter().flat_map(tables).any(is_ours) { START } else { 0 }
+    if SECTOR_SIZES.into_iter().any(|sector| count_tables(size, sector, &has) > 0) { START } else { 0 }
+}
+
+/// How many of the two copies of the table are in their place, on a device of at least [`START`] bytes.
+pub fn count_tables(size: u64, sector: u64, has: impl Fn(u64, &[u8]) -> bool) -> usize {
+    let tables = [(sector, 2 * sector), (size - sector, size - sector - ENTRIES_LEN)];
+    tables.into_iter().filter(|(header, entry)| has(*header, &HEADER_MAGIC) && has(*entry, &stored_type())).count()
 }
 
 /// The first three fields of a GUID are little-endian.

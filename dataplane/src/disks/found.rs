@@ -7,7 +7,7 @@
 
 use super::lock::LOCK_PATIENCE;
 use super::owned::{OwnedDisk, Unusable};
-use super::{Disk, DiskState, KnownDisk, KnownDisks, class_of};
+use super::{Disk, DiskState, KnownDisk, KnownDisks, class_of, partition};
 use crate::args::DiskArg;
 use anyhow::{Context, Result, anyhow, bail};
 use std::collections::BTreeSet;
@@ -55,8 +55,8 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
     let places = named.iter().cloned().map(|arg| (arg, true)).chain(added.map(|arg| (arg, false)));
     let (mut looks, mut seen) = (vec![], BTreeSet::new());
     for (arg, named) in places {
-        if let Some(file) = file_of(&arg.path)
-            && !seen.insert(file)
+        if let Some(target) = target_of(&arg.path)
+            && !seen.insert(target)
         {
             warn!("{} leads to a disk that another path has led to: it is used once", arg.path.display());
             continue;
@@ -71,13 +71,20 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
     Ok(looks)
 }
 
-/// The device or file that a path leads to.
-fn file_of(path: &Path) -> Option<(u64, u64)> {
+/// What a path leads to.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    Device { number: u64, start: u64 },
+    File { device: u64, inode: u64 },
+}
+
+fn target_of(path: &Path) -> Option<Target> {
     let file = std::fs::metadata(path).ok()?;
-    Some(match file.file_type().is_block_device() {
-        true => (file.rdev(), 0),
-        false => (file.dev(), file.ino()),
-    })
+    if !file.file_type().is_block_device() {
+        return Some(Target::File { device: file.dev(), inode: file.ino() });
+    }
+    let (number, start) = partition::location(path, file.rdev()).unwrap_or((file.rdev(), 0));
+    Some(Target::Device { number, start })
 }
 
 /// Of two disks with one uuid at least one is a copy, and nobody can tell which is older: neither is used.

@@ -4,6 +4,7 @@
 pub mod block_device;
 mod class;
 mod exclusive;
+pub mod extents;
 mod format;
 mod found;
 mod holdings;

@@ -55,7 +55,13 @@ impl OwnedDisk {
         let in_use = |why| Unusable { is_intact: true, why };
         let lock = lock::take_disk(file, path, patience).map_err(in_use)?;
         // After a reboot the path may name a mounted device. That is a missing disk, not one that is in use.
-        block_on(store::read_superblock(&PlainDisk::of(&lock)?)).with_context(|| unusable(path))?;
+        let found = block_on(store::read_superblock(&PlainDisk::of(&lock)?));
+        if let Err(FormatError::NotLevee) = found
+            && let Some(advice) = partition::advice_on_lost_tables(&lock, path)
+        {
+            return Err(anyhow::anyhow!("{}: {advice}", unusable(path)).into());
+        }
+        found.with_context(|| unusable(path))?;
         let claim = exclusive::claim(&lock, path, patience).map_err(in_use)?;
         Ok(Self::read(lock, claim, path)?)
     }
@@ -75,6 +81,11 @@ impl OwnedDisk {
             show_size(actual),
             show_size(superblock.size)
         );
+        match partition::mend_table(&lock, superblock.size) {
+            Ok(false) => {}
+            Ok(true) => warn!("disk {show}: its partition table was incomplete; it was rewritten"),
+            Err(e) => warn!("disk {show}: its partition table is incomplete, and cannot be rewritten: {e:#}"),
+        }
         let lock_name = lock::name(&lock)?;
         Ok(OwnedDisk { superblock, lock_name, lock, _claim: claim })
     }

@@ -14,6 +14,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -33,6 +34,7 @@ struct State {
     failed: RefCell<Option<Rc<str>>>,
     operations: RefCell<Slots>,
     read_errors: Cell<u32>,
+    is_discarding: Cell<bool>,
     /// Blocks that could not be read, and when last.
     bad_places: RefCell<BTreeMap<u64, Duration>>,
     totals: Cell<Totals>,
@@ -84,6 +86,11 @@ impl Watch {
         let slots = self.0.operations.borrow();
         let ages = slots.all.iter().flatten().map(|op| now.saturating_sub(op.since));
         ages.max().unwrap_or_default()
+    }
+
+    /// Whether a discard has not completed. A shard has one at a time.
+    pub fn is_discarding(&self) -> bool {
+        self.0.is_discarding.get()
     }
 
     /// Reads that failed.
@@ -349,6 +356,11 @@ impl<D: Disk, R: Runtime> Disk for Watched<D, R> {
         self.written(allocated, 0)
     }
 
+    async fn allocated(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
+        let disk = self.disk.clone();
+        self.run(async move { disk.allocated(range).await }).await
+    }
+
     async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
         let (disk, len) = (self.disk.clone(), pieces.iter().map(|piece| piece.len()).sum());
         let written = self.run(async move { disk.write_gathered(pos, pieces, durable).await }).await;
@@ -389,7 +401,10 @@ impl<D: Disk, R: Runtime> Disk for Watched<D, R> {
 
     async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
         let disk = self.disk.clone();
-        self.run(async move { disk.discard(pos, len).await }).await
+        self.watch.0.is_discarding.set(true);
+        let discarded = self.run(async move { disk.discard(pos, len).await }).await;
+        self.watch.0.is_discarding.set(false);
+        discarded
     }
 
     fn has_failed(&self) -> bool {

@@ -1,13 +1,14 @@
 //! A disk over direct I/O.
 
 use super::memory::MemoryDisk;
-use crate::disks::{block_device, lock, partition};
+use crate::disks::{block_device, extents, lock, partition};
 use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
 use levee_reactor::{Ring, turn};
 use std::fs::{File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -79,6 +80,21 @@ impl DirectDisk {
         Ok(levee_format::partition::find_start(self.size, has) != self.start)
     }
 
+    /// In a thread of its own: on the executor's single blocking thread, a disk that hangs would hold up the others.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (file, (done, result)) = (File::from(self.file.try_clone()?), async_channel::bounded(1));
+        std::thread::Builder::new().name("disk".into()).spawn(move || {
+            let outcome = call(&file);
+            // The file holds the disk's lock, which must be free once the caller has closed the disk.
+            drop(file);
+            let _ = done.try_send(outcome);
+        })?;
+        result.recv().await.map_err(io::Error::other)?
+    }
+
     pub fn with_discards(self, discards: bool) -> DirectDisk {
         DirectDisk { discards: discards && self.memory.is_none(), ..self }
     }
@@ -116,6 +132,12 @@ impl Disk for DirectDisk {
         }
     }
 
+    async fn allocated(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
+        let start = self.start;
+        let parts = self.blocking(move |file| extents::allocated(file, start + range.start..start + range.end)).await?;
+        Ok(parts.into_iter().map(|part| part.start - start..part.end - start).collect())
+    }
+
     async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
         let pos = self.start + pos;
         let Some(memory) = &self.memory else { return self.ring.write(&self.file, pos, pieces, durable).await };
@@ -145,13 +167,9 @@ impl Disk for DirectDisk {
         self.discards
     }
 
-    /// In a thread of its own: on the executor's single blocking thread, a disk that hangs would hold up the others.
     async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
-        let (file, pos) = (File::from(self.file.try_clone()?), self.start + pos);
-        let (done, result) = async_channel::bounded(1);
-        let discard = move || done.try_send(block_device::discard(&file, pos, len as u64));
-        std::thread::Builder::new().name("discard".into()).spawn(discard)?;
-        result.recv().await.map_err(io::Error::other)?
+        let pos = self.start + pos;
+        self.blocking(move |file| block_device::discard(file, pos, len as u64)).await
     }
 
     async fn sync(&self) -> io::Result<()> {

@@ -3,6 +3,7 @@
 import fcntl
 import json
 import os
+import re
 import stat
 import subprocess
 import tempfile
@@ -54,6 +55,10 @@ def discards(device):
     return int(Path("/sys/block", Path(device).name, "stat").read_text().split()[11])
 
 
+def table_type(device):
+    return succeed("blkid", "--probe", "--output", "value", "--match-tag", "PTTYPE", device)
+
+
 def check_formatting(device, link):
     succeed("mkfs.ext4", "-q", device)
     before = discards(device)
@@ -68,7 +73,7 @@ def check_formatting(device, link):
     assert formatting.returncode == 0
     with open(device, "rb") as disk:
         assert not any(disk.read(1 << 20)[24 << 10 :]), "metadata of ext4 is left"
-    assert succeed("blkid", "--probe", "--output", "value", "--match-tag", "PTTYPE", device) == "gpt"
+    assert table_type(device) == "gpt"
     [partition] = succeed("partx", "--noheadings", "--raw", "--output", "START,TYPE,NAME", device).splitlines()
     assert partition == "2048 4c455645-4544-4953-8b21-6c6576656531 levee"
     assert "a Levee disk" in run(BIN / "levee-stored", "format", link).stderr
@@ -101,6 +106,18 @@ def check_recognized(work, link, port):
     assert "a Levee disk" in next(one["detail"] for one in findings if one["what"].startswith("disk "))
 
 
+def check_restoring_tables(cluster, link):
+    levee = cluster.levee
+    [*_, advice] = re.findall("restore the table with `(.*?)`", (cluster.directory / "log/node-1.log").read_text())
+    succeed("sh", "-c", advice)
+    levee("down", "node-1")
+    levee("up", "--detach")
+    levee("disk", "undrain", str(disk_at(levee, link)["id"]))
+    wait_until("the disk is back", lambda: disk_at(levee, link)["state"] == "in-service")
+    levee("disk", "drain", "1", "--wait")
+    levee("volume", "create", "v", "--size", "1M", "--copies", "1")
+
+
 @pytest.mark.root
 @pytest.mark.parametrize("erased", ["superblock", "tables"])
 def test_devices(cluster, reserve_ports, erased):
@@ -120,7 +137,9 @@ def test_devices(cluster, reserve_ports, erased):
         if erased == "superblock":
             check_discarding(levee, device, work)
         levee("down", "--kill", "node-1")
+        succeed("dd", "if=/dev/zero", f"of={device}", "bs=32K", "count=1", "conv=fsync")
         levee("up", "--detach")
+        assert table_type(device) == "gpt"
         check_refused(device, other_node)
         assert disk_at(levee, link)["state"] == "in-service"
 
@@ -134,6 +153,8 @@ def test_devices(cluster, reserve_ports, erased):
 
         # As after a reboot that gave the disk's name to a mounted device.
         levee("down", "node-1")
-        stack.callback(os.close, os.open(device, os.O_RDONLY | os.O_EXCL))
-        levee("up", "--detach")
+        with open(os.open(device, os.O_RDONLY | os.O_EXCL), "rb"):
+            levee("up", "--detach")
         assert [node["state"] for node in levee("node", "list")] == ["up"]
+        if erased == "tables":
+            check_restoring_tables(started, link)

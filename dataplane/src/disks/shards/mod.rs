@@ -208,7 +208,8 @@ impl Shards {
         let slot = &disk.mine[&place.1];
         slot.attempts.borrow_mut().begin();
         let superblock = disk.superblock.as_ref().expect("it has shards");
-        let back = recover_soundly(&disk.path, superblock, place.1, self.options).await;
+        let no_discard = self.options.no_discard || slot.attempts.borrow().no_discard;
+        let back = recover_soundly(&disk.path, superblock, place.1, ShardOptions { no_discard, ..self.options }).await;
         slot.attempts.borrow_mut().under_way = false;
         let show = format!("disk {}, shard {}", disk.path.display(), place.1);
         match back {

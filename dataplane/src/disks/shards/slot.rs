@@ -46,6 +46,8 @@ pub struct Attempts {
     pub under_way: bool,
     /// The outage has lasted too long, or is not one to wait for: it is to be reported.
     pub lasting: bool,
+    /// The disk has hung during a discard, so it gets no more of them.
+    pub no_discard: bool,
 }
 
 impl Attempts {
@@ -99,7 +101,7 @@ impl Slot {
         let watch = disk.watch();
         let stalled = disk.oldest() > STALLED;
         if stalled {
-            watch.fail(&format!("an operation has not completed for {} seconds", STALLED.as_secs()));
+            self.fail_stalled(watch);
         }
         let why = watch.failed().map(|why| why.to_string()).or_else(|| shard.failed().map(|e| e.to_string()))?;
         error!("disk {}, shard {number} failed: {why}; out of service, other copies are used", path.display());
@@ -109,6 +111,15 @@ impl Slot {
         attempts.lasting |= stalled;
         attempts.under_way = true;
         Some(shard.clone())
+    }
+
+    pub fn fail_stalled(&self, watch: &Watch) {
+        let mut why = format!("an operation has not completed for {} seconds", STALLED.as_secs());
+        if watch.is_discarding() {
+            self.attempts.borrow_mut().no_discard = true;
+            why += ", during a discard; discards are off until the daemon restarts, or for good with `no-discard`";
+        }
+        watch.fail(&why);
     }
 
     pub fn sample(&self, passed: Duration) {

@@ -4,6 +4,7 @@ use super::*;
 use crate::args::FormatArgs;
 use crate::disks::OwnedDisk;
 use crate::ports::DirectDisk;
+use levee_core::ports::Disk as _;
 use std::os::unix::fs::FileExt;
 
 const LOOK: Duration = Duration::from_millis(10);
@@ -79,6 +80,46 @@ fn a_shard_whose_disk_hangs_is_not_recovered_before_the_disk_has_answered() {
         until_due(&shards).await;
         assert!(!disk.watch().is_busy());
         assert!(shards.try_again((0, 0)).await);
+        shards.close().await;
+    });
+}
+
+#[test]
+fn a_disk_that_hangs_in_a_discard_gets_no_more_of_them() {
+    test(|shards| async move {
+        for is_discarding in [false, true] {
+            let (of_core, (_, disk)) = (shards.disks.borrow()[&0].clone(), live(&shards));
+            let discarding = disk.clone();
+            let discard =
+                is_discarding.then(|| glommio::spawn_local(async move { discarding.discard(200 << 20, 4096).await }));
+            of_core.mine[&0].fail_stalled(disk.watch());
+            assert_eq!(disk.watch().failed().unwrap().contains("discard"), is_discarding);
+            if let Some(discard) = discard {
+                let _ = discard.await;
+            }
+            assert!(shards.look());
+            until_due(&shards).await;
+            assert!(shards.try_again((0, 0)).await);
+            assert_eq!(live(&shards).1.can_discard(), !is_discarding);
+        }
+        shards.close().await;
+    });
+}
+
+#[test]
+fn a_file_lists_what_is_allocated_and_never_written() {
+    test(|shards| async move {
+        let (disk, mib) = (live(&shards).1, |n: u64| n << 20);
+        disk.allocate(mib(200), mib(8) as usize).await.unwrap();
+        disk.discard(mib(202), mib(1) as usize).await.unwrap();
+        match disk.allocated(mib(201)..mib(220)).await {
+            Err(e) if e.kind() == std::io::ErrorKind::Unsupported => println!("skipped: the file system has no FIEMAP"),
+            listed => {
+                let listed = listed.unwrap();
+                let is_allocated = |n: &u64| listed.iter().any(|extent| extent.contains(&mib(*n)));
+                assert_eq!((201..220).filter(is_allocated).collect::<Vec<_>>(), [201, 203, 204, 205, 206, 207]);
+            }
+        }
         shards.close().await;
     });
 }
