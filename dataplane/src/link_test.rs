@@ -25,7 +25,8 @@ pub async fn run(mut config: ClientConfig) -> LinkTest {
         true => TransportTest::Unavailable { detail: levee_rdma::why_no_devices().into() },
         false => test(&config, Transport::Rdma).await,
     };
-    LinkTest { address: config.address, devices, tcp, rdma }
+    let source = config.source.map(|source| source.to_string()).unwrap_or_default();
+    LinkTest { source, address: config.address, devices, tcp, rdma }
 }
 
 async fn test(config: &ClientConfig, transport: Transport) -> TransportTest {
@@ -34,7 +35,15 @@ async fn test(config: &ClientConfig, transport: Transport) -> TransportTest {
         levee_reactor::sleep(TIMEOUT).await;
         Err(LinkError::Down(format!("no result within {} s", TIMEOUT.as_secs()).into()))
     };
-    future::or(measure(&client), timeout).await.unwrap_or_else(|e| TransportTest::Failed { detail: e.to_string() })
+    future::or(measure(&client), timeout).await.unwrap_or_else(|e| TransportTest::Failed { detail: cause(&e) })
+}
+
+/// A link's error begins with the id of its peer, which the operator knows by its name.
+fn cause(error: &LinkError) -> String {
+    match error {
+        LinkError::Down(reason) => reason.split_once(": ").map_or(&**reason, |(_, cause)| cause).into(),
+        other => other.to_string(),
+    }
 }
 
 async fn measure(client: &Client) -> Result<TransportTest, LinkError> {

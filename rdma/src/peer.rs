@@ -401,7 +401,9 @@ async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut bu
     let reason = receive(&link, &mut buf, |frame| peer.deliver(frame), || peer.pump()).await;
     link.close(reason.clone());
     let reason = link.closed().unwrap_or(reason);
-    peer.upgrade.judge(link.stream(), begun.elapsed(), &reason);
+    if peer.successor.borrow().is_none() {
+        peer.upgrade.judge(link.stream(), begun.elapsed(), &reason);
+    }
     reason
 }
 

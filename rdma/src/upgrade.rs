@@ -45,13 +45,20 @@ impl Upgrade {
         failure.clone().filter(|_| self.reported.replace(failure.clone()) != failure)
     }
 
-    /// A connection has ended for `reason`, after `age`.
+    /// A connection was lost for `reason`, after `age`.
     pub fn judge(&self, stream: &Stream, age: Duration, reason: &Reason) {
+        self.reset_pause(age);
         let Stream::Rdma(stream) = stream else { return };
         let failure = stream.failure().map(Reason::from);
         self.failure.replace(failure.or_else(|| (age < PROVEN_AFTER).then(|| reason.clone())));
         if age >= PROVEN_AFTER {
             self.reported.take();
+        }
+    }
+
+    /// Also after a connection over TCP: the operator may have restarted the peer to fix its RDMA.
+    fn reset_pause(&self, age: Duration) {
+        if age >= PROVEN_AFTER {
             self.pause.set(FIRST_PAUSE);
             self.left.set(FIRST_PAUSE);
         }
@@ -66,5 +73,21 @@ impl Upgrade {
             self.left.set(self.pause.get());
         }
         left == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pauses_double_until_a_lasting_connection_is_lost() {
+        let upgrade = Upgrade::default();
+        let ticks_until_due = || (1..).find(|_| upgrade.is_due()).unwrap();
+        assert_eq!([ticks_until_due(), ticks_until_due()], [FIRST_PAUSE, 2 * FIRST_PAUSE]);
+        upgrade.reset_pause(PROVEN_AFTER / 2);
+        assert_eq!(ticks_until_due(), 4 * FIRST_PAUSE);
+        upgrade.reset_pause(PROVEN_AFTER);
+        assert_eq!(ticks_until_due(), FIRST_PAUSE);
     }
 }

@@ -108,9 +108,10 @@ pub enum Command {
         volume: VolumeId,
         what: Examine,
     },
-    /// Measure the link to a node; `None` if its address is not known.
+    /// Measure the link to a core of a node; `None` if its address is not known.
     TestLink {
         node: NodeId,
+        core: u16,
         done: Reply<Option<LinkTest>>,
     },
     /// Close everything; the core ends.

@@ -154,7 +154,7 @@ impl Core {
             Command::Report { done } => {
                 let _ = done.send(self.report()).await;
             }
-            Command::TestLink { node, done } => self.test_link(node, done),
+            Command::TestLink { node, core, done } => self.test_link(node, core, done),
             Command::Stop { .. } => unreachable!("handled by the caller"),
         }
     }
@@ -229,8 +229,8 @@ impl Core {
         }));
     }
 
-    fn test_link(&self, node: NodeId, done: Reply<Option<LinkTest>>) {
-        match self.joined.borrow().as_ref().and_then(|joined| joined.links.config_for(node, 0)) {
+    fn test_link(&self, node: NodeId, core: u16, done: Reply<Option<LinkTest>>) {
+        match self.joined.borrow().as_ref().and_then(|joined| joined.links.config_for(node, core)) {
             Some(config) => spawn(answer(done, async { Some(link_test::run(config).await) })),
             None => drop(done.try_send(None)),
         }

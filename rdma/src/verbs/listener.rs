@@ -3,6 +3,9 @@
 use super::cm::{self, Events, Id, Setup};
 use super::pool::Pool;
 use super::stream::Stream;
+use crate::limits::RDMA_LISTEN_RETRY;
+use futures_lite::future;
+use levee_reactor::sleep;
 use rdma_sys::rdma_cm_event_type::*;
 use std::cell::RefCell;
 use std::io;
@@ -30,7 +33,13 @@ impl Listener {
     /// The next peer that wants to connect. After an error, the listener has to be bound again.
     pub async fn next(&self) -> io::Result<Caller> {
         loop {
-            let event = self.events.next().await?;
+            let release = async {
+                loop {
+                    sleep(RDMA_LISTEN_RETRY).await;
+                    self.release_failed_pool();
+                }
+            };
+            let event = future::or(self.events.next(), release).await?;
             if matches!(event.kind, RDMA_CM_EVENT_DEVICE_REMOVAL | RDMA_CM_EVENT_ADDR_CHANGE) {
                 return Err(io::Error::other(event.describe()));
             }
@@ -43,8 +52,14 @@ impl Listener {
     pub fn accept(&self, Caller { id, theirs }: Caller) -> io::Result<Stream> {
         let unknown = || io::Error::other("the caller is no storage daemon, or runs Levee 0.2.0 and will use TCP");
         let theirs = theirs.ok_or_else(unknown)?;
+        self.release_failed_pool();
         self.pool.replace(Some(Pool::of(&id)?));
         Stream::accept(id, theirs)
+    }
+
+    /// The limit on locked memory may have no room for a second pool.
+    fn release_failed_pool(&self) {
+        self.pool.borrow_mut().take_if(|pool| pool.has_failed());
     }
 }
 

@@ -138,6 +138,10 @@ impl Pool {
         })
     }
 
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.get()
+    }
+
     pub fn device(&self) -> &Arc<Device> {
         &self.queues.device
     }

@@ -123,6 +123,19 @@ fn a_link_works_whichever_verb_fails() {
 }
 
 #[test]
+#[ignore = "needs an RDMA device and faulty-verbs.c"]
+fn a_listener_unlocks_the_memory_of_a_failed_pool() {
+    std::fs::write(FAULT_FILE, "poll_cq -1").unwrap();
+    run(|| async {
+        let (before, server) = (pinned_kib(), serve(Rc::new(Unused)).await);
+        until(|| Path::new(FAILED_FILE).exists()).await;
+        until(|| pinned_kib() <= before).await;
+        server.stop().await;
+    });
+    [FAULT_FILE, FAILED_FILE].into_iter().for_each(|file| _ = std::fs::remove_file(file));
+}
+
+#[test]
 #[ignore = "removes the RDMA device"]
 fn a_link_uses_tcp_while_its_device_is_away_and_rdma_when_it_returns() {
     run(|| async {

@@ -8,11 +8,18 @@ use serde::{Deserialize, Serialize};
 #[serde(deny_unknown_fields)]
 pub struct TestLink {
     pub node: NodeId,
+    /// The core that sends, and that of `node` which receives.
+    #[serde(default)]
+    pub from_core: u16,
+    #[serde(default)]
+    pub to_core: u16,
 }
 
-/// The results for the first cores of both nodes.
+/// The results for one core of each node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTest {
+    /// The IP address of the calling core.
+    pub source: String,
     /// The address that was called.
     pub address: String,
     /// The RDMA devices of the calling node.

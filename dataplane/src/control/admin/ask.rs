@@ -4,9 +4,9 @@ use crate::core::Examine;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use levee_proto::api::{
-    AddDisk, AddedDisk, DaemonStatus, LinkTest, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize,
+    AddDisk, AddedDisk, DaemonStatus, LinkTest, NodeIo, Page, Problem, ProblemKind, RemovedDisk, ReplicaSize, TestLink,
 };
-use levee_proto::{ChunkId, DiskId, NodeId};
+use levee_proto::{ChunkId, DiskId};
 use tokio::sync::{mpsc, oneshot};
 
 /// Questions that may wait for the control thread.
@@ -32,7 +32,7 @@ pub enum Ask {
         answer: oneshot::Sender<Result<RemovedDisk, Problem>>,
     },
     TestLink {
-        node: NodeId,
+        link: TestLink,
         answer: oneshot::Sender<Result<LinkTest, Problem>>,
     },
     Replicas {

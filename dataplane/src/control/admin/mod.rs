@@ -107,9 +107,9 @@ async fn answer(admin: Admin, mut questions: mpsc::Receiver<Ask>) {
                 let registration = admin.registration.clone();
                 tokio::task::spawn_local(async move { answer.send(registration.remove_disk(disk).await) });
             }
-            Ask::TestLink { node, answer } => {
+            Ask::TestLink { link, answer } => {
                 let (own, running) = (admin.node.clone(), link_tests.clone());
-                tokio::task::spawn_local(async move { answer.send(link_test::run(&own, node, &running).await) });
+                tokio::task::spawn_local(async move { answer.send(link_test::run(&own, link, &running).await) });
             }
             Ask::Replicas { from, answer } => {
                 let _ = answer.send(disks::page(admin.node.cores.replicas(from, disks::PAGE + 1).await));

@@ -24,7 +24,7 @@ pub enum Node {
     },
     /// Measure latency and bandwidth from one node to another, over TCP and RDMA
     #[command(after_help = "\
-It takes a few seconds, and saturates the first core of both nodes for a part of them. The exit status is 1 if a \
+Each pair of IP addresses takes a few seconds, and briefly saturates a core of both nodes. The exit status is 1 if a \
 transport fails; RDMA is tested only if FROM has a device.
 
 Example:

@@ -7,14 +7,15 @@ use crate::output::Output;
 use anyhow::ensure;
 use levee_proto::api::{FEATURE_DISK_2, LinkTest, TestLink, TransportTest};
 use levee_proto::units::show_size;
+use std::collections::BTreeSet;
 
 /// What to check, by a part of the error.
 const RDMA_ADVICE: [(&str, &str); 6] = [
     ("no RDMA device", "`data` must be an address of an interface that `rdma link` lists."),
-    ("ulimit", "Raise the limit on locked memory, or lower `rdma-memory`."),
+    ("ulimit", "Raise the limit on locked memory."),
     ("rdma-memory", "Raise `rdma-memory`."),
     ("retry counter", "Packets are lost: compare the MTU of both hosts and the switches, and check flow control."),
-    ("REJECTED", "The other node has no RDMA listener at this address: see its log."),
+    ("REJECTED", "The other node refuses RDMA at this address: see its log."),
     ("no answer", "Check that the other node has an RDMA device, that UDP port 4791 is open, and the MTU."),
 ];
 
@@ -26,13 +27,28 @@ pub async fn run(meta: &MetaClient, from: &str, to: &str, out: &Output) -> anyho
         let is_old = node.software.as_ref().is_some_and(|software| !software.features.contains(FEATURE_DISK_2));
         ensure!(!is_old, "node {} runs a release without link tests: upgrade it first", node.name);
     }
-    let test = meta.admin(&from).test_link(&TestLink { node: to.id }).await?;
-    out.result(&test, || format!("From {} to {} at {}\n{}", from.name, to.name, test.address, describe(&test)))?;
-    for (name, result) in [("TCP", &test.tcp), ("RDMA", &test.rdma)] {
+    let mut tests = Vec::new();
+    for from_core in one_core_per_host(&from.cores) {
+        for to_core in one_core_per_host(&to.cores) {
+            tests.push(meta.admin(&from).test_link(&TestLink { node: to.id, from_core, to_core }).await?);
+        }
+    }
+    let section = |test: &LinkTest| {
+        format!("From {} at {} to {} at {}\n{}", from.name, test.source, to.name, test.address, describe(test))
+    };
+    out.result(&tests, || tests.iter().map(section).collect::<Vec<_>>().join("\n\n"))?;
+    for (name, result) in tests.iter().flat_map(|test| [("TCP", &test.tcp), ("RDMA", &test.rdma)]) {
         let has_failed = matches!(result, TransportTest::Failed { .. });
         ensure!(!has_failed, Found(format!("{} does not reach {} by {name}", from.name, to.name)));
     }
     Ok(())
+}
+
+/// The first core at each IP address or host name: each may stand for another card.
+fn one_core_per_host(addresses: &[String]) -> Vec<u16> {
+    let mut seen = BTreeSet::new();
+    let hosts = addresses.iter().map(|address| address.rsplit_once(':').map_or(&**address, |(host, _)| host));
+    (0..).zip(hosts).filter(|(_, host)| seen.insert(*host)).map(|(core, _)| core).collect()
 }
 
 fn describe(test: &LinkTest) -> String {
@@ -67,10 +83,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn each_card_is_tested_once() {
+        let addresses = ["10.0.0.1:1", "10.0.0.1:2", "[fd00::1]:3", "10.0.1.1:4", "[fd00::1]:5"].map(String::from);
+        assert_eq!(one_core_per_host(&addresses), [0, 2, 3]);
+    }
+
+    #[test]
     fn rdma_is_blamed_only_if_tcp_works() {
         let failed = TransportTest::Failed { detail: "transport retry counter exceeded".into() };
         let works = TransportTest::Works { p50_ns: 51_250, p99_ns: 90_000, bytes_per_second: 1 << 30 };
-        let test = |tcp| LinkTest { address: String::new(), devices: vec![], tcp, rdma: failed.clone() };
+        let test = |tcp| LinkTest {
+            source: String::new(),
+            address: String::new(),
+            devices: vec![],
+            tcp,
+            rdma: failed.clone(),
+        };
         assert!(describe(&test(works)).contains("MTU"));
         let text = describe(&test(failed.clone()));
         assert!(text.contains("firewall") && !text.contains("MTU"), "{text}");

@@ -45,6 +45,7 @@ link_tests() {
     links --skip hostile:: || exit # These speak TCP.
     LD_PRELOAD=/faulty-verbs.so SMALL_CARD=1 links calls:: || exit
     LD_PRELOAD=/faulty-verbs.so links --ignored --nocapture whichever_verb_fails || exit
+    LD_PRELOAD=/faulty-verbs.so links --ignored failed_pool || exit
     links --ignored --nocapture two_hundred_links || exit
     links --ignored device_is_away
 }
@@ -68,6 +69,13 @@ cluster() {
     kill -STOP $faults
     until_so 'the cluster is secured' is_secured
     until_so 'all links use RDMA' links_use_rdma
+    # A daemon that hangs in librdmacm ends, and its links do not return.
+    for _ in 1 2 3; do
+        rdma link delete rxe0 || fail 'the device cannot be removed'
+        add_device
+        until_so 'RDMA works again' levee --dir $CLUSTER node test-link node-2 node-3
+    done
+    until_so 'all links use RDMA again' links_use_rdma
     levee --dir $CLUSTER node test-link node-1 node-2 | tee /tmp/link.log
     grep -q '^RDMA  *round trip' /tmp/link.log || fail 'the link test measured nothing'
     kill -CONT $faults
