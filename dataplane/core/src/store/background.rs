@@ -166,13 +166,11 @@ fn make_space(s: &State) -> Action {
         _ if dead > 0 => Action::Checkpoint,
         // A crash has interrupted the compaction that took the last segment.
         Some(segment) if s.moves.is_empty() && s.fits_in_open(segment) => Action::Compact(segment),
-        _ if s.is_stuck()
-            && let Some(segment) = s.segments.least_unmovable() =>
-        {
-            Action::GiveUp(segment)
-        }
-        _ if s.is_stalled() || !s.moves.is_empty() => Action::WaitForSpace,
-        _ => Action::Idle,
+        _ => match s.is_stuck().then(|| s.segments.least_unmovable()).flatten() {
+            Some(segment) => Action::GiveUp(segment),
+            None if s.is_stalled() || !s.moves.is_empty() => Action::WaitForSpace,
+            None => Action::Idle,
+        },
     }
 }
 
