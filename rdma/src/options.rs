@@ -30,8 +30,8 @@ impl RdmaOptions {
     }
 }
 
-/// Debian 12's librdmacm sorts devices by a 32-bit difference of their addresses, and deadlocks if they lie in the arenas
-/// of different threads. Rust code has another allocator, so this costs nothing.
+/// Debian 12's librdmacm sorts devices by a 32-bit difference of their addresses, and deadlocks if they lie in the
+/// arenas of different threads. Rust code has another allocator, so this costs nothing.
 fn use_one_malloc_arena() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it only sets a limit of the allocator.

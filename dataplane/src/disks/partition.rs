@@ -30,7 +30,7 @@ fn has(disk: &File, pos: u64, expected: &[u8]) -> bool {
     disk.read_exact_at(&mut found, pos).is_ok() && found == expected
 }
 
-/// The whole device and the byte at which a block device's Levee disk would begin: the same for a device and its partition.
+/// The whole device, and the byte at which the Levee disk would begin: the same for a device and its partition.
 pub fn location(path: &Path, device: u64) -> Option<(u64, u64)> {
     let read = |name| std::fs::read_to_string(sysfs(device).join(name)).ok();
     let Some(sectors) = read("start") else { return Some((device, start_of(&File::open(path).ok()?).ok()?)) };
