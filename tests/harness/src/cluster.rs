@@ -15,6 +15,7 @@ use crate::process::{Daemon, daemons_of};
 
 /// Pause between two looks at something that is waited for.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(60);
 
 /// Volumes that one command deletes.
 const NAMES_PER_COMMAND: usize = 1000;
@@ -179,9 +180,17 @@ impl Cluster {
         serde_json::from_value(answer).context("`levee volume attach --json` printed something else than expected")
     }
 
-    /// Has one node serve the volume.
+    /// Has one node serve the volume. On a busy machine, the node may count as down until its next heartbeat.
     pub fn attach_at(&self, name: &str, node: &str) -> Result<Attached> {
-        let answer = self.levee(&["volume", "attach", name, "--node", node, "--timeout", "60s"])?;
+        let begun = Instant::now();
+        let answer = loop {
+            match self.levee(&["volume", "attach", name, "--node", node, "--timeout", "60s"]) {
+                Err(e) if format!("{e:#}").contains("which is down") && begun.elapsed() < HEARTBEAT_WAIT => {
+                    std::thread::sleep(LOOK_PAUSE);
+                }
+                answer => break answer?,
+            }
+        };
         serde_json::from_value(answer).context("`levee volume attach --json` printed something else than expected")
     }
 
