@@ -138,6 +138,10 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    (
+        "a checkpoint releases another one's segment",
+        "store::tests::full::a_checkpoint_keeps_a_segment_that_the_older_root_names",
+    ),
     ("a fence misses a new core", "cores::a_gateway_waits_until_it_knows_all_cores_of_a_node"),
     (
         "a replay begins before the segment list",
