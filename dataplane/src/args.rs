@@ -2,11 +2,13 @@
 
 use crate::error::{Error, ErrorKind};
 use clap::{Args, Parser, Subcommand};
+use levee_options::socket_address;
 use levee_proto::api::{DiskClass, MAX_NAME, is_valid_name};
 use levee_proto::units::parse_size;
 use levee_vhost::Access;
 use levee_vhost::limits::MAX_QUEUES;
 use nix::unistd::{Gid, Group, Uid, User};
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -40,7 +42,7 @@ pub struct FormatArgs {
     /// File or block device; a missing file is created, an existing one must hold only zeros
     pub path: PathBuf,
     /// Size of the file, such as 100G; not for block devices, or files that already have their size
-    #[arg(long, value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub size: Option<u64>,
     /// Most cores that can share the disk; a daemon may have more or fewer [default: one for every 8 CPUs, at most 8,
     /// and at most one for every 64 GiB; 1 for a hard disk]
@@ -69,11 +71,15 @@ pub struct RunArgs {
     /// File with options: TOML, one `name = value` per line; the command line takes precedence
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    /// Check the options, and exit without opening any disk or port
+    #[arg(long = levee_options::CHECK)]
+    pub check_config: bool,
     /// Name of this node, the same at every start
     #[arg(long)]
     pub name: String,
     /// URLs of meta servers, separated by commas; the daemon learns the others from any that is reachable
-    #[arg(long, value_delimiter = ',', required = true, env = "LEVEE_CLUSTER")]
+    #[arg(long, value_name = "URL,...", value_delimiter = ',', required = true, env = "LEVEE_CLUSTER")]
+    #[arg(value_parser = |text: &str| Ok::<_, Infallible>(text.trim().to_string()))]
     pub meta: Vec<String>,
     /// Directory for the daemon's own state
     #[arg(long)]
@@ -94,7 +100,7 @@ pub struct RunArgs {
     #[arg(long)]
     pub no_discard: bool,
     /// Locked memory for the RDMA buffers of each core, shared by all its links
-    #[arg(long, default_value = "32M", value_parser = rdma_memory)]
+    #[arg(long, value_name = "SIZE", default_value = "32M", value_parser = rdma_memory)]
     pub rdma_memory: u64,
     /// Traffic class of RDMA packets: the DSCP value times 4
     #[arg(long, value_name = "N")]
@@ -109,10 +115,10 @@ pub struct RunArgs {
     #[arg(long, value_parser = domain)]
     pub rack: Option<String>,
     /// Address of the admin endpoint
-    #[arg(long)]
+    #[arg(long, value_name = "IP:PORT", value_parser = socket_address)]
     pub admin: SocketAddr,
     /// Addresses for other daemons, one per core, separated by commas
-    #[arg(long, value_delimiter = ',', required = true)]
+    #[arg(long, value_name = "IP:PORT,...", value_delimiter = ',', required = true, value_parser = socket_address)]
     pub data: Vec<SocketAddr>,
     /// Pin the cores to these CPUs, such as 2,4-6: one for each address of --data, in the same order. Each core then
     /// uses memory of its CPU's NUMA node. By default, cores are not pinned
@@ -132,20 +138,20 @@ pub struct RunArgs {
     #[arg(long, default_value_t = MAX_QUEUES, value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_QUEUES)))]
     pub queues: u16,
     /// Memory for the data of guests' requests in flight, shared by all volumes of the host; further requests wait
-    #[arg(long, default_value = "512M", value_parser = memory)]
+    #[arg(long, value_name = "SIZE", default_value = "512M", value_parser = memory)]
     pub guest_memory: u64,
     /// Limit of that memory for each volume: half for reads, half for writes
-    #[arg(long, default_value = "32M", value_parser = memory)]
+    #[arg(long, value_name = "SIZE", default_value = "32M", value_parser = memory)]
     pub volume_memory: u64,
     /// How long a core polls for new requests of a busy guest before it sleeps, in microseconds
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(0..=1000))]
     pub poll_us: u64,
     /// Memory for the block index, per TiB of disks, at least 64 MiB per disk; entries not used lately are read from
     /// the disk when needed
-    #[arg(long, default_value = "768M", value_parser = memory)]
+    #[arg(long, value_name = "SIZE", default_value = "768M", value_parser = memory)]
     pub index_memory: u64,
     /// Cache for data that clones read from their images and snapshots, shared by all volumes of the host; 0: none
-    #[arg(long, default_value = "256M", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", default_value = "256M", value_parser = parse_size)]
     pub shared_cache: u64,
     /// Key file of encrypted repositories, for volumes that are used while they are restored from a backup
     #[arg(long, value_name = "FILE", env = "LEVEE_REPOSITORY_KEY")]

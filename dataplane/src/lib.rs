@@ -53,6 +53,10 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     raise_file_limit();
     make_absolute(&mut args)?;
     let cpus = pinning::assign(&args.cpus, args.data.len())?;
+    control::check_options(&args)?;
+    if args.check_config {
+        return Ok(());
+    }
     levee_buffer::create_arenas(args.data.len());
     pinning::place_arenas(&cpus)?;
     RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();

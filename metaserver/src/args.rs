@@ -8,7 +8,7 @@ use crate::traffic::rates::Rates;
 use clap::Parser;
 use levee_meta_state::{FIRST_LEVEL, LEVEL};
 use levee_proto::api::ProblemKind;
-use levee_proto::units::{parse_seconds, parse_size};
+use levee_proto::units::{parse_rate, parse_seconds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -28,12 +28,16 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
+    /// Check the options, and exit without opening any file or port
+    #[arg(long = levee_options::CHECK)]
+    pub check_config: bool,
+
     /// Number of this member within the group; it never changes
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub id: u64,
 
     /// Address for the API; daemons and members of a secured cluster use the port 10 above it
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7400")]
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7400", value_parser = parse_listen)]
     pub listen: String,
 
     /// Directory for this member's data; created if it is missing
@@ -63,7 +67,7 @@ pub struct Args {
     /// More host names and addresses under which clients reach this member, such as that of a load balancer
     ///
     /// They go into its certificate. Requests for other host names are refused.
-    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', value_parser = parse_api_name)]
     pub api_names: Vec<String>,
 
     /// Also accept bearer tokens of the OpenID Connect provider with this issuer
@@ -96,11 +100,11 @@ pub struct Args {
     /// Re-replicate the data of a storage daemon that has been unreachable for this long
     ///
     /// Copies follow a volume that has migrated or failed over after the same time.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_seconds)]
+    #[arg(long, value_name = "PERIOD", default_value = "10m", value_parser = parse_seconds)]
     pub repair_after: u64,
 
     /// Limit for background copying in the whole cluster, in bytes per second, such as 500M [default: no limit]
-    #[arg(long, value_name = "BYTES", value_parser = parse_rate)]
+    #[arg(long, value_name = "RATE", value_parser = positive_rate)]
     pub repair_rate: Option<u64>,
 
     /// Requests per second allowed for one client (address); 0: no limit
@@ -118,8 +122,35 @@ pub struct Args {
     pub snapshot_every: u64,
 }
 
-fn parse_rate(text: &str) -> Result<u64, String> {
-    match parse_size(text)? {
+fn parse_listen(text: &str) -> Result<String, String> {
+    let is_valid =
+        |(host, port): (&str, &str)| !host.is_empty() && !host.contains(['/', ',', ' ']) && port.parse::<u16>().is_ok();
+    let text = text.trim();
+    text.rsplit_once(':')
+        .is_some_and(is_valid)
+        .then(|| text.into())
+        .ok_or("use HOST:PORT, such as 10.0.0.1:7400".into())
+}
+
+/// Certificates and the check of the `Host` header need the bare name. Releases have accepted any text here.
+fn parse_api_name(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    let url = reqwest::Url::parse(&if text.contains("://") { text.into() } else { format!("https://{text}") });
+    let host = url.as_ref().ok().and_then(|url| url.host_str()).map(|host| host.trim_matches(['[', ']']));
+    match host {
+        _ if text.is_empty() || text.parse::<IpAddr>().is_ok() => {}
+        Some(host) if host.eq_ignore_ascii_case(text) => {}
+        Some(host) => {
+            eprintln!("levee-metad: warning: --api-names takes no scheme, port or path: '{text}' is read as '{host}'");
+            return Ok(host.into());
+        }
+        None => eprintln!("levee-metad: warning: --api-names '{text}' is not a host name, so no client can use it"),
+    }
+    Ok(text.into())
+}
+
+fn positive_rate(text: &str) -> Result<u64, String> {
+    match parse_rate(text)? {
         0 => Err("nothing could be re-replicated: use a rate above 0".into()),
         rate => Ok(rate),
     }
@@ -179,7 +210,7 @@ impl Args {
         let urls = [own_url, &format!("https://{}", self.listen)].map(reqwest::Url::parse);
         let own = urls.iter().flatten().filter_map(|url| url.host_str()).map(|host| host.trim_matches(['[', ']']));
         let all = own.chain(["localhost", "127.0.0.1"]).chain(self.api_names.iter().map(String::as_str));
-        all.map(str::to_ascii_lowercase).collect::<BTreeSet<_>>().into_iter().collect()
+        all.filter(|host| !host.is_empty()).map(str::to_ascii_lowercase).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub fn rates(&self) -> Rates {
@@ -191,6 +222,14 @@ impl Args {
     pub fn told_url(&self) -> Option<&str> {
         let listed = self.peers.iter().find(|(id, _)| *id == self.id).map(|(_, url)| url.as_str());
         self.url.as_deref().or(listed)
+    }
+
+    /// A warning if this member would give others the wildcard address that it listens on.
+    pub fn wildcard_warning(&self) -> Option<String> {
+        let url = self.told_url().map_or_else(|| format!("https://{}", self.listen), String::from);
+        let host = reqwest::Url::parse(&url).ok()?.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok()?;
+        host.is_unspecified()
+            .then(|| format!("other hosts cannot reach this member at {host}: set its address with --url"))
     }
 
     /// The group's members; what is wrong with them, if anything is.
@@ -228,6 +267,23 @@ mod tests {
         assert!(stranger.members("").is_err());
         let twice = parse("levee-metad --id 1 --dir d --peers 1=http://a:1,1=http://b:1").unwrap();
         assert!(twice.members("").is_err());
+    }
+
+    #[test]
+    fn api_names_are_reduced_to_their_hosts() {
+        let names = "--api-names=A.example, b.example:7400,https://c.example/,[fd00::1]:7400,fd00::2,";
+        let hosts = Args::parse_from(["levee-metad", "--id=1", "--dir=d", names]).hosts("https://me:1");
+        assert_eq!(
+            hosts,
+            ["127.0.0.1", "a.example", "b.example", "c.example", "fd00::1", "fd00::2", "localhost", "me"]
+        );
+    }
+
+    #[test]
+    fn a_wildcard_address_needs_a_url() {
+        let warns = |more: &str| parse(&format!("levee-metad --id 1 --dir d {more}")).unwrap().wildcard_warning();
+        assert!(warns("--listen 0.0.0.0:7400").is_some() && warns("--peers 1=https://[::]:7400").is_some());
+        assert_eq!(warns("--listen 0.0.0.0:7400 --url https://a:7400"), None);
     }
 
     #[test]

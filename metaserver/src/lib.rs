@@ -15,6 +15,7 @@ pub mod args;
 mod calendar;
 mod clock;
 mod error;
+mod files;
 mod health;
 mod identity;
 mod keys;

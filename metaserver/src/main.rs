@@ -20,6 +20,12 @@ fn main() -> ExitCode {
     if let Err(error) = args.members("") {
         Args::command().error(clap::error::ErrorKind::ValueValidation, error).exit();
     }
+    if let Some(warning) = args.wildcard_warning() {
+        eprintln!("levee-metad: warning: {warning}");
+    }
+    if args.check_config {
+        return ExitCode::SUCCESS;
+    }
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_target(false).init();
     end(server::run(args))

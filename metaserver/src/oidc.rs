@@ -63,7 +63,7 @@ impl Provider {
                 let client = if url.scheme() == "http" { client.no_proxy() } else { client };
                 levee_client::ask(client.build()?.get(url).timeout(FORWARD_WAIT)).await?
             }
-            Err(_) => tokio::fs::read(&self.jwks).await?,
+            Err(_) => crate::files::read_text(self.jwks.as_ref()).await?.into_bytes(),
         };
         let set: Value = serde_json::from_slice(&text)?;
         let keys = set["keys"].as_array().context("it is not a JWK set")?;

@@ -98,7 +98,8 @@ impl Repository {
             (Ok(Some((first, false))), _) => Ok((first, Some(COPY))),
             (Err(error), _) => Err(error),
             (Ok(None), _) => {
-                bail!("there is no repository at {0}: `levee backup init {0}` creates one", self.location)
+                let word = levee_file::quoted(self.location.to_string());
+                bail!("there is no repository at {}: `levee backup init {word}` creates one", self.location)
             }
         }
     }

@@ -10,7 +10,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fs::OpenOptions;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
@@ -18,8 +18,6 @@ use std::path::Path;
 pub const OVERHEAD: usize = NONCE_LEN + 16;
 /// Version 1 of a key file is 64 hexadecimal digits. A later version is a JSON object with the field `format`.
 const FORMAT: u32 = 1;
-/// Bytes that are read of a key file.
-const MAX_KEY_FILE: u64 = 64 << 10;
 
 pub struct Key {
     cipher: Cipher,
@@ -44,11 +42,9 @@ impl Key {
 
     pub fn read(path: &Path) -> Result<Key> {
         let name = path.display();
-        let file = OpenOptions::new().read(true).open(path).with_context(|| format!("cannot read the key {name}"))?;
-        let mut text = String::new();
-        file.take(MAX_KEY_FILE).read_to_string(&mut text).with_context(|| format!("cannot read the key {name}"))?;
+        let text = levee_file::read_text(path).with_context(|| format!("cannot read the key {name}"))?;
         levee_format::check_json(&name, text.as_bytes(), FORMAT)?;
-        match Hash::try_from(text.trim_end().to_string()) {
+        match Hash::try_from(text.trim().to_string()) {
             Ok(master) => Key::new(master),
             Err(_) => bail!("{name} is not a key: a key has 64 hexadecimal digits"),
         }

@@ -1,7 +1,14 @@
-//! Replaces small files atomically and durably: after a crash, a file has its old or its new content.
+//! Reads small text files, and replaces them atomically and durably: after a crash, a file has its old or its new
+//! content.
 //!
 //! The content is written to `PATH.new` first, so only one writer may replace a file at a time.
 #![forbid(unsafe_code)]
+
+mod shell;
+mod text;
+
+pub use shell::quoted;
+pub use text::{MAX_TEXT, read_text, text_from};
 
 use std::fs::{self, File};
 use std::io::{self, Write};

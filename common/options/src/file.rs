@@ -3,10 +3,7 @@
 //! Knows nothing of what a program takes; it gives every key with its line, so that whoever refuses one can say where.
 
 use crate::error::Error;
-use crate::limits::MAX_FILE;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 use toml::{Spanned, Value};
 
@@ -28,19 +25,10 @@ pub enum Text {
 
 /// Reads and takes apart a file.
 pub fn read(path: &Path) -> Result<Vec<Given>, Error> {
-    let text = contents(path).map_err(|e| Error::unreadable(path, &e))?;
+    let text = levee_file::read_text(path).map_err(|e| Error::unreadable(path, &e))?;
     let mut given = parse(&text).map_err(|(line, what)| Error::at(path, line, what))?;
     given.sort_by_key(|given| given.line);
     Ok(given)
-}
-
-fn contents(path: &Path) -> std::io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(MAX_FILE + 1).read_to_string(&mut text)?;
-    match text.len() as u64 > MAX_FILE {
-        true => Err(std::io::Error::other(format!("it is larger than {MAX_FILE} bytes"))),
-        false => Ok(text),
-    }
 }
 
 fn parse(text: &str) -> Result<Vec<Given>, (usize, String)> {
@@ -115,10 +103,10 @@ mod tests {
         let missing = dir.path().join("none.toml");
         assert!(read(&missing).unwrap_err().to_string().contains("none.toml"));
         let large = dir.path().join("large.toml");
-        std::fs::write(&large, "#".repeat(MAX_FILE as usize + 1)).unwrap();
+        std::fs::write(&large, "#".repeat(levee_file::MAX_TEXT as usize + 1)).unwrap();
         assert!(read(&large).unwrap_err().to_string().contains("larger"));
         let binary = dir.path().join("binary.toml");
-        std::fs::write(&binary, [0xff, 0xfe]).unwrap();
+        std::fs::write(&binary, [0xff, 0xff]).unwrap();
         assert!(read(&binary).is_err());
     }
 }

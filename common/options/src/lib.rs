@@ -7,6 +7,7 @@
 //! What is given in several places is taken from the command line, else from the environment, else from the file.
 #![forbid(unsafe_code)]
 
+mod address;
 mod error;
 pub mod file;
 mod limits;
@@ -14,6 +15,8 @@ pub mod machine;
 mod merge;
 pub mod pages;
 pub mod sample;
+pub mod units;
 
+pub use address::{outward_address, socket_address};
 pub use error::Error;
-pub use merge::{parse, try_parse_from};
+pub use merge::{CHECK, parse, try_parse_from};

@@ -5,14 +5,16 @@
 use crate::error::Error as FileError;
 use crate::file::{self, Given, Text};
 use crate::limits::MAX_TYPOS;
-use crate::pages;
+use crate::{pages, units};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, ArgAction, Command, Error, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, Error, Parser};
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
 /// The option that names the file; it cannot be set in one.
 const CONFIG: &str = "config";
+/// The option with which a daemon only checks its configuration; it cannot be set in a file either.
+pub const CHECK: &str = "check-config";
 /// Options that only print something: files are not looked at for them.
 const PRINTING: [&str; 4] = ["-h", "--help", "-V", "--version"];
 
@@ -21,18 +23,25 @@ const PRINTING: [&str; 4] = ["-h", "--help", "-V", "--version"];
 pub fn parse<P: Parser>() -> P {
     let args: Vec<OsString> = std::env::args_os().collect();
     pages::write_if_asked(P::command(), &args);
-    try_parse_from(args).unwrap_or_else(|error| error.exit())
+    let matches = merged_matches(P::command(), args).unwrap_or_else(|error| error.exit());
+    for warning in units::warnings(&P::command(), &matches) {
+        eprintln!("{}: warning: {warning}", P::command().get_name());
+    }
+    P::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
 }
 
 /// The same, of given arguments, the first being the program's name.
 pub fn try_parse_from<P: Parser>(args: Vec<OsString>) -> Result<P, Error> {
-    let mut command = P::command();
-    let Some(asked) = Asked::find(&command, &args) else { return P::try_parse_from(args) };
+    P::from_arg_matches(&merged_matches(P::command(), args)?)
+}
+
+fn merged_matches(mut command: Command, args: Vec<OsString>) -> Result<ArgMatches, Error> {
+    let Some(asked) = Asked::find(&command, &args) else { return command.try_get_matches_from(args) };
     let at = asked.command_at + 1;
     let given = file::read(&asked.file).map_err(|error| refuse(&mut command, &error))?;
     let from_file = arguments(&asked, &given, &args).map_err(|error| refuse(&mut command, &error))?;
     let merged: Vec<_> = args[..at].iter().cloned().chain(from_file).chain(args[at..].iter().cloned()).collect();
-    P::try_parse_from(merged).map_err(|error| explain(error, &asked.file, &given, command))
+    command.clone().try_get_matches_from(merged).map_err(|error| explain(error, &asked.file, &given, command))
 }
 
 fn refuse(command: &mut Command, error: &FileError) -> Error {
@@ -92,7 +101,7 @@ fn takes_value(arg: &Arg) -> bool {
 pub(crate) fn keys(command: &Command) -> impl Iterator<Item = &Arg> {
     command.get_arguments().filter(|arg| {
         let printing = matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
-        arg.get_long().is_some_and(|name| name != CONFIG) && !printing
+        arg.get_long().is_some_and(|name| ![CONFIG, CHECK].contains(&name)) && !printing
     })
 }
 
@@ -135,7 +144,7 @@ fn unknown(command: &Command, key: &str) -> String {
     let known: Vec<_> = keys(command).filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long).collect();
     let near = known.iter().map(|name| (typos(name, &key.replace('_', "-")), name)).min();
     match near {
-        _ if key == CONFIG => format!("`{CONFIG}` cannot be set in a file: remove the line"),
+        _ if [CONFIG, CHECK].contains(&key) => format!("`{key}` cannot be set in a file: remove the line"),
         Some((typos, name)) if typos <= MAX_TYPOS => {
             format!("there is no option `{key}`; did you mean `{name}`?")
         }

@@ -161,22 +161,51 @@ pub fn show_time(seconds: u64) -> String {
     }
 }
 
-/// A duration: `30s`, `500ms`, `2m`, `1d`; a bare number means seconds.
+/// Parses bytes per second: a size, optionally followed by `/s`.
+pub fn parse_rate(text: &str) -> Result<u64, String> {
+    parse_size(text.trim().strip_suffix("/s").unwrap_or(text))
+}
+
+/// Parses a duration such as `500ms`, `30min`, `1h30m`, `1.5d` or `2 weeks`. A bare number means seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let t = text.trim();
-    let split = t.find(|c: char| !c.is_ascii_digit()).unwrap_or(t.len());
-    let (number, unit) = t.split_at(split);
-    let complaint = || format!("'{text}' is not a duration: use a number with ms, s, m, h or d, such as 30s");
-    let number: u64 = number.parse().map_err(|_| complaint())?;
-    let ms = match unit.trim() {
-        "ms" => 1,
-        "" | "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(complaint()),
+    let total = match text.trim() {
+        bare if bare.bytes().all(|byte| byte.is_ascii_digit()) => to_milliseconds(bare, "s"),
+        terms => sum_of_terms(terms),
     };
-    number.checked_mul(ms).map(Duration::from_millis).ok_or_else(complaint)
+    total.map(Duration::from_millis).ok_or_else(|| {
+        format!("'{text}' is not a duration: use numbers with ms, s, m, h, d or w, such as 30s or 1h30m")
+    })
+}
+
+fn sum_of_terms(mut text: &str) -> Option<u64> {
+    let mut total = 0u64;
+    while !text.is_empty() {
+        let (number, rest) = split_while(text, |c| c.is_ascii_digit() || c == '.');
+        let (unit, rest) = split_while(rest.trim_start(), |c| c.is_ascii_alphabetic());
+        (total, text) = (total.checked_add(to_milliseconds(number, unit)?)?, rest.trim_start());
+    }
+    Some(total)
+}
+
+fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
+    text.split_at(text.find(|c| !belongs(c)).unwrap_or(text.len()))
+}
+
+/// Units are lowercase only, because `M` means months to some programs and minutes to others.
+fn to_milliseconds(number: &str, unit: &str) -> Option<u64> {
+    let factor: u64 = match unit {
+        "ms" | "msec" => 1,
+        "s" | "sec" | "secs" | "second" | "seconds" => 1000,
+        "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
+        "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
+        "d" | "day" | "days" => 86_400_000,
+        "w" | "week" | "weeks" => 604_800_000,
+        _ => return None,
+    };
+    let (whole, decimals) = number.split_once('.').unwrap_or((number, "0"));
+    let scale = 10u64.checked_pow(decimals.len().try_into().ok()?)?;
+    let fraction = decimals.parse::<u64>().ok()?.checked_mul(factor).filter(|part| part.is_multiple_of(scale))? / scale;
+    whole.parse::<u64>().ok()?.checked_mul(factor)?.checked_add(fraction)
 }
 
 /// A duration of whole seconds, at least one.
@@ -257,7 +286,20 @@ mod tests {
     }
 
     #[test]
+    fn durations_are_sums_of_terms() {
+        for (text, seconds) in [("30", 30), ("30min", 1800), ("1h30m", 5400), (" 1.5 h ", 5400), ("1w 1d", 691_200)] {
+            assert_eq!(parse_duration(text), Ok(Duration::from_secs(seconds)), "{text}");
+        }
+        assert_eq!(parse_duration("0.25s"), Ok(Duration::from_millis(250)));
+        for bad in ["", "h", "1h30", "1.5", "1M", "1mo", "1,5h", ".5h", "1.h", "1.2.3h", "0.5ms", "-1s", "1h-", "1é"] {
+            assert!(parse_duration(bad).is_err(), "{bad}");
+        }
+        assert!(parse_duration(&format!("{0}ms{0}ms", u64::MAX)).is_err());
+    }
+
+    #[test]
     fn sizes_parse_and_show() {
+        assert_eq!(["500M", "500 MB/s"].map(parse_rate), [Ok(500 << 20), Ok(500 << 20)]);
         assert_eq!(parse_size("10G"), Ok(10 << 30));
         assert_eq!(parse_size("512 MiB"), Ok(512 << 20));
         assert_eq!(parse_size("4096"), Ok(4096));

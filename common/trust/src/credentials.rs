@@ -9,8 +9,8 @@ use crate::signer::Signer;
 use crate::token::{Token, sha256};
 use levee_proto::api::{Authority, Principal, Secret, SecurityStage, Trust};
 use serde::{Deserialize, Serialize};
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 const FILE: &str = "credentials.json";
 const FORMAT: u32 = 1;
@@ -126,7 +126,7 @@ impl Founder {
 }
 
 fn read(path: &Path) -> Result<Option<String>, Error> {
-    match fs::read_to_string(path) {
+    match levee_file::read_text(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         read => read.map(Some).map_err(|e| Error::file(path, e)),
     }

@@ -7,6 +7,7 @@
 //! - [`intent`]: carries out what the meta servers want. [`gateways`]: answers what gateways ask of them.
 //! - [`report`]: tells them how the daemon does. [`admin`]: the endpoint for operators. [`systemd`]: signs of life.
 
+mod addresses;
 mod admin;
 mod assignments;
 mod complaint;
@@ -138,24 +139,36 @@ async fn signal() -> &'static str {
     }
 }
 
-/// Checks what can be checked before anything is started: addresses that are free, directories that can be made.
-pub fn check(args: &RunArgs) -> Result<()> {
+/// Checks the options by themselves, and warns of doubtful ones. It changes nothing.
+pub fn check_options(args: &RunArgs) -> Result<()> {
     if !is_valid_name(&args.name) {
         bail!("'{}' cannot name a node: use letters, digits, '.', '_' and '-', at most {MAX_NAME} of them", args.name);
-    }
-    for address in args.data.iter().chain([&args.admin]) {
-        if let Err(e) = std::net::TcpListener::bind(address) {
-            bail!("cannot listen on {address}: {e}; stop the process that uses it or choose another port");
-        }
     }
     args.access()?;
     if let Some(most) = sockets::most_for_folder(&args.sockets) {
         let folder = args.sockets.display();
         bail!("--sockets {folder} is too long a path for sockets in it: choose one of at most {most} bytes");
     }
-    std::fs::create_dir_all(&args.sockets).with_context(|| format!("cannot create {}", args.sockets.display()))?;
     if args.meta.iter().any(|u| !u.starts_with("http://") && !u.starts_with("https://")) {
         bail!("--meta takes URLs such as https://10.0.0.1:7400, separated by commas");
     }
+    let mut seen = std::collections::BTreeSet::new();
+    if let Some(twice) = args.data.iter().chain([&args.admin]).find(|at| at.port() != 0 && !seen.insert(*at)) {
+        bail!("--data and --admin name {twice} twice: each core and the admin endpoint need their own port");
+    }
+    if let Some(warning) = addresses::warning(args) {
+        eprintln!("levee-stored: warning: {warning}");
+    }
+    Ok(())
+}
+
+/// Checks what can be checked before anything is started: addresses that are free, directories that can be made.
+pub fn check(args: &RunArgs) -> Result<()> {
+    for address in args.data.iter().chain([&args.admin]) {
+        if let Err(e) = std::net::TcpListener::bind(address) {
+            bail!("cannot listen on {address}: {e}; stop the process that uses it or choose another port");
+        }
+    }
+    std::fs::create_dir_all(&args.sockets).with_context(|| format!("cannot create {}", args.sockets.display()))?;
     Ok(())
 }

@@ -48,7 +48,8 @@ impl OwnedDisk {
                 anyhow::anyhow!("there is no disk {show}: is the device connected?")
             }
             io::ErrorKind::NotFound => {
-                anyhow::anyhow!("there is no disk {show}: make it with `levee-stored format {show} --size 100G`")
+                let word = levee_file::quoted(path);
+                anyhow::anyhow!("there is no disk {show}: make it with `levee-stored format {word} --size 100G`")
             }
             _ => anyhow::anyhow!("cannot open disk {show}: {e}"),
         })?;

@@ -47,11 +47,11 @@ fn sysfs(device: u64) -> PathBuf {
 pub fn advice_on_lost_tables(device: &File, path: &Path) -> Option<String> {
     let is_behind =
         is_whole_device(device).ok()? && start_of(device).ok()? == 0 && has(device, START, &SUPERBLOCK_MAGIC);
-    let (kind, path) = (Uuid::from_u128(TYPE), path.display().to_string().replace('\'', r"'\''"));
+    let (kind, path) = (Uuid::from_u128(TYPE), levee_file::quoted(path));
     is_behind.then(|| {
         format!(
             "its partition table was erased; if nothing else has written to it, restore the table with \
-             `echo start=1MiB,type={kind} | sfdisk --label gpt '{path}'`"
+             `echo start=1MiB,type={kind} | sfdisk --label gpt {path}`"
         )
     })
 }

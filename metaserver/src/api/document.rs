@@ -41,6 +41,7 @@ pub fn complete(document: &OpenApi) -> Value {
     if let Some(schemas) = document["components"]["schemas"].as_object_mut() {
         bound_integers(schemas);
         limit(schemas);
+        add_reason(schemas);
         examples(schemas);
     }
     document
@@ -257,6 +258,14 @@ fn same_items(schema: &mut Value) {
     fields.insert("maxItems".into(), items.len().into());
 }
 
+/// Responses have a field that the type [`levee_proto::api::Problem`] lacks.
+fn add_reason(schemas: &mut Map<String, Value>) {
+    let description = "`detail` without advice for Levee's command line, for users of other systems.";
+    if let Some(problem) = schemas.get_mut("Problem") {
+        problem["properties"]["reason"] = json!({ "type": "string", "description": description });
+    }
+}
+
 /// What is refused when it is broken, by schema and field.
 fn limit(schemas: &mut Map<String, Value>) {
     let named = |pattern: &str| json!({ "minLength": 1, "maxLength": MAX_NAME, "pattern": pattern });
@@ -327,7 +336,7 @@ fn examples(schemas: &mut Map<String, Value>) {
     let snapshot = json!({ "volume": "vm1", "snapshot": "monday" });
     let problem = json!({
         "type": "about:blank", "title": "Not found", "status": 404, "detail": "there is no volume named 'vm1'",
-        "kind": "not-found",
+        "reason": "there is no volume named 'vm1'", "kind": "not-found",
     });
     let examples = [
         ("CreateVolumes", json!({ "volumes": [volume], "atomic": true })),
@@ -365,6 +374,7 @@ mod tests {
         let mut schemas = schema.as_object().unwrap().clone();
         bound_integers(&mut schemas);
         limit(&mut schemas);
+        add_reason(&mut schemas);
         let fields = &schemas["CreateVolume"]["properties"];
         assert_eq!(
             (&fields["size"]["multipleOf"], &fields["size"]["maximum"]),

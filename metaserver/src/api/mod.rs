@@ -165,6 +165,7 @@ fn documented_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(snapshots::update, snapshots::delete))
         .routes(routes!(images::show, images::delete))
         .routes(routes!(snapshots::rollback))
+        .routes(routes!(snapshots::check_rollback))
         .routes(routes!(schedules::create, schedules::list))
         .routes(routes!(schedules::show, schedules::delete))
         .routes(routes!(schedules::run))

@@ -256,3 +256,22 @@ pub async fn rollback(
     }
     change(&call, levee_meta_state::Rollback(SnapshotName { volume, snapshot })).await
 }
+
+/// Check whether a volume could be rolled back to a snapshot, once it is detached
+///
+/// An error is the one that the rollback would have. Nothing is changed.
+#[utoipa::path(get, path = "/v1/volumes/{name}/snapshots/{snapshot}/rollback-check", tag = "snapshots",
+    operation_id = "check_rollback",
+    params(
+        ("name" = String, Path, description = "The volume"),
+        ("snapshot" = String, Path, description = "The snapshot")
+    ),
+    responses((status = 204)))]
+pub async fn check_rollback(
+    call: Call,
+    Path((volume, snapshot)): Path<(String, String)>,
+) -> Result<axum::http::StatusCode, Error> {
+    call.barrier.pass().await?;
+    call.replicated.read(|state| state.check_rollback(&SnapshotName { volume, snapshot }))?;
+    Ok(axum::http::StatusCode::NO_CONTENT)
+}

@@ -91,7 +91,7 @@ fn degraded(view: &View<'_>) -> Option<Condition> {
         found = found.doing(format!("some of their copies are on node {}, which is unreachable", view.name(*node)));
     }
     if away.is_empty() {
-        found = found.doing("they are being repaired; `levee volume show` shows the progress");
+        found = found.doing("they are being repaired; `levee status` shows the progress");
     }
     Some(found)
 }

@@ -17,7 +17,10 @@ pub fn derive(members: &Members, all: &mut Vec<Condition>) {
             Some(add(ConditionWord::Unfit, Severity::Error, "has no vote".into()).doing(trouble))
         } else if !member.alive {
             let what = "does not answer".into();
-            let doing = "the cluster keeps working while a majority answers; restart it, or run `levee meta replace`";
+            let doing = format!(
+                "the cluster keeps working while a majority answers; restart it, or, if its directory is lost, start \
+                 it with an empty one and run `levee meta replace {id}`"
+            );
             Some(add(ConditionWord::Silent, Severity::Warning, what).doing(doing))
         } else if member.role == MemberRole::Learner {
             let what = format!("is catching up: {lacks} log entries left");

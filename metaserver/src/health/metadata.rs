@@ -12,7 +12,7 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     all.extend(age.filter(|age| *age > META_BACKUP_OVERDUE_S).map(|age| {
         let text = format!("cluster metadata has not been backed up for {}", show_time(age));
         condition(EventKind::Cluster, "metadata", ConditionWord::Behind, Severity::Warning, text)
-            .doing("run `levee meta backup`; if a timer should have, check `journalctl -u levee-meta-backup`")
+            .doing("run `levee meta backup meta.backup`; if a timer should have, see `journalctl -u levee-meta-backup`")
             .doing("if you no longer make metadata backups, run `levee meta forget-backup`")
     }));
     if !view.state.is_recovering() {

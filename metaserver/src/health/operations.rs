@@ -17,7 +17,8 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             None => format!("the whole cluster is in maintenance for another {left}: nothing is repaired"),
         };
         let found = condition(EventKind::Maintenance, of, ConditionWord::Open, Severity::Info, what);
-        all.push(found.doing("`levee maintenance stop` ends it"));
+        let option = window.node.as_ref().map(|node| format!(" --node {node}")).unwrap_or_default();
+        all.push(found.doing(format!("`levee maintenance stop{option}` ends it")));
     }
     for scheduled in view.state.schedules() {
         let name = &scheduled.schedule.name;

@@ -24,6 +24,12 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             let todo = "check `journalctl -u levee-backup` on the backup host: the backup may hang, or be too slow";
             all.extend(late_backups(scheduled, view.now_ms).map(|why| late(why).doing(todo)));
         }
+        if calendar::next_cached(&scheduled.schedule.at, scheduled.done_ms).is_none() {
+            let what = format!("schedule {name} never runs: no date matches '{}'", scheduled.schedule.at);
+            let todo = format!("run `levee schedule delete {name}`, and create it again with other times");
+            all.push(warning(ConditionWord::Unfit, what).doing(todo));
+            continue;
+        }
         let mut volumes = view.state.uncovered_volumes(scheduled);
         if volumes.len() > MAX_NAMED {
             let more = format!("{} more", volumes.drain(MAX_NAMED..).len());

@@ -75,7 +75,7 @@ fn chunks(view: &View<'_>) -> Option<Condition> {
     );
     let nodes_with_room = room_of_nodes.values().filter(|room| **room >= group).count();
     let is_exhausted = nodes_with_room < USUAL_COPIES.min(room_of_nodes.len());
-    let raise = if is_near_max { ", raise `levee cluster placement --chunk-overcommit`" } else { "" };
+    let raise = if is_near_max { ", raise the chunk overcommit (see `levee cluster placement --help`)" } else { "" };
     let found = capacity("chunks", is_exhausted, what).doing("without room, writes to new parts of volumes wait");
     Some(found.doing(format!("add disks or nodes{raise}, or delete volumes")))
 }

@@ -2,6 +2,7 @@
 //! file, contact a server or run a program.
 
 use super::{command, vault};
+use crate::files;
 use crate::limits::{PROVIDER_CALLS, PROVIDER_WAIT};
 use anyhow::{Context, Result, ensure};
 use levee_meta_state::ProviderKey;
@@ -117,7 +118,7 @@ impl ProviderArgs {
 
 async fn with_file(path: &Path, operation: Operation, project: &str, input: &str) -> Result<String> {
     let name = path.display();
-    let text = tokio::fs::read_to_string(path).await.with_context(|| format!("cannot read {name}"))?;
+    let text = files::read_text(path).await?;
     levee_format::check_json(&name, text.as_bytes(), KEY_FILE_FORMAT)?;
     let master = WrappingKey::parse(&text).with_context(|| format!("{name} does not hold 64 hexadecimal digits"))?;
     match operation {

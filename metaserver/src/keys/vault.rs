@@ -4,6 +4,7 @@
 //! The transit key is `levee-CLUSTER-PROJECT`, so that clusters can share an engine, and the wrapped key is
 //! `CLUSTER/CIPHERTEXT`. A bare ciphertext is from release 0.2.0, and belongs to the transit key `levee-PROJECT`.
 
+use crate::files::read_text;
 use crate::limits::{MAX_ANSWER, VAULT_REDIRECTS};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -59,7 +60,7 @@ impl Transit<'_> {
     async fn send(&self, url: &Url, body: &Value) -> Result<Response> {
         let mut request = self.client(url).await?.post(url.clone()).json(body);
         if let Some(path) = self.token_file {
-            request = request.bearer_auth(read(path).await?.trim());
+            request = request.bearer_auth(read_text(path).await?.trim());
         }
         request.send().await.map_err(|e| anyhow!(reason_of(&e)))
     }
@@ -69,7 +70,7 @@ impl Transit<'_> {
         // Neither a proxy from the environment nor an unchecked redirect may lead a key elsewhere.
         let client = Client::builder().no_proxy().redirect(redirect::Policy::none());
         let client = match self.ca_file {
-            Some(path) => client.tls_certs_only(Certificate::from_pem_bundle(read(path).await?.as_bytes())?),
+            Some(path) => client.tls_certs_only(Certificate::from_pem_bundle(read_text(path).await?.as_bytes())?),
             None if url.scheme() == "http" => client.tls_certs_only([]),
             None => client,
         };
@@ -98,8 +99,4 @@ async fn field_of(mut response: Response, field: &str) -> Result<String> {
     }
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     body["data"][field].as_str().map(String::from).with_context(|| format!("the response has no {field}"))
-}
-
-async fn read(path: &Path) -> Result<String> {
-    tokio::fs::read_to_string(path).await.with_context(|| format!("cannot read {}", path.display()))
 }

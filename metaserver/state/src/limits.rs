@@ -39,6 +39,10 @@ pub const MAX_SNAPSHOTS: usize = 1000;
 pub const KEPT_HIDDEN: usize = 8;
 /// Snapshots that one run of a schedule takes, and as many that it deletes.
 pub const MAX_SCHEDULED: usize = 1000;
+/// Names in a schedule that meta servers before 0.3.0 accept.
+pub const MAX_SHORT_SCHEDULE: usize = 100;
+/// Former names of its volumes that a schedule remembers.
+pub const MAX_FORMER_NAMES: usize = 100;
 /// Volumes that one command creates from a snapshot, or deletes: commits wait meanwhile.
 pub const MAX_FAMILY_PER_COMMAND: u32 = 4096;
 /// Parents, their parents and so on of one volume: reading a block may have to ask each.

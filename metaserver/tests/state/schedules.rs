@@ -190,8 +190,9 @@ fn a_volume_that_takes_over_a_scheduled_name_is_uncovered_until_a_schedule_backs
     let mut state = with_backups(&["v"]);
     rename(&mut state, "v", "old-0");
     create(&mut state, "v", 1 << 30, 1).unwrap();
-    (0..2 * MAX_SCHEDULE_VOLUMES).for_each(|n| rename(&mut state, &format!("old-{n}"), &format!("old-{}", n + 1)));
-    assert_eq!(state.scheduled("often").unwrap().former_names.len(), MAX_SCHEDULE_VOLUMES);
+    (0..2 * levee_meta_state::limits::MAX_FORMER_NAMES)
+        .for_each(|n| rename(&mut state, &format!("old-{n}"), &format!("old-{}", n + 1)));
+    assert_eq!(state.scheduled("often").unwrap().former_names.len(), levee_meta_state::limits::MAX_FORMER_NAMES);
     let other = Schedule { name: "snapshots".into(), ..schedule(&["*"], Keep { last: 1, ..Keep::default() }) };
     state.apply(&other).unwrap();
     assert_eq!(uncovered(&state), ["v"]);
@@ -215,4 +216,18 @@ fn the_last_backup_is_the_newest_snapshot_and_never_a_namesake() {
     assert_eq!(kind(record(&mut state, &third)), ProblemKind::Conflict);
     state.apply(&DeleteSnapshot(at("v@b"))).unwrap();
     assert_eq!(state.volume_named("v").unwrap().last_backup.unwrap().snapshot, "b");
+}
+
+#[test]
+fn a_long_schedule_needs_meta_servers_that_accept_it() {
+    let named = |count| Schedule {
+        volumes: (0..count).map(|n| format!("v-{n}")).collect(),
+        ..schedule(&[], Keep { last: 1, ..Keep::default() })
+    };
+    let mut released = cluster_at(12, &[100, 100, 100]);
+    assert!(released.apply(&named(101)).is_err());
+    released.apply(&named(100)).unwrap();
+    let mut state = cluster(&[100, 100, 100]);
+    assert_eq!(state.apply(&named(1001)).unwrap_err().kind, ProblemKind::Invalid);
+    state.apply(&named(1000)).unwrap();
 }

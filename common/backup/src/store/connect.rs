@@ -63,8 +63,8 @@ fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
     let mut client = reqwest::Client::builder().connect_timeout(REQUEST_TIMEOUT).tcp_user_timeout(2 * REQUEST_TIMEOUT);
     if let Some(path) = ca_bundle {
         let unreadable = || format!("cannot read the CA bundle {path}");
-        let certificates = reqwest::Certificate::from_pem_bundle(&std::fs::read(path).with_context(unreadable)?);
-        let certificates = certificates.with_context(unreadable)?;
+        let text = levee_file::read_text(path).with_context(unreadable)?;
+        let certificates = reqwest::Certificate::from_pem_bundle(text.as_bytes()).with_context(unreadable)?;
         ensure!(!certificates.is_empty(), "the CA bundle {path} has no certificate");
         client = client.tls_certs_only(certificates);
     }
@@ -74,7 +74,7 @@ fn client(ca_bundle: Option<&str>) -> Result<reqwest::Client> {
 /// A setting of the selected profile in the configuration file of the AWS tools.
 fn aws_setting(key: &str) -> Option<String> {
     let path = variable("AWS_CONFIG_FILE").map(PathBuf::from);
-    let text = std::fs::read_to_string(path.or_else(|| Some(std::env::home_dir()?.join(".aws/config")))?).ok()?;
+    let text = levee_file::read_text(path.or_else(|| Some(std::env::home_dir()?.join(".aws/config")))?).ok()?;
     profile_setting(&text, &variable("AWS_PROFILE").unwrap_or("default".into()), key)
 }
 

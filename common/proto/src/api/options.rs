@@ -11,6 +11,9 @@ pub const DEFAULT_PROJECT: &str = "default";
 pub const FAILOVER_ANY: &str = "any";
 pub const FAILOVER_NONE: &str = "none";
 
+/// The label of a clone that exists only while a snapshot is mounted. Schedules skip such volumes.
+pub const MOUNT_CLONE_LABEL: &str = "levee.mounted-snapshot";
+
 /// The project in a name of the form `PROJECT:NAME`.
 pub fn project_of(name: &str) -> Option<&str> {
     name.split_once(':').map(|(project, _)| project)

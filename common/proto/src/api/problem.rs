@@ -89,6 +89,22 @@ impl Problem {
     }
 }
 
+/// An error message without the clauses that advise a command or an option of Levee's programs. Users of other
+/// systems cannot follow such advice, or would bypass their system if they did.
+pub fn without_commands(message: &str) -> String {
+    let (message, request) = message.split_at(message.rfind(" (request ").unwrap_or(message.len()));
+    let has_command = |text: &str| ["`levee", "`--", " --"].iter().any(|start| text.contains(start));
+    let mut rest = message.to_string();
+    while let Some(start) = rest.find(" (`levee") {
+        let end = rest[start..].find(')').map_or(rest.len(), |at| start + at + 1);
+        rest.replace_range(start..end, "");
+    }
+    let clauses = rest.split_inclusive("; ").flat_map(|part| part.split_inclusive(": "));
+    let kept: String = clauses.filter(|clause| !has_command(clause)).collect();
+    let kept = kept.trim_end_matches([':', ';', ' ']);
+    format!("{}{request}", if kept.is_empty() { message } else { kept })
+}
+
 impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.detail)
@@ -96,3 +112,26 @@ impl std::fmt::Display for Problem {
 }
 
 impl std::error::Error for Problem {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_advice_for_the_command_line_is_removed() {
+        for (message, reason) in [
+            ("'a' has a snapshot: delete it, with `levee snapshot delete a@b`", "'a' has a snapshot"),
+            ("no type 'p:x': `levee type list` shows them (request 7)", "no type 'p:x' (request 7)"),
+            (
+                "cannot mount: no daemon: name one with --node; it may be down",
+                "cannot mount: no daemon: it may be down",
+            ),
+            ("too old: upgrade them (`levee meta list` shows them), then retry", "too old: upgrade them, then retry"),
+            ("it is full: add disks; or wait", "it is full: add disks; or wait"),
+            ("--size is too small", "--size is too small"),
+            ("`levee up` has failed", "`levee up` has failed"),
+        ] {
+            assert_eq!(without_commands(message), reason);
+        }
+    }
+}

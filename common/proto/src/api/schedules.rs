@@ -20,7 +20,7 @@ use uuid::Uuid;
 /// Most schedules of a cluster.
 pub const MAX_SCHEDULES: usize = 1000;
 /// Most volumes, or beginnings of names, in one schedule.
-pub const MAX_SCHEDULE_VOLUMES: usize = 100;
+pub const MAX_SCHEDULE_VOLUMES: usize = 1000;
 /// Most snapshots that a rule keeps of each volume.
 pub const MAX_KEPT: u32 = 500;
 /// Longest name of a schedule: its snapshots' names are longer.

@@ -6,6 +6,7 @@ mod inventory;
 
 pub use disks::Disks;
 
+use super::addresses::announced;
 use super::complaint::{Complaint, RETRY};
 use super::meta::MetaError;
 use super::node::Node;
@@ -92,8 +93,8 @@ impl Registration {
         Ok(RegisterNode {
             name: args.name.clone(),
             incarnation: self.node.incarnation,
-            admin_url: format!("{scheme}://{}", args.admin),
-            cores: args.data.iter().map(ToString::to_string).collect(),
+            admin_url: format!("{scheme}://{}", announced(args, args.admin)?),
+            cores: args.data.iter().map(|listen| Ok(announced(args, *listen)?.to_string())).collect::<Result<_>>()?,
             cluster: disks.cluster()?,
             disks: described.values().cloned().collect(),
             zone: args.zone.clone(),

@@ -32,6 +32,7 @@ const WITHIN_PROJECT: &[&str] = &[
     "retype_volume",
     "flatten_volume",
     "roll_back_volume",
+    "check_rollback",
     "begin_job",
     "end_job",
     "list_snapshots",

@@ -83,6 +83,9 @@ pub const META_BACKUPS: u32 = 13;
 /// From this one on copies follow a volume that has migrated or failed over.
 pub const LOCAL_COPIES: u32 = 13;
 
+/// From this one on a schedule can name more than [`crate::limits::MAX_SHORT_SCHEDULE`] volumes.
+pub const LONG_SCHEDULES: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

@@ -3,6 +3,7 @@
 use crate::machine::{Change, Snapshot, State, Volume, conflict};
 use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
+use levee_proto::view::View;
 use serde::{Deserialize, Serialize};
 
 /// The head becomes what the snapshot is. What was written since is dropped, but for what other snapshots see.
@@ -19,26 +20,10 @@ impl Change for Rollback {
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Rollback(name) = self;
-        let id = state.user_volume_id(&name.volume)?;
-        state.check_version_is_known()?;
-        state.tables.volumes[&id].check_unprotected("rolled back")?;
+        let id = state.volume_to_roll_back(name)?;
         state.check_detached(id, "rolled back")?;
-        let (version, snapshot) = state.snapshot(id, name)?;
-        let size = snapshot.size;
-        state.check_usable(name, snapshot)?;
-        let volume = &state.tables.volumes[&id];
-        if volume.history().flatten {
-            return Err(conflict(format!(
-                "volume '{}' is being flattened: roll it back when that is done",
-                name.volume
-            )));
-        }
-        let view = state.view_after_rollback(volume, name, snapshot.view(version))?;
-        let count = volume.geometry.chunk_count(size);
-        state.check_beyond(id, name, count)?;
-        if size > volume.size {
-            state.check_quota(&Volume { size, ..volume.clone() }, Some(id))?;
-        }
+        let (view, size) = state.plan_rollback(id, name)?;
+        let count = state.tables.volumes[&id].geometry.chunk_count(size);
         state.drop_attachment(id);
         state.tell(EventKind::Volume, &name.volume, format!("was rolled back to {name}"));
         let Some(volume) = state.tables.volumes.get_mut(&id) else { return state.volume_info(id) };
@@ -55,6 +40,42 @@ impl Change for Rollback {
 }
 
 impl State {
+    /// Fails as a rollback would, once the volume's user has detached it.
+    pub fn check_rollback(&self, name: &SnapshotName) -> Result<(), Problem> {
+        let id = self.volume_to_roll_back(name)?;
+        self.check_not_migrating(id, "rolled back")?;
+        if let Some(job) = self.job(id) {
+            return Err(conflict(format!("volume '{}' is in use by {}", name.volume, job.by)));
+        }
+        self.plan_rollback(id, name).map(drop)
+    }
+
+    fn volume_to_roll_back(&self, name: &SnapshotName) -> Result<VolumeId, Problem> {
+        let id = self.user_volume_id(&name.volume)?;
+        self.check_version_is_known()?;
+        self.tables.volumes[&id].check_unprotected("rolled back")?;
+        Ok(id)
+    }
+
+    /// The view and the size of the volume after the rollback.
+    fn plan_rollback(&self, id: VolumeId, name: &SnapshotName) -> Result<(View, u64), Problem> {
+        let (version, snapshot) = self.snapshot(id, name)?;
+        self.check_usable(name, snapshot)?;
+        let (volume, size) = (&self.tables.volumes[&id], snapshot.size);
+        if volume.history().flatten {
+            return Err(conflict(format!(
+                "volume '{}' is being flattened: roll it back when that is done",
+                name.volume
+            )));
+        }
+        let view = self.view_after_rollback(volume, name, snapshot.view(version))?;
+        self.check_beyond(id, name, volume.geometry.chunk_count(size))?;
+        if size > volume.size {
+            self.check_quota(&Volume { size, ..volume.clone() }, Some(id))?;
+        }
+        Ok((view, size))
+    }
+
     /// Chunks beyond the end go away with a rollback, so nothing else may need them.
     fn check_beyond(&self, id: VolumeId, name: &SnapshotName, count: u32) -> Result<(), Problem> {
         let volume = &self.tables.volumes[&id];

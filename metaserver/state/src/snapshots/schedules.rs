@@ -6,7 +6,7 @@
 //! Meta servers know neither repositories nor their credentials. A host backs the snapshots up and reports on it, so
 //! that a failure is visible, and so is a host that does nothing.
 
-use crate::limits::{MAX_PROJECT_SCHEDULES, MAX_REASON, MAX_SCHEDULED};
+use crate::limits::{MAX_PROJECT_SCHEDULES, MAX_REASON, MAX_SCHEDULED, MAX_SHORT_SCHEDULE};
 use crate::machine::{
     Answer, BACKUP_STATUS, BACKUPS, BackupsDue, Change, SCHEDULES, Scheduled, State, Thing, conflict, exists, invalid,
     not_found, snapshot_thing, validate_full_name, validate_same_project,
@@ -24,6 +24,9 @@ impl Change for Schedule {
     const OF_CLUSTER: bool = true;
 
     fn level(&self) -> u32 {
+        if self.volumes.len() > MAX_SHORT_SCHEDULE {
+            return crate::machine::LONG_SCHEDULES;
+        }
         if self.volumes.iter().chain([&self.name]).any(|name| levee_proto::api::project_of(name).is_some()) {
             return crate::machine::TENANTS;
         }
@@ -293,7 +296,8 @@ impl State {
             let all = from.take_while(|name| name.starts_with(beginning));
             let all = all.filter(|name| owner_of(name) == owner_of(&schedule.name));
             // Neither what was deleted nor what serves a snapshot.
-            found.extend(all.filter(|name| self.user_volume_id(name).is_ok()).cloned());
+            let is_users = |id| !self.tables.volumes[&id].labels.contains_key(MOUNT_CLONE_LABEL);
+            found.extend(all.filter(|name| self.user_volume_id(name).is_ok_and(is_users)).cloned());
         }
         found
     }

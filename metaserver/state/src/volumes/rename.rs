@@ -4,9 +4,10 @@
 //! knows a name has to end first: a guest reconnects to a socket that is named after its volume, and commands that
 //! import, export or wait for a snapshot ask for it by name.
 
+use crate::limits::{MAX_FORMER_NAMES, MAX_SHORT_SCHEDULE};
 use crate::machine::{
-    Answer, BACKUP_STATUS, Change, OnSnapshot, OnVolume, Parent, Scheduled, Snapshot, State, TENANTS, Thing, Volume,
-    conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name, volume_thing,
+    Answer, BACKUP_STATUS, Change, LONG_SCHEDULES, OnSnapshot, OnVolume, Parent, Scheduled, Snapshot, State, TENANTS,
+    Thing, Volume, conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name, volume_thing,
 };
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -31,7 +32,8 @@ impl Change for OnVolume<Rename> {
             return Err(conflict(format!("volume '{old}' is in use by {by}: rename it when that has finished")));
         }
         volume.history().snapshots.values().try_for_each(|snapshot| state.check_idle(old, snapshot))?;
-        let lists = state.schedules().map(|scheduled| renamed_in(&scheduled.schedule, old, &new));
+        let room = if state.level() >= LONG_SCHEDULES { MAX_SCHEDULE_VOLUMES } else { MAX_SHORT_SCHEDULE };
+        let lists = state.schedules().map(|scheduled| renamed_in(&scheduled.schedule, old, &new, room));
         let lists = lists.collect::<Result<Vec<_>, _>>()?;
         let has_status = state.level() >= BACKUP_STATUS;
         for (scheduled, volumes) in state.tables.schedules.values_mut().zip(lists) {
@@ -106,13 +108,13 @@ fn covers(schedule: &Schedule, volume: &str) -> bool {
 }
 
 /// The volumes of a schedule after a rename, which must not silently end a volume's snapshots and backups.
-fn renamed_in(schedule: &Schedule, old: &str, new: &str) -> Result<Vec<String>, Problem> {
+fn renamed_in(schedule: &Schedule, old: &str, new: &str, room: usize) -> Result<Vec<String>, Problem> {
     let mut volumes = schedule.volumes.clone();
     volumes.retain(|entry| entry != old);
     if covers(schedule, old) && !covers(schedule, new) {
         volumes.push(new.into());
     }
-    if volumes.len() > MAX_SCHEDULE_VOLUMES {
+    if volumes.len() > room {
         return Err(conflict(format!(
             "schedule '{}' covers volume '{old}', and has no room for another name: split the schedule first",
             schedule.name
@@ -124,7 +126,7 @@ fn renamed_in(schedule: &Schedule, old: &str, new: &str) -> Result<Vec<String>, 
 /// Records a name unless the schedule still covers it. A full list drops its oldest name, preferably an unused one.
 fn add_former_name(scheduled: &mut Scheduled, old: &str, is_used: impl Fn(&str) -> bool) {
     let names = &mut scheduled.former_names;
-    if names.len() >= MAX_SCHEDULE_VOLUMES {
+    if names.len() >= MAX_FORMER_NAMES {
         names.remove(names.iter().position(|name| !is_used(name)).unwrap_or(0));
     }
     names.push(old.into());
