@@ -1,48 +1,95 @@
-//! The members of a tar archive.
+//! The members of a tar archive. It accepts what Go's reader does, since that has tested every published image.
 //!
-//! Extended headers are interpreted here, because the crate `tar` reads any amount of them into memory, and rejects
-//! binary values with a newline, such as some file capabilities.
+//! The crate `tar` only decodes fields here. Its reader needs padding after the last file and digits in every number,
+//! reads any amount of extended headers into memory, and rejects binary values with a newline.
 
+use crate::fields::{BLOCK, Records, numeric, record};
 use crate::limits::{MAX_EXTENSIONS, MAX_PATH};
-use anyhow::{Context, Result, anyhow, ensure};
-use std::collections::BTreeMap;
+use crate::sparse;
+use anyhow::{Context, Result, ensure};
 use std::ffi::OsStr;
-use std::io::Read;
+use std::fs::File;
+use std::io::{self, Read, Take};
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
-use tar::{Entries, Entry, EntryType};
+use tar::{EntryType, Header};
 
-type Records = BTreeMap<String, Vec<u8>>;
+const SIZE: Range<usize> = 124..136;
+const CHECKSUM: Range<usize> = 148..156;
 
-pub struct Member<'a, R: Read> {
-    pub entry: Entry<'a, R>,
+pub struct Member<'a, R> {
+    header: Header,
     /// Its PAX records. GNU's long names are stored as such.
     pub records: Records,
+    /// The bytes that the archive has for it.
+    pub content: Take<&'a mut R>,
+    /// The sparse map of GNU's old format.
+    old_map: Option<sparse::Map>,
+}
+
+#[derive(Clone, Copy)]
+pub enum Field {
+    Mode,
+    Uid,
+    Gid,
+    Mtime,
 }
 
 impl<R: Read> Member<'_, R> {
+    pub fn kind(&self) -> EntryType {
+        kind_of(&self.header, &self.records)
+    }
+
     pub fn path(&self) -> Result<PathBuf> {
-        rooted(&self.name("path", &self.entry.header().path_bytes())?)
+        let key = if record(&self.records, sparse::NAME).is_some() { sparse::NAME } else { "path" };
+        rooted(&self.name(key, &self.header.path_bytes())?)
     }
 
     pub fn link(&self) -> Result<PathBuf> {
-        self.name("linkpath", &self.entry.header().link_name_bytes().unwrap_or_default())
+        self.name("linkpath", &self.header.link_name_bytes().unwrap_or_default())
     }
 
     fn name(&self, key: &str, short: &[u8]) -> Result<PathBuf> {
-        let name = self.records.get(key).map_or(short, Vec::as_slice);
+        let name = record(&self.records, key).unwrap_or(short);
         ensure!(name.len() <= MAX_PATH, "a path has more than {MAX_PATH} bytes");
         Ok(OsStr::from_bytes(name).into())
     }
 
-    /// The whole part of a record's number, or else the header's field.
-    pub fn number(&self, key: &str, field: std::io::Result<u64>) -> Result<i64> {
-        let number = match self.records.get(key) {
-            Some(text) => String::from_utf8_lossy(text).split('.').next().and_then(|whole| whole.parse().ok()),
-            None => field.ok().map(u64::cast_signed),
+    pub fn number(&self, field: Field) -> Result<i64> {
+        let (key, range) = match field {
+            Field::Mode => ("mode", 100..108),
+            Field::Uid => ("uid", 108..116),
+            Field::Gid => ("gid", 116..124),
+            Field::Mtime => ("mtime", 136..148),
         };
-        number.with_context(|| format!("the field {key} is not a number"))
+        number_of(&self.header, &self.records, key, range)
     }
+
+    /// Writes the content of a regular file. Holes stay holes.
+    pub fn copy_to(&mut self, file: &mut File) -> Result<()> {
+        match self.old_map.take().map(Ok).or_else(|| sparse::Map::of_pax(&self.records, &mut self.content)) {
+            Some(map) => map?.expand(&mut self.content, file)?,
+            None => _ = io::copy(&mut self.content, file)?,
+        }
+        ensure!(self.content.limit() == 0, "the layer ends within this file");
+        Ok(())
+    }
+}
+
+/// The oldest format marks a directory only by the slash after its name.
+fn kind_of(header: &Header, records: &Records) -> EntryType {
+    let has_slash = record(records, "path").unwrap_or(&header.path_bytes()).ends_with(b"/");
+    if header.as_old().linkflag == [0] && has_slash { EntryType::Directory } else { header.entry_type() }
+}
+
+/// The whole part of a record's number, or else the header's field.
+fn number_of(header: &Header, records: &Records, key: &str, field: Range<usize>) -> Result<i64> {
+    let number = match record(records, key) {
+        Some(text) => String::from_utf8_lossy(text).split('.').next().and_then(|whole| whole.parse().ok()),
+        None => numeric(&header.as_bytes()[field]),
+    };
+    number.with_context(|| format!("the field {key} is not a number"))
 }
 
 /// The absolute form of a path in an archive.
@@ -51,33 +98,72 @@ pub fn rooted(path: &Path) -> Result<PathBuf> {
     Ok(Path::new("/").join(path).components().collect())
 }
 
-pub fn for_each<R: Read>(entries: Entries<R>, mut visit: impl FnMut(Member<R>) -> Result<()>) -> Result<()> {
-    let (mut records, mut room) = (Records::new(), MAX_EXTENSIONS);
-    for entry in entries.raw(true) {
-        // The reason may quote the archive.
-        let mut entry = entry.map_err(|error| anyhow!("not a valid tar archive: {:?}", error.to_string()))?;
-        let key = match entry.header().entry_type() {
-            EntryType::XGlobalHeader => continue,
-            EntryType::XHeader => None,
-            EntryType::GNULongName => Some("path"),
-            EntryType::GNULongLink => Some("linkpath"),
-            _ => {
-                let size = entry.size().to_string().into_bytes();
-                let agrees = records.get("size").is_none_or(|extended| *extended == size);
-                ensure!(agrees, "a file has two sizes, or 8 GiB or more in the PAX format, which is not supported");
-                visit(Member { entry, records: std::mem::take(&mut records) })?;
-                room = MAX_EXTENSIONS;
-                continue;
+/// `skip` passes over bytes that `visit` has not read.
+pub fn for_each<R: Read>(
+    mut source: R,
+    skip: impl Fn(&mut R, u64) -> io::Result<()>,
+    mut visit: impl FnMut(&mut Member<R>) -> Result<()>,
+) -> Result<()> {
+    let (mut records, none, mut room) = (Records::new(), Records::new(), MAX_EXTENSIONS);
+    while let Some(header) = next_header(&mut source)? {
+        let kind = kind_of(&header, &records);
+        let is_extension = kind.is_pax_local_extensions() || kind.is_gnu_longname() || kind.is_gnu_longlink();
+        let size = size_of(&header, kind, if is_extension { &none } else { &records })?;
+        if is_extension {
+            room = room.checked_sub(size).context("the extended headers of a file are too large")?;
+            let mut data = vec![0; size as usize];
+            source.read_exact(&mut data).context("the archive ends within an extended header")?;
+            add_extension(kind, &data, &mut records)?;
+        } else {
+            let old_map = kind.is_gnu_sparse().then(|| sparse::Map::of_old(&header, &mut source)).transpose()?;
+            let content = (&mut source).take(size);
+            let mut member = Member { header, records: std::mem::take(&mut records), content, old_map };
+            if !kind.is_pax_global_extensions() {
+                visit(&mut member)?;
             }
-        };
-        room = room.checked_sub(entry.size()).context("the extended headers of a file are too large")?;
-        let mut data = Vec::new();
-        entry.read_to_end(&mut data)?;
-        match key {
-            Some(key) => drop(records.insert(key.into(), data.strip_suffix(b"\0").unwrap_or(&data).into())),
-            None => parse_records(&data, &mut records).context("an extended header is malformed")?,
+            let unread = member.content.limit();
+            skip(&mut source, unread)?;
+            room = MAX_EXTENSIONS;
         }
+        skip(&mut source, size.wrapping_neg() % BLOCK as u64)?;
     }
+    Ok(())
+}
+
+/// `None` at a block of zeros, or at the end of the input.
+fn next_header(source: &mut impl Read) -> Result<Option<Header>> {
+    let mut block = Vec::with_capacity(BLOCK);
+    source.take(BLOCK as u64).read_to_end(&mut block)?;
+    if block.iter().all(|byte| *byte == 0) {
+        return Ok(None);
+    }
+    ensure!(block.len() == BLOCK, "not a valid tar archive: it ends within a header");
+    // Old programs have summed signed bytes.
+    let sum = |value: fn(u8) -> i64| {
+        let bytes = block.iter().enumerate().map(|(at, byte)| if CHECKSUM.contains(&at) { b' ' } else { *byte });
+        Some(bytes.map(value).sum())
+    };
+    let is_intact = [sum(i64::from), sum(|byte| byte.cast_signed().into())].contains(&numeric(&block[CHECKSUM]));
+    ensure!(is_intact, "not a valid tar archive: a header has a wrong checksum");
+    Ok(Some(Header::from_byte_slice(&block).clone()))
+}
+
+/// Only files have content, whatever size the header of a link or directory states.
+fn size_of(header: &Header, kind: EntryType, records: &Records) -> Result<u64> {
+    use EntryType::{Block, Char, Directory, Fifo, Link, Symlink};
+    if matches!(kind, Link | Symlink | Char | Block | Directory | Fifo) {
+        return Ok(0);
+    }
+    u64::try_from(number_of(header, records, "size", SIZE)?).ok().context("a file has a negative size")
+}
+
+fn add_extension(kind: EntryType, data: &[u8], records: &mut Records) -> Result<()> {
+    let key = match kind {
+        EntryType::GNULongName => "path",
+        EntryType::GNULongLink => "linkpath",
+        _ => return parse_records(data, records).context("an extended header is malformed"),
+    };
+    records.insert(key.into(), data.split(|byte| *byte == 0).next().unwrap_or_default().into());
     Ok(())
 }
 
@@ -87,7 +173,16 @@ fn parse_records(mut data: &[u8], records: &mut Records) -> Option<()> {
         let space = data.iter().position(|byte| *byte == b' ')?;
         let (record, rest) = data.split_at_checked(str::from_utf8(&data[..space]).ok()?.parse().ok()?)?;
         let mut pair = record.get(space + 1..)?.strip_suffix(b"\n")?.splitn(2, |byte| *byte == b'=');
-        records.insert(str::from_utf8(pair.next()?).ok()?.into(), pair.next()?.into());
+        let (key, value) = (String::from_utf8_lossy(pair.next()?).into_owned(), pair.next()?);
+        match key.as_str() {
+            // The first sparse format repeats these keys, and the second has their values in one list.
+            "GNU.sparse.offset" | "GNU.sparse.numbytes" => {
+                let map = records.entry(sparse::MAP.into()).or_default();
+                map.extend((!map.is_empty()).then_some(b','));
+                map.extend(value);
+            }
+            _ => drop(records.insert(key, value.into())),
+        }
         data = rest;
     }
     Some(())

@@ -1,6 +1,6 @@
 //! Applies a layer to the root directory of the calling thread, which must be confined to the image.
 
-use crate::archive::{self, Member, rooted};
+use crate::archive::{self, Field, Member, rooted};
 use crate::limits::{MAX_DEPTH, MAX_PATH_MEMORY, PATH_OVERHEAD};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::fs::{AtFlags, CWD, Mode, Timespec, Timestamps, XattrFlags, lsetxattr, mkfifoat, utimensat};
@@ -32,12 +32,18 @@ struct Own {
     is_opaque: bool,
 }
 
-pub fn apply(tar: impl Read) -> Result<()> {
+pub fn apply<R: Read>(tar: R) -> Result<()> {
     let mut layer = Layer::default();
-    archive::for_each(tar::Archive::new(tar).entries()?, |member| {
+    let skip = |tar: &mut R, len| io::copy(&mut tar.take(len), &mut io::sink()).map(drop);
+    archive::for_each(tar, skip, |member| {
         let path = member.path()?;
         layer.add(&path, member).with_context(|| format!("cannot unpack {path:?}"))
     })?;
+    // AUFS keeps its own files below such names. They were unpacked only for the hard links that lead there.
+    let is_bookkeeping = |path: &&PathBuf| path.file_name().is_some_and(|name| name.as_bytes().starts_with(WHITEOUT));
+    for path in layer.own.keys().filter(is_bookkeeping) {
+        remove(path).or_else(|error| if error.kind() == ErrorKind::NotADirectory { Ok(()) } else { Err(error) })?;
+    }
     for (path, own) in &layer.own {
         if let Some(tv_sec) = own.mtime.filter(|_| path.symlink_metadata().is_ok()) {
             let time = Timespec { tv_sec, tv_nsec: 0 };
@@ -49,10 +55,10 @@ pub fn apply(tar: impl Read) -> Result<()> {
 }
 
 impl Layer {
-    fn add(&mut self, path: &Path, mut member: Member<impl Read>) -> Result<()> {
+    fn add(&mut self, path: &Path, member: &mut Member<impl Read>) -> Result<()> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            ensure!(member.entry.header().entry_type().is_dir(), "the root must be a directory");
-            return set_attributes(path, &member);
+            ensure!(member.kind().is_dir(), "the root must be a directory");
+            return set_attributes(path, member);
         };
         if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT) {
             return self.white_out(parent, hidden);
@@ -60,8 +66,8 @@ impl Layer {
         fs::create_dir_all(parent).context("its parent is not a directory of the image")?;
         let path = parent.canonicalize()?.join(name);
         ensure!(path.components().count() <= MAX_DEPTH, "it is more than {MAX_DEPTH} directories deep");
-        create(&path, &mut member)?;
-        self.remember(&path)?.mtime = Some(member.number("mtime", member.entry.header().mtime())?);
+        create(&path, member)?;
+        self.remember(&path)?.mtime = Some(member.number(Field::Mtime)?);
         Ok(())
     }
 
@@ -109,17 +115,14 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 fn create(path: &Path, member: &mut Member<impl Read>) -> Result<()> {
-    let kind = member.entry.header().entry_type();
-    let is_sparse = kind.is_gnu_sparse() || member.records.keys().any(|key| key.starts_with("GNU.sparse."));
-    ensure!(!is_sparse, "sparse files are not supported in layers");
+    let kind = member.kind();
     if !(kind.is_dir() && is_directory(path)) {
         remove(path)?;
     }
     match kind {
         EntryType::Directory => fs::create_dir_all(path)?,
-        EntryType::Regular | EntryType::Continuous => {
-            let len = io::copy(&mut member.entry, &mut File::create_new(path)?)?;
-            ensure!(len == member.entry.size(), "the layer ends within this file");
+        EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            member.copy_to(&mut File::create_new(path)?)?
         }
         EntryType::Symlink => symlink(member.link()?, path)?,
         EntryType::Fifo => mkfifoat(CWD, path, Mode::empty())?,
@@ -135,17 +138,16 @@ fn create(path: &Path, member: &mut Member<impl Read>) -> Result<()> {
 
 /// The owner comes first, because changing it clears the set-user-ID bit and the capabilities.
 fn set_attributes(path: &Path, member: &Member<impl Read>) -> Result<()> {
-    let header = member.entry.header();
     let id = |key, field| {
         // To the kernel, the highest id means "unchanged", which would be root.
-        let id = u32::try_from(member.number(key, field)?).ok().filter(|id| *id != u32::MAX);
+        let id = u32::try_from(member.number(field)?).ok().filter(|id| *id != u32::MAX);
         id.with_context(|| format!("its {key} is out of range"))
     };
-    lchown(path, Some(id("uid", header.uid())?), Some(id("gid", header.gid())?))?;
-    if header.entry_type().is_symlink() {
+    lchown(path, Some(id("uid", Field::Uid)?), Some(id("gid", Field::Gid)?))?;
+    if member.kind().is_symlink() {
         return Ok(());
     }
-    fs::set_permissions(path, Permissions::from_mode(header.mode().ok().context("its mode is not a number")?))?;
+    fs::set_permissions(path, Permissions::from_mode(member.number(Field::Mode)? as u32 & 0o7777))?;
     for (key, value) in &member.records {
         if let Some(name) = key.strip_prefix("SCHILY.xattr.").filter(|name| is_kept(name)) {
             lsetxattr(path, name, value, XattrFlags::empty()).with_context(|| format!("cannot set {name:?}"))?;

@@ -78,10 +78,11 @@ impl Layout {
         }
         ensure!(path.is_file(), "it is neither a directory nor a regular file");
         let (file, mut members) = (File::open(path)?, BTreeMap::new());
-        archive::for_each(tar::Archive::new(&file).entries_with_seek()?, |member| {
-            let (path, entry) = (member.path()?, member.entry);
-            if entry.header().entry_type().is_file() && path.as_os_str().len() <= MAX_MEMBER_NAME {
-                members.insert(path, (entry.raw_file_position(), entry.size()));
+        let skip = |file: &mut &File, len: u64| file.seek_relative(len.cast_signed());
+        archive::for_each(&file, skip, |member| {
+            let path = member.path()?;
+            if member.kind().is_file() && path.as_os_str().len() <= MAX_MEMBER_NAME {
+                members.insert(path, ((&file).stream_position()?, member.content.limit()));
             }
             ensure!(members.len() <= MAX_MEMBERS, "it has more than {MAX_MEMBERS} files");
             Ok(())

@@ -6,9 +6,11 @@
 
 mod archive;
 mod blob;
+mod fields;
 mod layer;
 mod layout;
 mod limits;
+mod sparse;
 mod unpack;
 
 pub use layout::Image;

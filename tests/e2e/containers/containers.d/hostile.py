@@ -158,9 +158,49 @@ def unusual_layers():
     levee("unmount", ROOT)
 
 
+def patched(member, at, field):
+    """The same member with other bytes in its header."""
+    header = bytearray(member[:512])
+    header[at : at + len(field)], header[148:156] = field, b" " * 8
+    header[148:156] = b"%06o\0 " % sum(header)
+    return bytes(header) + member[512:]
+
+
+def lenient_layers():
+    """What Go's tar reader accepts."""
+    Path("holes").mkdir()
+    with open("holes/file", "wb") as file:
+        for part in range(30):
+            os.pwrite(file.fileno(), b"part %d" % part, part << 16)
+        file.truncate(3 << 20)
+    formats = [["--format=gnu"]] + [["--format=pax", f"--sparse-version={it}"] for it in ("0.0", "0.1", "1.0")]
+    tar = ["tar", "-C", "holes", "-c", "--sparse", "file"]
+    sparse = [subprocess.check_output([*tar, *how, f"--transform=s,file,sparse-{n},"]) for n, how in enumerate(formats)]
+    odd = [
+        patched(entry("blank", data=b"blank"), 100, b" " * 24),
+        patched(entry("no-size"), 124, bytes(24)),
+        patched(entry("binary-id"), 108, b"\x80\0\0\0\0\x30\0\0"),
+        patched(entry("directory", DIRTYPE), 124, b"%011o" % 4096),
+        patched(entry("old-directory/", DIRTYPE), 156, b"\0"),
+        entry("sized", size=0, pax_headers={"size": "5", "uid": ""}) + b"sized".ljust(512, b"\0"),
+        entry(".wh..wh.aufs") + entry(".wh..wh.plnk/12.34", data=b"tool") + link("tool", ".wh..wh.plnk/12.34", LNKTYPE),
+        entry("unpadded", data=b"unpadded")[: 512 + 8],
+    ]
+    done = attempt([image(*sparse, b"".join(odd))])
+    assert done.returncode == 0, done
+    levee("image", "mount", "odd", ROOT)
+    assert all((ROOT / f"sparse-{n}").read_bytes() == Path("holes/file").read_bytes() for n in range(len(formats)))
+    assert all((ROOT / name).read_text() == name for name in ("blank", "sized", "tool", "unpadded"))
+    assert (ROOT / "binary-id").stat().st_uid == 0x300000 and (ROOT / "old-directory").is_dir()
+    assert (ROOT / "no-size").is_file() and not list(ROOT.glob(".wh.*"))
+    levee("image", "delete", "odd")
+    levee("unmount", ROOT)
+
+
 OUTSIDE.mkdir()
 (OUTSIDE / "victim").write_text("intact")
 damaged_layouts()
 hostile_layers()
 assert levee("volume", "list") == levee("image", "list") == []
 unusual_layers()
+lenient_layers()
