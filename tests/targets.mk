@@ -43,6 +43,7 @@ export-faults: build deps ## Verify I/O through every kind of export while its s
 	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/nbd-test
 	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/map-test loop
 	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/guest-map ublk nbd
+	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/guest-map --restarts ublk nbd
 	tests/e2e/exports/guest-map --outage ublk nbd loop
 	tests/e2e/exports/guest-fstab
 

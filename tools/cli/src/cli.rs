@@ -322,7 +322,7 @@ pub struct Up {
     pub cores: Option<u16>,
     /// How long a node may be unreachable before its data is re-replicated; running meta servers keep their value until
     /// they are restarted [default: 10m]
-    #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+    #[arg(long, value_name = "PERIOD", value_parser = values::seconds)]
     pub repair_after: Option<u64>,
     /// Create an open cluster, which everybody who reaches its ports controls
     #[arg(long)]
@@ -347,7 +347,7 @@ pub struct Up {
     #[arg(long, hide = true, value_name = "ADDRESS|PREFIX=A.B.C", value_parser = values::network)]
     pub network: Option<Network>,
     /// How long the daemons may take to be ready
-    #[arg(long, value_parser = values::duration, default_value = "60s")]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "60s")]
     pub timeout: Duration,
 }
 
@@ -362,7 +362,7 @@ pub struct Down {
     #[arg(value_name = "NAME", value_parser = values::name)]
     pub names: Vec<String>,
     /// How long a daemon may take to stop before it is killed
-    #[arg(long, value_parser = values::duration, default_value = "20s")]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "20s")]
     pub timeout: Duration,
     /// Kill the daemons at once
     #[arg(long)]

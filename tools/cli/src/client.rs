@@ -17,15 +17,17 @@ mod name;
 mod operate;
 mod projects;
 mod qos;
+mod renewal;
 mod security;
 mod trash;
 mod versions;
 
 use crate::limits::*;
-use http::{answered, attempt, encode, http_client, within};
+use http::{answered, attempt, encode, within};
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
+use renewal::{Http, Reload};
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use std::cell::Cell;
@@ -39,7 +41,7 @@ pub use name::request_id;
 
 /// The meta servers of one cluster.
 pub struct MetaClient {
-    http: reqwest::Client,
+    http: Http,
     has_token: bool,
     project: Option<String>,
     urls: Vec<String>,
@@ -55,13 +57,19 @@ impl MetaClient {
         let has_token = access.is_some();
         let urls = urls.iter().map(|url| http::addressed(url, has_token)).collect();
         MetaClient {
-            http: http_client(access),
+            http: Http::new(access),
             has_token,
             urls,
             project: None,
             hint: hint.into(),
             preferred: Cell::new(None),
         }
+    }
+
+    /// Makes each request use the credentials that are current then.
+    pub fn following(self, reload: Reload) -> MetaClient {
+        self.http.follow(reload);
+        self
     }
 
     /// The URL under which this client reaches a meta server.
@@ -294,7 +302,9 @@ impl MetaClient {
         for turn in 0..self.urls.len() {
             let index = (first + turn) % self.urls.len();
             let url = &self.urls[index];
-            match attempt(&self.http, method, &within(format!("{url}{path}"), self.project()), body, key).await {
+            match attempt(&self.http.current(), method, &within(format!("{url}{path}"), self.project()), body, key)
+                .await
+            {
                 Err(Failure::Refused(problem, id)) if problem.kind == ProblemKind::Unavailable => {
                     *repeated = true;
                     unavailable = Some(answered(url, Failure::Refused(problem, id)));
@@ -339,7 +349,7 @@ impl MetaClient {
 
 /// A storage daemon's admin endpoint.
 pub struct AdminClient {
-    http: reqwest::Client,
+    http: Http,
     url: String,
     project: Option<String>,
 }
@@ -369,7 +379,7 @@ impl AdminClient {
     }
 
     async fn get<T: DeserializeOwned>(&self, url: String) -> Result<T> {
-        let answer = match attempt(&self.http, &Method::GET, &url, None, None).await {
+        let answer = match attempt(&self.http.current(), &Method::GET, &url, None, None).await {
             Err(Failure::NotTaken(reason) | Failure::Lost(reason)) => return Err(self.unreachable(reason)),
             answer => answer.map_err(|failure| answered(&url, failure))?,
         };

@@ -24,10 +24,33 @@ pub fn local_dir(global: &Global) -> PathBuf {
     global.dir.clone().unwrap_or_else(|| PathBuf::from(DEFAULT_DIR))
 }
 
-/// A client of the cluster to speak to, with the token for it.
+/// A client of the cluster to speak to, with the token for it. It follows the files that the command names.
 pub fn connect(global: &Global) -> anyhow::Result<MetaClient> {
+    connect_following(global, false)
+}
+
+/// For a service, which also follows `levee login`. Other commands must not change their user or project half-way.
+pub fn connect_service(global: &Global) -> anyhow::Result<MetaClient> {
+    connect_following(global, true)
+}
+
+fn connect_following(global: &Global, follows_login: bool) -> anyhow::Result<MetaClient> {
     let target = Target::find(global)?;
-    Ok(target.client(target.access(global)?.as_ref()).in_project(global.project.clone()))
+    let client = target.client(target.access(global)?.as_ref()).in_project(global.project.clone());
+    let (global, dir) = (given::with_absolute_files(global)?, target.secured_dir().map(Path::to_path_buf));
+    let login_urls = if follows_login { target.urls } else { Vec::new() };
+    Ok(client.following(Box::new(move || {
+        // A pipe can be read only once.
+        let are_files = global.token_file.iter().chain(&global.ca_file).all(|path| path.is_file());
+        are_files.then(|| given::access(&global, &login_urls, dir.as_deref()).ok()?)?
+    })))
+}
+
+/// The same options, with a meaning that does not depend on the current directory.
+pub fn anchored(global: &Global) -> anyhow::Result<Global> {
+    let (target, mut global) = (Target::find(global)?, given::with_absolute_files(global)?);
+    (global.cluster, global.dir) = (target.urls, target.embedded.map(|(layout, _)| layout.root));
+    Ok(global)
 }
 
 /// How to run this program again, for the same cluster and with the same token.
@@ -72,7 +95,7 @@ impl Target {
     /// configuration of this host's daemons.
     pub fn find(global: &Global) -> anyhow::Result<Target> {
         let dir = local_dir(global);
-        let (layout, shown) = (Layout::at(&dir)?, dir.display());
+        let (layout, shown) = (Layout::at(&dir)?, levee_file::quoted(&dir));
         let named = match (&global.cluster[..], &global.dir) {
             ([], None) => from_environment()?,
             ([], Some(_)) => None,

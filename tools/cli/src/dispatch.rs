@@ -5,10 +5,10 @@ use crate::cli::{
 };
 use crate::cluster;
 use crate::commands::{
-    attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, image, image_mount,
-    key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu, qos,
-    rebalance, salvage, schedule, security, snapshot, status, test_link, token, top, transfer, trash, verify, version,
-    volume,
+    attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, freeze, image,
+    image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu,
+    qos, rebalance, salvage, schedule, security, snapshot, status, test_link, token, top, transfer, trash, verify,
+    version, volume,
 };
 use crate::init;
 use crate::local;
@@ -34,7 +34,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
             None => init::write(&args.plan, out),
         },
         Command::Status => status::status(&cluster::connect(global)?, out).await,
-        Command::Top(args) => top::top(&cluster::connect(global)?, args, out).await,
+        Command::Top(args) => top::top(&cluster::connect_service(global)?, args, out).await,
         Command::Volume(command) => run_volume(command, &cli, out).await,
         Command::Trash(command) => trash::run(command, &cluster::connect(global)?, out).await,
         Command::Snapshot(command) => run_snapshot(command, &cli, out).await,
@@ -56,7 +56,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Disk(command) => run_disk(command, &cli, out).await,
         Command::Rebalance(command) => run_rebalance(command, &cli, out).await,
         Command::Maintenance(command) => run_maintenance(command, &cli, out).await,
-        Command::Events(args) => events::events(&cluster::connect(global)?, args, out).await,
+        Command::Events(args) => events::events(&cluster::connect_service(global)?, args, out).await,
         Command::Login => login::login(global, out).await,
         Command::Logout => login::logout(out),
         Command::Whoami => login::whoami(&cluster::connect(global)?, out).await,
@@ -77,7 +77,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Unmount(args) => mount::unmount(args, global, out).await,
         Command::DockerPlugin(args) => docker::serve(args, global, out).await,
         Command::Csi(args) => csi::serve(args, global, out).await,
-        Command::Nbd(args) => nbd::serve(cluster::connect(global)?, args, out).await,
+        Command::Nbd(args) => nbd::serve(cluster::connect_service(global)?, args, out).await,
         Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
@@ -146,7 +146,10 @@ async fn run_maintenance(command: &Maintenance, cli: &Cli, out: &Output) -> anyh
 async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Result<()> {
     let meta = cluster::connect(&cli.global)?;
     match command {
-        Snapshot::Create { names, timeout, marks } => snapshot::create(&meta, names, marks, *timeout, out).await,
+        Snapshot::Create { names, timeout, marks, freeze } => {
+            let frozen = if *freeze { freeze::all(&meta, names, &cli.global, *timeout).await? } else { Vec::new() };
+            snapshot::create(&meta, names, marks, *timeout, frozen, out).await
+        }
         Snapshot::List { volume, measure, how } => {
             let list = async || snapshot::list(&meta, volume.as_deref(), measure.wait(), how, out).await;
             lists::shown(how, list).await
@@ -161,7 +164,8 @@ async fn run_snapshot(command: &Snapshot, cli: &Cli, out: &Output) -> anyhow::Re
         Snapshot::Protect { name } => marks::protect(&meta, &name.to_string(), true, out).await,
         Snapshot::Unprotect { name } => marks::protect(&meta, &name.to_string(), false, out).await,
         Snapshot::Rename { name, new_name } => marks::rename(&meta, &name.to_string(), new_name, out).await,
-        Snapshot::Rollback { name } => snapshot::rollback(&meta, name, out).await,
+        Snapshot::Rollback { name, check: true } => snapshot::check_rollback(&meta, name, out).await,
+        Snapshot::Rollback { name, check: false } => snapshot::rollback(&meta, name, out).await,
     }
 }
 

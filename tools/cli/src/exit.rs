@@ -44,7 +44,8 @@ pub fn refuse(refusal: clap::Error) -> ExitCode {
 }
 
 fn document(kind: &str, detail: &str) -> serde_json::Value {
-    serde_json::json!({ "error": { "kind": kind, "detail": detail, "request_id": request_id() } })
+    let reason = levee_proto::api::without_commands(detail);
+    serde_json::json!({ "error": { "kind": kind, "detail": detail, "reason": reason, "request_id": request_id() } })
 }
 
 fn one_line(text: &str) -> String {

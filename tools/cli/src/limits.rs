@@ -34,6 +34,8 @@ pub const USAGE_SILENCE: Duration = Duration::from_secs(15);
 pub const USAGE_GLANCE: Duration = Duration::from_secs(3);
 /// Most lines of each kind that `levee top` shows.
 pub const MAX_TOP: u16 = 1000;
+/// Longest answer to a question on the terminal, bytes.
+pub const MAX_ANSWER: u64 = 4096;
 /// Largest file with a token, a login or the certificates of authorities, bytes.
 pub const MAX_CREDENTIAL_FILE: u64 = 64 << 10;
 /// How long `levee up` waits to learn which certificates are revoked, before it starts nodes with those they have.
@@ -123,6 +125,14 @@ pub const MAX_NBD_CONNECTIONS: u16 = 4096;
 pub const MAP_FLUSH_TIME: Duration = Duration::from_secs(30);
 /// How long the process of a mapped device may take to create it, or to end.
 pub const MAP_TIME: Duration = Duration::from_secs(80);
+/// Delay between the death of that process and the start of its standby, which bounds the rate of a crash loop.
+pub const STANDBY_DELAY: Duration = Duration::from_millis(200);
+/// How long `levee map --restart` leaves the device to the standby, before it starts a process itself.
+pub const STANDBY_TIME: Duration = Duration::from_secs(10);
+/// Processes that may take a device one after the other while a command tries to stop them.
+pub const CLAIM_ATTEMPTS: u32 = 5;
+/// Retry delay of a process that cannot resume a device yet.
+pub const RESUME_RETRY: Duration = Duration::from_millis(250);
 
 /// How often an export that is stalled, or uses another host, asks where its volume is, and how long it waits to hear.
 pub const FOLLOW_LOOK: Duration = Duration::from_millis(250);

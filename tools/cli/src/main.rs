@@ -23,13 +23,13 @@ mod table;
 mod transfer;
 mod values;
 
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     levee_proto::api::Software::set_commit(levee_commit::commit!());
     levee_options::pages::write_if_asked(cli::Cli::command(), &std::env::args_os().collect::<Vec<_>>());
-    let cli = match cli::Cli::try_parse() {
+    let cli = match parse() {
         Ok(cli) => cli,
         Err(refusal) => return exit::refuse(refusal),
     };
@@ -42,4 +42,13 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => exit::report(&e, &out),
     }
+}
+
+fn parse() -> Result<cli::Cli, clap::Error> {
+    let mut command = cli::Cli::command();
+    let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+    for warning in levee_options::units::warnings(&command, &matches) {
+        eprintln!("levee: warning: {warning}");
+    }
+    cli::Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }

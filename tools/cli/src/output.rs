@@ -2,7 +2,7 @@
 
 use crate::cli::{Format, Global, Listing};
 use crate::errors::{ReaderGone, Usage};
-use crate::table::{Columns, arranged, render};
+use crate::table::{Columns, arranged, case_warning, render};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use serde_json::Value;
@@ -41,6 +41,10 @@ impl Output {
         Output { format: Format::Json, json: true, yes: false, coloured: false, amendment: None }
     }
 
+    pub fn is_wide(&self) -> bool {
+        self.format == Format::Wide
+    }
+
     /// The same output, but for what is done to its documents.
     pub fn amended(&self, amendment: Option<Amendment>) -> Output {
         Output { amendment, ..*self }
@@ -68,7 +72,9 @@ impl Output {
         if how.watch {
             self.clear()?;
         }
-        let rows = arranged(how, columns, items.iter().map(|item| (item, row(item))).collect())?;
+        let rows: Vec<_> = items.iter().map(|item| (item, row(item))).collect();
+        case_warning(how, columns, &rows).iter().for_each(|warning| self.note(warning));
+        let rows = arranged(how, columns, rows)?;
         if self.json {
             return self.document(&rows.iter().map(|(item, _)| item).collect::<Vec<_>>());
         }
@@ -137,7 +143,7 @@ impl Output {
         }
         eprint!("{loss}.\nContinue? [y/N] ");
         let mut answer = String::new();
-        std::io::stdin().lock().read_line(&mut answer)?;
+        std::io::Read::take(std::io::stdin().lock(), crate::limits::MAX_ANSWER).read_line(&mut answer)?;
         anyhow::ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was changed");
         Ok(())
     }

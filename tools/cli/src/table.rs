@@ -24,16 +24,53 @@ impl Columns<'_> {
     }
 }
 
+/// Columns of Levee's own words and units. All others may hold names, whose case matters.
+const CASELESS: [&str; 17] = [
+    "ANSWERS",
+    "CAPACITY",
+    "CLASS",
+    "DATA",
+    "ENCRYPT",
+    "EXCLUSIVE",
+    "FORMAT",
+    "GUEST",
+    "LIMITS",
+    "PROTECTED",
+    "PROVISIONED",
+    "ROLE",
+    "SIZE",
+    "STATE",
+    "STORED",
+    "USED",
+    "WRITTEN",
+];
+
+/// Whether a row passes all filters.
+fn passes(how: &Listing, columns: &Columns<'_>, row: &[String], ignore_case: bool) -> bool {
+    how.filter.iter().all(|filter| {
+        let Ok(column) = columns.find(&filter.column) else { return false };
+        match ignore_case || CASELESS.contains(&filter.column.to_uppercase().as_str()) {
+            true => selects(&filter.pattern.to_lowercase(), &row[column].to_lowercase()),
+            false => selects(&filter.pattern, &row[column]),
+        }
+    })
+}
+
+/// A warning if the filters select nothing only because of the case of a name. Release 0.2.0 ignored it.
+pub fn case_warning<T>(how: &Listing, columns: &Columns<'_>, rows: &[(T, Vec<String>)]) -> Option<String> {
+    let first = |ignore_case| rows.iter().find(|(_, row)| passes(how, columns, row, ignore_case));
+    let (_, missed) = first(true).filter(|_| first(false).is_none())?;
+    Some(format!("levee: warning: names and labels are case-sensitive, so --filter does not select {}", missed[0]))
+}
+
 /// The rows that are asked for, in the order that is; each with what it belongs to.
 pub fn arranged<T>(
     how: &Listing,
     columns: &Columns<'_>,
     mut rows: Vec<(T, Vec<String>)>,
 ) -> Result<Vec<(T, Vec<String>)>, Usage> {
-    for filter in &how.filter {
-        let column = columns.find(&filter.column)?;
-        rows.retain(|(_, row)| selects(&filter.pattern, &row[column]));
-    }
+    how.filter.iter().try_for_each(|filter| columns.find(&filter.column).map(drop))?;
+    rows.retain(|(_, row)| passes(how, columns, row, false));
     if let Some(Order { column, descending }) = &how.sort_by {
         let column = columns.find(column)?;
         rows.sort_by(|(_, a), (_, b)| {
@@ -54,7 +91,6 @@ fn selects(pattern: &str, cell: &str) -> bool {
 
 /// Whether a text is what a pattern says; `*` in it stands for anything.
 fn fits(pattern: &str, text: &str) -> bool {
-    let (pattern, text) = (pattern.to_lowercase(), text.to_lowercase());
     let Some((start, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut text) = text.strip_prefix(start) else { return false };
     let parts: Vec<&str> = rest.split('*').collect();
@@ -139,7 +175,9 @@ mod tests {
         assert_eq!(names(&[], None).unwrap(), ["vm2", "vm1", "db"]);
         assert_eq!(names(&[], Some(("size", false))).unwrap(), ["vm2", "db", "vm1"]);
         assert_eq!(names(&[("volume", "vm*")], Some(("volume", false))).unwrap(), ["vm1", "vm2"]);
-        assert_eq!(names(&[("last-run", "A")], Some(("SIZE", true))).unwrap(), ["vm1", "db"]);
+        assert_eq!(names(&[("last-run", "a")], Some(("SIZE", true))).unwrap(), ["vm1", "db"]);
+        assert!(names(&[("volume", "VM1")], None).unwrap().is_empty(), "names are case-sensitive");
+        assert_eq!(names(&[("size", "*gib")], None).unwrap(), ["vm1", "db"]);
         assert!(names(&[("color", "red")], None).unwrap_err().0.contains("volume, size, last-run"));
     }
 

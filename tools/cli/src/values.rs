@@ -10,7 +10,7 @@ use levee_proto::api::{
 use levee_proto::ids::DiskId;
 use levee_proto::units::{MAX_VOLUME_SIZE, parse_size, show_size};
 
-pub use levee_proto::units::{parse_duration as duration, parse_seconds as seconds};
+pub use levee_proto::units::{parse_duration as duration, parse_rate as rate, parse_seconds as seconds};
 
 /// Size of a volume, bytes: whole blocks, at least one.
 pub fn volume_size(text: &str) -> Result<u64, String> {
@@ -37,13 +37,18 @@ pub fn new_size(text: &str) -> Result<NewSize, String> {
     }
 }
 
-/// A size of whole blocks, at least one, bytes.
+/// A size of whole blocks, at least one, bytes. One with decimals is not meant exactly, and is rounded up.
 pub fn whole_blocks(text: &str) -> Result<u64, String> {
     let size = parse_size(text)?;
-    if size == 0 || !size.is_multiple_of(BLOCK_SIZE as u64) {
-        return Err(format!("the size must be a multiple of {BLOCK_SIZE} bytes, and not 0"));
+    let rounded = size.max(1).checked_next_multiple_of(BLOCK_SIZE as u64).ok_or("the size is too large")?;
+    if size == rounded || size > 0 && text.contains('.') {
+        return Ok(rounded);
     }
-    Ok(size)
+    let example = match size {
+        1..1024 if text.trim().parse::<u64>().is_ok() => format!("{size}G"),
+        _ => format!("{}K", rounded >> 10),
+    };
+    Err(format!("the size must be a multiple of {BLOCK_SIZE} bytes, and not 0: use one such as {example}"))
 }
 
 /// Name of a project.
@@ -227,6 +232,8 @@ mod tests {
     #[test]
     fn sizes_are_whole_blocks() {
         assert_eq!(volume_size("10G"), Ok(10 << 30));
+        assert_eq!(volume_size("1.2T"), Ok(322_122_548 * 4096));
+        assert!(volume_size("20").unwrap_err().ends_with("20G") && volume_size("10K").unwrap_err().ends_with("12K"));
         for bad in ["0", "1", "4097", "x", "", "2P", "-4096"] {
             assert!(volume_size(bad).is_err(), "{bad}");
         }
@@ -306,7 +313,7 @@ mod tests {
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(["10m", "600"].map(seconds), [Ok(600), Ok(600)]);
         assert!(seconds("0").is_err() && seconds("1500ms").is_err());
-        for bad in ["", "s", "1w", "1.5s", "-1s", "99999999999999999999s"] {
+        for bad in ["", "s", "1y", "1,5s", "-1s", "99999999999999999999s"] {
             assert!(duration(bad).is_err(), "{bad}");
         }
     }

@@ -22,6 +22,8 @@ pub struct Capability {
     pub options: Options,
     /// Several pods of one node may use the volume.
     pub is_shared: bool,
+    /// A second node may use the device, until its first write takes the volume over.
+    pub is_migratable: bool,
 }
 
 impl Capability {
@@ -31,11 +33,18 @@ impl Capability {
             return Err(missing("volume_capability, with access_type and access_mode"));
         };
         let refuse = |why: &str| Status::new(unsupported, why);
+        let is_migratable = mode.mode() == Mode::MultiNodeMultiWriter && matches!(access, AccessType::Block(_));
         let (read_only, is_shared) = match mode.mode() {
+            _ if is_migratable => (false, true),
             Mode::SingleNodeWriter | Mode::SingleNodeSingleWriter => (false, false),
             Mode::SingleNodeMultiWriter => (false, true),
             Mode::SingleNodeReaderOnly => (true, false),
-            _ => return Err(refuse("one node at a time can use a volume: ask for ReadWriteOnce or ReadWriteOncePod")),
+            _ => {
+                return Err(refuse(
+                    "one node at a time can write to a volume: ask for ReadWriteOnce or ReadWriteOncePod, or for \
+                     ReadWriteMany with the volume mode Block to migrate a virtual machine",
+                ));
+            }
         };
         let is_socket = context.get(MODE).is_some_and(|mode| mode == VHOST_USER);
         let mut options = Options { read_only, ..Options::default() };
@@ -52,7 +61,7 @@ impl Capability {
                 Kind::FileSystem
             }
         };
-        Ok(Capability { kind, options, is_shared })
+        Ok(Capability { kind, options, is_shared, is_migratable })
     }
 
     /// Checks all of them, and returns the smallest size that suits them.

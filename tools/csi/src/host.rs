@@ -4,15 +4,16 @@
 //! one volume at a time. Errors for which the specification has a code are a [`Status`].
 
 use crate::capability::{Capability, Kind};
+use crate::limits::MAX_PODS;
 use crate::record::{Attached, Record, if_exists};
 use crate::socket;
 use crate::v1::{VolumeUsage, volume_usage::Unit};
 use anyhow::{Context, Result, bail, ensure};
 use levee_mount::{Levee, Mapping, Volume, run, table};
 use levee_proto::api::Scope;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use serde::de::IgnoredAny;
 use std::fs::{self, File};
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tonic::Status;
@@ -45,11 +46,10 @@ impl Host {
     /// Makes the device of an attachment that has ended fail, without writing what is cached. It takes no lock, because
     /// the holder may be waiting for that device.
     pub fn fence(&self, record: &Record) -> Result<()> {
-        // In this order, the process cannot be that of a later attachment.
-        if let Some(Mapping { pid: Some(pid @ 1..), .. }) = self.mapping(record)?
-            && record.is_current()?
-        {
-            kill(Pid::from_raw(pid), Signal::SIGKILL).with_context(|| format!("cannot stop process {pid}"))?;
+        // In this order, the mapping cannot be that of a later attachment.
+        if self.mapping(record)?.is_some_and(|mapping| mapping.is_usable()) && record.is_current()? {
+            let option = format!("--fence={}", record.attached.tenure);
+            self.levee.run::<IgnoredAny>(&["unmap", &option, &record.volume])?;
         }
         Ok(())
     }
@@ -156,8 +156,14 @@ impl Local<'_> {
     }
 
     /// Lets the device and the file system follow the volume's size. A guest is told by the storage daemon.
-    pub fn grow(&self, path: &Path) -> Result<()> {
-        if self.kind_at(path)? == Kind::Socket { Ok(()) } else { self.lock()?.grow().map(drop) }
+    pub fn grow(&self, path: &Path, staging: &Path) -> Result<()> {
+        // For a block claim, the kubelet may name a path that it has not created yet.
+        let kind = if self.staged_at(staging)?.is_some_and(|it| it.kind == Kind::Block) {
+            Kind::Block
+        } else {
+            self.kind_at(path)?
+        };
+        if kind == Kind::Socket { Ok(()) } else { self.lock()?.grow().map(drop) }
     }
 
     /// `None` unless it is used as a file system.
@@ -191,8 +197,12 @@ impl Local<'_> {
         if record.kind == Kind::Socket {
             return socket::unshare(&record.attached.socket);
         }
+        let volume = self.lock()?;
+        if record.kind == Kind::FileSystem && self.host.mapping(record)?.is_some() {
+            volume.unmount(&record.staging)?;
+        }
         table::unmount(&record.staging)?;
-        self.lock()?.unmap()
+        volume.unmap()
     }
 
     /// Returns the source of the pods' bind mounts, after setting up what it lacks.
@@ -202,10 +212,12 @@ impl Local<'_> {
             return socket::share(&record.attached.socket, self.host.socket_owner);
         }
         let volume = self.lock()?;
-        match self.host.mapping(record)?.filter(|mapping| mapping.pid.is_some()) {
+        let is_served = volume.device()?.is_some();
+        match self.host.mapping(record)?.filter(|_| is_served) {
             None => {
                 self.check_unpublished(record, "has lost its device: delete the pod that uses")?;
                 table::unmount(&record.staging)?;
+                table::drop_copies(&record.staging)?;
             }
             // A read-only mount does not keep anybody from writing to a device on it.
             Some(mapping) if record.kind == Kind::Block && mapping.read_only != read_only => {
@@ -215,11 +227,17 @@ impl Local<'_> {
             Some(_) => {}
         }
         let source = match record.kind {
-            Kind::Block => volume.map(read_only)?,
-            _ => volume.mount(&record.staging, &wanted.options).map(|_| record.staging.clone())?,
+            Kind::Block => volume.map(read_only, wanted.is_migratable)?,
+            _ => {
+                if let Some(why) = volume.mount(&record.staging, &wanted.options)?.not_grown {
+                    eprintln!("levee: the file system of '{}' keeps its old size: {why}", self.name);
+                }
+                record.staging.clone()
+            }
         };
-        let pid = self.host.mapping(record)?.and_then(|mapping| mapping.pid);
-        self.host.move_to_cgroups(pid.with_context(|| self.says("has lost its device at", &source))?)?;
+        let mapping = self.host.mapping(record)?.filter(|mapping| mapping.pid.is_some());
+        let Mapping { pid, standby_pid, .. } = mapping.with_context(|| self.says("has lost its device at", &source))?;
+        pid.into_iter().chain(standby_pid).try_for_each(|pid| self.host.move_to_cgroups(pid))?;
         Ok(source)
     }
 
@@ -234,6 +252,7 @@ impl Local<'_> {
     fn kind_at(&self, path: &Path) -> Result<Kind> {
         match Record::load(&self.name)? {
             Some(record) if record.staging == path || record.targets.contains_key(path) => Ok(record.kind),
+            Some(record) if path.is_absolute() && leads_to(path, &record) => Ok(record.kind),
             _ => bail!(Status::not_found(self.says("is neither staged nor published at", path))),
         }
     }
@@ -251,6 +270,22 @@ impl Local<'_> {
     fn says(&self, what: &str, path: &Path) -> String {
         format!("volume '{}' {what} {}", self.name, path.display())
     }
+}
+
+/// Whether a path that the driver has not created leads to the volume. The kubelet makes its own links and bind mounts
+/// of a device, and keeps them in a directory for each volume.
+fn leads_to(path: &Path, record: &Record) -> bool {
+    let identity = |path: &Path| {
+        let found = path.metadata().ok()?;
+        match record.kind {
+            Kind::Block => found.file_type().is_block_device().then(|| found.rdev()),
+            Kind::FileSystem => Some(found.dev()),
+            Kind::Socket => None,
+        }
+    };
+    let own = record.targets.keys().find_map(|target| identity(target));
+    let entries = fs::read_dir(path).into_iter().flatten().flatten().filter(|_| record.kind == Kind::Block);
+    own.is_some() && (identity(path) == own || entries.take(MAX_PODS).any(|entry| identity(&entry.path()) == own))
 }
 
 fn bind(source: &Path, target: &Path, read_only: bool) -> Result<()> {

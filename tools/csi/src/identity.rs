@@ -46,6 +46,8 @@ pub fn controller() -> ControllerGetCapabilitiesResponse {
         CloneVolume,
         ExpandVolume,
         SingleNodeMultiWriter,
+        ModifyVolume,
+        GetSnapshot,
     ];
     let capabilities = all.map(|one| ControllerServiceCapability { rpc: Some(Rpc { r#type: one.into() }) }).into();
     ControllerGetCapabilitiesResponse { capabilities }

@@ -3,6 +3,7 @@
 //! Nothing here calls the cluster's API. The calls that do are in `tools/cli/src/services/csi/`, beside the client.
 #![forbid(unsafe_code)]
 
+pub mod attributes;
 pub mod capability;
 pub mod host;
 pub mod identity;

@@ -21,3 +21,5 @@ pub const WAIT_TIME: Duration = Duration::from_secs(45);
 pub const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long an attachment is trusted while its socket stays the same. A dead daemon does not remove its sockets.
 pub const RECHECK_TIME: Duration = Duration::from_secs(15);
+/// Entries that are searched for a volume's device in a directory of the kubelet, which has one for each pod.
+pub const MAX_PODS: usize = 1000;

@@ -55,8 +55,9 @@ impl Record {
     }
 
     fn read(path: &Path) -> Result<Option<Record>> {
-        let bytes = if_exists(fs::read(path)).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(bytes.map(|bytes| levee_format::from_json(path.display(), &bytes, FORMAT)).transpose()?)
+        let bytes =
+            if_exists(levee_file::read_text(path)).with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(bytes.map(|text| levee_format::from_json(path.display(), text.as_bytes(), FORMAT)).transpose()?)
     }
 
     pub fn save(&self) -> Result<()> {

@@ -6,8 +6,6 @@ use std::time::Duration;
 pub const SECTOR: u64 = 512;
 /// The smallest write that needs no read first, bytes.
 pub const BLOCK: u32 = 4096;
-/// Most data in one request to the storage daemon, bytes. Longer reads and writes are split.
-pub const PIECE: usize = 256 << 10;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
 /// How long requests may make no progress before their route counts as stalled.
@@ -57,6 +55,17 @@ pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Requests that the kernel may have in flight on a ublk device or a FUSE file.
 pub const DEVICE_DEPTH: u16 = 64;
+/// Longest read or write that the kernel sends to a block device, bytes. It splits longer ones.
+pub const DEVICE_REQUEST: u32 = 1 << 20;
+/// How long the kernel may take to notice that a device's process has died, and the pause between attempts.
+pub const RECOVERY_TIME: Duration = Duration::from_secs(30);
+pub const RECOVERY_RETRY: Duration = Duration::from_millis(20);
+/// How long an NBD device waits for a new process before its requests fail.
+pub const NBD_RECONNECT_TIME: Duration = Duration::from_secs(24 * 3600);
+/// How often the kernel looks at a pending NBD request. Only then does it resend one that a dead process had taken.
+pub const NBD_RESEND_TIME: Duration = Duration::from_secs(5);
+/// How long the kernel's workers get to notice a new connection.
+pub const NBD_WAKE_TIME: Duration = Duration::from_secs(1);
 /// Longest discard or write of zeros on a ublk device, sectors.
 pub const MAX_ZERO_SECTORS: u32 = 1 << 21;
 /// Longest netlink message that is expected from the kernel, bytes.

@@ -3,9 +3,10 @@
 //! A route is given up entirely, with its connection and its shared memory, before the next one gets the unfinished
 //! jobs. So a gateway that was left can neither complete a job nor change its data.
 
-use crate::limits::{PIECE, ROUTE_LOOK};
+use crate::limits::{MAX_PAYLOAD, ROUTE_LOOK};
 use crate::pump::{Job, Pump};
 use anyhow::{Result, ensure};
+use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{FrontEnd, FrontEndOptions, Identity};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
@@ -58,7 +59,8 @@ impl Route {
 }
 
 pub fn connect(socket: &Path) -> Result<FrontEnd> {
-    let front = FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data: PIECE })?;
+    let max_data = MAX_PAYLOAD as usize / SLOTS_PER_QUEUE;
+    let front = FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data })?;
     ensure!(front.tracks_inflight(), "the daemon does not track requests in flight");
     Ok(front)
 }

@@ -1,17 +1,19 @@
-//! Splits commands into requests that fit the front end's slots, and joins their results.
+//! Turns commands into requests of the front end, splitting only those that are too long, and joins their results.
 //!
 //! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
 
-use crate::limits::{IDLE_POLL, PIECE, STALL};
+use crate::data_area::DataArea;
+use crate::limits::{BLOCK, IDLE_POLL, MAX_PAYLOAD, STALL};
 use levee_frontend::limits::SLOTS_PER_QUEUE;
-use levee_frontend::{Completion, FrontEnd, Operation, Shape};
+use levee_frontend::{Completion, DeviceConfig, FrontEnd, Operation};
 use nix::errno::Errno;
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Instant;
 
-static ZEROS: [u8; PIECE] = [0; _];
+/// The daemon carries out a request in parts of this many bytes, counted from its start.
+const DAEMON_PART: u64 = 128 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -99,6 +101,8 @@ struct Piece {
     /// Bytes from the start of the command.
     at: usize,
     len: usize,
+    /// Where its data is in the data area.
+    data: Option<usize>,
 }
 
 pub struct Pump {
@@ -106,6 +110,7 @@ pub struct Pump {
     pub front: FrontEnd,
     waiting: VecDeque<Rc<RefCell<Job>>>,
     slots: Vec<Option<Piece>>,
+    area: DataArea,
     completions: Vec<Completion>,
     /// When a request last ended, or none was in flight.
     progress: Instant,
@@ -114,6 +119,7 @@ pub struct Pump {
 impl Pump {
     pub fn new(front: FrontEnd) -> Pump {
         Pump {
+            area: DataArea::new(front.data_area_len()),
             front,
             waiting: VecDeque::new(),
             slots: vec![None; SLOTS_PER_QUEUE],
@@ -149,9 +155,11 @@ impl Pump {
             let mut job = piece.job.borrow_mut();
             job.unconfirmed -= 1;
             job.has_failed |= status != 0;
+            let Some(data) = piece.data else { continue };
             if job.command.kind == Kind::Read {
-                self.front.take_data(tag, 0, &mut job.command.data[piece.at..][..piece.len]);
+                self.front.read_data_area(data, &mut job.command.data[piece.at..][..piece.len]);
             }
+            self.area.free(data);
         }
         Ok(())
     }
@@ -163,30 +171,27 @@ impl Pump {
         if job.is_barrier && at == 0 && self.slots.iter().any(Option::is_some) {
             return None;
         }
-        let most = match job.command.kind {
-            Kind::Discard => self.front.config().max_discard,
-            Kind::Zero { .. } => self.front.config().max_write_zeroes,
-            Kind::Read | Kind::Write | Kind::Fill | Kind::Flush => PIECE as u64,
-        };
-        // Cuts are at multiples of the limit, never inside a block: that could tear it.
-        let offset = job.command.offset + at;
-        let len = (job.command.len - at).min(most - offset % most);
-        let piece = Piece { job: shared.clone(), at: at as usize, len: len as usize };
-        let operation = match job.command.kind {
+        let (kind, offset) = (job.command.kind, job.command.offset + at);
+        let len = piece_len(kind, offset, job.command.len - at, &self.front.config());
+        let has_data = matches!(kind, Kind::Read | Kind::Write | Kind::Fill);
+        let data = if has_data { Some(self.area.allocate(len as usize)?) } else { None };
+        let (piece, data) =
+            (Piece { job: shared.clone(), at: at as usize, len: len as usize, data }, data.unwrap_or(0));
+        let operation = match kind {
             Kind::Read => Operation::Read { offset, len: piece.len },
             Kind::Write => {
-                self.front.put_data(tag, 0, &job.command.data[piece.at..][..piece.len]);
+                self.front.write_data_area(data, &job.command.data[piece.at..][..piece.len]);
                 Operation::Write { offset, len: piece.len }
             }
             Kind::Fill => {
-                self.front.put_data(tag, 0, &ZEROS[..piece.len]);
+                self.front.zero_data_area(data, piece.len);
                 Operation::Write { offset, len: piece.len }
             }
             Kind::Discard => Operation::Discard { offset, len },
             Kind::Zero { unmap } => Operation::WriteZeroes { offset, len, unmap },
             Kind::Flush => Operation::Flush,
         };
-        self.front.submit(tag, operation, Shape::default());
+        self.front.submit_at(tag, operation, data);
         self.slots[tag.slot] = Some(piece);
         job.unconfirmed += 1;
         job.started = Some(at + len).filter(|started| *started < job.command.len);
@@ -194,5 +199,43 @@ impl Pump {
             self.waiting.pop_front();
         }
         Some(())
+    }
+}
+
+/// How much of the `rest` of a command goes into one request. No cut is inside a block, which could tear it.
+fn piece_len(kind: Kind, offset: u64, rest: u64, config: &DeviceConfig) -> u64 {
+    let most = match kind {
+        Kind::Discard => config.max_discard,
+        Kind::Zero { .. } => config.max_write_zeroes,
+        Kind::Read | Kind::Write | Kind::Fill | Kind::Flush => MAX_PAYLOAD.into(),
+    };
+    let in_block = offset % u64::from(BLOCK);
+    match kind {
+        Kind::Write | Kind::Fill if in_block != 0 && rest > DAEMON_PART => u64::from(BLOCK) - in_block,
+        _ if rest <= most => rest,
+        _ => most - offset % most,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_split_only_if_it_is_too_long_or_would_be_torn() {
+        const MIB: u64 = 1 << 20;
+        let (max_discard, max_write_zeroes) = (1024 * MIB, 64 * MIB);
+        let config = DeviceConfig { capacity: 0, queues: 1, max_discard, max_write_zeroes, discard_alignment: 4096 };
+        for (kind, offset, len, first) in [
+            (Kind::Read, 31 * MIB + 512, 32 * MIB, 32 * MIB),
+            (Kind::Write, 31 * MIB, 32 * MIB, 32 * MIB),
+            (Kind::Write, 512, DAEMON_PART, DAEMON_PART),
+            (Kind::Write, 512, MIB, 3584),
+            (Kind::Fill, MIB, 64 * MIB, 31 * MIB),
+            (Kind::Zero { unmap: true }, 63 * MIB, 2 * MIB, 2 * MIB),
+            (Kind::Discard, 512, 2048 * MIB, 1024 * MIB - 512),
+        ] {
+            assert_eq!(piece_len(kind, offset, len, &config), first, "{kind:?} of {len} at {offset}");
+        }
     }
 }

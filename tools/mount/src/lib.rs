@@ -4,13 +4,16 @@
 //! what is missing, so a caller that was killed can simply repeat it. All functions block.
 #![forbid(unsafe_code)]
 
+mod command;
 mod file_system;
 mod format;
+mod freeze;
 mod limits;
 mod program;
 pub mod table;
 mod volume;
 
 pub use file_system::{FileSystem, Scratch};
+pub use freeze::Frozen;
 pub use program::{Failure, Levee, kind, run};
 pub use volume::{Mapping, Mounted, Options, Volume, mounted_at};

@@ -2,7 +2,9 @@
 
 use anyhow::{Context, Result};
 use std::ffi::OsString;
+use std::fs;
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug)]
@@ -18,7 +20,7 @@ pub struct Entry {
 }
 
 pub fn entries() -> Result<Vec<Entry>> {
-    let table = std::fs::read("/proc/self/mountinfo").context("cannot read the mount table")?;
+    let table = fs::read("/proc/self/mountinfo").context("cannot read the mount table")?;
     Ok(table.split(|byte| *byte == b'\n').filter_map(parse).collect())
 }
 
@@ -34,6 +36,19 @@ pub fn at(target: &Path) -> Result<Option<Entry>> {
 pub fn unmount(target: &Path) -> Result<()> {
     let Some(entry) = at(target)? else { return Ok(()) };
     nix::mount::umount(&entry.target).with_context(|| format!("cannot unmount {}", target.display()))
+}
+
+/// Drops the copies that other mount namespaces have of a mount that was at this path. A container that starts with a
+/// directory above it gets such a copy, which keeps the device busy. The kernel drops them with their mount point, so
+/// that is replaced, unless it has content.
+pub fn drop_copies(target: &Path) -> Result<()> {
+    let Some(old) = target.symlink_metadata().ok().filter(|_| fs::remove_dir(target).is_ok()) else { return Ok(()) };
+    let restore = || {
+        fs::DirBuilder::new().mode(0o700).create(target)?;
+        chown(target, Some(old.uid()), Some(old.gid()))?;
+        fs::set_permissions(target, old.permissions())
+    };
+    restore().with_context(|| format!("cannot create {} again", target.display()))
 }
 
 fn parse(line: &[u8]) -> Option<Entry> {

@@ -1,8 +1,9 @@
 //! Maps, mounts, grows and unmounts one volume, under a lock that all processes of the host respect.
 
-use crate::file_system::{FileSystem, check_ext4};
+use crate::command::MountCommand;
+use crate::file_system::FileSystem;
 use crate::limits::{GROW_CHECKS, GROW_PAUSE};
-use crate::program::{Failure, Levee, run};
+use crate::program::{Failure, Levee};
 use crate::{format, table};
 use anyhow::{Context, Result, bail, ensure};
 use levee_proto::api::{Scope, SnapshotName, VolumeUsage, is_valid_full_name};
@@ -12,7 +13,6 @@ use serde::de::IgnoredAny;
 use std::fs::{self, File};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const LOCKS: &str = "/run/levee-mount";
 
@@ -29,6 +29,8 @@ pub struct Mounted {
     pub device: PathBuf,
     pub file_system: FileSystem,
     pub formatted: bool,
+    /// Why the file system is smaller than its volume.
+    pub not_grown: Option<String>,
 }
 
 /// An entry of `levee mapped`.
@@ -39,9 +41,18 @@ pub struct Mapping {
     pub read_only: bool,
     /// Absent if the process has died.
     pub pid: Option<i32>,
+    /// The process that takes over if that one dies.
+    pub standby_pid: Option<i32>,
+    #[serde(default)]
+    pub recoverable: bool,
 }
 
 impl Mapping {
+    /// Whether requests are served, or wait until they are.
+    pub fn is_usable(&self) -> bool {
+        self.pid.is_some() || self.recoverable
+    }
+
     /// `name` includes the project.
     pub fn find(levee: &Levee, name: &str) -> Result<Option<Mapping>> {
         Ok(levee.run::<Vec<Mapping>>(&["mapped"])?.into_iter().find(|mapping| mapping.name == name))
@@ -111,11 +122,12 @@ impl<'a> Volume<'a> {
 
     /// `None` unless a live process serves it.
     pub fn device(&self) -> Result<Option<PathBuf>> {
-        Ok(self.mapping()?.filter(|mapping| mapping.pid.is_some()).map(|mapping| mapping.device))
+        Ok(self.recovered()?.filter(|mapping| mapping.pid.is_some()).map(|mapping| mapping.device))
     }
 
-    pub fn map(&self, read_only: bool) -> Result<PathBuf> {
-        Ok(self.mapped(read_only)?.device)
+    /// A `migratable` volume must be attached or migrating to the node already, and is never detached by its mapping.
+    pub fn map(&self, read_only: bool, migratable: bool) -> Result<PathBuf> {
+        Ok(self.mapped(read_only, migratable)?.device)
     }
 
     pub fn unmap(&self) -> Result<()> {
@@ -132,12 +144,12 @@ impl<'a> Volume<'a> {
     /// Formats a blank volume first. The first writable mount also checks and grows the file system.
     pub fn mount(&self, target: &Path, options: &Options) -> Result<Mounted> {
         let target = &std::path::absolute(target)?;
-        let was_mapped = self.mapping_for(target)?.is_some_and(|mapping| mapping.pid.is_some());
+        let was_mapped = self.mapping_for(target)?.is_some_and(|mapping| mapping.is_usable());
         if !was_mapped {
             table::unmount(target)?;
         }
         // Even a read-only mount has to replay the journal after a crash.
-        let mounted = self.mount_device(&self.mapped(false)?, target, options);
+        let mounted = self.mount_device(&self.mapped(false, false)?, target, options);
         if mounted.is_err() && !was_mapped {
             // The first error is the one to tell.
             let _ = self.unmap();
@@ -168,8 +180,32 @@ impl<'a> Volume<'a> {
     /// Also unmaps the volume, unless it has other mounts. Returns whether it is unmapped.
     pub fn unmount(&self, target: &Path) -> Result<bool> {
         let Some(mapping) = self.mapping_for(target)? else { return Ok(true) };
+        let target = &table::at(target)?.map_or(target.into(), |mount| mount.target);
         table::unmount(target)?;
+        if mapping.is_claimed() {
+            table::drop_copies(target)?;
+        }
         if mapping.is_claimed() { Ok(false) } else { self.unmap().map(|()| true) }
+    }
+
+    pub fn unmount_all(&self) -> Result<()> {
+        self.mounts()?.iter().rev().try_for_each(|mount| self.unmount(&mount.target).map(drop))?;
+        self.unmap()
+    }
+
+    /// The mapping, with a new process if its device waits for one: using or unmounting it would hang.
+    fn recovered(&self) -> Result<Option<Mapping>> {
+        let waits = |mapping: &Option<Mapping>| mapping.as_ref().is_some_and(|it| it.pid.is_none() && it.recoverable);
+        let before = self.mapping()?;
+        if !waits(&before) {
+            return Ok(before);
+        }
+        let (outcome, now) = (self.levee.run::<IgnoredAny>(&["map", "--restart", &self.name]), self.mapping()?);
+        match outcome {
+            Err(error) if waits(&now) => Err(error),
+            // If the volume was lost meanwhile, the device has failed.
+            _ => Ok(now),
+        }
     }
 
     fn mapping(&self) -> Result<Option<Mapping>> {
@@ -178,16 +214,17 @@ impl<'a> Volume<'a> {
 
     /// Fails if something else is mounted at the target.
     fn mapping_for(&self, target: &Path) -> Result<Option<Mapping>> {
-        let mapping = self.mapping()?;
+        let mapping = self.recovered()?;
         if let Some(mount) = table::at(target)? {
             ensure!(mapping.as_ref().is_some_and(|mapping| mapping.carries(&mount)), occupied(&mount));
         }
         Ok(mapping)
     }
 
-    fn mapped(&self, read_only: bool) -> Result<Mapping> {
+    fn mapped(&self, read_only: bool, migratable: bool) -> Result<Mapping> {
         let mut args = vec!["map", "--reuse", "--exclusive", &self.name];
         args.extend(read_only.then_some("--read-only"));
+        args.extend(migratable.then_some("--migratable"));
         args.extend(self.levee.node.iter().flat_map(|node| ["--node", node]));
         self.levee.run(&args)
     }
@@ -199,7 +236,7 @@ impl<'a> Volume<'a> {
         if let Some(mount) = table::at(target)? {
             let file_system = file_system_of(&mount)?;
             ensure!(mount.read_only == read_only && is_wanted(file_system), occupied(&mount));
-            return Ok(Mounted { device, file_system, formatted: false });
+            return Ok(Mounted { device, file_system, formatted: false, not_grown: None });
         }
         fs::create_dir_all(target).with_context(|| format!("cannot create the directory {}", target.display()))?;
         let found = FileSystem::on(&device).with_context(|| format!("cannot mount volume '{}'", self.name))?;
@@ -209,18 +246,14 @@ impl<'a> Volume<'a> {
             ensure!(!read_only, self.conflict("has no file system, and a read-only mount does not create one"));
             self.format(&device, file_system)?;
         }
-        let mut mount = Command::new("mount");
-        mount.args(["-t", file_system.name()]).args(options.flags.iter().flat_map(|flag| ["-o", flag]));
-        // Clones have the same UUID.
-        mount.args((file_system == FileSystem::Xfs).then_some("-onouuid"));
-        mount.args(mapping.read_only.then_some("-onorecovery"));
-        mount.arg(if read_only { "--read-only" } else { "--read-write" }).arg(&device).arg(target);
-        if read_only || found.is_none() || mapping.is_claimed() {
-            run(&mut mount)?;
-        } else {
-            mount_checked_and_grown(&mut mount, file_system, &device, target)?;
-        }
-        Ok(Mounted { device, file_system, formatted: found.is_none() })
+        let norecovery = mapping.read_only;
+        let mount = MountCommand { file_system, device: &device, target, flags: &options.flags, read_only, norecovery };
+        let not_grown = match () {
+            () if mapping.is_claimed() => mount.run_beside_others().map(|()| None)?,
+            () if read_only || found.is_none() => mount.run().map(|()| None)?,
+            () => mount.run_checked_and_grown()?,
+        };
+        Ok(Mounted { device, file_system, formatted: found.is_none(), not_grown })
     }
 
     fn format(&self, device: &Path, file_system: FileSystem) -> Result<()> {
@@ -250,18 +283,4 @@ impl Drop for Volume<'_> {
 
 fn file_system_of(mount: &table::Entry) -> Result<FileSystem> {
     mount.file_system.parse().map_err(anyhow::Error::msg)
-}
-
-/// Growing a mounted file system is preferred, because only that is journaled. For ext4 it needs `CAP_SYS_RESOURCE`.
-fn mount_checked_and_grown(mount: &mut Command, file_system: FileSystem, device: &Path, target: &Path) -> Result<()> {
-    if file_system == FileSystem::Ext4 {
-        check_ext4(device, false)?;
-    }
-    run(mount)?;
-    let Err(error) = file_system.grow_mounted(device, target) else { return Ok(()) };
-    table::unmount(target)?;
-    ensure!(file_system == FileSystem::Ext4 && error.to_string().contains("Permission denied"), error);
-    check_ext4(device, true)?;
-    run(Command::new("resize2fs").arg(device))?;
-    run(mount).map(drop)
 }

@@ -10,7 +10,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::EventFd;
 
 use crate::identity::Identity;
-use crate::layout::Layout;
+use crate::layout::{Layout, SlotPlace};
 use crate::limits::{MAX_QUEUES, MAX_SLOT_DATA, RECONNECT_PAUSE, SLOT_DESCRIPTORS, SLOTS_PER_QUEUE};
 use crate::memory::GuestMemory;
 use crate::request::{Operation, STATUS_NONE, Shape, link};
@@ -165,6 +165,28 @@ impl FrontEnd {
         self.queues[queue].free.last().map(|slot| Tag { queue, slot: *slot })
     }
 
+    /// Bytes of all slots' buffers, which are contiguous. A caller may divide them itself: see [`FrontEnd::submit_at`].
+    pub fn data_area_len(&self) -> usize {
+        self.options.queues * SLOTS_PER_QUEUE * self.options.max_data
+    }
+
+    fn in_data_area(&self, at: usize, len: usize) -> usize {
+        assert!(at + len <= self.data_area_len(), "beyond the data area");
+        self.layout.slot(0, 0).data + at
+    }
+
+    pub fn write_data_area(&self, at: usize, bytes: &[u8]) {
+        self.memory.write(self.in_data_area(at, bytes.len()), bytes);
+    }
+
+    pub fn zero_data_area(&self, at: usize, len: usize) {
+        self.memory.fill(self.in_data_area(at, len), len, 0);
+    }
+
+    pub fn read_data_area(&self, at: usize, into: &mut [u8]) {
+        self.memory.read(self.in_data_area(at, into.len()), into);
+    }
+
     /// Puts data into a free slot's buffer, for a write.
     pub fn put_data(&self, tag: Tag, at: usize, bytes: &[u8]) {
         assert!(at + bytes.len() <= self.options.max_data, "more data than a slot holds");
@@ -179,10 +201,17 @@ impl FrontEnd {
 
     /// Hands a request to the device. `tag` is what [`FrontEnd::free_slot`] gave last for the queue.
     pub fn submit(&mut self, tag: Tag, operation: Operation, shape: Shape) {
-        let place = self.layout.slot(tag.queue, tag.slot);
-        if let Operation::Read { len, .. } | Operation::Write { len, .. } = operation {
-            assert!(len <= self.options.max_data, "more data than a slot holds");
-        }
+        assert!(operation.data_len() <= self.options.max_data, "more data than a slot holds");
+        self.publish(tag, self.layout.slot(tag.queue, tag.slot), operation, shape);
+    }
+
+    /// Like [`FrontEnd::submit`], with the data at an offset in the data area instead of in the slot's own buffer.
+    pub fn submit_at(&mut self, tag: Tag, operation: Operation, at: usize) {
+        let data = self.in_data_area(at, operation.data_len());
+        self.publish(tag, SlotPlace { data, ..self.layout.slot(tag.queue, tag.slot) }, operation, Shape::default());
+    }
+
+    fn publish(&mut self, tag: Tag, place: SlotPlace, operation: Operation, shape: Shape) {
         let queue = &mut self.queues[tag.queue];
         assert_eq!(queue.free.pop(), Some(tag.slot), "the slot is not the free one");
         queue.slots[tag.slot] = Some(operation);

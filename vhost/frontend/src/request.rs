@@ -79,6 +79,13 @@ impl Operation {
         Some(range)
     }
 
+    pub fn data_len(&self) -> usize {
+        match *self {
+            Operation::Read { len, .. } | Operation::Write { len, .. } => len,
+            _ => 0,
+        }
+    }
+
     /// Bytes that the device may write: the data of a read, and the status.
     pub fn writable(&self) -> u32 {
         match self {

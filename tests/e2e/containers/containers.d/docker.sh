@@ -45,6 +45,16 @@ start_plugin
 equal "$(with_data ls /data | xargs)" 'greeting log'
 mountpoint -q /run/levee-docker/levee/data/data
 
+step 'a copy out of the container does not end its use, nor does a container with /run keep another volume'
+docker cp holder:/data/log copied
+equal "$(call VolumeDriver.Path '{"Name":"data"}' | jq -r .Mountpoint)" /run/levee-docker/levee/data/data
+silently docker volume create --driver levee --opt size=32M other
+silently docker run --detach --name brief --stop-signal KILL --volume other:/data busybox sleep 600
+silently docker run --detach --name agent --stop-signal KILL --volume /run:/host busybox sleep 600
+silently docker rm --force brief
+silently docker volume rm other
+silently docker rm --force agent
+
 step 'dockerd is killed under a container that has written'
 docker exec holder sh -c 'echo two >> /data/log'
 kill_job "$dockerd"

@@ -54,6 +54,68 @@ equal "$(cat b/file)" kept
 refused Read-only touch b/file
 for what in plain plain@then; do silently levee unmount "$what"; done
 
+step 'a snapshot of a mounted file system shows its files, and one that is frozen needs no journal'
+silently levee mount plain ./a
+for n in 1 2 3; do say "$n" >"a/file-$n" && sync "a/file-$n"; done
+silently levee snapshot create plain@live
+for dir in ./b ./b ./c; do silently levee mount plain@live "$dir"; done
+equal "$(cat b/file-* | xargs) $(levee volume list -q)" '1 2 3 plain'
+refused Read-only touch b/file
+silently levee schedule create all '*' --at @daily --keep-last 1
+silently levee schedule run all
+silently levee unmount ./b
+equal "$(cat c/file-3)" 3
+silently levee unmount plain@live
+equal "$(levee volume list -o wide | grep -c mount-)" 0
+say unsynced >a/late
+silently levee volume create idle --size 16M
+refused 'not mounted on this host' levee snapshot create plain@frozen idle@frozen --freeze
+silently levee snapshot create plain@frozen --freeze
+refused already levee snapshot create plain@frozen --freeze
+say thawed >a/late
+silently levee map plain@frozen
+equal "$(debugfs -R 'cat late' /dev/levee/plain@frozen 2>/dev/null)" unsynced
+silently levee unmap plain@frozen
+silently levee project quota default --volumes 2
+equal "$(levee mount plain@live ./b 2>&1 | grep -c 'journal.*quota') $(cat b/file)" '1 kept'
+silently levee unmount ./b
+silently levee project quota default --volumes none
+
+step 'read-only and writable mounts go together, and copies in other namespaces do not keep the volume'
+silently levee mount plain ./b --read-only
+refused Read-only touch b/file
+touch a/file
+silently levee unmount ./a
+silently levee unmount ./b
+silently levee mount plain ./b --read-only
+chmod 751 a
+silently levee mount plain ./a
+touch a/file
+refused Read-only touch b/file
+exec {container}> >(unshare --mount --propagation private sh -c 'touch started && exec cat')
+wait_for 60 'the other namespace' test -e started
+silently levee unmount plain
+exec {container}>&-
+equal "$(mapped name)$(stat -c %a a)" 751
+
+step 'a file system that cannot grow is mounted at its old size'
+silently levee volume create old --size 64M
+silently levee map old
+mkfs.ext4 -q -b 4096 -O ^64bit /dev/levee/old
+silently levee unmap old
+silently levee volume resize old --size 17T
+equal "$(levee mount old ./a 2>&1 | grep -c 'keeps its old size') $(ls a)" '1 lost+found'
+silently levee unmount old
+
+step 'a mapping follows its token file'
+levee token create old --role operator >token 2>/dev/null
+silently levee mount old ./a --read-only --token-file token
+levee token create new --role operator >token 2>/dev/null
+silently levee token revoke old
+silently levee unmount ./a
+is_detached old
+silently levee volume delete old --purge
+
 step 'a file system without its first megabyte is not blank, but an interrupted format is'
 silently levee map plain
 overwrite plain 0 256 </dev/zero

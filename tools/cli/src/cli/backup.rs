@@ -71,7 +71,7 @@ Examples:
         #[arg(long)]
         full: bool,
         /// Read at most this much of the volume per second [default: as fast as possible]
-        #[arg(long, value_name = "SIZE", value_parser = levee_proto::units::parse_size)]
+        #[arg(long, value_name = "RATE", value_parser = values::rate)]
         rate: Option<u64>,
         #[command(flatten)]
         repository: Repository,
@@ -100,7 +100,7 @@ Examples:
         #[command(flatten)]
         keep: Kept,
         /// Read at most this much of a volume per second [default: as fast as possible]
-        #[arg(long, value_name = "SIZE", value_parser = levee_proto::units::parse_size)]
+        #[arg(long, value_name = "RATE", value_parser = values::rate)]
         rate: Option<u64>,
         #[command(flatten)]
         repository: Repository,
@@ -190,7 +190,7 @@ Examples:
   levee backup clean --grace 0s; levee backup clean --grace 0s     frees the space now")]
     Clean {
         /// Least time between marking data and deleting it
-        #[arg(long, value_parser = values::duration, default_value = "12h")]
+        #[arg(long, value_name = "PERIOD", value_parser = values::duration, default_value = "12h")]
         grace: Duration,
         /// Clean even if the repository lists no backups
         #[arg(long)]
@@ -218,7 +218,7 @@ pub struct Preheat {
     #[arg(long)]
     pub wait: bool,
     /// How long to wait
-    #[arg(long, requires = "wait", value_parser = values::duration, default_value = "24h")]
+    #[arg(long, requires = "wait", value_name = "TIME", value_parser = values::duration, default_value = "24h")]
     pub timeout: Duration,
     #[command(flatten)]
     pub repository: Repository,
@@ -242,7 +242,7 @@ pub struct Restore {
     #[arg(long, conflicts_with = "lazy")]
     pub partial: bool,
     /// Size of the volume [default: that of the backup, which is also the least]
-    #[arg(long, value_parser = levee_proto::units::parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks)]
     pub size: Option<u64>,
     /// Copies of every block [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]

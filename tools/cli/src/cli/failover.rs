@@ -3,6 +3,7 @@
 use crate::values;
 use clap::Args;
 use levee_export::nbd::Peers;
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -32,6 +33,13 @@ pub struct PeerOptions {
 }
 
 impl PeerOptions {
+    /// The same options for a process with another current directory.
+    pub fn arguments(&self) -> std::io::Result<Vec<OsString>> {
+        let dir = self.peer_certificates.as_ref().map(std::path::absolute).transpose()?;
+        let dir = dir.into_iter().flat_map(|dir| ["--peer-certificates".into(), dir.into()]);
+        Ok(dir.chain([format!("--peer-port={}", self.peer_port).into()]).collect())
+    }
+
     pub fn load(&self) -> anyhow::Result<Option<Peers>> {
         self.peer_certificates.as_ref().map(|dir| Peers::new(self.peer_port, dir)).transpose()
     }

@@ -58,7 +58,7 @@ pub struct ImageImport {
     #[command(flatten)]
     pub source: SourceFile,
     /// Size of the image [default: the virtual size of the file]
-    #[arg(long, value_parser = values::volume_size)]
+    #[arg(long, value_name = "SIZE", value_parser = values::volume_size)]
     pub size: Option<u64>,
     #[command(flatten)]
     pub new: NewImage,
@@ -79,7 +79,7 @@ pub struct ImportOci {
     #[arg(long = "ref", value_name = "TAG|DIGEST")]
     pub reference: Option<String>,
     /// Size of the file system, which limits what the image may unpack to
-    #[arg(long, default_value = "4G", value_parser = values::volume_size)]
+    #[arg(long, default_value = "4G", value_name = "SIZE", value_parser = values::volume_size)]
     pub size: u64,
     #[command(flatten)]
     pub new: NewImage,

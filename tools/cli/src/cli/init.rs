@@ -1,10 +1,9 @@
 //! The grammar of `levee init`.
 
-use crate::init::{NodeSpec, PlaceSpec};
+use crate::init::{HostSpec, NodeSpec, PlaceSpec};
 use crate::limits::MAX_DISK_SHARES;
 use crate::values;
 use clap::{Args, Subcommand};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,12 +31,12 @@ pub struct Init {
 
 #[derive(Args)]
 pub struct InitPlan {
-    /// Addresses of the hosts that run a meta server: 1, 3 or 5
-    #[arg(long, value_name = "ADDRESS,...", value_delimiter = ',', required = true)]
-    pub meta: Vec<IpAddr>,
-    /// A storage node: its name, address and disks; repeat for each node. Append `,class=hdd` or `,class=ssd` to a
-    /// disk to override the detected class
-    #[arg(long, value_name = "NAME=ADDRESS[:DISK,...]", required = true)]
+    /// Addresses or names of the hosts that run a meta server: 1, 3 or 5
+    #[arg(long, value_name = "HOST,...", value_delimiter = ',', required = true)]
+    pub meta: Vec<HostSpec>,
+    /// A storage node: its name, its address or host name, and its disks; repeat for each node. Append `,class=hdd` or
+    /// `,class=ssd` to a disk to override the detected class
+    #[arg(long, value_name = "NAME=HOST[:DISK,...]", required = true)]
     pub node: Vec<NodeSpec>,
     /// Zone of a node, such as its building or power supply; repeat for each
     #[arg(long, value_name = "NODE=ZONE")]
@@ -86,6 +85,6 @@ pub struct InitCheck {
     #[arg(long, value_name = "DIR", default_value = "/etc/levee")]
     pub config: PathBuf,
     /// How long another host may take to answer
-    #[arg(long, value_parser = values::duration, default_value = "3s")]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "3s")]
     pub timeout: Duration,
 }

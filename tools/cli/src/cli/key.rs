@@ -50,7 +50,7 @@ Examples:
         #[arg(long, value_name = "NAME", value_parser = values::name)]
         provider: Option<String>,
         /// How long to wait until it is done
-        #[arg(long, value_parser = values::duration, default_value = "10m")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "10m")]
         timeout: Duration,
     },
     /// Delete the key of a project, which destroys the data of its encrypted volumes

@@ -30,6 +30,7 @@ Needs root, and a storage daemon on this host. A process in the background serve
 Examples:
   levee map data && mount /dev/levee/data /mnt
   levee map data@monday                    a snapshot, which can only be read
+  levee map data --restart                 after an upgrade; the device stays, even if it is mounted
   systemctl enable --now levee-map@data    map it at every boot")]
 pub struct Map {
     /// Volume to map, or VOLUME@NAME of a snapshot
@@ -47,6 +48,12 @@ pub struct Map {
     /// Succeed if it is mapped already, from the same cluster and with the same access
     #[arg(long)]
     pub reuse: bool,
+    /// Replace the process of a mapped ublk or NBD device, which keeps its options; requests wait meanwhile
+    #[arg(long, conflicts_with_all = ["backend", "read_only", "exclusive", "reuse"])]
+    pub restart: bool,
+    /// The caller attaches, migrates and detaches the volume
+    #[arg(long, hide = true)]
+    pub migratable: bool,
     /// Serve the device in this process, until it is interrupted
     #[arg(long, env = Map::FOREGROUND, hide_env = true)]
     pub foreground: bool,
@@ -70,4 +77,7 @@ pub struct Unmap {
     /// Remove the device even if it is in use; its users get I/O errors
     #[arg(long)]
     pub force: bool,
+    /// Only make the device fail without a flush, if it belongs to this attachment
+    #[arg(long, hide = true, value_name = "TENURE", conflicts_with = "force")]
+    pub fence: Option<u64>,
 }

@@ -20,7 +20,7 @@ Example, on the host of the new meta server:
         #[arg(value_parser = clap::value_parser!(u64).range(1..))]
         id: u64,
         /// How long the token can be used, at most 7d [default: 1h]
-        #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+        #[arg(long, value_name = "PERIOD", value_parser = values::seconds)]
         expires: Option<u64>,
     },
     /// Add a meta server and wait until it is a voter
@@ -142,6 +142,6 @@ pub struct MetaBackup {
 #[derive(Args)]
 pub struct Waiting {
     /// How long to wait until it is a voter
-    #[arg(long, default_value = "10m", value_parser = values::duration)]
+    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = values::duration)]
     pub timeout: Duration,
 }

@@ -26,6 +26,6 @@ pub struct Migrate {
     #[arg(long, group = "step")]
     pub finish: bool,
     /// How long to wait until the target is ready
-    #[arg(long, value_parser = values::duration, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
     pub timeout: Duration,
 }

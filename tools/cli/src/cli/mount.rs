@@ -85,7 +85,8 @@ pub struct DockerPlugin {
     #[arg(long, default_value = "levee", value_parser = values::name)]
     pub name: String,
     /// Size of volumes that are created without one
-    #[arg(long, env = "LEVEE_DOCKER_SIZE", default_value = "10G", value_parser = values::volume_size)]
+    #[arg(long, env = "LEVEE_DOCKER_SIZE", default_value = "10G")]
+    #[arg(value_name = "SIZE", value_parser = values::volume_size)]
     pub size: u64,
     /// Node on this host that serves the volumes [default: detected]
     #[arg(long, value_parser = values::name)]

@@ -26,7 +26,7 @@ pub struct Nbd {
     #[arg(conflicts_with_all = ["listen", "tls_certificates"])]
     pub socket: Option<PathBuf>,
     /// Listen on this TCP address; clients need TLS and a certificate
-    #[arg(long, value_name = "ADDRESS:PORT", requires = "tls_certificates")]
+    #[arg(long, value_name = "IP:PORT", value_parser = levee_options::socket_address, requires = "tls_certificates")]
     pub listen: Option<SocketAddr>,
     /// Directory with server-cert.pem, server-key.pem, and the ca-cert.pem that has signed the clients' certificates
     #[arg(long, value_name = "DIR")]

@@ -46,7 +46,7 @@ Example, on the new node:
         #[arg(value_parser = values::name)]
         name: String,
         /// How long the token can be used, at most 7d [default: 1h]
-        #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+        #[arg(long, value_name = "PERIOD", value_parser = values::seconds)]
         expires: Option<u64>,
     },
     /// Move all data off a node before removing it
@@ -113,7 +113,7 @@ pub struct How {
     #[arg(long, conflicts_with = "dry_run")]
     pub wait: bool,
     /// How long to wait
-    #[arg(long, requires = "wait", value_parser = values::duration, default_value = "24h")]
+    #[arg(long, requires = "wait", value_name = "TIME", value_parser = values::duration, default_value = "24h")]
     pub timeout: Duration,
 }
 
@@ -189,7 +189,7 @@ Examples:
         #[command(flatten)]
         new: NewDisk,
         /// How long to wait until the old disk is empty
-        #[arg(long, value_parser = values::duration, default_value = "24h")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "24h")]
         timeout: Duration,
     },
     /// Set a disk's share of data: 100 is in proportion to its size, 0 is no new data
@@ -227,7 +227,7 @@ pub struct NewDisk {
     #[arg(long, requires = "format")]
     pub force: bool,
     /// Size of the file to create
-    #[arg(long, requires = "format", value_parser = values::whole_blocks)]
+    #[arg(long, requires = "format", value_name = "SIZE", value_parser = values::whole_blocks)]
     pub size: Option<u64>,
     /// Class of the disk [default: detected]
     #[arg(long)]

@@ -32,7 +32,7 @@ Examples:
         #[arg(long)]
         wait: bool,
         /// How long to wait
-        #[arg(long, requires = "wait", value_parser = values::duration, default_value = "24h")]
+        #[arg(long, requires = "wait", value_name = "TIME", value_parser = values::duration, default_value = "24h")]
         timeout: Duration,
     },
     /// Show the progress of the last rebalance
@@ -84,7 +84,7 @@ Examples:
   levee maintenance start --for 30m     the whole cluster")]
     Start {
         /// Length of the maintenance window
-        #[arg(long = "for", value_name = "TIME", value_parser = values::duration)]
+        #[arg(long = "for", value_name = "PERIOD", value_parser = values::duration)]
         duration: Duration,
         /// Node to maintain [default: the whole cluster]
         #[arg(long, value_parser = values::name)]

@@ -4,7 +4,7 @@ use super::Listing;
 use crate::values;
 use clap::{Args, Subcommand};
 use levee_proto::api::{Burst, IoPolicy, IoRates};
-use levee_proto::units::{parse_seconds, parse_size};
+use levee_proto::units::parse_seconds;
 
 #[derive(Subcommand)]
 pub enum Type {
@@ -100,13 +100,13 @@ pub struct Rates {
     #[arg(long, value_name = "N")]
     write_iops: Option<u64>,
     /// Bytes per second, reads and writes together, such as 200M
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "RATE", value_parser = values::rate)]
     bandwidth: Option<u64>,
     /// Bytes read per second
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "RATE", value_parser = values::rate)]
     read_bandwidth: Option<u64>,
     /// Bytes written per second
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "RATE", value_parser = values::rate)]
     write_bandwidth: Option<u64>,
     /// Allow bursts at this percentage of each limit, with credit that is earned below the limit
     #[arg(long, value_name = "N")]
@@ -135,7 +135,7 @@ pub struct Policy {
     #[arg(long, value_name = "N")]
     iops_per_gib: Option<u64>,
     /// Bytes per second for each GiB of the volume's size, up to --bandwidth
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "RATE", value_parser = values::rate)]
     bandwidth_per_gib: Option<u64>,
     /// The volume's part when volumes compete for a core or a project's limit, 1 to 1000 [default: 100]
     #[arg(long, value_name = "N")]

@@ -26,7 +26,7 @@ Examples:
         #[arg(long, value_parser = role)]
         role: Role,
         /// How long it is valid [default: 90d]
-        #[arg(long, value_name = "TIME", value_parser = values::seconds)]
+        #[arg(long, value_name = "PERIOD", value_parser = values::seconds)]
         expires: Option<u64>,
     },
     /// List the tokens, without their secrets
@@ -114,7 +114,7 @@ pub enum Ca {
 #[derive(Args)]
 pub struct Pace {
     /// How long the daemons may take to follow a step
-    #[arg(long, default_value = "60s", value_parser = values::duration)]
+    #[arg(long, default_value = "60s", value_name = "TIME", value_parser = values::duration)]
     pub timeout: Duration,
     /// Go on without daemons that have not followed by then; they may have to join again with a token
     #[arg(long)]

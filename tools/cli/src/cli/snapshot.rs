@@ -22,8 +22,11 @@ Examples:
         #[arg(value_name = "VOLUME@NAME", required = true, value_parser = values::snapshot)]
         names: Vec<SnapshotName>,
         /// How long to wait until the snapshot is complete on enough copies
-        #[arg(long, value_parser = values::duration, default_value = "30s")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
+        /// Freeze the volumes' file systems meanwhile, for clean snapshots; they must be mounted on this host
+        #[arg(long)]
+        freeze: bool,
         #[command(flatten)]
         marks: Marks,
     },
@@ -62,7 +65,7 @@ Examples:
         #[arg(value_name = "VOLUME[@NAME]", value_parser = values::moment)]
         to: values::Moment,
         /// How long to wait until the volume is served
-        #[arg(long, value_parser = values::duration, default_value = "30s")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
     },
     /// Write the changes between two snapshots to standard output, for `import-diff` in another cluster
@@ -164,6 +167,9 @@ Example:
         /// Volume and name of the snapshot
         #[arg(value_name = "VOLUME@NAME", value_parser = values::snapshot)]
         name: SnapshotName,
+        /// Only check that it would work once the volume is detached
+        #[arg(long)]
+        check: bool,
     },
 }
 

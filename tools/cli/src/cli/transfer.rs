@@ -59,6 +59,6 @@ pub struct Place {
     #[arg(long, value_parser = values::name)]
     pub node: Option<String>,
     /// How long to wait until it is served
-    #[arg(long, value_parser = values::duration, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
     pub timeout: Duration,
 }

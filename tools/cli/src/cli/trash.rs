@@ -31,7 +31,7 @@ Examples:
   levee trash retention 0               delete volumes at once")]
     Retention {
         /// New retention, such as 12h or 7d
-        #[arg(value_name = "TIME", value_parser = retention)]
+        #[arg(value_name = "PERIOD", value_parser = retention)]
         seconds: Option<u64>,
     },
 }

@@ -195,7 +195,7 @@ Example:
         #[arg(value_parser = values::volume)]
         name: String,
         /// New size, such as 10G, or how much larger, such as +10G: a multiple of 4 KiB
-        #[arg(long, value_parser = values::new_size, allow_hyphen_values = true)]
+        #[arg(long, value_name = "[+]SIZE", value_parser = values::new_size, allow_hyphen_values = true)]
         size: values::NewSize,
         /// Allow a smaller size; the volume must be detached, and the part that is cut off unused
         #[arg(long)]
@@ -213,7 +213,7 @@ Example:
         #[arg(value_parser = values::volume)]
         name: String,
         /// How long to wait until it is done
-        #[arg(long, value_parser = values::duration, default_value = "1h")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "1h")]
         timeout: Duration,
     },
     /// Reset the fencing epoch of a volume whose copies reject every gateway
@@ -274,7 +274,7 @@ Examples:
         #[arg(long, value_parser = values::name)]
         node: Option<String>,
         /// How long to wait until it is served
-        #[arg(long, value_parser = values::duration, default_value = "30s")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
     },
     /// Stop serving a volume, or a snapshot; refused while a guest is connected
@@ -342,7 +342,7 @@ Examples:
         #[arg(value_parser = values::volume)]
         name: String,
         /// How long to wait until the volume is served
-        #[arg(long, value_parser = values::duration, default_value = "30s")]
+        #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,
     },
 }
@@ -368,7 +368,8 @@ pub struct Create {
     #[arg(value_parser = values::family_name)]
     pub name: String,
     /// Size, such as 10G or 512M: a multiple of 4 KiB
-    #[arg(long, value_parser = values::volume_size, required_unless_present = "from", allow_hyphen_values = true)]
+    #[arg(long, value_name = "SIZE", value_parser = values::volume_size)]
+    #[arg(required_unless_present = "from", allow_hyphen_values = true)]
     pub size: Option<u64>,
     /// Copies of every block [default: 3]
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
@@ -424,7 +425,7 @@ pub struct Measure {
     #[arg(long)]
     measure: bool,
     /// How long to wait until it is served
-    #[arg(long, requires = "measure", value_parser = values::duration, default_value = "30s")]
+    #[arg(long, requires = "measure", value_name = "TIME", value_parser = values::duration, default_value = "30s")]
     timeout: Duration,
 }
 

@@ -13,19 +13,19 @@ impl AdminClient {
     /// Starts the comparison of all copies of a volume.
     pub async fn verify(&self, volume: &str) -> Result<Events<VerifyEvent>> {
         let url = self.volume_url(volume, "verify");
-        self.begin(self.http.post(&url), url).await
+        self.begin(self.http.current().post(&url), url).await
     }
 
     /// Starts to look for what differs between snapshots of a volume.
     pub async fn diff(&self, volume: &str, what: &DiffVolume) -> Result<Events<DiffEvent>> {
         let url = self.volume_url(volume, "diff");
-        self.begin(self.http.post(&url).json(what), url).await
+        self.begin(self.http.current().post(&url).json(what), url).await
     }
 
     /// Starts to count what a volume takes up.
     pub async fn usage(&self, volume: &str) -> Result<Events<UsageEvent>> {
         let url = self.volume_url(volume, "usage");
-        self.begin(self.http.post(&url), url).await
+        self.begin(self.http.current().post(&url), url).await
     }
 
     async fn begin<E>(&self, request: RequestBuilder, url: String) -> Result<Events<E>> {

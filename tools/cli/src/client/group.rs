@@ -65,11 +65,11 @@ impl MetaClient {
     }
 
     async fn look_round(&self) -> Survey {
-        let mut survey = Survey { members: ask(&self.http, self.urls.clone()).await };
+        let mut survey = Survey { members: ask(&self.http.current(), self.urls.clone()).await };
         let Some(best) = survey.best().cloned() else { return survey };
         let named = best.members.iter().map(|member| self.addressed(&member.url));
         let others = named.filter(|url| survey.members.iter().all(|asked| asked.url != *url)).collect();
-        survey.members.extend(ask(&self.http, others).await);
+        survey.members.extend(ask(&self.http.current(), others).await);
         for asked in &mut survey.members {
             let named = best.members.iter().find(|member| self.addressed(&member.url) == asked.url);
             asked.id = asked.answer.as_ref().ok().map(|info| info.member).or(named.map(|member| member.id));
@@ -108,7 +108,7 @@ impl MetaClient {
         }
         let mut found = 0;
         if self.urls.len() > 1 {
-            let mut asked = begin(&self.http, self.urls.iter().cloned().enumerate());
+            let mut asked = begin(&self.http.current(), self.urls.iter().cloned().enumerate());
             while let Some(Ok((index, _, answer))) = asked.join_next().await {
                 if answer.is_ok_and(|info| info.leader.is_some()) {
                     found = index;

@@ -31,7 +31,7 @@ impl MetaClient {
         self.members().await?;
         let url = within(format!("{}/v1/meta-backup", self.urls[self.preferred.get().unwrap_or(0)]), self.project());
         let download = async {
-            let mut response = levee_client::begin(self.http.post(&url).timeout(META_BACKUP_TIMEOUT)).await?;
+            let mut response = levee_client::begin(self.http.current().post(&url).timeout(META_BACKUP_TIMEOUT)).await?;
             let mut file = Vec::new();
             while let Some(part) = response.chunk().await.map_err(|e| Failure::Lost(reason_of(&e)))? {
                 if (file.len() + part.len()) as u64 > MAX_LEN {

@@ -140,7 +140,7 @@ impl AdminClient {
 
     async fn change<B: Serialize, T: DeserializeOwned>(&self, path: &str, body: Option<&B>) -> Result<T> {
         let url = format!("{}{path}", self.url);
-        let answer = match attempt(&self.http, &Method::POST, &url, encode(body)?.as_deref(), None).await {
+        let answer = match attempt(&self.http.current(), &Method::POST, &url, encode(body)?.as_deref(), None).await {
             Err(Failure::NotTaken(reason)) => return Err(self.unreachable(reason)),
             answer => answer.map_err(|failure| answered(&url, failure))?,
         };

@@ -61,6 +61,11 @@ impl MetaClient {
         self.call(Method::POST, &format!("/v1/volumes/{}/rollback", name.volume), Some(&request)).await
     }
 
+    pub async fn check_rollback(&self, SnapshotName { volume, snapshot }: &SnapshotName) -> Result<()> {
+        let path = format!("/v1/volumes/{volume}/snapshots/{snapshot}/rollback-check");
+        self.send_noting(Method::GET, &path, None::<&()>, &mut false).await.map(drop)
+    }
+
     pub async fn create_clones(&self, request: &CreateClones) -> Result<CreatedClones> {
         self.call(Method::POST, "/v1/clones", Some(request)).await
     }

@@ -201,7 +201,8 @@ pub async fn replace(
     if path == old.path {
         bail!(
             "disk {id} is {path} itself: for a new disk at the same path, run `levee disk remove {id}` first (with \
-             --force if it is lost), then `levee disk add {node} {path}`"
+             --force if it is lost), then `levee disk add {node} {}`",
+            levee_file::quoted(&path)
         );
     }
     let disks = meta.disks().await?;

@@ -33,7 +33,6 @@ impl std::fmt::Display for Migrated {
 
 pub struct Follower {
     disk: Disk,
-    /// The volume as it was when the disk was connected.
     first: VolumeInfo,
     pub tenure: Tenure,
     at: Position,
@@ -42,6 +41,8 @@ pub struct Follower {
     /// When it last asked whether the volume can return to this host.
     looked_home: Instant,
     is_exclusive: bool,
+    /// Is given the identity of each new front end, before that carries a request.
+    pub on_reroute: Box<dyn Fn(Option<FrontEndId>) -> Result<()>>,
 }
 
 enum Position {
@@ -64,7 +65,17 @@ impl Follower {
             at,
             looked_home: Instant::now(),
             is_exclusive: false,
+            on_reroute: Box::new(|_| Ok(())),
         }
+    }
+
+    /// The volume as it was when the disk was connected.
+    pub fn volume(&self) -> &VolumeInfo {
+        &self.first
+    }
+
+    pub fn front_end(&self) -> Option<FrontEndId> {
+        self.identity.as_ref().and_then(Identity::read).map(|(id, seen)| FrontEndId { id, seen })
     }
 
     /// For a user whose cache must never meet what another one has written: a detached volume is lost, and the disk
@@ -77,7 +88,7 @@ impl Follower {
     async fn look(&self, meta: &MetaClient) -> Result<VolumeInfo, ClientError> {
         let (asked, answer) = (Instant::now(), meta.volume(&self.first.name).await);
         let may_reconnect = match &answer {
-            Ok(volume) => self.tenure.own(volume).is_some(),
+            Ok(volume) => self.tenure.own(volume).is_some() || self.tenure.is_migrating(volume),
             // Credentials that have expired must not turn a restart of the daemon into an outage.
             Err(error) => error.is(ProblemKind::Unauthenticated) || matches!(error, ClientError::Untrusted { .. }),
         };
@@ -125,8 +136,7 @@ impl Follower {
 
     /// Whether another front end has written. Daemons cannot tell that on a new route, which has a new front end.
     fn is_superseded(&self, volume: &VolumeInfo) -> bool {
-        let own = self.identity.as_ref().and_then(Identity::read);
-        own.zip(volume.writer).is_some_and(|((id, seen), last)| !last.admits(FrontEndId { id, seen }))
+        self.front_end().zip(volume.writer).is_some_and(|(own, last)| !last.admits(own))
     }
 
     async fn step(&mut self, meta: &MetaClient, peers: Option<&Peers>, volume: &VolumeInfo) -> Result<()> {
@@ -175,6 +185,9 @@ impl Follower {
             }
         };
         (self.at, self.identity) = (at, route.identity());
+        if let Err(error) = (self.on_reroute)(self.front_end()) {
+            eprintln!("levee: {error:#}");
+        }
         self.disk.reroute(route);
         eprintln!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
         Ok(())
@@ -230,10 +243,10 @@ pub async fn connect_pinned(meta: &MetaClient, name: &str, attachment: &str, rea
     Ok(disk)
 }
 
-fn socket_of(attachment: &Attachment) -> Option<&str> {
+pub fn socket_of(attachment: &Attachment) -> Option<&str> {
     attachment.report.as_ref().filter(|report| report.state == ServeState::Serving)?.socket.as_deref()
 }
 
-async fn node(meta: &MetaClient, id: NodeId) -> Result<NodeInfo> {
+pub async fn node(meta: &MetaClient, id: NodeId) -> Result<NodeInfo> {
     meta.nodes().await?.into_iter().find(|node| node.id == id).with_context(|| format!("node {id} was removed"))
 }

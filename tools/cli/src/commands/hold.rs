@@ -19,6 +19,21 @@ pub struct Held {
     pub follower: Follower,
     /// The tenure of the attachment that was made for this, if any.
     pub attachment: Option<u64>,
+    pub socket: String,
+}
+
+/// Uses a volume that somebody else has attached or is migrating to this place, and will detach.
+pub async fn borrow(meta: &MetaClient, name: &str, read_only: bool, place: &Place) -> Result<Held> {
+    if let Some(held) = hold_incoming(meta, name, read_only, place).await? {
+        return Ok(Held { attachment: None, ..held });
+    }
+    let (volume, node) = (unused(meta, name).await?, local_node(meta, place.node.as_deref()).await?);
+    let is_here = redundancy::lasting_user(&volume).is_some_and(|user| user.node_name == node);
+    ensure!(is_here, "volume '{name}' is not attached to {node}");
+    let socket =
+        wait_served(meta, &volume, place.timeout, &ProgressBar::hidden(), Unserved::StaysAttached).await?.socket;
+    let disk = Disk::connect(socket.clone().into(), read_only).await.with_context(|| cannot_use(name, &node))?;
+    Ok(Held { follower: Follower::new(disk.clone(), volume), disk, attachment: None, socket })
 }
 
 pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place) -> Result<Held> {
@@ -51,17 +66,16 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
             // If the daemon has just restarted, a guest may be about to reconnect. It must get there first.
             tokio::time::sleep(HOLD_PATIENCE).await;
         }
-        Disk::connect(served.socket.into(), read_only || served.read_only)
-            .await
-            .with_context(|| cannot_use(name, &served.node))
+        let disk = Disk::connect(served.socket.clone().into(), read_only || served.read_only).await;
+        anyhow::Ok((disk.with_context(|| cannot_use(name, &served.node))?, served.socket))
     };
     let disk = connect.await;
     if disk.is_err() {
         // The first error is the one to tell.
         let _ = release(meta, name, attachment).await;
     }
-    let disk = disk?;
-    Ok(Held { follower: Follower::new(disk.clone(), volume), disk, attachment })
+    let (disk, socket) = disk?;
+    Ok(Held { follower: Follower::new(disk.clone(), volume), disk, attachment, socket })
 }
 
 /// Connects to the target of the volume's migration, if that is this place.
@@ -72,11 +86,11 @@ async fn hold_incoming(meta: &MetaClient, name: &str, read_only: bool, place: &P
     let target = target.filter(|node| place.node.as_ref().map_or_else(|| is_here(node), |named| *named == node.name));
     let Some(target) = target else { return Ok(None) };
     let socket = wait_listening(meta, name, &target.name, place.timeout).await?;
-    let disk = Disk::connect(socket.into(), read_only).await.with_context(|| cannot_use(name, &target.name))?;
+    let disk = Disk::connect(socket.clone().into(), read_only).await.with_context(|| cannot_use(name, &target.name))?;
     let attachment = Some(pending.id);
     // The follower starts from the attachment that the target is going to have.
     (user.node, user.continues) = (target.id, attachment);
-    Ok(Some(Held { follower: Follower::new(disk.clone(), volume), disk, attachment }))
+    Ok(Some(Held { follower: Follower::new(disk.clone(), volume), disk, attachment, socket }))
 }
 
 fn cannot_use(name: &str, node: &str) -> String {

@@ -66,7 +66,10 @@ pub async fn mount(meta: &MetaClient, args: &ImageMount, global: &Global, out: &
 
 pub async fn unmount(meta: &MetaClient, levee: &Levee, clone: &str, target: &Path) -> Result<()> {
     let volume = Volume::lock(levee, clone)?;
+    let target = &table::at(target)?.map_or(target.into(), |mount| mount.target);
     table::unmount(target)?;
+    // A copy of the overlay would keep the image's device busy.
+    table::drop_copies(target)?;
     release_if_unused(meta, &volume, clone).await.with_context(|| {
         format!("{} is unmounted, but its volume remains: run `levee unmount {clone}` later", target.display())
     })

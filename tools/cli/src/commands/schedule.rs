@@ -19,6 +19,7 @@ pub async fn run(command: &cli::Schedule, meta: &MetaClient, out: &Output) -> an
                 backup: *backup,
             };
             let info = meta.create_schedule(&schedule).await?;
+            warn_of_mistakes(meta, &info, out).await;
             let hint = if *backup { " Its backups need levee-backup.timer on one host." } else { "" };
             out.result(&info, || format!("Schedule {name} is created; its first run is at {}.{hint}", next(&info)))
         }
@@ -36,6 +37,25 @@ pub async fn run(command: &cli::Schedule, meta: &MetaClient, out: &Output) -> an
             meta.delete_schedule(name).await?;
             out.result(&json!({ "deleted": name }), || format!("Schedule {name} is deleted; its snapshots are kept."))
         }
+    }
+}
+
+/// Volumes may be created later, so a name that matches none is no error.
+async fn warn_of_mistakes(meta: &MetaClient, info: &ScheduleInfo, out: &Output) {
+    let Schedule { name, volumes: entries, at, .. } = &info.schedule;
+    if info.next_ms.is_none() {
+        out.note(&format!(
+            "levee: warning: no date matches '{at}': run `levee schedule delete {name}`, and correct it"
+        ));
+    }
+    let Ok(volumes) = meta.volumes().await else { return };
+    let is_used = |entry: &str| {
+        let fits = |name: &str| entry.strip_suffix('*').map_or(entry == name, |prefix| name.starts_with(prefix));
+        volumes.iter().any(|volume| !volume.image && fits(&volume.name))
+    };
+    let unused: Vec<_> = entries.iter().map(String::as_str).filter(|entry| !is_used(entry)).collect();
+    if !unused.is_empty() {
+        out.note(&format!("levee: warning: no volume matches {}: see `levee volume list`", unused.join(", ")));
     }
 }
 

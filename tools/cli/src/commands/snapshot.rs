@@ -7,6 +7,7 @@ use crate::errors::{self, Found};
 use crate::limits::SNAPSHOT_WAIT;
 use crate::output::{Output, local};
 use crate::table::Columns;
+use levee_mount::Frozen;
 use levee_proto::api::{CreateSnapshots, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
@@ -19,6 +20,7 @@ pub async fn create(
     names: &[SnapshotName],
     marks: &Marks,
     timeout: Duration,
+    frozen: Vec<Frozen>,
     out: &Output,
 ) -> anyhow::Result<()> {
     let request = CreateSnapshots {
@@ -30,8 +32,14 @@ pub async fn create(
     };
     let bar = out.spinner(format!("taking {}", joined(names)));
     let done = take(meta, &request, timeout).await;
+    let thawed_early = frozen.into_iter().map(Frozen::thaw).filter(|has_lasted| !has_lasted).count();
     bar.finish_and_clear();
     let done = done?;
+    anyhow::ensure!(
+        thawed_early == 0,
+        "{} is taken, but a file system did not stay frozen until then: it is only as clean as after a crash",
+        joined(names)
+    );
     out.result(&json!({ "snapshots": done }), || {
         let what = if names.len() == 1 { "Snapshot" } else { "Snapshots" };
         format!("{what} {} taken; `levee volume create NAME --from {}` clones it.", joined(names), names[0])
@@ -220,4 +228,9 @@ pub async fn rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> a
     out.result(&volume, || {
         format!("Volume {} was rolled back to {name}; `levee volume attach {0}` serves it.", name.volume)
     })
+}
+
+pub async fn check_rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> anyhow::Result<()> {
+    meta.check_rollback(name).await?;
+    out.result(&json!({ "possible": true }), || format!("Volume {} can be rolled back to {name}.", name.volume))
 }

@@ -6,8 +6,8 @@ use levee_proto::api::{Attachment, VolumeInfo};
 /// One user's hold on a volume. It lasts through failovers.
 #[derive(Clone, Copy)]
 pub struct Tenure {
-    id: Option<u64>,
-    seizures: Option<u32>,
+    pub id: Option<u64>,
+    pub seizures: Option<u32>,
 }
 
 impl Tenure {

@@ -71,11 +71,13 @@ fn describe(report: &VerifyReport, parent: Option<&ParentName>, nodes: &[NodeInf
     let VerifyReport { volume, copies, chunks, blocks, mismatches, more_mismatches } = report;
     if mismatches.is_empty() {
         let own = format!("Volume {volume}: all {copies} copies are equal ({blocks} blocks in {chunks} chunks).");
-        let Some(ParentName { volume: of, id, snapshot }) = parent else { return own };
-        let of = of.clone().unwrap_or_else(|| format!("(deleted volume {id})"));
+        let Some(ParentName { volume: of, snapshot, .. }) = parent else { return own };
+        let (parent, advice) = match of {
+            Some(of) => (format!("{of}@{snapshot}"), format!("`levee volume verify {of}` does that")),
+            None => ("a deleted volume".into(), format!("`levee volume flatten {volume}` makes them its own")),
+        };
         return format!(
-            "{own}\nThese are its own blocks. Those that it shares with {of}@{snapshot} were not compared: verify {of} \
-             for that."
+            "{own}\nThese are its own blocks. Those that it shares with {parent} were not compared: {advice}."
         );
     }
     let lines = mismatches.iter().map(|found| {

@@ -45,7 +45,8 @@ pub fn credentials(plan: &Plan<'_>) -> anyhow::Result<Vec<File>> {
     for host in plan.hosts() {
         let folder = PathBuf::from(&host.name);
         if let Some(id) = host.member {
-            let own = founder.credentials(Principal::Meta(id as u64), &[host.address.to_string()])?;
+            let names = [vec![host.address.to_string()], plan.names_of(host.address)].concat();
+            let own = founder.credentials(Principal::Meta(id as u64), &names)?;
             files.push(File::secret(folder.join(META_CREDENTIALS), own.text().0));
             files.push(File::secret(folder.join(MASTER_KEY), master_key.clone()));
         }
@@ -92,6 +93,8 @@ fn meta(plan: &Plan<'_>, host: &Host<'_>, id: usize) -> String {
     let listen = text(&plan.member(host.address).to_string());
     let sample = with_credentials(plan, META_SAMPLE, META_CREDENTIALS);
     let mut set = vec![("id", id.to_string()), ("listen", listen), ("peers", list(&peers))];
+    let names = plan.names_of(host.address);
+    set.extend((!names.is_empty()).then(|| ("api-names", list(&names))));
     if !plan.args.insecure {
         set.push(("key-provider", list(&[format!("file=file:{CONFIG_DIR}/{MASTER_KEY}")])));
     }
@@ -134,7 +137,7 @@ mod tests {
     #[test]
     fn every_value_has_a_place_in_the_samples() {
         for (sample, keys) in [
-            (META_SAMPLE, &["id", "listen", "peers", "credentials", "key-provider"][..]),
+            (META_SAMPLE, &["id", "listen", "peers", "credentials", "key-provider", "api-names"][..]),
             (NODE_SAMPLE, &["name", "meta", "admin", "data", "disk", "zone", "rack", "credentials"]),
         ] {
             for key in keys {

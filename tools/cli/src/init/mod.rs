@@ -10,7 +10,7 @@ mod specs;
 mod steps;
 
 pub use files::CONFIG_DIR;
-pub use specs::{NodeSpec, PlaceSpec};
+pub use specs::{HostSpec, NodeSpec, PlaceSpec};
 
 use crate::cli::InitPlan;
 use crate::output::Output;

@@ -1,6 +1,6 @@
 //! What a cluster is to consist of, checked for what could never work.
 
-use super::specs::{NodeSpec, PlaceSpec};
+use super::specs::{HostSpec, NodeSpec, PlaceSpec};
 use crate::cli::InitPlan;
 use crate::errors::Usage;
 use levee_proto::api::INTERNAL_PORT_OFFSET;
@@ -33,7 +33,7 @@ impl<'a> Plan<'a> {
         if ![1, 3, 5].contains(&args.meta.len()) {
             return refuse(format!("--meta names {} hosts: use 1, 3 or 5", args.meta.len()));
         }
-        if let Some(twice) = duplicate(args.meta.iter()) {
+        if let Some(twice) = duplicate(args.meta.iter().map(|host| host.address)) {
             return refuse(format!("--meta names {twice} twice: each meta server runs on a host of its own"));
         }
         if let Some(twice) = duplicate(args.node.iter().map(|node| &node.name)) {
@@ -42,9 +42,7 @@ impl<'a> Plan<'a> {
         if let Some(twice) = duplicate(args.node.iter().map(|node| &node.address)) {
             return refuse(format!("two nodes have the address {twice}: a host has one storage daemon"));
         }
-        if let Some(odd) = args.meta.iter().chain(args.node.iter().map(|n| &n.address)).find(|a| a.is_unspecified()) {
-            return refuse(format!("{odd} is not an address that other hosts can reach"));
-        }
+        check_addresses(args)?;
         let files = args.node.iter().flat_map(|node| &node.disks).find(|disk| !is_device(&disk.path));
         if let (Some(file), None) = (files, args.disk_size) {
             return refuse(format!(
@@ -77,7 +75,7 @@ impl<'a> Plan<'a> {
             let host = Host { name: node.name.clone(), address: node.address, member: None, node: Some(node) };
             hosts.insert(node.address, host);
         }
-        for (i, address) in self.args.meta.iter().enumerate() {
+        for (i, HostSpec { address, .. }) in self.args.meta.iter().enumerate() {
             let taken: BTreeSet<_> = hosts.values().map(|host| host.name.clone()).collect();
             let host = hosts.entry(*address).or_insert_with(|| Host {
                 name: free_name(i + 1, &taken),
@@ -113,11 +111,19 @@ impl<'a> Plan<'a> {
 
     pub fn meta_urls(&self) -> Vec<String> {
         let scheme = if self.args.insecure { "http" } else { "https" };
-        self.args.meta.iter().map(|address| format!("{scheme}://{}", self.member(*address))).collect()
+        self.args.meta.iter().map(|host| format!("{scheme}://{}", self.member(host.address))).collect()
+    }
+
+    /// The names by which the command line has named the host with this address.
+    pub fn names_of(&self, address: IpAddr) -> Vec<String> {
+        let own = named_hosts(self.args).filter(|(other, _)| *other == address).filter_map(|(_, name)| name.cloned());
+        own.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::new();
+        let resolved: BTreeMap<_, _> = named_hosts(self.args).filter_map(|(at, name)| Some((name?, at))).collect();
+        let mut notes: Vec<_> =
+            resolved.iter().map(|(name, at)| format!("{name} is {at}, which the files use")).collect();
         let storing = self.args.node.iter().filter(|node| !node.disks.is_empty()).count();
         if storing < USUAL_COPIES {
             notes
@@ -133,6 +139,23 @@ impl<'a> Plan<'a> {
         }
         notes
     }
+}
+
+fn named_hosts(args: &InitPlan) -> impl Iterator<Item = (IpAddr, Option<&String>)> {
+    let metas = args.meta.iter().map(|host| (host.address, host.name.as_ref()));
+    metas.chain(args.node.iter().map(|node| (node.address, node.host_name.as_ref())))
+}
+
+/// Debian resolves a host's own name to a loopback address.
+fn check_addresses(args: &InitPlan) -> Result<(), Usage> {
+    let is_spread = named_hosts(args).any(|(address, _)| !address.is_loopback());
+    named_hosts(args).try_for_each(|(address, name)| match name {
+        _ if address.is_unspecified() => Err(Usage(format!("{address} is not an address that other hosts can reach"))),
+        Some(name) if is_spread && address.is_loopback() => {
+            Err(Usage(format!("{name} is {address} here, which other hosts cannot reach: give its address instead")))
+        }
+        _ => Ok(()),
+    })
 }
 
 /// The last one that was given.
@@ -186,6 +209,8 @@ mod tests {
         let node = spec("h=10.0.0.1:/dev/a,class=hdd,/dev/b").unwrap();
         assert_eq!(node.disks, [disk("/dev/a", Some("class=hdd")), disk("/dev/b", None)]);
         assert_eq!(node.disks[0].option(), "/dev/a,class=hdd");
+        let named = spec("h=LocalHost:/dev/a").unwrap();
+        assert!(named.address.is_loopback() && named.host_name.as_deref() == Some("localhost"));
         for without in ["h=10.0.0.1", "h=10.0.0.1:", "h=[::1]"] {
             assert!(spec(without).unwrap().disks.is_empty(), "{without}");
         }
@@ -194,7 +219,8 @@ mod tests {
             "h",
             "=10.0.0.1",
             "a/b=10.0.0.1",
-            "h=host",
+            "h=10.0.1",
+            "h=fd00::1",
             "h=10.0.0.1:dev/a",
             "h=10.0.0.1:/a,/a",
             "h=::1:/a",

@@ -2,7 +2,7 @@
 
 use crate::values;
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -56,11 +56,41 @@ impl FromStr for PlaceSpec {
     }
 }
 
-/// `NAME=ADDRESS[:DISK,...]`; an IPv6 address that disks follow stands in brackets.
+/// A host's address, or its name. Daemons need addresses, so a name is resolved once, here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostSpec {
+    pub address: IpAddr,
+    pub name: Option<String>,
+}
+
+impl FromStr for HostSpec {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        if let Ok(address) = text.trim_start_matches('[').trim_end_matches(']').parse() {
+            return Ok(HostSpec { address, name: None });
+        }
+        // The resolver would also take a shortened or mistyped address, such as 10.0.1.
+        let is_label = |label: &str| !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
+        let ends_with_word = text.rsplit('.').next().is_some_and(|last| last.starts_with(char::is_alphabetic));
+        if !text.split('.').all(is_label) || !ends_with_word {
+            return Err(format!(
+                "'{text}' is not an IP address or a host name; it has no port, and an IPv6 address is written [ADDRESS]"
+            ));
+        }
+        let found = (text, 0).to_socket_addrs().map_err(|error| format!("cannot resolve '{text}': {error}"))?;
+        let best = found.map(|found| found.ip()).min_by_key(|address| (address.is_loopback(), address.is_ipv6()));
+        Ok(HostSpec { address: best.ok_or(format!("'{text}' has no address"))?, name: Some(text.to_ascii_lowercase()) })
+    }
+}
+
+/// `NAME=HOST[:DISK,...]`; an IPv6 address that disks follow stands in brackets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeSpec {
     pub name: String,
     pub address: IpAddr,
+    pub host_name: Option<String>,
     pub disks: Vec<DiskSpec>,
 }
 
@@ -70,21 +100,20 @@ impl FromStr for NodeSpec {
     fn from_str(text: &str) -> Result<Self, String> {
         let (name, rest) = text.split_once('=').ok_or("use NAME=ADDRESS:DISK,DISK")?;
         let name = values::name(name)?;
-        let (address, disks) = address_and_disks(rest)?;
-        let disks = DiskSpec::list(disks)?;
+        let (HostSpec { address, name: host_name }, disks) = host_and_disks(rest)?;
         if disks.iter().map(|disk| &disk.path).collect::<BTreeSet<_>>().len() < disks.len() {
             return Err("a disk is named twice".into());
         }
-        Ok(NodeSpec { name, address, disks })
+        Ok(NodeSpec { name, address, host_name, disks })
     }
 }
 
-fn address_and_disks(text: &str) -> Result<(IpAddr, &str), String> {
-    let wrong = |address: &str| format!("'{address}' is not an IP address (an IPv6 address is written [ADDRESS])");
-    if let Some((address, rest)) = text.strip_prefix('[').and_then(|text| text.split_once(']')) {
-        let disks = rest.strip_prefix(':').unwrap_or(rest);
-        return Ok((address.parse().map_err(|_| wrong(address))?, disks));
-    }
-    let (address, disks) = text.split_once(':').unwrap_or((text, ""));
-    Ok((address.parse().map_err(|_| wrong(address))?, disks))
+fn host_and_disks(text: &str) -> Result<(HostSpec, Vec<DiskSpec>), String> {
+    let (host, disks) = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
+        Some((host, rest)) => (host, rest.strip_prefix(':').unwrap_or(rest)),
+        None => text.split_once(':').unwrap_or((text, "")),
+    };
+    // The first group of an IPv6 address without brackets must not be looked up as a name.
+    let disks = DiskSpec::list(disks).map_err(|why| format!("{why}; an IPv6 address is written [ADDRESS]"))?;
+    Ok((host.parse()?, disks))
 }

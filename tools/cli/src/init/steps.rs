@@ -90,10 +90,10 @@ fn formats(plan: &Plan<'_>, host: &Host<'_>) -> String {
     let cores = plan.args.cores.map(|cores| format!(" --cores {cores}")).unwrap_or_default();
     let line = |disk: &DiskSpec| match (is_device(&disk.path), plan.args.disk_size) {
         (false, Some(size)) => {
-            let path = disk.path.display();
+            let path = levee_file::quoted(&disk.path);
             format!("levee-stored format {path} --size {}{cores} && chown levee: {path}\n", exact_size(size))
         }
-        _ => format!("levee-stored format {}{cores}\n", disk.path.display()),
+        _ => format!("levee-stored format {}{cores}\n", levee_file::quoted(&disk.path)),
     };
     host.node.iter().flat_map(|node| &node.disks).map(line).collect()
 }

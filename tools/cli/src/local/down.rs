@@ -83,7 +83,7 @@ fn describe(report: &Report) -> String {
     lines.push(if report.destroyed {
         format!("The cluster in {dir} is deleted.")
     } else {
-        format!("The data is kept; `levee up --dir {dir}` starts it again.")
+        format!("The data is kept; `levee up --dir {}` starts it again.", levee_file::quoted(dir))
     });
     lines.join("\n")
 }

@@ -60,7 +60,7 @@ async fn watch(layout: &Layout, file: &ClusterFile, children: &mut [Started], ou
                 running += 1;
                 dead.remove(name);
             } else if pid_file.exists() && dead.insert(name) {
-                let (dir, log) = (layout.root.display(), layout.log(name));
+                let (dir, log) = (levee_file::quoted(&layout.root), layout.log(name));
                 out.note(&format!(
                     "{name} has died: its log is {}; `levee up --dir {dir}` starts it again",
                     log.display()

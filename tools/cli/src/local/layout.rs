@@ -215,12 +215,12 @@ impl ClusterFile {
     /// Reads the directory's cluster file; `None` if there is none.
     pub fn load(layout: &Layout) -> anyhow::Result<Option<ClusterFile>> {
         let path = layout.cluster_file();
-        let text = match std::fs::read(&path) {
+        let text = match levee_file::read_text(&path) {
             Ok(text) => text,
             Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
             Err(e) => return Err(e).with_context(|| format!("cannot read {}", path.display())),
         };
-        let file: ClusterFile = levee_format::from_json(path.display(), &text, FORMAT)?;
+        let file: ClusterFile = levee_format::from_json(path.display(), text.as_bytes(), FORMAT)?;
         file.check().with_context(|| format!("{} does not describe a Levee cluster", path.display()))?;
         Ok(Some(file))
     }

@@ -11,7 +11,7 @@ mod keeper;
 pub mod layout;
 mod lock;
 mod place;
-mod plan;
+pub mod plan;
 mod process;
 #[allow(unsafe_code)]
 mod spawn;

@@ -118,7 +118,7 @@ pub fn find_binaries() -> anyhow::Result<Binaries> {
     Ok(Binaries { metad: find(METAD)?, stored: find(STORED)? })
 }
 
-fn find(name: &str) -> anyhow::Result<PathBuf> {
+pub fn find(name: &str) -> anyhow::Result<PathBuf> {
     let here = std::env::current_exe().context("cannot find out where this program is")?;
     let beside = here.parent().map(|folder| folder.join(name));
     let path = std::env::var_os("PATH").unwrap_or_default();

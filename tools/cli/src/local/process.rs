@@ -161,12 +161,12 @@ impl PidFile {
 
     /// The daemon's process, if it runs.
     pub fn running(&self) -> anyhow::Result<Option<Identity>> {
-        let text = match std::fs::read(&self.path) {
+        let text = match levee_file::read_text(&self.path) {
             Ok(text) => text,
             Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(e).with_context(|| format!("cannot read {}", show(&self.path))),
         };
-        let identity: Identity = levee_format::from_json(show(&self.path), &text, FORMAT)
+        let identity: Identity = levee_format::from_json(show(&self.path), text.as_bytes(), FORMAT)
             .map_err(|error| error.if_damaged("make sure that the daemon does not run, then delete it"))?;
         Ok(identity.is_running()?.then_some(identity))
     }

@@ -242,9 +242,10 @@ fn describe(report: &Report, args: &Up) -> String {
         [] => "nothing: all daemons were running".to_string(),
         names => names.join(", "),
     };
-    let stop = if args.detach { format!("levee down --dir {}", report.dir) } else { "Ctrl-C".into() };
+    let word = levee_file::quoted(&report.dir);
+    let stop = if args.detach { format!("levee down --dir {word}") } else { "Ctrl-C".into() };
     // The default folder is found without being named.
-    let named = if args_need_dir(&report.dir) { format!(" --dir {}", report.dir) } else { String::new() };
+    let named = if args_need_dir(&report.dir) { format!(" --dir {word}") } else { String::new() };
     let (dir, dashboard) = (&report.dir, report.url.split(',').next().unwrap_or_default());
     let login = match report.secured {
         true => format!("log in with the token in {dir}/{TOKEN_FILE}; the CA for your browser is {CA_FILE} beside it"),

@@ -5,7 +5,6 @@ use crate::limits::MAX_CREDENTIAL_FILE;
 use anyhow::{Context, ensure};
 use levee_proto::api::{Authority, Secret};
 use levee_trust::{Token, authorities_in, write_private};
-use std::io::Read;
 use std::path::Path;
 
 /// What `levee up` and `levee init` write into their directories.
@@ -15,15 +14,14 @@ pub const CA_FILE: &str = "ca.pem";
 pub const PROGRESS_FILE: &str = "securing.json";
 
 pub fn read(path: &Path) -> anyhow::Result<String> {
-    let text = std::fs::File::open(path).and_then(|file| std::io::read_to_string(file.take(MAX_CREDENTIAL_FILE + 1)));
-    let text = text.with_context(|| format!("cannot read {}", path.display()))?;
+    let text = levee_file::read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     ensure!(text.len() as u64 <= MAX_CREDENTIAL_FILE, "{} is too large for a token or a certificate", path.display());
     Ok(text)
 }
 
 /// Accepts Levee's tokens and JSON web tokens only, so that a wrong file is not sent anywhere.
 pub fn token_in(text: &str, source: &str) -> anyhow::Result<Secret> {
-    let text = text.trim();
+    let text = text.trim_start_matches('\u{feff}').trim();
     Token::check_version(source, text)?;
     let is_jwt = text.split('.').count() == 3 && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
     ensure!(is_jwt || Token::parse(text).is_some(), "{source} does not hold a token: `levee token create` makes one");

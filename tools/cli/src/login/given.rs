@@ -26,6 +26,14 @@ fn ca_file(global: &Global) -> Option<PathBuf> {
     file(global.ca_file.as_ref(), "LEVEE_CA_FILE")
 }
 
+/// The same options, with the files of options and environment as absolute paths.
+pub fn with_absolute_files(global: &Global) -> std::io::Result<Global> {
+    let mut global = global.clone();
+    global.ca_file = ca_file(&global).map(std::path::absolute).transpose()?;
+    global.token_file = file(global.token_file.as_ref(), "LEVEE_TOKEN_FILE").map(std::path::absolute).transpose()?;
+    Ok(global)
+}
+
 pub fn token(global: &Global) -> anyhow::Result<Option<Secret>> {
     match variable(TOKEN_VARIABLE) {
         Some(text) => token_in(&text.to_string_lossy(), TOKEN_VARIABLE).map(Some),

@@ -1,7 +1,6 @@
 //! Reads a token from standard input, without showing it on a terminal.
 
-use crate::limits::MAX_CREDENTIAL_FILE;
-use std::io::{self, BufRead, IsTerminal, Read};
+use std::io::{self, BufRead, IsTerminal};
 use std::mem::MaybeUninit;
 
 /// The character that Ctrl-C produces.
@@ -10,7 +9,7 @@ const INTERRUPT: u8 = 3;
 pub fn read() -> io::Result<String> {
     let mut input = io::stdin().lock();
     if !input.is_terminal() {
-        return io::read_to_string(input.take(MAX_CREDENTIAL_FILE));
+        return levee_file::text_from(input);
     }
     let before = settings()?;
     let mut hidden = before;

@@ -4,6 +4,7 @@ use crate::cli::Nbd;
 use crate::client::MetaClient;
 use crate::commands::follow::{PIN, connect_pinned};
 use crate::commands::hold::{Held, hold, notify_ready, release};
+use crate::commands::snapshot_mount::is_mount_clone;
 use crate::commands::tenure::Tenure;
 use crate::commands::{diff, gateway};
 use crate::limits::FOLLOW_PATIENCE;
@@ -13,7 +14,7 @@ use crate::values;
 use anyhow::{Context, Result, bail, ensure};
 use indicatif::ProgressBar;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
-use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName};
+use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;
 use std::ops::Range;
 use std::rc::Rc;
@@ -82,7 +83,12 @@ fn marks(part: Range<u64>, ranges: &[ByteRange]) -> Marks {
 impl Catalog for Volumes {
     fn list(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async {
-            let volumes = self.meta.volumes().await?.into_iter().filter(|volume| !volume.image && !volume.read_only);
+            let volumes = self
+                .meta
+                .volumes()
+                .await?
+                .into_iter()
+                .filter(|volume| !volume.image && !volume.read_only && !is_mount_clone(volume));
             let snapshots = self.meta.snapshots(None).await?;
             let snapshots = snapshots.iter().map(|snapshot| format!("{}@{}", snapshot.volume, snapshot.name));
             Ok(volumes.map(|volume| volume.name).chain(snapshots).filter(|name| self.exports(name)).collect())
@@ -110,12 +116,15 @@ impl Catalog for Volumes {
     fn open<'a>(&'a self, name: &'a str) -> Answer<'a, Opened<'a>> {
         Box::pin(async move {
             let (meta, read_only) = (&self.meta, self.args.read_only);
+            // The error goes to the client, which cannot run `levee` here.
+            let for_client = |error: anyhow::Error| anyhow::Error::msg(without_commands(&format!("{error:#}")));
             let (disk, follow, attachment, tenure): (_, Answer<'_, _>, _, _) = match name.split_once(PIN) {
                 Some((name, pin)) => {
                     (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None, None)
                 }
                 None => {
-                    let Held { disk, follower, attachment } = hold(meta, name, read_only, &self.args.place).await?;
+                    let Held { disk, follower, attachment, .. } =
+                        hold(meta, name, read_only, &self.args.place).await.map_err(for_client)?;
                     let tenure = Some(follower.tenure);
                     (
                         disk,

@@ -3,16 +3,18 @@
 //! Unlike the older ioctls, netlink finds a free device without a race, and does not need the device to be kept open.
 
 use crate::disk::Disk;
-use crate::limits::{MAX_NETLINK_MESSAGE, SECTOR};
+use crate::limits::{MAX_NETLINK_MESSAGE, NBD_RECONNECT_TIME, NBD_RESEND_TIME, NBD_WAKE_TIME, RECOVERY_RETRY, SECTOR};
 use crate::nbd::order::Connections;
 use crate::nbd::transmit::{Extensions, export_flags, transmit};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
 use nix::libc;
-use socket2::{Socket, Type};
+use socket2::{SockRef, Socket, Type};
 use std::io::{self, Read};
+use std::mem::MaybeUninit;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
+use std::time::Instant;
 
 const CMD_CONNECT: u8 = 1;
 const CMD_DISCONNECT: u8 = 2;
@@ -23,6 +25,7 @@ const BLOCK_SIZE: u16 = 3;
 const TIMEOUT: u16 = 4;
 const SERVER_FLAGS: u16 = 5;
 const SOCKETS: u16 = 7 | libc::NLA_F_NESTED as u16;
+const DEAD_CONN_TIMEOUT: u16 = 8;
 const BACKEND: u16 = 10;
 const SOCKET_ITEM: u16 = 1 | libc::NLA_F_NESTED as u16;
 const SOCKET_FD: u16 = 1;
@@ -35,6 +38,21 @@ pub fn probe() -> Result<()> {
 
 pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
     let (ours, theirs) = UnixStream::pair()?;
+    serve(ours, disk)?;
+    let attributes = [
+        attribute(SIZE, &disk.size().to_ne_bytes()),
+        attribute(BLOCK_SIZE, &SECTOR.to_ne_bytes()),
+        // Requests must wait for a storage daemon however long it takes.
+        attribute(TIMEOUT, &0u64.to_ne_bytes()),
+        attribute(DEAD_CONN_TIMEOUT, &NBD_RECONNECT_TIME.as_secs().to_ne_bytes()),
+        attribute(SERVER_FLAGS, &u64::from(export_flags(disk.is_read_only(), false)).to_ne_bytes()),
+        sockets(&theirs),
+        attribute(BACKEND, mark(owner).as_bytes()),
+    ];
+    Ok(find(&call(family()?, CMD_CONNECT, &attributes)?, INDEX)?.try_get_u32_ne()?)
+}
+
+fn serve(ours: UnixStream, disk: &Disk) -> Result<()> {
     ours.set_nonblocking(true)?;
     let (runtime, served) = (tokio::runtime::Builder::new_current_thread().enable_io().build()?, disk.clone());
     std::thread::Builder::new().name("nbd".into()).spawn(move || {
@@ -46,33 +64,63 @@ pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
         let _ = runtime.block_on(serve);
         served.disconnect();
     })?;
-    let attributes = [
-        attribute(SIZE, &disk.size().to_ne_bytes()),
-        attribute(BLOCK_SIZE, &SECTOR.to_ne_bytes()),
-        // Requests must wait for a storage daemon however long it takes.
-        attribute(TIMEOUT, &0u64.to_ne_bytes()),
-        attribute(SERVER_FLAGS, &u64::from(export_flags(disk.is_read_only(), false)).to_ne_bytes()),
-        attribute(SOCKETS, &attribute(SOCKET_ITEM, &attribute(SOCKET_FD, &theirs.as_raw_fd().to_ne_bytes()))),
-        attribute(BACKEND, mark(owner).as_bytes()),
-    ];
-    Ok(find(&call(family()?, CMD_CONNECT, &attributes)?, INDEX)?.try_get_u32_ne()?)
+    Ok(())
+}
+
+/// Returns false while the kernel still takes the last connection for alive.
+pub fn recover(disk: &Disk, number: u32, owner: u32) -> Result<bool> {
+    let Some(ours) = reconnect(number, owner)? else { return Ok(false) };
+    serve(ours, disk).map(|()| true)
+}
+
+/// A kernel that has no dead connection to replace reports success, and closes the socket.
+fn reconnect(number: u32, owner: u32) -> Result<Option<UnixStream>> {
+    let (ours, theirs) = UnixStream::pair()?;
+    reconfigure(number, owner, sockets(&theirs))?;
+    drop(theirs);
+    ours.set_nonblocking(true)?;
+    let is_closed = matches!(SockRef::from(&ours).peek(&mut [MaybeUninit::uninit()]), Ok(0));
+    Ok((!is_closed).then_some(ours))
+}
+
+/// Requests that wait for a connection already are woken by one that is closed at once.
+pub fn fail(number: u32, owner: u32) -> Result<()> {
+    reconfigure(number, owner, attribute(DEAD_CONN_TIMEOUT, &0u64.to_ne_bytes()))?;
+    let deadline = Instant::now() + NBD_RESEND_TIME;
+    while Instant::now() < deadline {
+        if let Some(_connection) = reconnect(number, owner)? {
+            // The waiting requests must see the connection alive, or they go back to sleep.
+            std::thread::sleep(NBD_WAKE_TIME);
+            break;
+        }
+        std::thread::sleep(RECOVERY_RETRY);
+    }
+    Ok(())
 }
 
 pub fn grow(number: u32, owner: u32, size: u64) -> Result<()> {
-    let attributes = [
-        attribute(INDEX, &number.to_ne_bytes()),
-        attribute(SIZE, &size.to_ne_bytes()),
-        attribute(BACKEND, mark(owner).as_bytes()),
-    ];
+    reconfigure(number, owner, attribute(SIZE, &size.to_ne_bytes()))
+}
+
+fn reconfigure(number: u32, owner: u32, change: Vec<u8>) -> Result<()> {
+    let attributes = [attribute(INDEX, &number.to_ne_bytes()), change, attribute(BACKEND, mark(owner).as_bytes())];
     call(family()?, CMD_RECONFIGURE, &attributes).map(drop)
 }
 
-pub fn remove(number: u32, owner: u32) -> Result<()> {
+pub fn exists(number: u32, owner: u32) -> bool {
     let found = std::fs::read_to_string(format!("/sys/block/nbd{number}/backend"));
-    if found.is_ok_and(|found| found.trim_end() == mark(owner)) {
+    found.is_ok_and(|found| found.trim_end() == mark(owner))
+}
+
+pub fn remove(number: u32, owner: u32) -> Result<()> {
+    if exists(number, owner) {
         call(family()?, CMD_DISCONNECT, &[attribute(INDEX, &number.to_ne_bytes())])?;
     }
     Ok(())
+}
+
+fn sockets(socket: &UnixStream) -> Vec<u8> {
+    attribute(SOCKETS, &attribute(SOCKET_ITEM, &attribute(SOCKET_FD, &socket.as_raw_fd().to_ne_bytes())))
 }
 
 fn mark(owner: u32) -> String {

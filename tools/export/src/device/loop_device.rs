@@ -40,9 +40,13 @@ pub fn grow(number: u32, file: &Path) -> Result<()> {
     losetup(&["--set-capacity", &format!("/dev/loop{number}")]).map(drop)
 }
 
-pub fn remove(number: u32, file: &Path) -> Result<()> {
+pub fn exists(number: u32, file: &Path) -> bool {
     let backing = std::fs::read_to_string(format!("/sys/block/loop{number}/loop/backing_file"));
-    if backing.is_ok_and(|backing| Path::new(backing.trim_end()) == file) {
+    backing.is_ok_and(|backing| Path::new(backing.trim_end()) == file)
+}
+
+pub fn remove(number: u32, file: &Path) -> Result<()> {
+    if exists(number, file) {
         losetup(&["--detach", &format!("/dev/loop{number}")])?;
     }
     unmount(file);

@@ -1,7 +1,8 @@
 //! Block devices of this host, served by threads of this process.
 //!
-//! A device outlives a process that is killed: its requests fail, but its number is not reused, so a name never leads
-//! to another volume. Each device carries a mark of its owner, by which any process can remove it safely.
+//! A device outlives a process that is killed, and its number is not reused, so a name never leads to another volume.
+//! The requests of ublk and NBD devices then wait for another process; those of loop devices fail. Each device carries
+//! a mark of its owner, by which any process can recover or remove it safely.
 //!
 //! The serving process never opens its own device. If it were killed, closing the device would wait for writes that
 //! nobody serves any more.
@@ -15,14 +16,16 @@ mod ublk;
 mod ublk_queue;
 
 use crate::disk::Disk;
-use anyhow::{Context, Result};
+use crate::limits::{DEVICE_REQUEST, NBD_RESEND_TIME, RECOVERY_RETRY, RECOVERY_TIME, SECTOR};
+use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
+use std::time::Instant;
 
 pub use ublk_queue::become_io_flusher;
 
 /// The kernel's driver of a device.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Backend {
     Ublk,
@@ -81,7 +84,13 @@ impl Device {
             Backend::Nbd => kernel_nbd::create(disk, owner),
             Backend::Loop => loop_device::create(disk, &file),
         };
-        Ok(Device { backend, number: number.context("cannot create a block device")?, owner, file })
+        let device = Device { backend, number: number.context("cannot create a block device")?, owner, file };
+        // Where sysfs is read-only, large requests are split more often, and an NBD device resumes later.
+        let _ = std::fs::write(device.in_sysfs("queue/max_sectors_kb"), (DEVICE_REQUEST >> 10).to_string());
+        if matches!(backend, Backend::Nbd) {
+            let _ = std::fs::write(device.in_sysfs("queue/io_timeout"), NBD_RESEND_TIME.as_millis().to_string());
+        }
+        Ok(device)
     }
 
     pub fn path(&self) -> String {
@@ -93,9 +102,59 @@ impl Device {
         format!("/dev/{driver}{}", self.number)
     }
 
+    /// Whether its requests can wait for another process.
+    pub fn is_recoverable(&self) -> bool {
+        !matches!(self.backend, Backend::Loop)
+    }
+
+    /// Whether it exists, and is still its owner's.
+    pub fn exists(&self) -> bool {
+        match self.backend {
+            Backend::Ublk => ublk::exists(self.number, self.owner),
+            Backend::Nbd => kernel_nbd::exists(self.number, self.owner),
+            Backend::Loop => loop_device::exists(self.number, &self.file),
+        }
+    }
+
+    /// Serves the device of a dead process. The kernel sends the unfinished requests again.
+    pub fn recover(&self, disk: &Disk) -> Result<()> {
+        let deadline = Instant::now() + RECOVERY_TIME;
+        let attempt = || match self.backend {
+            Backend::Ublk => ublk::recover(disk, self.number, self.owner),
+            Backend::Nbd => kernel_nbd::recover(disk, self.number, self.owner),
+            Backend::Loop => bail!("a loop device ends with its process"),
+        };
+        while !attempt().with_context(|| format!("cannot recover {}", self.path()))? {
+            ensure!(Instant::now() < deadline, "the kernel does not release {} from its last process", self.path());
+            std::thread::sleep(RECOVERY_RETRY);
+        }
+        Ok(())
+    }
+
+    /// Makes all its requests fail for good, once no process serves it. Its number stays taken.
+    pub fn fail(&self) -> Result<()> {
+        let failed = match self.backend {
+            _ if !self.exists() => Ok(()),
+            Backend::Ublk => ublk::stop(self.number),
+            Backend::Nbd => kernel_nbd::fail(self.number, self.owner),
+            Backend::Loop => Ok(()),
+        };
+        failed.with_context(|| format!("cannot stop {}", self.path()))
+    }
+
+    /// Bytes, as the kernel knows them.
+    pub fn size(&self) -> Option<u64> {
+        let sectors: u64 = std::fs::read_to_string(self.in_sysfs("size")).ok()?.trim().parse().ok()?;
+        sectors.checked_mul(SECTOR)
+    }
+
+    fn in_sysfs(&self, name: &str) -> String {
+        format!("{}/{name}", self.path().replace("/dev/", "/sys/block/"))
+    }
+
     /// Makes udev apply its rules to the device again. In a container, which has no udev, this may be refused.
     pub fn announce(&self) {
-        let _ = std::fs::write(self.path().replace("/dev/", "/sys/block/") + "/uevent", "change");
+        let _ = std::fs::write(self.in_sysfs("uevent"), "change");
     }
 
     pub fn grow(&self, size: u64) -> Result<()> {

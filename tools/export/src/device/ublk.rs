@@ -1,8 +1,8 @@
-//! Creates and removes ublk devices, by commands to `/dev/ublk-control` (`linux/ublk_cmd.h`).
+//! Creates, recovers and removes ublk devices, by commands to `/dev/ublk-control` (`linux/ublk_cmd.h`).
 
 use super::ublk_queue;
 use crate::disk::Disk;
-use crate::limits::{BLOCK, DEVICE_DEPTH, MAX_ZERO_SECTORS, PIECE, SECTOR};
+use crate::limits::{BLOCK, DEVICE_DEPTH, DEVICE_REQUEST, MAX_ZERO_SECTORS, SECTOR};
 use anyhow::{Context, Result};
 use bytes::BufMut;
 use io_uring::{IoUring, opcode::UringCmd80, squeue::Entry128, types::Fd};
@@ -18,12 +18,18 @@ const GET_DEV_INFO: u32 = nix::request_code_read!(b'u', 0x02, COMMAND_LEN) as u3
 const ADD_DEV: u32 = nix::request_code_readwrite!(b'u', 0x04, COMMAND_LEN) as u32;
 const DEL_DEV: u32 = nix::request_code_readwrite!(b'u', 0x05, COMMAND_LEN) as u32;
 const START_DEV: u32 = nix::request_code_readwrite!(b'u', 0x06, COMMAND_LEN) as u32;
+const STOP_DEV: u32 = nix::request_code_readwrite!(b'u', 0x07, COMMAND_LEN) as u32;
 const SET_PARAMS: u32 = nix::request_code_readwrite!(b'u', 0x08, COMMAND_LEN) as u32;
+const START_USER_RECOVERY: u32 = nix::request_code_readwrite!(b'u', 0x10, COMMAND_LEN) as u32;
+const END_USER_RECOVERY: u32 = nix::request_code_readwrite!(b'u', 0x11, COMMAND_LEN) as u32;
 const GET_FEATURES: u32 = nix::request_code_read!(b'u', 0x13, COMMAND_LEN) as u32;
 const DEL_DEV_ASYNC: u32 = nix::request_code_read!(b'u', 0x14, COMMAND_LEN) as u32;
 const UPDATE_SIZE: u32 = nix::request_code_readwrite!(b'u', 0x15, COMMAND_LEN) as u32;
+const F_USER_RECOVERY: u64 = 1 << 3;
+const F_USER_RECOVERY_REISSUE: u64 = 1 << 4;
 const F_IOCTL_ENCODE: u64 = 1 << 6;
 const F_UPDATE_SIZE: u64 = 1 << 10;
+const QUIESCED: u16 = 2;
 const BASIC_AND_DISCARD: u32 = 3;
 const ATTR_READ_ONLY: u32 = 1;
 const ANY_DEVICE: u32 = u32::MAX;
@@ -86,26 +92,27 @@ pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
     let mut info = Info {
         queues: 1,
         depth: DEVICE_DEPTH,
-        max_io_bytes: PIECE as u32,
+        max_io_bytes: DEVICE_REQUEST,
         number: ANY_DEVICE,
         // The kernel ignores those that it does not know.
-        flags: F_IOCTL_ENCODE | F_UPDATE_SIZE,
+        flags: F_IOCTL_ENCODE | F_UPDATE_SIZE | F_USER_RECOVERY | F_USER_RECOVERY_REISSUE,
         owner: owner.into(),
         ..Info::default()
     };
     control(ADD_DEV, ANY_DEVICE, 0, info.as_mut_bytes()).context("ublk refuses a new device")?;
-    start(disk, info.number).inspect_err(|_| drop(remove(info.number, owner)))?;
+    start(disk, &info).inspect_err(|_| drop(remove(info.number, owner)))?;
     Ok(info.number)
 }
 
-fn start(disk: &Disk, number: u32) -> Result<()> {
+fn start(disk: &Disk, info: &Info) -> Result<()> {
+    let number = info.number;
     let mut params = Params {
         len: size_of::<Params>() as u32,
         types: BASIC_AND_DISCARD,
         // No write cache is announced, so the kernel completes flushes and FUA itself.
         attributes: if disk.is_read_only() { ATTR_READ_ONLY } else { 0 },
         shifts: [SECTOR as u32, BLOCK, BLOCK, BLOCK].map(|size| size.ilog2() as u8),
-        max_sectors: PIECE as u32 / SECTOR as u32,
+        max_sectors: info.max_io_bytes / SECTOR as u32,
         sectors: disk.size() / SECTOR,
         discard_granularity: BLOCK,
         max_discard_sectors: MAX_ZERO_SECTORS,
@@ -114,7 +121,7 @@ fn start(disk: &Disk, number: u32) -> Result<()> {
         ..Params::default()
     };
     control(SET_PARAMS, number, 0, params.as_mut_bytes()).context("ublk refuses the device's parameters")?;
-    ublk_queue::spawn(disk.clone(), number)?;
+    ublk_queue::spawn(disk.clone(), number, info.depth, info.max_io_bytes)?;
     control(START_DEV, number, std::process::id().into(), &mut []).context("ublk cannot start the device")
 }
 
@@ -122,13 +129,45 @@ pub fn grow(number: u32, size: u64) -> Result<()> {
     control(UPDATE_SIZE, number, size / SECTOR, &mut []).context("ublk devices can grow only since Linux 6.16")
 }
 
-pub fn remove(number: u32, owner: u32) -> Result<()> {
+/// Returns false while the kernel still ties the device to its last process.
+pub fn recover(disk: &Disk, number: u32, owner: u32) -> Result<bool> {
+    let info = find(number, owner)?.context("it was removed")?;
+    match control(START_USER_RECOVERY, number, 0, &mut []) {
+        Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return Ok(false),
+        // A process that was killed has started the recovery already.
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput && info.state[0] == QUIESCED => {}
+        started => started?,
+    }
+    // Another release may have created the device, with other sizes.
+    match ublk_queue::spawn(disk.clone(), number, info.depth, info.max_io_bytes) {
+        Err(error) if error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::ResourceBusy) => {
+            return Ok(false);
+        }
+        spawned => spawned?,
+    }
+    control(END_USER_RECOVERY, number, std::process::id().into(), &mut [])?;
+    Ok(true)
+}
+
+pub fn exists(number: u32, owner: u32) -> bool {
+    !matches!(find(number, owner), Ok(None))
+}
+
+/// Removes the block device, and keeps its number.
+pub fn stop(number: u32) -> Result<()> {
+    Ok(control(STOP_DEV, number, 0, &mut [])?)
+}
+
+fn find(number: u32, owner: u32) -> io::Result<Option<Info>> {
     let mut info = Info::default();
     match control(GET_DEV_INFO, number, 0, info.as_mut_bytes()) {
-        Err(error) if error.raw_os_error() == Some(Errno::ENODEV as i32) => return Ok(()),
-        found => found?,
+        Err(error) if error.raw_os_error() == Some(Errno::ENODEV as i32) => Ok(None),
+        found => found.map(|()| (info.owner == u64::from(owner)).then_some(info)),
     }
-    if info.owner == u64::from(owner) {
+}
+
+pub fn remove(number: u32, owner: u32) -> Result<()> {
+    if find(number, owner)?.is_some() {
         // Older kernels have only the command that waits for the device's last user.
         control(DEL_DEV_ASYNC, number, 0, &mut []).or_else(|_| control(DEL_DEV, number, 0, &mut []))?;
     }

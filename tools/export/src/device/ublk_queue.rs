@@ -4,7 +4,7 @@
 //! ours from then until the result is committed, which is also the next fetch.
 
 use crate::disk::Disk;
-use crate::limits::{DEVICE_DEPTH, PIECE, SECTOR};
+use crate::limits::SECTOR;
 use crate::pump::{Command, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
 use bytes::BufMut;
@@ -30,7 +30,6 @@ const ABORTED: i32 = -libc::ENODEV;
 const PR_SET_IO_FLUSHER: i32 = 57;
 /// The user data of the poll for results; that of a fetch is its tag.
 const BELL: u64 = u64::MAX;
-const DESCRIPTORS_LEN: usize = DEVICE_DEPTH as usize * size_of::<Descriptor>();
 
 /// `ublksrv_io_desc`.
 #[repr(C)]
@@ -59,10 +58,10 @@ pub fn become_io_flusher() {
 }
 
 /// Returns when the device can be started. The thread ends when the device is removed.
-pub fn spawn(disk: Disk, number: u32) -> Result<()> {
+pub fn spawn(disk: Disk, number: u32, depth: u16, buffer_len: u32) -> Result<()> {
     let (ready, opened) = mpsc::channel();
     // The kernel ties a queue to the thread that fetches first.
-    std::thread::Builder::new().name("ublk".into()).spawn(move || match Queue::open(number) {
+    std::thread::Builder::new().name("ublk".into()).spawn(move || match Queue::open(number, depth, buffer_len) {
         Err(error) => drop(ready.send(Err(error))),
         Ok(mut queue) => {
             let _ = ready.send(Ok(()));
@@ -76,16 +75,18 @@ pub fn spawn(disk: Disk, number: u32) -> Result<()> {
 }
 
 impl Queue {
-    fn open(number: u32) -> Result<Queue> {
+    fn open(number: u32, depth: u16, buffer_len: u32) -> Result<Queue> {
+        let (tags, buffer_len) = (usize::from(depth), buffer_len as usize);
+        ensure!(tags > 0 && buffer_len > 0, "the device has no room for requests");
         let file = File::options().read(true).write(true).open(format!("/dev/ublkc{number}"))?;
-        let ring = IoUring::new(2 * u32::from(DEVICE_DEPTH))?;
+        let ring = IoUring::new(2 * u32::from(depth))?;
         let bell = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
-        let buffers = vec![0; usize::from(DEVICE_DEPTH) * PIECE].leak().chunks_mut(PIECE).collect();
-        let len = DESCRIPTORS_LEN.try_into()?;
+        let buffers = vec![0; tags * buffer_len].leak().chunks_mut(buffer_len).collect();
+        let len = (tags * size_of::<Descriptor>()).try_into()?;
         // SAFETY: a new mapping at an address of the kernel's choice replaces nothing.
         let descriptors = unsafe { mmap(None, len, ProtFlags::PROT_READ, MapFlags::MAP_SHARED, &file, 0) }?.cast();
         let mut queue = Queue { ring, file, descriptors, buffers, bell };
-        (0..DEVICE_DEPTH).try_for_each(|tag| queue.fetch(FETCH, tag, 0))?;
+        (0..depth).try_for_each(|tag| queue.fetch(FETCH, tag, 0))?;
         queue.watch_bell()?;
         queue.ring.submit()?;
         ensure!(queue.ring.completion().is_empty(), "the kernel refuses to hand out requests");
@@ -94,7 +95,7 @@ impl Queue {
 
     fn serve(&mut self, disk: &Disk) -> Result<()> {
         let (sender, finished) = mpsc::channel();
-        let mut live_tags = DEVICE_DEPTH;
+        let mut live_tags = self.buffers.len();
         while live_tags > 0 {
             let next = self.ring.completion().next();
             match next.map(|entry| (entry.user_data(), entry.result())) {
@@ -120,7 +121,7 @@ impl Queue {
         // SAFETY: there are as many descriptors as buffers, and the kernel leaves this one alone until the commit.
         let request = unsafe { self.descriptors.add(tag.into()).read_volatile() };
         let (offset, len) = (request.first_sector.saturating_mul(SECTOR), u64::from(request.sectors) * SECTOR);
-        let (bell, data_len) = (self.bell.clone(), PIECE.min(len as usize));
+        let (bell, data_len) = (self.bell.clone(), buffer.len().min(len as usize));
         let done = move |outcome| {
             let _ = finished.send((tag, data_len, outcome));
             let _ = bell.write(1);
@@ -166,6 +167,6 @@ impl Queue {
 impl Drop for Queue {
     fn drop(&mut self) {
         // SAFETY: the mapping was made in `open`, and nothing refers to it any more.
-        let _ = unsafe { munmap(self.descriptors.cast(), DESCRIPTORS_LEN) };
+        let _ = unsafe { munmap(self.descriptors.cast(), self.buffers.len() * size_of::<Descriptor>()) };
     }
 }

@@ -28,7 +28,7 @@ use tokio_rustls::TlsConnector;
 #[derive(Clone)]
 pub struct Peers {
     port: u16,
-    tls: TlsConnector,
+    tls: tls::Reloading<TlsConnector>,
 }
 
 /// Jobs that wait for their replies, by cookie.
@@ -94,7 +94,7 @@ impl Target {
         ensure!(magic == OPTION_MAGIC, "it does not speak NBD");
         plain.write_u32(FIXED_NEWSTYLE).await?;
         ask(&mut plain, OPT_STARTTLS, &[]).await?;
-        let mut stream = self.peers.tls.connect(self.host.clone().try_into()?, plain).await?;
+        let mut stream = self.peers.tls.current().connect(self.host.clone().try_into()?, plain).await?;
         let mut choice = numbered(self.export.len(), &self.export);
         choice.put_u16(0);
         let info = ask(&mut stream, OPT_GO, &choice).await?;

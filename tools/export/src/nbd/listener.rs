@@ -1,7 +1,7 @@
 //! Where clients connect. A unix socket is guarded by its permissions, and a TCP port by client certificates.
 
 use super::handshake::Stream;
-use super::tls::acceptor;
+use super::tls::{Reloading, acceptor};
 use crate::limits::{KEEPALIVE, MAX_STRANGERS};
 use anyhow::Result;
 use socket2::{Domain, SockAddr, SockRef, Socket, TcpKeepalive, Type};
@@ -14,7 +14,7 @@ use tokio_rustls::TlsAcceptor;
 
 pub enum Listener {
     Unix(UnixListener, PathBuf),
-    Tcp(TcpListener, TlsAcceptor),
+    Tcp(TcpListener, Reloading<TlsAcceptor>),
 }
 
 pub(super) struct Accepted {
@@ -54,7 +54,7 @@ impl Listener {
             Listener::Tcp(listener, tls) => {
                 let (stream, peer) = listener.accept().await?;
                 tune(&stream)?;
-                Ok(Accepted { stream: Box::new(stream), address: Some(peer.ip()), tls: Some(tls.clone()) })
+                Ok(Accepted { stream: Box::new(stream), address: Some(peer.ip()), tls: Some(tls.current()) })
             }
         }
     }

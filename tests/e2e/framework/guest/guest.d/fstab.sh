@@ -22,9 +22,17 @@ for backend in ublk nbd loop; do
     echo "LEVEE_MAP_BACKEND=$backend" >/etc/levee/map.env
     inside systemctl --no-ask-password start srv-data.mount
     inside grep "^/dev/$backend.* /srv/data" /proc/mounts
+    # Neither a crash nor an upgrade may make systemd stop the unit, and with it the mount.
+    if [ $backend != loop ]; then
+        inside kill -KILL "$(inside systemctl show --property=MainPID --value levee-map@data)"
+        inside touch /srv/data/$backend
+        inside sync -f /srv/data
+        inside levee --dir /tmp/cluster map --restart data
+        inside systemctl is-active levee-map@data srv-data.mount
+    fi
     inside touch /srv/data/$backend
     inside ls /srv/data/ublk >/dev/null
     # As at shutdown, this has to unmount first.
     inside systemctl --no-ask-password stop levee-map@data
-    if inside grep /srv/data /proc/mounts || dmesg | grep -E 'EXT4-fs.*(error|recovery)'; then exit 1; fi
+    if inside grep /srv/data /proc/mounts || [ -L /dev/levee/data ] || dmesg | grep -E 'EXT4-fs.*(error|recovery)'; then exit 1; fi
 done

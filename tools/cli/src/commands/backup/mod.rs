@@ -74,6 +74,7 @@ async fn init(location: &str, key_file: &cli::KeyFile, out: &Output) -> anyhow::
     }
     created?;
     out.result(&json!({ "repository": location }), || {
+        let location = levee_file::quoted(location);
         format!("The repository is created; `levee backup create VOLUME@SNAPSHOT --repository {location}` uses it.")
     })
 }

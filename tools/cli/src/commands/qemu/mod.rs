@@ -10,6 +10,7 @@ use crate::errors::Found;
 use crate::login::given::TOKEN_VARIABLE;
 use crate::output::Output;
 use anyhow::Context;
+use levee_file::quoted;
 use levee_proto::api::{ServeState, VolumeInfo};
 use serde::Serialize;
 use std::ffi::OsString;
@@ -44,7 +45,7 @@ pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Resul
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let report = Report { volume: &args.volume, node, socket, command: words };
     if !args.run || out.json {
-        out.result(&report, || report.command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" "))?;
+        out.result(&report, || report.command.iter().map(quoted).collect::<Vec<_>>().join(" "))?;
     }
     if !args.run {
         return Ok(());
@@ -133,15 +134,6 @@ fn start(command: &[OsString], out: &Output) -> anyhow::Result<()> {
     Err(qemu.exec()).with_context(|| format!("cannot start {program}: install QEMU, or name it with --qemu"))
 }
 
-/// A word as the shell wants it.
-fn quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,/:+@%".contains(c);
-    if !word.is_empty() && word.chars().all(plain) {
-        return word.into();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -171,7 +163,7 @@ mod tests {
 
     fn line(version: Option<(u32, u32)>) -> String {
         let words = command_line(&args(), "/a,b/vm1.sock", false, version);
-        words.iter().map(|word| quote(&word.to_string_lossy())).collect::<Vec<_>>().join(" ")
+        words.iter().map(quoted).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -191,13 +183,5 @@ mod tests {
         assert!(line(Some((9, 1))).contains(",reconnect=1 "));
         assert!(line(Some((9, 2))).contains(",reconnect-ms=100 "));
         assert!(line(Some((10, 0))).contains(",reconnect-ms=100 "));
-    }
-
-    #[test]
-    fn words_are_quoted() {
-        assert_eq!(quote("a b"), "'a b'");
-        assert_eq!(quote("it's"), r"'it'\''s'");
-        assert_eq!(quote(""), "''");
-        assert_eq!(quote("a=b,c/d"), "a=b,c/d");
     }
 }

@@ -27,7 +27,7 @@ enum Content {
 
 pub fn look(path: &Path, cores: usize) -> Finding {
     let what = format!("disk {}", path.display());
-    let format = format!("levee-stored format {} --cores {cores}", path.display());
+    let format = format!("levee-stored format {} --cores {cores}", levee_file::quoted(path));
     let metadata = match std::fs::metadata(path) {
         Ok(metadata) => metadata,
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -47,7 +47,7 @@ pub fn look(path: &Path, cores: usize) -> Finding {
         Ok(Content::Levee(shards)) if !may_use(&metadata) => Finding::missing(
             what,
             format!("a Levee disk for {shards} core(s), which the user {NODE_USER} may not use"),
-            format!("chown {NODE_USER}: {}", path.display()),
+            format!("chown {NODE_USER}: {}", levee_file::quoted(path)),
         ),
         Ok(Content::Levee(shards)) => Finding::ok(what, format!("a Levee disk for {shards} core(s)")),
         Ok(Content::Nothing) if metadata.is_file() && metadata.len() == 0 => {

@@ -1,6 +1,7 @@
 //! `levee init check`: what a host lacks for the configuration that it has. Looks, and changes nothing.
 
 mod credentials;
+mod daemon;
 mod disk;
 mod finding;
 mod host;
@@ -93,7 +94,7 @@ fn usable(options: Option<Options>, findings: &mut Vec<Finding>) -> Option<Optio
     let what = options.file.display().to_string();
     match &options.given {
         Ok(_) => {
-            findings.push(Finding::ok(what, "can be read"));
+            findings.extend(daemon::look(&options.file));
             Some(options)
         }
         Err(why) => {

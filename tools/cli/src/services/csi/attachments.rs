@@ -1,8 +1,12 @@
 //! To publish a volume to a node is to attach it there. Only the orchestrator decides that it leaves a node.
+//!
+//! A block claim for many nodes that is published to a second node begins a migration. It ends with that node's first
+//! write, or when the volume is unpublished from either node.
 
 use super::call::{Driver, found};
 use crate::client::MetaClient;
 use crate::commands::attach::{Unserved, wait_served};
+use crate::commands::migrate;
 use crate::commands::redundancy::user;
 use anyhow::{Result, bail, ensure};
 use indicatif::ProgressBar;
@@ -11,14 +15,14 @@ use levee_csi::limits::WAIT_TIME;
 use levee_csi::record::Attached;
 use levee_csi::request::{required, unknown, volume_id};
 use levee_csi::v1::*;
-use levee_proto::api::{AttachVolume, NodeInfo, VolumeInfo};
+use levee_proto::api::{AttachVolume, MigrationInfo, MigrationSide, NodeInfo, VolumeInfo};
 use tonic::{Code, Status};
 
 pub async fn publish(
     driver: &Driver,
     request: ControllerPublishVolumeRequest,
 ) -> Result<ControllerPublishVolumeResponse> {
-    Capability::parse(request.volume_capability.as_ref(), &request.volume_context, Code::InvalidArgument)?;
+    let wanted = Capability::parse(request.volume_capability.as_ref(), &request.volume_context, Code::InvalidArgument)?;
     ensure!(!request.readonly, Status::invalid_argument("attachments are writable: set readonly in NodePublishVolume"));
     let (node, name) = (required("node_id", &request.node_id)?, volume_id(&request.volume_id)?);
     let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
@@ -26,6 +30,9 @@ pub async fn publish(
     let mut volume = meta.volume(name).await?;
     if user(&volume).is_none_or(|user| user.home.is_some() || user.temporary.is_some()) {
         volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None, temporary: None }).await?;
+    } else if wanted.is_migratable && volume.migration.is_none() && tenure_on(&volume, node).is_none() {
+        migrate::prepare(&meta, name, node, WAIT_TIME).await?;
+        volume = meta.volume(name).await?;
     }
     served_on(&meta, &volume, node).await?;
     Ok(ControllerPublishVolumeResponse {})
@@ -38,7 +45,9 @@ pub async fn unpublish(
     if let Some(name) = found(volume_id(&request.volume_id))? {
         let (_claim, meta, node) = (driver.claim("volume", name)?, driver.connect()?, &request.node_id);
         let volume = found(meta.volume(name).await)?;
-        if volume
+        if let Some(pending) = volume.as_ref().and_then(|it| it.migration.as_ref()).filter(|_| !node.is_empty()) {
+            leave_migration(&meta, name, pending, node).await?;
+        } else if volume
             .as_ref()
             .and_then(user)
             .is_some_and(|user| node.is_empty() || user.home.as_ref().unwrap_or(&user.node_name) == node)
@@ -50,16 +59,51 @@ pub async fn unpublish(
     Ok(ControllerUnpublishVolumeResponse {})
 }
 
+/// Leaves the volume to the other node.
+async fn leave_migration(meta: &MetaClient, name: &str, pending: &MigrationInfo, node: &str) -> Result<()> {
+    let keep = match node {
+        _ if node == pending.source => MigrationSide::Target,
+        _ if node == pending.target => MigrationSide::Source,
+        _ => return Ok(()),
+    };
+    let volume = meta.end_migration(name, keep, Some(pending.id)).await?;
+    // The migration may have ended the other way just before. The next call then detaches the volume.
+    ensure!(tenure_on(&volume, node).is_none(), Status::aborted(format!("volume '{name}' has just moved to {node}")));
+    Ok(())
+}
+
+/// The nodes to which a volume is published, and their tenures.
+pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
+    match &volume.migration {
+        Some(pending) => vec![(&pending.source, pending.source_tenure), (&pending.target, pending.id)],
+        None => user(volume).map(|user| (user.node_name.as_str(), user.tenure())).into_iter().collect(),
+    }
+}
+
+pub fn is_held(volume: &VolumeInfo, tenure: u64) -> bool {
+    holders(volume).iter().any(|(_, held)| *held == tenure)
+}
+
+fn tenure_on(volume: &VolumeInfo, node: &str) -> Option<u64> {
+    holders(volume).into_iter().find(|(holder, _)| *holder == node).map(|(_, tenure)| tenure)
+}
+
 pub async fn node_named(meta: &MetaClient, name: &str) -> Result<NodeInfo> {
     Ok(meta.nodes().await?.into_iter().find(|node| node.name == name).ok_or_else(|| unknown("node", name))?)
 }
 
 /// Waits until a volume that is published to the node is served there.
 pub async fn served_on(meta: &MetaClient, volume: &VolumeInfo, node: &str) -> Result<Attached> {
-    let Some(own) = user(volume).filter(|user| user.node_name == node) else {
-        let (name, holder) = (&volume.name, user(volume).map_or("no node", |user| &user.node_name));
-        bail!(Status::failed_precondition(format!("{node} cannot use volume '{name}': it is published to {holder}")));
+    let Some(tenure) = tenure_on(volume, node) else {
+        let nodes: Vec<_> = holders(volume).into_iter().map(|(node, _)| node).collect();
+        let (name, nodes) = (&volume.name, if nodes.is_empty() { "no node".into() } else { nodes.join(" and ") });
+        bail!(Status::failed_precondition(format!("{node} cannot use volume '{name}': it is published to {nodes}")));
     };
-    let served = wait_served(meta, volume, WAIT_TIME, &ProgressBar::hidden(), Unserved::StaysAttached).await?;
-    Ok(Attached { tenure: own.tenure(), socket: served.socket.into() })
+    let socket = match &volume.migration {
+        Some(pending) if pending.target == node => migrate::wait_listening(meta, &volume.name, node, WAIT_TIME).await?,
+        // The source's socket is not reported while the target reads. Only a device can be migrated, which needs none.
+        Some(_) if user(volume).is_some_and(|user| user.node_name != node) => String::new(),
+        _ => wait_served(meta, volume, WAIT_TIME, &ProgressBar::hidden(), Unserved::StaysAttached).await?.socket,
+    };
+    Ok(Attached { tenure, socket: socket.into() })
 }

@@ -9,6 +9,7 @@ use crate::{cluster, errors};
 use anyhow::{Result, ensure};
 use levee_csi::host::Host;
 use levee_csi::limits::MAX_CALLS;
+use levee_proto::api::without_commands;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
@@ -36,8 +37,15 @@ impl Driver {
         let permit = self.threads.clone().acquire_owned().await.map_err(|_| Status::unavailable("the driver stops"))?;
         let thread = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let answered = tokio::runtime::Handle::current().block_on(answer(&self, request)).map_err(|e| status(&e));
-            answered.inspect_err(|status| eprintln!("levee: {call}: {:?}: {:?}", status.code(), status.message()))
+            tokio::runtime::Handle::current().block_on(answer(&self, request)).map_err(|error| {
+                let status = status(&error);
+                eprintln!("levee: {call}: {:?}: {:?}", status.code(), status.message());
+                // The log is for Levee's operators, and the response for the users of Kubernetes.
+                match error.is::<Status>() {
+                    true => status,
+                    false => Status::new(status.code(), without_commands(status.message())),
+                }
+            })
         });
         thread.await.map_err(|error| Status::internal(error.to_string()))?
     }

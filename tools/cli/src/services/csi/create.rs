@@ -1,11 +1,13 @@
 //! Creates a volume: empty, from a snapshot, or from another volume by way of a temporary snapshot.
 
 use super::call::{Driver, found, is_taken};
+use super::modify;
 use super::snapshots::{self, FOR_CLONE};
 use super::volumes::describe;
 use crate::client::MetaClient;
 use crate::commands::volume::{DEFAULT_COPIES, min_copies_for};
 use anyhow::{Result, ensure};
+use levee_csi::attributes::Attributes;
 use levee_csi::capability::Capability;
 use levee_csi::limits::DEFAULT_SIZE;
 use levee_csi::parameters::{Parameters, label, of_class};
@@ -24,6 +26,7 @@ struct Plan {
     sizes: Sizes,
     least_size: u64,
     parameters: Parameters,
+    attributes: Attributes,
     from: Option<SnapshotName>,
     /// The snapshot is taken only for this volume.
     is_temporary: bool,
@@ -37,7 +40,8 @@ pub async fn create(driver: &Driver, request: CreateVolumeRequest) -> Result<Cre
     let pinned = plan.parameters.pin.iter().flat_map(|level| topology::pinned(node, level));
     plan.parameters.options.labels.extend(pinned.map(|(level, value)| (label(level), value)));
 
-    let created = if found(meta.volume(&plan.name).await)?.is_none() { plan.create(&meta).await } else { Ok(()) };
+    let is_new = found(meta.volume(&plan.name).await)?.is_none();
+    let created = if is_new { plan.create(&meta).await } else { Ok(()) };
     // This also removes what an interrupted call has left. The data stays for as long as the clone needs it.
     if let Some(temporary) = plan.from.as_ref().filter(|_| plan.is_temporary) {
         found(meta.delete_snapshot(temporary).await)?;
@@ -55,6 +59,13 @@ pub async fn create(driver: &Driver, request: CreateVolumeRequest) -> Result<Cre
         && topology::choose(&places, &nodes).is_ok();
     let differs = format!("volume '{}' exists with another size, source, topology or parameters", plan.name);
     ensure!(is_compatible, Status::already_exists(differs));
+    if let Err(error) = modify::set_limits(&meta, &info, &plan.attributes).await {
+        // After a final error, the caller takes the volume for never created.
+        if is_new && error.is::<Status>() {
+            meta.discard_volume(&plan.name).await?;
+        }
+        return Err(error);
+    }
     Ok(CreateVolumeResponse { volume: Some(volume) })
 }
 
@@ -63,6 +74,8 @@ impl Plan {
         let (name, given) = (request::name(&request.name)?, &request.parameters);
         let least_size = Capability::check_all(&request.volume_capabilities, given, Code::InvalidArgument)?;
         let (sizes, mut parameters) = (Sizes::of(request.capacity_range)?, Parameters::parse(given)?);
+        let attributes = Attributes::parse(&request.mutable_parameters)?;
+        parameters.options.volume_type = attributes.volume_type.clone().or(parameters.options.volume_type);
         let (from, is_temporary) = match request.volume_content_source.as_ref().map(|source| &source.r#type) {
             None => (None, false),
             Some(Some(Type::Snapshot(source))) => (Some(snapshot_id(&source.snapshot_id)?), false),
@@ -74,12 +87,13 @@ impl Plan {
         };
         let essence = serde_json::to_string(&(&from, of_class(given).collect::<Vec<_>>()))?;
         parameters.options.labels.insert(REQUEST.into(), digest(&essence));
-        Ok(Plan { name, sizes, least_size, parameters, from, is_temporary })
+        Ok(Plan { name, sizes, least_size, parameters, attributes, from, is_temporary })
     }
 
     async fn create(&self, meta: &MetaClient) -> Result<()> {
         let Parameters { copies, min_copies, class, ref options, .. } = self.parameters;
         let (name, options) = (self.name.clone(), options.clone());
+        modify::check_type(meta, options.volume_type.as_deref()).await?;
         if let Some(from) = self.from.clone() {
             let size = Some(self.sizes.choose(self.prepare_source(meta, &from).await?.max(self.least_size), 0)?);
             let names = Family::single(name);

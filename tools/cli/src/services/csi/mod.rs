@@ -7,6 +7,7 @@ mod call;
 mod capacity;
 mod create;
 mod groups;
+mod modify;
 mod node;
 mod snapshots;
 mod volumes;
@@ -108,6 +109,8 @@ service! { controller_server::Controller:
     create_snapshot(CreateSnapshotRequest) -> CreateSnapshotResponse = snapshots::create;
     delete_snapshot(DeleteSnapshotRequest) -> DeleteSnapshotResponse = snapshots::delete;
     list_snapshots(ListSnapshotsRequest) -> ListSnapshotsResponse = snapshots::list;
+    get_snapshot(GetSnapshotRequest) -> GetSnapshotResponse = snapshots::get;
+    controller_modify_volume(ControllerModifyVolumeRequest) -> ControllerModifyVolumeResponse = modify::modify;
 }
 
 service! { group_controller_server::GroupController:

@@ -1,8 +1,7 @@
 //! The calls of the node service. Those that undo something work without the cluster.
 
-use super::attachments::{node_named, served_on};
+use super::attachments::{is_held, node_named, served_on};
 use super::call::{Driver, found};
-use crate::commands::redundancy::user;
 use anyhow::{Result, bail, ensure};
 use levee_csi::capability::Capability;
 use levee_csi::record::Attached;
@@ -77,7 +76,7 @@ pub async fn expand(driver: &Driver, request: NodeExpandVolumeRequest) -> Result
     let size = driver.connect()?.volume(name).await?.size;
     let too_small = format!("volume '{name}' has only {size} bytes: call ControllerExpandVolume first");
     ensure!(!sizes.exceed(size), Status::out_of_range(too_small));
-    driver.host.volume(name).grow(path.as_ref())?;
+    driver.host.volume(name).grow(path.as_ref(), request.staging_target_path.as_ref())?;
     Ok(NodeExpandVolumeResponse { capacity_bytes: size.cast_signed() })
 }
 
@@ -97,7 +96,7 @@ async fn while_attached(
     let attached = served_on(&meta, &meta.volume(name).await?, own_name(driver)).await?;
     let tenure = attached.tenure;
     work(attached)?;
-    if user(&meta.volume(name).await?).is_none_or(|user| user.tenure() != tenure) {
+    if !is_held(&meta.volume(name).await?, tenure) {
         undo()?;
         bail!(Status::failed_precondition(format!("volume '{name}' was detached from this node meanwhile")));
     }

@@ -75,6 +75,30 @@ pub async fn delete(driver: &Driver, request: DeleteSnapshotRequest) -> Result<D
     Ok(DeleteSnapshotResponse {})
 }
 
+pub async fn get(driver: &Driver, request: GetSnapshotRequest) -> Result<GetSnapshotResponse> {
+    let snapshot = driver.connect()?.snapshot(&snapshot_id(&request.snapshot_id)?).await?;
+    ensure!(snapshot.state != SnapshotState::Deleting, request::unknown("snapshot", &request.snapshot_id));
+    Ok(GetSnapshotResponse { snapshot: Some(describe(&snapshot)) })
+}
+
+/// Why a volume's snapshots keep it from being deleted, in the terms of Kubernetes. Deleting one behind its back would
+/// leave a VolumeSnapshot without data.
+pub async fn obstacle(meta: &MetaClient, volume: &str) -> Result<Option<Status>> {
+    let mut snapshots = meta.snapshots(Some(volume)).await?;
+    snapshots.retain(|snapshot| snapshot.state != SnapshotState::Deleting);
+    let Some(last) = snapshots.last() else { return Ok(None) };
+    let (count, handle) = (snapshots.len(), name_of(last));
+    let remedy = match [SINGLE, IN_GROUP, FOR_CLONE].map(|key| last.labels.contains_key(key)) {
+        [true, ..] => format!("delete the VolumeSnapshot whose content has the handle {handle}"),
+        [_, true, _] => format!("delete the VolumeGroupSnapshot whose content has the handle {}", last.name),
+        [.., true] => "wait until the claim that is being cloned from it is bound".into(),
+        _ => format!("{handle} was taken outside of Kubernetes, so ask the storage administrator"),
+    };
+    Ok(Some(Status::failed_precondition(format!(
+        "volume '{volume}' is deleted after its last snapshot, and has {count}: {remedy}"
+    ))))
+}
+
 pub async fn list(driver: &Driver, request: ListSnapshotsRequest) -> Result<ListSnapshotsResponse> {
     let mut all = found(matching(&driver.connect()?, &request).await)?.unwrap_or_default();
     all.retain(|snapshot| snapshot.state == SnapshotState::Done && !snapshot.labels.contains_key(FOR_CLONE));

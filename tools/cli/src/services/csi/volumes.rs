@@ -1,7 +1,8 @@
 //! Calls about volumes that exist.
 
 use super::call::{Driver, found};
-use crate::commands::redundancy::user;
+use super::{attachments::holders, snapshots};
+use crate::commands::snapshot_mount::is_mount_clone;
 use anyhow::Result;
 use levee_csi::capability::Capability;
 use levee_csi::parameters::{MODE, label};
@@ -10,7 +11,7 @@ use levee_csi::topology::{self, LEVELS};
 use levee_csi::v1::list_volumes_response::{Entry, VolumeStatus};
 use levee_csi::v1::validate_volume_capabilities_response::Confirmed;
 use levee_csi::v1::*;
-use levee_proto::api::{ResizeVolume, VolumeInfo};
+use levee_proto::api::{ProblemKind, ResizeVolume, VolumeInfo};
 use tonic::Code;
 
 pub fn describe(volume: &VolumeInfo) -> Volume {
@@ -27,8 +28,13 @@ pub fn describe(volume: &VolumeInfo) -> Volume {
 /// The volume goes to the trash.
 pub async fn delete(driver: &Driver, request: DeleteVolumeRequest) -> Result<DeleteVolumeResponse> {
     if let Some(name) = found(volume_id(&request.volume_id))? {
-        let _claim = driver.claim("volume", name)?;
-        found(driver.connect()?.delete_volume(name, false).await)?;
+        let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
+        match meta.delete_volume(name, false).await {
+            Err(error) if error.is(ProblemKind::Conflict) => {
+                return Err(snapshots::obstacle(&meta, name).await?.map_or(error.into(), Into::into));
+            }
+            deleted => _ = found(deleted)?,
+        }
     }
     Ok(DeleteVolumeResponse {})
 }
@@ -63,10 +69,10 @@ pub async fn validate(
 
 pub async fn list(driver: &Driver, request: ListVolumesRequest) -> Result<ListVolumesResponse> {
     let mut volumes = driver.connect()?.volumes().await?;
-    volumes.retain(|volume| !volume.image && !volume.read_only);
+    volumes.retain(|volume| !volume.image && !volume.read_only && !is_mount_clone(volume));
     let next_token = paginate(&mut volumes, |volume| &volume.name, request.max_entries, &request.starting_token)?;
     let entry = |volume| {
-        let published_node_ids = user(volume).iter().map(|user| user.node_name.clone()).collect();
+        let published_node_ids = holders(volume).into_iter().map(|(node, _)| node.into()).collect();
         Entry { volume: Some(describe(volume)), status: Some(VolumeStatus { published_node_ids }) }
     };
     Ok(ListVolumesResponse { entries: volumes.iter().map(entry).collect(), next_token })

@@ -1,10 +1,10 @@
 //! Watches the attachments of the volumes that are staged on this host.
 //!
 //! Kubernetes may take a volume from a host without telling it. Its pod must then get no socket of a later attachment,
-//! and its device must fail. The device sees to that itself, but only until the token that it started with expires.
+//! and its device must fail. The device sees to that itself, but only while it has a valid token.
 
+use super::attachments::is_held;
 use super::call::{Driver, found};
-use crate::commands::redundancy::user;
 use anyhow::Result;
 use levee_csi::limits::{RECHECK_TIME, WATCH_PAUSE};
 use levee_csi::record::Record;
@@ -41,11 +41,14 @@ async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Resul
         None => {}
     }
     let volume = found(driver.connect()?.volume(&record.volume).await)?;
-    if volume.as_ref().and_then(user).is_some_and(|user| user.tenure() == record.attached.tenure) {
+    if volume.as_ref().is_some_and(|volume| is_held(volume, record.attached.tenure)) {
         driver.host.reconnect(record)?;
         return Ok(Checked::At(Instant::now(), created));
     }
     driver.host.fence(record)?;
-    eprintln!("levee: volume '{}' was detached while it was staged here: delete its pods", record.volume);
+    eprintln!(
+        "levee: volume '{}' has left this node while it was staged here: its pods here get I/O errors",
+        record.volume
+    );
     Ok(Checked::Fenced)
 }

@@ -1,9 +1,9 @@
 //! What the calls of Docker's volume protocol do.
 //!
-//! A mounted volume has a directory with its mount point and a file for each user, so the plugin can be restarted.
-//! A dockerd that was killed never gives its mounts back: each file names the dockerd with which it expires. The kernel
+//! A mounted volume has a directory with its mount point and its users, so the plugin can be restarted. The kernel
 //! keeps a volume from being unmapped under a container that has outlived its dockerd.
 
+use super::users::{Users, is_dockerd};
 use crate::cli::{DockerPlugin, Global};
 use crate::client::MetaClient;
 use crate::commands::hold::{local_node, release};
@@ -57,7 +57,7 @@ impl Driver {
             _ => serde_json::from_slice(body).context("the request is malformed")?,
         };
         values::name(name).map_err(Error::msg)?;
-        let user = self.users(name).join(values::name(&format!("id-{id}")).map_err(Error::msg)?);
+        let user = values::name(&format!("id-{id}")).map_err(Error::msg)?;
         let dockerd = caller.filter(|pid| is_dockerd(*pid));
         match call {
             "VolumeDriver.Get" => return Ok(json!({ "Volume": self.describe(&find(meta, name).await?) })),
@@ -65,8 +65,8 @@ impl Driver {
             "VolumeDriver.Remove" => self.remove(meta, name, dockerd).await?,
             "VolumeDriver.Mount" => self.mount(meta, name, &user, dockerd).await?,
             "VolumeDriver.Unmount" => {
-                // The call may be a repeated one. If the rest fails, the sweep does it.
-                let _ = fs::remove_file(user);
+                // If the rest fails, the sweep does it.
+                self.users(name).remove(&user)?;
                 self.release(meta, name, None).await?;
             }
             "VolumeDriver.Path" => {}
@@ -80,7 +80,7 @@ impl Driver {
         let mut outcome = Ok(());
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
-            if !self.has_users(&name, None) {
+            if !self.users(&name).any(None) {
                 outcome = outcome.and(self.release(&cluster::connect(&self.global)?, &name, None).await.map(drop));
             }
         }
@@ -137,32 +137,34 @@ impl Driver {
         Ok(meta.delete_volume(name, false).await?)
     }
 
-    async fn mount(&self, meta: &MetaClient, name: &str, user: &Path, dockerd: Option<i32>) -> Result<()> {
+    async fn mount(&self, meta: &MetaClient, name: &str, user: &str, dockerd: Option<i32>) -> Result<()> {
         let file_system = find(meta, name).await?.labels[LABEL].parse().ok();
         let volume = Volume::lock(&self.levee, &meta.full_name(name).await?)?;
         let target = self.mount_point(name);
         if table::at(&target)?.is_none() {
             // Any users are from before a `levee unmount`.
-            let _ = fs::remove_dir_all(self.users(name));
+            self.users(name).clear();
         }
         // From here on, the sweep cleans up after a failure.
-        create_private(&self.users(name))?;
-        volume.mount(&target, &Options { file_system, ..Default::default() })?;
+        create_private(&self.users(name).0)?;
+        if let Some(why) = volume.mount(&target, &Options { file_system, ..Default::default() })?.not_grown {
+            eprintln!("levee: the file system of '{name}' keeps its old size: {why}");
+        }
         // Docker fills only empty volumes from the image, and databases want an empty directory. This fails unless
         // lost+found is there and empty; e2fsck creates it when needed.
         let _ = fs::remove_dir(target.join("lost+found"));
-        Ok(fs::write(user, dockerd.map(|pid| pid.to_string()).unwrap_or_default())?)
+        Ok(self.users(name).add(user, dockerd)?)
     }
 
     /// Frees a volume for other hosts unless it is in use, and returns whether it did.
     async fn release(&self, meta: &MetaClient, name: &str, ignored: Option<i32>) -> Result<bool> {
         let volume = Volume::lock(&self.levee, &meta.full_name(name).await?)?;
-        if self.has_users(name, ignored) || !volume.unmount(&self.mount_point(name))? {
+        if self.users(name).any(ignored) || !volume.unmount(&self.mount_point(name))? {
             return Ok(false);
         }
         self.detach_leftover(meta, name).await?;
-        // Any of them may be missing. A mount point is never removed with its content.
-        let _ = fs::remove_dir_all(self.users(name));
+        self.users(name).clear();
+        // Either may be missing. A mount point is never removed with its content.
         let _ = fs::remove_dir(self.mount_point(name));
         let _ = fs::remove_dir(self.dir.join(name));
         Ok(true)
@@ -182,16 +184,8 @@ impl Driver {
         }
     }
 
-    /// Users that belong to the dockerd `ignored` do not count. Those of other programs never expire.
-    fn has_users(&self, name: &str, ignored: Option<i32>) -> bool {
-        fs::read_dir(self.users(name)).into_iter().flatten().flatten().any(|user| {
-            let dockerd = fs::read_to_string(user.path()).ok().and_then(|pid| pid.parse().ok());
-            dockerd.is_none_or(|pid| Some(pid) != ignored && is_dockerd(pid))
-        })
-    }
-
-    fn users(&self, name: &str) -> PathBuf {
-        self.dir.join(name).join("users")
+    fn users(&self, name: &str) -> Users {
+        Users(self.dir.join(name).join("users"))
     }
 
     fn mount_point(&self, name: &str) -> PathBuf {
@@ -199,12 +193,8 @@ impl Driver {
     }
 
     fn mount_point_if_used(&self, name: &str) -> PathBuf {
-        if self.has_users(name, None) { self.mount_point(name) } else { PathBuf::new() }
+        if self.users(name).any(None) { self.mount_point(name) } else { PathBuf::new() }
     }
-}
-
-fn is_dockerd(pid: i32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|program| program.trim_end() == "dockerd")
 }
 
 async fn find(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
@@ -213,6 +203,9 @@ async fn find(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
 
 fn labelled(volume: VolumeInfo) -> Result<VolumeInfo> {
     let (name, is_ours) = (&volume.name, volume.labels.contains_key(LABEL));
-    ensure!(is_ours, "volume '{name}' is not Docker's: `levee volume label {name} {LABEL}=auto` hands it over");
+    ensure!(
+        is_ours,
+        "volume '{name}' is not Docker's: choose another name, or give it the label {LABEL}=auto in Levee"
+    );
     Ok(volume)
 }

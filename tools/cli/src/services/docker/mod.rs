@@ -1,6 +1,7 @@
 //! `levee docker-plugin`: the server for Docker's plugin protocol, which is JSON over HTTP on a unix socket.
 
 mod driver;
+mod users;
 
 use crate::cli::{DockerPlugin, Global};
 use crate::commands::hold::notify_ready;
@@ -15,6 +16,7 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use driver::Driver;
+use levee_proto::api::without_commands;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::unix::UCred;
@@ -59,7 +61,7 @@ async fn answer(
         let peer = peer.filter(|peer| peer.uid() == 0).context("only root may use this plugin")?;
         driver.answer(&call, &body, peer.pid()).await
     });
-    Json(answer.await.unwrap_or_else(|error| json!({ "Err": format!("{error:#}") })))
+    Json(answer.await.unwrap_or_else(|error| json!({ "Err": without_commands(&format!("{error:#}")) })))
 }
 
 async fn sweep(driver: Arc<Driver>) {

@@ -1,202 +1,167 @@
 //! `levee map`, `unmap` and `mapped`: volumes as block devices of this host, each served by a process of its own.
 
+mod mapping;
 mod record;
+mod resume;
+mod serve;
+mod standby;
 
 use crate::cli::{Global, Map, Unmap};
-use crate::client::{MetaClient, wait_for};
+use crate::client::wait_for;
 use crate::cluster::{self, Target};
-use crate::commands::follow::Migrated;
-use crate::commands::hold::{Held, hold, notify_ready, release};
-use crate::limits::{HOLD_PATIENCE, MAP_FLUSH_TIME, MAP_TIME};
+use crate::commands::hold::release;
+use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_DELAY, STANDBY_TIME};
 use crate::local;
 use crate::login::profile::share_a_server;
 use crate::output::{Output, word};
-use crate::signals::Signals;
 use anyhow::{Context, Result, bail, ensure};
-use levee_export::Disk;
-use levee_export::device::{Backend, Device, become_io_flusher};
-use levee_proto::api::{Scope, SnapshotName};
+use levee_proto::api::{ProblemKind, Scope, SnapshotName};
+use mapping::{Mapping, wait_unused};
+use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use record::{Claim, Record};
-use serde::Serialize;
-use std::cell::Cell;
 use std::fs::{self, File};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
-
-#[derive(Serialize)]
-struct Mapping {
-    name: String,
-    path: String,
-    device: String,
-    /// Absent if the record is unreadable.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    backend: Option<Backend>,
-    read_only: bool,
-    /// Absent if the process has died.
-    pid: Option<i32>,
-    /// Why the record is unreadable.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-}
-
-impl Mapping {
-    fn new(name: &str, Record { device, read_only, .. }: &Record, pid: Option<i32>) -> Mapping {
-        let (path, backend) = (record::link(name), Some(device.backend));
-        Mapping { name: name.into(), path, device: device.path(), backend, read_only: *read_only, pid, error: None }
-    }
-
-    /// What the link and the kernel show. The volume must stay listed, or integrations would detach it while in use.
-    fn unreadable(name: &str, error: &anyhow::Error) -> Mapping {
-        let path = record::link(name);
-        let device = fs::read_link(&path).unwrap_or_default().display().to_string();
-        let flag = fs::read_to_string(device.replace("/dev/", "/sys/block/") + "/ro");
-        let (read_only, pid) = (flag.is_ok_and(|flag| flag.trim() == "1"), record::process(name));
-        Mapping { name: name.into(), path, device, backend: None, read_only, pid, error: Some(format!("{error:#}")) }
-    }
-
-    fn find(name: &str) -> Result<Option<Mapping>> {
-        let Some(record) = record::read(name)? else { return Ok(None) };
-        // The successor of a dead process holds the lock before it has replaced the record.
-        let pid = record::process(name).filter(|pid| *pid == 0 || pid.cast_unsigned() == record.device.owner);
-        Ok(Some(Mapping::new(name, &record, pid)))
-    }
-
-    fn announce(&self, out: &Output) -> Result<()> {
-        let way = if self.read_only { ", read-only" } else { "" };
-        out.result(self, || format!("{} is mapped at {} ({}{way}).", self.name, self.path, self.device))
-    }
-}
+use std::io::{Seek, SeekFrom};
 
 pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
     record::prepare()?;
     let name = &Scope(global.project.as_deref()).full_name(&args.volume);
     if args.foreground {
-        return serve(name, args, global, out).await;
+        return serve::serve(name, args, global, out).await;
     }
-    if let Some(mapping) = Mapping::find(name)?.filter(|mapping| args.reuse && mapping.pid.is_some()) {
-        let urls = Target::find(global)?.urls;
-        let is_same = record::read(name)?.is_some_and(|record| share_a_server(&record.cluster, &urls));
+    let (record, urls) = (record::read(name)?, Target::find(global)?.urls);
+    let is_continued = record.as_ref().is_some_and(|record| serve::continues(record, name, args, &urls));
+    let live = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some());
+    if args.restart {
+        ensure!(record.is_some(), "'{name}' is not mapped on this host: see `levee mapped`");
+        ensure!(
+            is_continued,
+            "the process of '{name}' cannot be replaced: that needs a working ublk or NBD device of this \
+             cluster, mapped by 0.3.0 or later"
+        );
+    } else if let Some(mapping) = live.as_ref().filter(|_| args.reuse) {
+        let is_same = record.is_some_and(|record| share_a_server(&record.cluster, &urls));
         ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
         let read_only = args.read_only || SnapshotName::parse(name).is_some();
         ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
         return mapping.announce(out);
+    } else {
+        let is_free = record::process(name).is_none() || is_continued && live.is_none();
+        ensure!(is_free, "'{name}' is mapped already: see `levee mapped`");
     }
-    ensure!(record::process(name).is_none(), "'{name}' is mapped already: see `levee mapped`");
-    // The common mistakes keep their kind and exit status if they are found in this process.
-    cluster::connect(global)?.volume(&args.volume).await?;
+    // The common mistakes keep their kind and exit status if they are found in this process. Nor is a process stopped
+    // while its successor could not work.
+    match cluster::connect(global)?.volume(&args.volume).await {
+        Err(error) if !(is_continued && error.is(ProblemKind::NotFound)) => return Err(error.into()),
+        _ => {}
+    }
+    if is_continued && let Some(mapping) = leave_to_standby(name, live.is_some()).await? {
+        return mapping.announce(out);
+    }
+    start_process(name, args, is_continued).await?.announce(out)
+}
+
+/// Kills the present process if `restarts`, and waits for its standby. If that does not get through, as with a token
+/// that has expired, it is stopped.
+async fn leave_to_standby(name: &str, restarts: bool) -> Result<Option<Mapping>> {
+    let standby = record::read(name)?.and_then(|record| record.session?.standby);
+    if restarts {
+        stop_process(name, Signal::SIGKILL).await?;
+    }
+    let is_coming = || record::process(name).is_some() || standby.is_some_and(|pid| is_running(pid.cast_signed()));
+    let served = wait_for(STANDBY_TIME, async || {
+        let mapping = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some());
+        anyhow::Ok((mapping.is_some() || !is_coming()).then_some(mapping))
+    });
+    let served = served.await?.flatten();
+    if served.is_none() {
+        kill_with_standby(name).await?;
+    }
+    Ok(served)
+}
+
+async fn start_process(name: &str, args: &Map, is_continued: bool) -> Result<Mapping> {
     let log = File::create(record::file(name, "log")).context("cannot create a log file")?;
     let mut child = local::rerun_detached(Map::FOREGROUND, log).context("cannot start a process")?;
     let mapping = wait_for(args.place.timeout.saturating_add(MAP_TIME), async || {
-        if let Some(status) = child.try_wait()? {
+        let is_awaited = |pid: i32| is_continued || pid == child.id().cast_signed();
+        if let Some(mapping) = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some_and(is_awaited)) {
+            return Ok(Some(mapping));
+        }
+        // A standby may have come first.
+        if let Some(status) = child.try_wait()?.filter(|_| !is_continued || record::process(name).is_none()) {
             bail!(take_complaint(name, 0).unwrap_or_else(|| format!("the process for '{name}' ended with {status}")));
         }
-        Ok(Mapping::find(name)?.filter(|mapping| mapping.pid == Some(child.id().cast_signed())))
+        Ok(None)
     });
-    mapping.await?.with_context(|| format!("'{name}' is not mapped yet: `levee unmap {name}` cancels"))?.announce(out)
+    mapping.await?.with_context(|| format!("'{name}' is not mapped yet: `levee unmap {name}` cancels"))
 }
 
-async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<()> {
-    let (meta, cluster) = (cluster::connect(global)?, Target::find(global)?.urls);
-    let backend = Backend::choose(args.backend.map(|driver| driver.backend()))?;
-    let peers = args.peers.load()?;
-    let mut signals = Signals::install()?;
-    // This process must not keep a file system busy.
-    std::env::set_current_dir("/")?;
-    become_io_flusher();
-    let mut claim = Claim::take(name)?;
-    if let Some(dead) = &claim.record {
-        wait_unused(name, &dead.device).await?;
+/// Whether a process of this host serves the volume of this cluster.
+pub fn is_served(name: &str, global: &Global) -> Result<bool> {
+    let urls = Target::find(global)?.urls;
+    Ok(record::process(name).is_some() && record::read(name)?.is_some_and(|it| share_a_server(&it.cluster, &urls)))
+}
+
+async fn stop_process(name: &str, signal: Signal) -> Result<()> {
+    let Some(pid) = record::process(name) else { return Ok(()) };
+    ensure!(pid > 0, "'{name}' was mapped outside of this container: unmap it there");
+    match kill(Pid::from_raw(pid), signal) {
+        Ok(()) | Err(Errno::ESRCH) => {}
+        Err(error) => return Err(error).with_context(|| format!("cannot stop process {pid}")),
     }
-    let inherited = claim.record.as_ref().filter(|dead| dead.cluster == cluster).and_then(|dead| dead.attachment);
-    let Held { mut disk, follower, attachment } = hold_as_asked(&meta, args).await?;
-    let attachment = attachment.or(inherited);
-    let (has_migrated, stale) = (Cell::new(false), disk.clone());
-    let follow = async {
-        let lost = follower.run(&meta, peers.as_ref()).await;
-        if args.exclusive || !lost.is::<Migrated>() {
-            return lost;
-        }
-        // The device stays until it is unmapped, which is the last step of a migration.
-        has_migrated.set(true);
-        stale.close().await;
-        std::future::pending().await
-    };
-    let served = async {
-        claim.remove_device()?;
-        let device = Device::create(backend, &disk, record::file(name, "disk"))?;
-        let record = Record { device: device.clone(), read_only: disk.is_read_only(), attachment, cluster };
-        let mapping = Mapping::new(name, &record, Some(Pid::this().as_raw()));
-        claim.publish(record)?;
-        mapping.announce(out)?;
-        notify_ready()?;
-        tokio::select! {
-            () = follow_size(&mut disk, &device) => {
-                ensure!(has_migrated.get(), "the device of '{name}' has failed: map it again");
-                signals.next().await;
-                Ok(())
-            }
-            () = signals.next() => flush(&device.path()).await.or_else(|e| has_migrated.get().then_some(()).ok_or(e)),
-        }
-    };
-    let served = tokio::select! {
-        served = served => served,
-        // Its device stays, like that of a dead process, so that its mounts can be recognized.
-        lost = follow => if args.exclusive { disk.close().await; return Err(lost) } else { Err(lost) },
-    };
-    // From here on requests fail, so that removing the device cannot wait for an unreachable daemon.
-    disk.close().await;
-    // The record goes last: if this process is killed, `levee unmap` finds the attachment in it.
-    let released = release(&meta, &args.volume, attachment).await;
-    served.and(claim.clear()).and(released)
+    let ended = wait_for(MAP_TIME, async || anyhow::Ok(has_ended(name, pid).then_some(()))).await?;
+    ended.with_context(|| format!("process {pid} is still unmapping '{name}': check `levee mapped` later"))
 }
 
-async fn hold_as_asked(meta: &MetaClient, args: &Map) -> Result<Held> {
-    let name = &args.volume;
-    let is_migrating = args.exclusive && meta.volume(name).await?.migration.is_some();
-    ensure!(!is_migrating, "volume '{name}' is in use, and is migrating: see `levee volume show {name}`");
-    let mut held = hold(meta, name, args.read_only, &args.place).await?;
-    if args.exclusive {
-        held.follower.make_exclusive();
-    }
-    Ok(held)
-}
-
-/// Returns when the disk has failed.
-async fn follow_size(disk: &mut Disk, device: &Device) {
-    while let Some(size) = disk.grown().await {
-        if let Err(error) = device.grow(size) {
-            eprintln!("levee: {} keeps its old size until it is mapped again: {error:#}", device.path());
+/// Stops the process, and each standby that takes its place first.
+async fn stop_and_claim(name: &str, signal: Signal) -> Result<Claim> {
+    let mut attempts = 1..CLAIM_ATTEMPTS;
+    loop {
+        stop_process(name, signal).await?;
+        match Claim::take(name) {
+            Err(_) if attempts.next().is_some() => {}
+            claim => return claim,
         }
     }
 }
 
-/// Writes what the page cache holds. Another process does it, because this one must not open its own device.
-async fn flush(device: &str) -> Result<()> {
-    let sync = tokio::process::Command::new("sync").arg(device).output();
-    let is_flushed = matches!(tokio::time::timeout(MAP_FLUSH_TIME, sync).await, Ok(Ok(done)) if done.status.success());
-    ensure!(is_flushed, "{device} was removed without a flush: writes that were only in the page cache are lost");
+/// Holds the claim until the last standby has found it taken, and has given up.
+async fn kill_with_standby(name: &str) -> Result<()> {
+    let was_claimed = record::process(name).is_some();
+    let _claim = stop_and_claim(name, Signal::SIGKILL).await?;
+    if was_claimed {
+        tokio::time::sleep(5 * STANDBY_DELAY).await;
+    }
     Ok(())
+}
+
+/// Makes the device fail without writing what is cached. Records of 0.2.0 do not name their attachment.
+async fn fence(name: &str, tenure: u64, out: &Output) -> Result<()> {
+    let is_meant = |record: Record| record.session.is_none_or(|session| session.tenure == Some(tenure));
+    if record::read(name)?.is_some_and(is_meant) {
+        stop_and_claim(name, Signal::SIGKILL).await?.fail_device()?;
+    }
+    out.result(&serde_json::json!({ "name": name }), || format!("{name} is fenced."))
 }
 
 pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     record::prepare()?;
     let name = &Scope(global.project.as_deref()).full_name(&args.volume);
+    if let Some(tenure) = args.fence {
+        return fence(name, tenure, out).await;
+    }
     match record::read(name)? {
         Some(record) if !args.force => wait_unused(name, &record.device).await?,
         None if record::process(name).is_none() => bail!("'{name}' is not mapped on this host: see `levee mapped`"),
         _ => {}
     }
-    let logged = record::file(name, "log").metadata().map_or(0, |log| log.len() as usize);
-    if let Some(pid) = record::process(name) {
-        ensure!(pid > 0, "'{name}' was mapped outside of this container: unmap it there");
-        kill(Pid::from_raw(pid), Signal::SIGTERM).with_context(|| format!("cannot stop process {pid}"))?;
-        let ended = wait_for(MAP_TIME, async || anyhow::Ok(has_ended(name, pid).then_some(()))).await?;
-        ended.with_context(|| format!("process {pid} is still unmapping '{name}': check `levee mapped` later"))?;
-    }
-    let complaint = take_complaint(name, logged);
-    let mut claim = Claim::take(name)?;
+    let logged = record::file(name, "log").metadata().map_or(0, |log| log.len());
+    let was_served = Mapping::find(name)?.is_none_or(|mapping| mapping.pid.is_some());
+    let mut claim = stop_and_claim(name, Signal::SIGTERM).await?;
+    // Only a forced unmap can lose writes of a device without a process.
+    let complaint = take_complaint(name, logged).filter(|_| was_served || args.force);
     let released = release_recorded(name, claim.record.as_ref(), args, global).await;
     claim.clear().and(released)?;
     match complaint {
@@ -213,35 +178,24 @@ async fn release_recorded(name: &str, record: Option<&Record>, args: &Unmap, glo
     release(&cluster::connect(global)?, &args.volume, *attachment).await
 }
 
-/// A zombie has no program any more, and counts as ended. A killed process loses its program before its lock.
+/// A killed process loses its program before its lock.
 fn has_ended(name: &str, pid: i32) -> bool {
-    fs::read_link(format!("/proc/{pid}/exe")).is_err() && record::process(name) != Some(pid)
+    !is_running(pid) && record::process(name) != Some(pid)
+}
+
+/// A zombie has no program any more.
+fn is_running(pid: i32) -> bool {
+    fs::read_link(format!("/proc/{pid}/exe")).is_ok()
 }
 
 /// Deletes the log of a process that has ended, and returns its last line after the first `skip` bytes.
-fn take_complaint(name: &str, skip: usize) -> Option<String> {
+fn take_complaint(name: &str, skip: u64) -> Option<String> {
     let path = record::file(name, "log");
-    let log = fs::read_to_string(&path).ok()?;
+    let mut file = File::open(&path).ok()?;
     let _ = fs::remove_file(path);
-    Some(log.get(skip..)?.lines().last()?.trim_start_matches("levee: ").into())
-}
-
-/// Waits a moment, because udev opens a device after every writer.
-async fn wait_unused(name: &str, device: &Device) -> Result<()> {
-    let path = device.path();
-    let unused = wait_for(HOLD_PATIENCE, async || anyhow::Ok((!is_used(Path::new(&path))).then_some(()))).await?;
-    unused.with_context(|| format!("{path} is mounted or open: stop using it, or run `levee unmap --force {name}`"))
-}
-
-fn is_used(device: &Path) -> bool {
-    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    let partition = format!("{}p", device.display());
-    let descriptors = entries(Path::new("/proc")).flat_map(|process| entries(&process.join("fd")));
-    let mut open = descriptors.filter_map(|descriptor| descriptor.read_link().ok());
-    // File systems and the device mapper have no descriptor, but an exclusive claim.
-    let claim = || File::options().read(true).custom_flags(libc::O_EXCL).open(device);
-    open.any(|file| file == device || file.to_string_lossy().starts_with(&partition))
-        || claim().is_err_and(|error| error.raw_os_error() == Some(libc::EBUSY))
+    let start = skip.max(file.metadata().ok()?.len().saturating_sub(levee_file::MAX_TEXT));
+    file.seek(SeekFrom::Start(start)).ok()?;
+    Some(levee_file::text_from(file).ok()?.lines().last()?.trim_start_matches("levee: ").into())
 }
 
 pub fn mapped(out: &Output) -> Result<()> {
@@ -254,7 +208,8 @@ pub fn mapped(out: &Output) -> Result<()> {
     }
     let row = |mapping: &Mapping| {
         let access = if mapping.read_only { "read-only" } else { "read-write" };
-        let process = mapping.pid.map_or("dead".into(), |pid| pid.to_string());
+        let process =
+            mapping.pid.map_or(if mapping.recoverable { "waiting" } else { "dead" }.into(), |pid| pid.to_string());
         let backend = mapping.backend.as_ref().map_or("unknown".into(), word);
         vec![mapping.name.clone(), mapping.device.clone(), backend, access.into(), process]
     };

@@ -18,13 +18,41 @@ const LINKS: &str = "/dev/levee";
 const FORMAT: u32 = 1;
 const WHOLE_FILE: libc::flock = libc::flock { l_type: libc::F_WRLCK as _, l_whence: 0, l_start: 0, l_len: 0, l_pid: 0 };
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Record {
     pub device: Device,
     pub read_only: bool,
     /// The attachment that ends with the mapping, and the meta servers that know it by this number.
     pub attachment: Option<u64>,
     pub cluster: Vec<String>,
+    /// Absent in the records of 0.2.0, and once the device has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session: Option<Session>,
+}
+
+/// What a new process needs to continue a mapping, and to prove that nobody else has used the volume meanwhile.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Session {
+    /// The process that has served the device last, and its standby.
+    pub process: u32,
+    pub standby: Option<u32>,
+    pub volume_id: u64,
+    pub tenure: Option<u64>,
+    pub seizures: Option<u32>,
+    /// The node on this host, and its socket for the volume.
+    pub node: u32,
+    pub socket: String,
+    /// The id of the last front end, and the last writer that it has seen.
+    pub front_end: Option<(u64, u64)>,
+    pub exclusive: bool,
+    pub migratable: bool,
+}
+
+impl Record {
+    /// The session of a device whose requests wait for a new process when theirs dies.
+    pub fn recoverable(&self) -> Option<&Session> {
+        self.session.as_ref().filter(|_| self.device.is_recoverable() && self.device.exists())
+    }
 }
 
 /// Checks the privilege that everything here needs, and creates the directories.
@@ -54,10 +82,18 @@ pub fn names() -> Result<Vec<String>> {
 /// `None` until the device exists.
 pub fn read(name: &str) -> Result<Option<Record>> {
     let path = file(name, "json");
-    match fs::read(&path) {
+    match File::open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        bytes => decode(&path, &bytes.with_context(|| format!("cannot read {}", path.display()))?),
+        file => read_from(&path, &file.with_context(|| format!("cannot read {}", path.display()))?),
     }
+}
+
+fn read_from(path: &Path, file: &File) -> Result<Option<Record>> {
+    let mut bytes = vec![];
+    file.take(levee_file::MAX_TEXT)
+        .read_to_end(&mut bytes)
+        .with_context(|| format!("cannot read {}", path.display()))?;
+    decode(path, &bytes)
 }
 
 /// The file is written in place, so it is empty or incomplete until its device is published.
@@ -76,29 +112,50 @@ pub fn process(name: &str) -> Option<i32> {
 }
 
 /// The sole right to map or unmap a name.
-pub struct Claim<'a> {
-    name: &'a str,
+pub struct Claim {
+    name: String,
     file: File,
     pub record: Option<Record>,
 }
 
-impl<'a> Claim<'a> {
-    pub fn take(name: &'a str) -> Result<Claim<'a>> {
+impl Claim {
+    pub fn take(name: &str) -> Result<Claim> {
         let path = file(name, "json");
         let file = File::options().read(true).write(true).create(true).truncate(false).open(&path);
         let file = file.with_context(|| format!("cannot write {}", path.display()))?;
         let is_ours = fcntl(&file, FcntlArg::F_SETLK(&WHOLE_FILE)).is_ok() && file.metadata()?.nlink() > 0;
         ensure!(is_ours, "'{name}' is mapped by another process: see `levee mapped`");
-        let mut bytes = vec![];
-        (&file).read_to_end(&mut bytes).with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Claim { name, record: decode(&path, &bytes)?, file })
+        Ok(Claim { name: name.into(), record: read_from(&path, &file)?, file })
     }
 
     /// The link comes first, so that whoever finds the record can use it.
     pub fn publish(&mut self, record: Record) -> Result<()> {
-        let (record, link) = (self.record.insert(record), link(self.name));
+        let (record, link) = (self.record.insert(record), link(&self.name));
         std::os::unix::fs::symlink(record.device.path(), &link).with_context(|| format!("cannot create {link}"))?;
         record.device.announce();
+        self.save()
+    }
+
+    pub fn update(&mut self, change: impl FnOnce(&mut Session)) -> Result<()> {
+        if let Some(session) = self.record.as_mut().and_then(|record| record.session.as_mut()) {
+            change(session);
+        }
+        self.save()
+    }
+
+    /// Makes the device's requests fail for good. The record stays, so that its mounts can be recognized.
+    pub fn fail_device(&mut self) -> Result<()> {
+        let Some(record) = &mut self.record else { return Ok(()) };
+        // In this order, a process that is killed in between leaves no device that waits without a record of that.
+        if record.recoverable().is_some() {
+            record.device.fail()?;
+        }
+        record.session = None;
+        self.save()
+    }
+
+    fn save(&self) -> Result<()> {
+        let Some(record) = &self.record else { return Ok(()) };
         let mut bytes = serde_json::to_vec(&levee_format::versioned(record, FORMAT))?;
         // One write replaces all of a dead process's record, so that there is a record at every moment.
         bytes.resize(bytes.len().max(usize::try_from(self.file.metadata()?.len())?), b' ');
@@ -107,9 +164,9 @@ impl<'a> Claim<'a> {
 
     /// Removes the link, and then the device, whose number may be reused at once. The record stays.
     pub fn remove_device(&self) -> Result<()> {
-        match fs::remove_file(link(self.name)) {
+        match fs::remove_file(link(&self.name)) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            removed => removed.with_context(|| format!("cannot remove {}", link(self.name)))?,
+            removed => removed.with_context(|| format!("cannot remove {}", link(&self.name)))?,
         }
         if let Some(record) = &self.record {
             record.device.announce();
@@ -127,10 +184,10 @@ impl<'a> Claim<'a> {
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for Claim {
     fn drop(&mut self) {
         if self.record.is_none() {
-            let _ = fs::remove_file(file(self.name, "json"));
+            let _ = fs::remove_file(file(&self.name, "json"));
         }
     }
 }

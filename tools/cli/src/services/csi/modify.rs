@@ -1,0 +1,48 @@
+//! Changes the type and the limits of a volume.
+
+use super::call::Driver;
+use crate::client::{ClientError, MetaClient};
+use anyhow::Result;
+use levee_csi::attributes::Attributes;
+use levee_csi::request::{missing, volume_id};
+use levee_csi::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};
+use levee_proto::api::{ProblemKind, RetypeVolume, UpdateVolume, VolumeInfo};
+use tonic::Status;
+
+pub async fn modify(driver: &Driver, request: ControllerModifyVolumeRequest) -> Result<ControllerModifyVolumeResponse> {
+    let name = volume_id(&request.volume_id)?;
+    anyhow::ensure!(!request.mutable_parameters.is_empty(), missing("mutable_parameters"));
+    let attributes = Attributes::parse(&request.mutable_parameters)?;
+    let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
+    let volume = meta.volume(name).await?;
+    check_type(&meta, attributes.volume_type.as_deref()).await?;
+    set_limits(&meta, &volume, &attributes).await?;
+    if let Some(volume_type) = attributes.volume_type {
+        meta.retype(name, &RetypeVolume { volume_type }).await?;
+    }
+    Ok(ControllerModifyVolumeResponse {})
+}
+
+/// To the caller, NOT_FOUND would mean that the volume or its source is missing.
+pub async fn check_type(meta: &MetaClient, wanted: Option<&str>) -> Result<()> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    let known: Vec<_> = meta.volume_types().await?.into_iter().map(|known| known.name).collect();
+    let others = if known.is_empty() { "none".into() } else { known.join(", ") };
+    let unknown = format!("the class names the type '{wanted}', which Levee does not have: it has {others}");
+    anyhow::ensure!(known.iter().any(|name| name == wanted), Status::invalid_argument(unknown));
+    Ok(())
+}
+
+pub async fn set_limits(meta: &MetaClient, volume: &VolumeInfo, attributes: &Attributes) -> Result<()> {
+    let Some(policy) = attributes.policy(&volume.labels) else { return Ok(()) };
+    // INVALID_ARGUMENT ends the retries, and lets the user choose another class.
+    let explain = |error: ClientError| match error.is(ProblemKind::Forbidden) {
+        true => {
+            Status::invalid_argument("the driver's token may not set limits: use a class with a type instead").into()
+        }
+        false => anyhow::Error::from(error),
+    };
+    meta.set_volume_qos(&volume.name, &policy).await.map_err(explain)?;
+    meta.update_volume(&volume.name, &UpdateVolume { labels: attributes.labels(), ..UpdateVolume::default() }).await?;
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! Reconnects a new process to the volume of a waiting device.
+//!
+//! The kernel's caches and unfinished requests are valid only if nobody else has had the volume since the last process.
+//! The new front end has a new identity, so the daemon cannot check that. The meta servers are asked instead, after the
+//! socket is taken: from then on nobody else can write. Without their answer, the device goes on waiting.
+
+use super::record::{Record, Session};
+use crate::client::MetaClient;
+use crate::commands::follow::{self, Follower, socket_of};
+use crate::commands::hold::Held;
+use crate::commands::tenure::Tenure;
+use crate::limits::RESUME_RETRY;
+use anyhow::{Context, Result};
+use levee_export::Disk;
+use levee_proto::NodeId;
+use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, VolumeInfo};
+
+/// Retries until it is connected. `None`: the volume is lost.
+pub async fn reconnect(meta: &MetaClient, name: &str, record: &Record, session: &Session) -> Option<Held> {
+    let mut logged = String::new();
+    loop {
+        match attempt(meta, name, record, session).await {
+            Ok(held) => return held,
+            Err(error) => {
+                let error = format!("{error:#}");
+                // Request ids differ in each attempt.
+                if error.split(" (request ").next() != logged.split(" (request ").next() {
+                    eprintln!("levee: the requests of {} wait: {error}", record.device.path());
+                }
+                logged = error;
+            }
+        }
+        meta.forget_server();
+        tokio::time::sleep(RESUME_RETRY).await;
+    }
+}
+
+async fn attempt(meta: &MetaClient, name: &str, record: &Record, session: &Session) -> Result<Option<Held>> {
+    let (tenure, home) = (tenure_of(session), NodeId(session.node));
+    let Some(volume) = if_still_ours(meta, name, session).await? else { return Ok(None) };
+    let socket = match tenure.own(&volume).filter(|_| !tenure.is_migrating(&volume)) {
+        // In a migration both nodes keep their sockets, whichever has the volume.
+        None => session.socket.clone(),
+        Some(user) if user.node == home && user.home.is_none() => {
+            socket_of(user).context("it is not served yet")?.into()
+        }
+        Some(user) => {
+            let node = follow::node(meta, home).await?.name;
+            meta.resume(name, &ResumeVolume { node: node.clone(), tenure: user.tenure() }).await?;
+            anyhow::bail!("the volume has failed over, and returns to {node}");
+        }
+    };
+    let disk = Disk::connect(socket.clone().into(), record.read_only).await?;
+    let mut volume = match if_still_ours(meta, name, session).await {
+        Ok(Some(volume)) => volume,
+        other => {
+            disk.close().await;
+            return other.map(|_| None);
+        }
+    };
+    // The follower starts from this side's attachment, also while the other side of a migration has the volume.
+    if let Some(user) = &mut volume.attachment {
+        (user.node, user.continues) = (home, session.tenure);
+    }
+    Ok(Some(Held { follower: Follower::new(disk.clone(), volume), disk, attachment: record.attachment, socket }))
+}
+
+fn tenure_of(session: &Session) -> Tenure {
+    Tenure { id: session.tenure, seizures: session.seizures }
+}
+
+async fn if_still_ours(meta: &MetaClient, name: &str, session: &Session) -> Result<Option<VolumeInfo>> {
+    let volume = match meta.volume(name).await {
+        Err(error) if error.is(ProblemKind::NotFound) => return Ok(None),
+        volume => volume?,
+    };
+    let tenure = tenure_of(session);
+    let last_writer = volume.writer.zip(session.front_end);
+    let is_superseded = last_writer.is_some_and(|(writer, (id, seen))| !writer.admits(FrontEndId { id, seen }));
+    let is_held = tenure.own(&volume).is_some() && !tenure.is_seized(&volume) && !is_superseded;
+    Ok((volume.id.0 == session.volume_id && (is_held || tenure.is_migrating(&volume))).then_some(volume))
+}
