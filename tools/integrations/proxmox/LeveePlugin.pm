@@ -63,8 +63,11 @@ my sub levee_within ($seconds, @arguments) {
             errfunc => sub ($line) { push @complaints, $line },
         );
         1;
-    } or die @complaints ? "@complaints\n" : $@;
-    return decode_json($output);
+    } and return decode_json($output);
+    my $failure = @complaints ? "@complaints\n" : $@;
+    # Unlike the complaint, the reason advises no command that would bypass Proxmox VE.
+    my $reason = eval { decode_json($output)->{error}{reason} };
+    die $reason ? "Levee: $reason\n" : $failure;
 }
 
 my sub levee ($scfg, @arguments) { levee_within(COMMAND_SECONDS, '--project', project($scfg), @arguments) }
@@ -230,7 +233,7 @@ sub rename_volume ($class, $scfg, $storeid, $volname, $target_vmid, $target_voln
 sub free_image ($class, $storeid, $scfg, $volname, @) {
     my $name = name_of($volname);
     my @snapshots = grep { $_->{state} ne 'deleting' } levee($scfg, qw(snapshot list), $name)->@*;
-    die "$name or a snapshot of it is protected: see `levee volume unprotect --help`\n"
+    die "$name or a snapshot of it is protected against deletion in Levee: ask its administrator\n"
         if any { $_->{protected} } @snapshots, levee($scfg, qw(volume show), $name);
     my @names = map { name_of($name, $_->{name}) } @snapshots;
     detach($scfg, $_) for $name, @names;
@@ -250,6 +253,12 @@ sub volume_resize ($class, $scfg, $storeid, $volname, $size, $running = 0, $snap
 sub volume_snapshot ($class, $scfg, $storeid, $volname, $snapname, @) {
     levee($scfg, qw(snapshot create), name_of($volname, $snapname));
     return undef;
+}
+
+# Proxmox VE asks this for every disk before it stops and locks the virtual machine.
+sub volume_rollback_is_possible ($class, $scfg, $storeid, $volname, $snapname, @) {
+    levee($scfg, qw(snapshot rollback --check), name_of($volname, $snapname));
+    return 1;
 }
 
 sub volume_snapshot_rollback ($class, $scfg, $storeid, $volname, $snapname, @) {

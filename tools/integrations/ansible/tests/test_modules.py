@@ -114,7 +114,7 @@ class Modules(unittest.TestCase):
         client.request("POST", disks, {"path": disk["path"], "format": True, "size": 1 << 30})
         client.wait("the successor", lambda: task("disk", **disk)["disk"]["id"] != old["id"])
         for state in ("drained", "absent"):
-            self.refuses(f"`levee disk remove {old['id']}`", "disk", **disk, state=state)
+            self.refuses(f"disk {old['id']}, must be removed", "disk", **disk, state=state)
         output("levee", "disk", "remove", "--yes", str(old["id"]))
         self.assertEqual(task("disk", **disk)["disk"]["state"], "in-service")
 

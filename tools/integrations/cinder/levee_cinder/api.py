@@ -140,7 +140,9 @@ class Client:
         if response.status < 300:
             return decoded
         problem = decoded if isinstance(decoded, dict) else {}
-        raise LeveeError(problem.get("kind", "unavailable"), problem.get("detail", f"status {response.status}"))
+        # The detail may advise commands of `levee`, which would bypass the calling system. Older servers have no reason.
+        reason = problem.get("reason") or problem.get("detail", f"status {response.status}")
+        raise LeveeError(problem.get("kind", "unavailable"), reason)
 
 
 def _server(url, token):

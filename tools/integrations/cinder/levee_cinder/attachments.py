@@ -23,7 +23,7 @@ def node_of(api, host, address=None):
     by_name = [name for name in (host, host.partition(".")[0]) if name in nodes]
     found = by_name[:1] or [name for name in nodes if nodes[name] == address]
     if len(found) != 1:
-        raise LeveeError("not-found", f"host '{host}' has no storage daemon of that name: see `levee node list`")
+        raise LeveeError("not-found", f"host '{host}' has no storage daemon of that name: check the option host in nova.conf")
     return found[0]
 
 

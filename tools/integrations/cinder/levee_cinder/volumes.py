@@ -63,7 +63,7 @@ class Volumes:
         """Waits for the end, because the volume can have no snapshots before."""
         self.post(name, "flatten")
         if all(self.get(name).get("parent") for _ in attempts(FLATTEN_SECONDS)):
-            raise LeveeError("timeout", f"volume '{name}' is still being flattened: see `levee doctor`")
+            raise LeveeError("timeout", f"volume '{name}' is still being flattened: try again later")
         self.label(name, {DEPTH: None})
 
     def delete(self, name, purge):
@@ -79,7 +79,7 @@ class Volumes:
     def take_snapshots(self, names, label):
         """Takes snapshots at one point in time, unless they exist. `names` has that of each volume's snapshot."""
         wanted = [{"volume": volume, "snapshot": snapshot} for volume, snapshot in names.items()]
-        reason = "they are still pending; see `levee doctor`"
+        reason = "they are still pending, because too few copies are reachable"
         for _ in attempts(self.api.timeout):
             found = [self.api.find(resource(*name)) for name in names.items()]
             if all(snapshot and snapshot["state"] == "done" for snapshot in found):

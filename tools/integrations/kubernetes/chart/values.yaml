@@ -7,6 +7,8 @@ secret: levee-csi
 # These need the definitions and the controller of Kubernetes' external-snapshotter 8.2; groups need snapshots, too.
 snapshots: false
 groupSnapshots: false
+# This needs Kubernetes 1.34, and selects the sidecars in `sidecars.forAttributes`.
+volumeAttributesClasses: false
 
 # Names of storage classes, and their parameters.
 storageClasses:
@@ -37,3 +39,6 @@ sidecars:
   resizer: v1.13.2
   snapshotter: v8.2.1
   registrar: v2.13.0
+  forAttributes:
+    provisioner: v6.1.1
+    resizer: v2.0.0

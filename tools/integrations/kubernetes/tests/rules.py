@@ -23,8 +23,8 @@ def levee(*args):
     return json.loads(run("levee", "--dir", CLUSTER, "--yes", "--json", *args))
 
 
-def driver(name, *options, **env):
-    return Plugin(name, ["levee", "csi", f"--map-cgroup={CGROUP}/maps", *options], {**os.environ, **env})
+def driver(name, *options, prefix=(), **env):
+    return Plugin(name, [*prefix, "levee", "csi", f"--map-cgroup={CGROUP}/maps", *options], {**os.environ, **env})
 
 
 levee("trash", "retention", "0")

@@ -11,6 +11,7 @@ VALID = dict(
     snapshot_id="absent@absent", group_snapshot_id="absent", capacity_range={"required_bytes": 4096},
     volume_capability=block(), volume_capabilities=[block()], volume_path=str(WORK),
     staging_target_path=str(WORK / "staging"), target_path=str(WORK / "target"),
+    mutable_parameters={"iops": "100"},
 )
 REQUIRED = dict(
     CreateVolume="name volume_capabilities",
@@ -20,7 +21,9 @@ REQUIRED = dict(
     ControllerUnpublishVolume="volume_id",
     ControllerExpandVolume="volume_id capacity_range",
     CreateSnapshot="source_volume_id name",
+    ControllerModifyVolume="volume_id mutable_parameters",
     DeleteSnapshot="snapshot_id",
+    GetSnapshot="snapshot_id",
     CreateVolumeGroupSnapshot="name source_volume_ids",
     GetVolumeGroupSnapshot="group_snapshot_id",
     DeleteVolumeGroupSnapshot="group_snapshot_id",
@@ -86,7 +89,7 @@ class Errors(Rules):
         volume_id does not exist.” The other calls have the same sentence."""
         for unknown in UNKNOWN_IDS:
             for method in ("ControllerPublishVolume", "ControllerExpandVolume", "ValidateVolumeCapabilities",
-                           "NodeStageVolume", "NodeGetVolumeStats", "NodeExpandVolume"):
+                           "ControllerModifyVolume", "NodeStageVolume", "NodeGetVolumeStats", "NodeExpandVolume"):
                 self.fails("NOT_FOUND", call, method, volume_id=unknown)
             self.fails("NOT_FOUND", call, "NodePublishVolume", volume_id=unknown, staging_target_path=str(WORK))
             self.fails("NOT_FOUND", call, "CreateSnapshot", source_volume_id=unknown)

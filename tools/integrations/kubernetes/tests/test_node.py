@@ -100,6 +100,33 @@ class Node(Rules):
             use.end()
             self.assertFalse(use.path.exists() or mounts(use.staging) or os.listdir(use.staging) or mapping(use.id))
 
+    def test_foreign_copies(self):
+        """NodeUnstageVolume: “This RPC MUST undo the work by the corresponding NodeStageVolume.” A pod with a hostPath
+        above the kubelet's directory has private copies of the mounts."""
+        use = self.use().begin()
+        agent = ["unshare", "--mount", "--propagation=private", "sh", "-c", "echo && exec cat"]
+        with subprocess.Popen(agent, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as pod:
+            pod.stdout.readline()
+            use.end()
+        self.assertEqual((mapping(use.id), os.listdir(use.staging)), (None, []))
+
+    def test_paths_of_the_kubelet(self):
+        """NodeGetVolumeStats: “It can be any valid path where volume was previously staged or published.” For a block
+        claim, the kubelet names its own bind mount of the device, the directory of that, or a link."""
+        use, other = (self.use(capability=block()).begin() for _ in range(2))
+        own = WORK / "volumeDevices" / use.id / "pod"
+        own.parent.mkdir(parents=True)
+        own.touch()
+        run("mount", "--bind", use.path, own)
+        self.addCleanup(run, "umount", own)
+        (WORK / "link").symlink_to(use.path)
+        expand(use.id, 64 * MIB)
+        for path in own, own.parent, WORK / "link":
+            self.assertEqual(usage(use, path)[0].total, 64 * MIB)
+            self.assertEqual(node.NodeExpandVolume(volume_id=use.id, volume_path=str(path)).capacity_bytes, 64 * MIB)
+            self.fails("NOT_FOUND", usage, other, path)
+        node.NodeExpandVolume(volume_id=use.id, volume_path=str(WORK / "later"), staging_target_path=str(use.staging))
+
     def test_read_only(self):
         """NodePublishVolume: “Indicates SP MUST publish the volume in readonly mode.”"""
         use = self.use(capability=mounted(mode=SHARED, flags=["nosuid", "noatime"])).begin()
@@ -199,7 +226,11 @@ class VhostUser(Rules):
         machine = json.dumps({"metadata": {"annotations": {"hooks.kubevirt.io/hookSidecars": sidecars}}})
         domain = "<domain><devices><disk><target dev='vda'/></disk></devices></domain>"
         for _ in range(2):
-            domain = run(Path(__file__).parent / "../kubevirt/on-define-domain", "--vmi", machine, "--domain", domain)
-        _, disk = ElementTree.fromstring(domain).iter("disk")
-        self.assertEqual(disk.find("source").get("path"), "/var/run/levee/data/disk.sock")
-        self.assertEqual(disk.find("target").get("dev"), "vdb")
+            answer = run(Path(__file__).parent / "../kubevirt/on-define-domain", "--vmi", machine, "--domain", domain)
+            tree = ElementTree.fromstring(answer)
+            _, disk = tree.iter("disk")
+            self.assertEqual(disk.find("source").attrib, {"type": "unix", "path": "/var/run/levee/data/disk.sock"})
+            self.assertEqual((len(disk.findall("source/reconnect")), disk.find("target").get("dev")), (1, "vdb"))
+            # KubeVirt reads the answer into a type that has none of the source's attributes.
+            disk.find("source").clear()
+            domain = ElementTree.tostring(tree, encoding="unicode")

@@ -8,7 +8,7 @@ from plugin import Use, block, mounted, retried, until
 from rules import KEY, MIB, Rules, clone, controller, create, driver, expand, levee, mapping, node, other_node, run
 from rules import snapshot
 
-MANY_NODES = block("MULTI_NODE_MULTI_WRITER")
+MANY_NODES = mounted(mode="MULTI_NODE_MULTI_WRITER")
 
 
 def listed(via=controller):

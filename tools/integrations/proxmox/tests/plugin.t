@@ -132,6 +132,25 @@ subtest 'a stopped machine' => sub {
     is(start('node-2')->ask('query-block')->[0]{inserted}{image}{'virtual-size'}, 16 << 20);
 };
 
+subtest 'a rollback is refused before the machine is touched' => sub {
+    my $plugin = on('node-2');
+    my $name = $plugin->alloc_image('s', $scfg, 204, 'raw', undef, 4096);
+    my $check = sub ($snapname) { sub { $plugin->volume_rollback_is_possible($scfg, 's', $name, $snapname, []) } };
+    $plugin->volume_snapshot($scfg, 's', $name, 'small');
+    $plugin->volume_resize($scfg, 's', $name, 1 << 30, 0);
+    is(system(qw(qemu-io -f raw -c), 'write -q 900M 4k', (scalar $plugin->path($scfg, $name, 's')) =~ /(.*)/), 0);
+    $plugin->volume_snapshot($scfg, 's', $name, 'large');
+    levee("volume attach pve:$name --node node-2");
+    ok($check->('large')->(), 'a machine may still run');
+    refused($_->[0], $check->($_->[1])) for ['smaller than', 'small'], ['no snapshot', 'absent'];
+    eval { $check->('small')->() };
+    unlike($@, qr/`levee/, 'no command of Levee is advised');
+    levee("volume protect pve:$name");
+    refused('protected', $check->('large'));
+    levee("volume unprotect pve:$name");
+    $plugin->free_image('s', $scfg, $name, 0, 'raw');
+};
+
 subtest 'a disk keeps all snapshots if one is in use' => sub {
     my $plugin = on('node-2');
     my $name = $plugin->alloc_image('s', $scfg, 203, 'raw', undef, 4096);

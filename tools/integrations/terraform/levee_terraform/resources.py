@@ -208,7 +208,7 @@ class Snapshot(Resource):
             state = {**self.blank(), **known(planned, *planned)}
             state = self.refreshed(state, taken)
             self.client.wait(
-                f"snapshot {state['id']} to be complete: see `levee doctor`",
+                f"snapshot {state['id']} to be complete",
                 lambda: self.client.request("GET", self.locate(state))["state"] == "done",
             )
         return state

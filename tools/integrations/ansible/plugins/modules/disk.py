@@ -74,7 +74,7 @@ def find(client, params):
     disks = {disk["id"]: disk for disk in disks if disk["path"] == params["path"]}
     # A replaced disk is listed with the path of its successor until it is removed.
     if len(disks) > 1 and params["state"] in ("drained", "absent"):
-        refuse(f"several disks have the path {params['path']}: remove the old one by `levee disk remove {min(disks)}`")
+        refuse(f"several disks have the path {params['path']}: the old one, disk {min(disks)}, must be removed")
     return disks[max(disks)] if disks else None
 
 
@@ -99,14 +99,14 @@ def make_plan(client, params, disk):
 def plan_addition(plan, params, node):
     def add():
         ask_daemon(plan.client, node, "disks", {key: params[key] for key in ("path", "format", "size")})
-        disk = plan.client.wait(f"`levee disk list` to show {params['path']}", lambda: find(plan.client, params))
+        disk = plan.client.wait(f"the disk {params['path']} to be registered", lambda: find(plan.client, params))
         if params["weight"] is not None:
             plan.client.request("PATCH", path("disks", disk["id"]), {"weight": params["weight"]})
 
     if not node:
-        refuse(f"there is no node '{params['node']}': see `levee node list`")
+        refuse(f"there is no node '{params['node']}': start its storage daemon")
     if params["state"] == "drained":
-        refuse(f"{params['node']} has no disk {params['path']}: see `levee disk list`")
+        refuse(f"{params['node']} has no disk {params['path']}: use state=present to add it")
     plan.set(state="in-service", weight=params["weight"])
     plan.steps.append(add)
 
@@ -117,7 +117,7 @@ def plan_update(plan, params, node, disk):
         plan.request("PATCH", resource, {"weight": params["weight"]})
     if state == "in-service" and plan.set(state=state):
         if is_dead:
-            refuse(f"disk {disk['id']} is dead: replace it, or run `levee disk undrain {disk['id']}` if it works")
+            refuse(f"disk {disk['id']} is dead, and this module does not revive disks: replace it")
         plan.request("POST", f"{resource}/state", {"state": state})
     if state in ("drained", "absent"):
         if not is_dead and plan.set(state="draining"):

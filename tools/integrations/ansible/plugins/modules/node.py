@@ -70,7 +70,7 @@ def make_plan(client, params, node):
     name, state = params["name"], params["state"]
     if not node:
         if state != "absent":
-            refuse(f"there is no node '{name}': start its storage daemon, or see `levee node list`")
+            refuse(f"there is no node '{name}': start its storage daemon")
         return Plan(client, {})
     has_window = any(window.get("node") == name for window in client.request("GET", "maintenance")["items"])
     plan = Plan(client, {"draining": bool(node.get("draining")), "maintenance": has_window})

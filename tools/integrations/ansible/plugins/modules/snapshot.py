@@ -69,7 +69,7 @@ def make_plan(client, params, snapshot):
         name = {"volume": params["volume"], "snapshot": params["name"]}
         plan.request("POST", "snapshots", {"snapshots": [name], **marks(params)})
     plan.wait(
-        f"snapshot '{params['name']}' to be complete: see `levee doctor`",
+        f"snapshot '{params['name']}' to be complete",
         lambda: client.request("GET", resource)["state"] == "done",
     )
     return plan

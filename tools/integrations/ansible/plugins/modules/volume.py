@@ -87,7 +87,7 @@ def find(client, params):
         refuse(f"'{params['name']}' names a snapshot: use levee.storage.snapshot")
     volume = client.find(path("volumes", params["name"]))
     if volume and volume.get("image"):
-        refuse(f"'{params['name']}' is an image: use `levee image`")
+        refuse(f"'{params['name']}' is an image, which this module does not manage")
     return volume
 
 
@@ -162,7 +162,7 @@ def plan_attachment(plan, resource, params):
         if "node" in plan.before:
             refuse(f"volume '{params['name']}' is attached to {plan.before['node']}: detach it first")
         plan.request("POST", f"{resource}/attach", {"node": params["node"]})
-    plan.wait(f"volume '{params['name']}' to be served: see `levee doctor`", is_served)
+    plan.wait(f"volume '{params['name']}' to be served", is_served)
 
 
 if __name__ == "__main__":

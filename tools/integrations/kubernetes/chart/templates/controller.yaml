@@ -2,6 +2,7 @@
   "provisioner" (list "--extra-create-metadata" "--enable-capacity" "--capacity-ownerref-level=2")
   "attacher" (list)
   "resizer" (list "--handle-volume-inuse-error=false") }}
+{{- $versions := merge (dict) (ternary .Values.sidecars.forAttributes (dict) .Values.volumeAttributesClasses) .Values.sidecars }}
 {{- if .Values.snapshots }}
 {{- $groups := printf "--feature-gates=CSIVolumeGroupSnapshot=%t" .Values.groupSnapshots }}
 {{- $_ := set $sidecars "snapshotter" (list $groups) }}
@@ -42,7 +43,7 @@ spec:
           {{- template "levee.container" }}
         {{- range $name, $args := $sidecars }}
         - name: {{ $name }}
-          image: {{ $.Values.sidecars.registry }}/csi-{{ $name }}:{{ get $.Values.sidecars $name }}
+          image: {{ $.Values.sidecars.registry }}/csi-{{ $name }}:{{ get $versions $name }}
           args:
             - --csi-address=/csi/csi.sock
             - --leader-election
