@@ -83,9 +83,10 @@ fn reconnect(number: u32, owner: u32) -> Result<Option<UnixStream>> {
     Ok((!is_closed).then_some(ours))
 }
 
-/// Requests that wait for a connection already are woken by one that is closed at once.
+/// Requests that wait for a connection already are woken by a brief one, and fail by their timeout after it.
 pub fn fail(number: u32, owner: u32) -> Result<()> {
     reconfigure(number, owner, attribute(DEAD_CONN_TIMEOUT, &0u64.to_ne_bytes()))?;
+    reconfigure(number, owner, attribute(TIMEOUT, &NBD_WAKE_TIME.as_secs().to_ne_bytes()))?;
     let deadline = Instant::now() + NBD_RESEND_TIME;
     while Instant::now() < deadline {
         if let Some(_connection) = reconnect(number, owner)? {
