@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Check the options, and exit without opening any file or port
+    /// Check the options, and the files that they name, then exit
     #[arg(long = levee_options::CHECK)]
     pub check_config: bool,
 
@@ -228,7 +228,8 @@ impl Args {
     pub fn wildcard_warning(&self) -> Option<String> {
         let url = self.told_url().map_or_else(|| format!("https://{}", self.listen), String::from);
         let host = reqwest::Url::parse(&url).ok()?.host_str()?.trim_matches(['[', ']']).parse::<IpAddr>().ok()?;
-        host.is_unspecified()
+        host.to_canonical()
+            .is_unspecified()
             .then(|| format!("other hosts cannot reach this member at {host}: set its address with --url"))
     }
 

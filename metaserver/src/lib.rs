@@ -13,6 +13,7 @@ mod api;
 mod app;
 pub mod args;
 mod calendar;
+pub mod check;
 mod clock;
 mod error;
 mod files;

@@ -1,7 +1,7 @@
 //! `levee-metad`: parses the command line, runs the server, reports a failure in one line.
 
 use clap::{CommandFactory, Parser};
-use levee_metaserver::{admin_token, args::Args, recover, server};
+use levee_metaserver::{admin_token, args::Args, check, recover, server};
 use std::process::ExitCode;
 use tracing_subscriber::EnvFilter;
 
@@ -24,7 +24,7 @@ fn main() -> ExitCode {
         eprintln!("levee-metad: warning: {warning}");
     }
     if args.check_config {
-        return ExitCode::SUCCESS;
+        return end(check::run(&args));
     }
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_target(false).init();

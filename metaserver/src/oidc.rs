@@ -26,8 +26,12 @@ pub struct Provider {
 }
 
 impl Provider {
-    /// None if no provider is configured. A file has to be readable now; a URL may begin to answer later.
     pub async fn start(args: &Args) -> Result<Option<Arc<Provider>>> {
+        Ok(Provider::configured(args).await?.inspect(|provider| drop(tokio::spawn(provider.clone().keep_loaded()))))
+    }
+
+    /// None if no provider is configured. A file has to be readable now; a URL may begin to answer later.
+    pub async fn configured(args: &Args) -> Result<Option<Arc<Provider>>> {
         let Args { oidc_issuer: Some(issuer), oidc_audience: Some(audience), oidc_jwks: Some(jwks), .. } = args.clone()
         else {
             return Ok(None);
@@ -41,7 +45,6 @@ impl Provider {
             }
             Err(_) => provider.load().await.with_context(|| format!("--oidc-jwks {}", provider.jwks))?,
         }
-        tokio::spawn(provider.clone().keep_loaded());
         Ok(Some(provider))
     }
 

@@ -99,7 +99,8 @@ impl Repository {
             (Err(error), _) => Err(error),
             (Ok(None), _) => {
                 let word = levee_file::quoted(self.location.to_string());
-                bail!("there is no repository at {}: `levee backup init {word}` creates one", self.location)
+                let key = if self.key.is_some() { ", if you add the same --key-file" } else { "" };
+                bail!("there is no repository at {}: `levee backup init {word}` creates one{key}", self.location)
             }
         }
     }

@@ -163,6 +163,9 @@ pub fn show_time(seconds: u64) -> String {
 
 /// Parses bytes per second: a size, optionally followed by `/s`.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
+    if text.trim().ends_with("b/s") {
+        return Err(format!("'{text}' may mean bits per second: give bytes, such as 100M or 100MB/s"));
+    }
     parse_size(text.trim().strip_suffix("/s").unwrap_or(text))
 }
 
@@ -191,9 +194,10 @@ fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
     text.split_at(text.find(|c| !belongs(c)).unwrap_or(text.len()))
 }
 
-/// Units are lowercase only, because `M` means months to some programs and minutes to others.
+/// `M` is refused, because it means months to some programs and minutes to others.
 fn to_milliseconds(number: &str, unit: &str) -> Option<u64> {
-    let factor: u64 = match unit {
+    let factor: u64 = match unit.to_ascii_lowercase().as_str() {
+        _ if unit == "M" => return None,
         "ms" | "msec" => 1,
         "s" | "sec" | "secs" | "second" | "seconds" => 1000,
         "m" | "min" | "mins" | "minute" | "minutes" => 60_000,

@@ -1,29 +1,35 @@
 //! The addresses that the node registers. To another host, a wildcard address would mean that host itself.
 
 use crate::args::RunArgs;
-use anyhow::{Context, Result};
 use std::net::SocketAddr;
 
-/// Replaces a wildcard by the address from which this host reaches the meta servers. It may block on name lookups.
-pub fn announced(args: &RunArgs, listen: SocketAddr) -> Result<SocketAddr> {
-    if !listen.ip().is_unspecified() {
-        return Ok(listen);
-    }
-    let urls = args.meta.iter().filter_map(|url| reqwest::Url::parse(url).ok());
-    let servers = urls.flat_map(|url| url.socket_addrs(|| None).unwrap_or_default());
-    let found = levee_options::outward_address(listen.ip(), servers);
-    let missing = || format!("no meta server has a route from {listen}: name an address of this host instead");
-    Ok(SocketAddr::new(found.with_context(missing)?, listen.port()))
+fn is_wildcard(address: &SocketAddr) -> bool {
+    address.ip().to_canonical().is_unspecified()
 }
 
-/// One warning, if any address is a wildcard.
+/// Replaces a wildcard by the address from which this host reaches the meta servers, or else by another address of the
+/// node. Without either, it stays: a cluster on one host works with it. This may block on name lookups.
+pub fn announced(args: &RunArgs, listen: SocketAddr) -> SocketAddr {
+    if !is_wildcard(&listen) {
+        return listen;
+    }
+    let (any, urls) = (listen.ip().to_canonical(), args.meta.iter().filter_map(|url| reqwest::Url::parse(url).ok()));
+    let servers = urls.flat_map(|url| url.socket_addrs(|| None).unwrap_or_default());
+    let mut others = args.data.iter().chain([&args.admin]).filter(|other| !is_wildcard(other)).map(SocketAddr::ip);
+    let found =
+        levee_options::outward_address(any, servers).or_else(|| others.find(|ip| ip.is_ipv4() == any.is_ipv4()));
+    found.map_or(listen, |ip| SocketAddr::new(ip, listen.port()))
+}
+
+/// One warning, if other hosts cannot use an address as it is.
 pub fn warning(args: &RunArgs) -> Option<String> {
-    let listen = args.data.iter().chain([&args.admin]).find(|address| address.ip().is_unspecified())?;
-    Some(match announced(args, *listen) {
-        Ok(address) => format!(
-            "other hosts cannot reach this node at {listen}, so it registers {address}: set --data and --admin to the \
-             address that they should use"
-        ),
-        Err(error) => error.to_string(),
-    })
+    let listen = args.data.iter().chain([&args.admin]).find(|address| is_wildcard(address) || address.port() == 0)?;
+    let effect = match announced(args, *listen) {
+        _ if listen.port() == 0 => ", which has port 0".into(),
+        address if address == *listen => String::new(),
+        address => format!(", so it registers {address}"),
+    };
+    Some(format!(
+        "other hosts cannot reach this node at {listen}{effect}: set --data and --admin to addresses that they can use"
+    ))
 }

@@ -145,6 +145,9 @@ pub fn check_options(args: &RunArgs) -> Result<()> {
         bail!("'{}' cannot name a node: use letters, digits, '.', '_' and '-', at most {MAX_NAME} of them", args.name);
     }
     args.access()?;
+    if let Some(file) = [&args.dir, &args.sockets].into_iter().find(|path| path.is_file()) {
+        bail!("{} is not a directory", file.display());
+    }
     if let Some(most) = sockets::most_for_folder(&args.sockets) {
         let folder = args.sockets.display();
         bail!("--sockets {folder} is too long a path for sockets in it: choose one of at most {most} bytes");

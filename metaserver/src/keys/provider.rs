@@ -75,6 +75,17 @@ impl ProviderArgs {
         self.key_provider.iter().map(|provider| provider.name.as_str()).collect()
     }
 
+    /// The local files that the providers need.
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let own = self.key_provider.iter().filter_map(|provider| match &provider.kind {
+            Kind::File(path) => Some(path),
+            // A command may be found in PATH.
+            Kind::Command(path) => Some(path).filter(|path| path.is_absolute()),
+            Kind::Vault(_) => None,
+        });
+        own.chain(&self.vault_token_file).chain(&self.vault_ca_file)
+    }
+
     pub fn is_vault(&self, name: &str) -> bool {
         self.key_provider.iter().any(|provider| provider.name == name && matches!(provider.kind, Kind::Vault(_)))
     }

@@ -10,3 +10,9 @@ def test_nbd(script):
 @pytest.mark.root
 def test_map(script):
     script("map-test", "loop")
+
+
+@pytest.mark.guest
+@pytest.mark.slow
+def test_restarts(script):
+    script("guest-map", "--restarts", "ublk", "nbd")

@@ -73,6 +73,16 @@ def check_advice_helps(cluster, directory):
     run(*commands_in(run("levee volume verify c").stdout)).check_returncode()
 
 
+def check_advice_stays_in_its_project(cluster, directory):
+    cluster.levee("project", "create", "p")
+    for name in "v", "p:v":
+        cluster.levee("volume", "create", name, "--size=4M", "--copies=1")
+        cluster.levee("snapshot", "create", f"{name}@s")
+    said = paste(f"levee --dir {cluster.directory} --project p volume delete v", directory).stderr
+    paste(*commands_in(said), directory).check_returncode()
+    assert [len(cluster.levee("snapshot", "list", name)) for name in ("v", "p:v")] == [1, 0]
+
+
 def check_paths_are_quoted(directory):
     said = paste("""levee backup list --repository "it's mine" """, directory).stderr
     paste(*commands_in(said), directory).check_returncode()
@@ -85,5 +95,7 @@ def check_paths_are_quoted(directory):
 
 def test_advice(cluster, reserve_ports, tmp_path):
     check_all_advice_is_understood(tmp_path, reserve_ports())
-    check_advice_helps(cluster("--nodes=2", "--disk-size=2G"), tmp_path)
+    started = cluster("--nodes=2", "--disk-size=2G")
+    check_advice_helps(started, tmp_path)
+    check_advice_stays_in_its_project(started, tmp_path)
     check_paths_are_quoted(tmp_path)

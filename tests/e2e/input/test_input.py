@@ -20,7 +20,7 @@ SIZES = (
     ["", "G", "1,5G", "1X", "1GG", "1.5", "1.G", "-1G", "1e9", "0x1000", "1_000M", "1G 1M", "99999999999T", "１G"],
 )
 DURATIONS = (
-    ["30", "30s", "30 s", "30sec", "5m", "30min", "1h30m", "1h 30m", "1.5h", "2 hours", "1d", "1w", " 1h "],
+    ["30", "30s", "30 s", "30sec", "5m", "30min", "1h30m", "1h 30m", "1.5h", "2 hours", "1d", "2D", "1w", " 1h "],
     ["", "h", "1h30", "1M", "1mo", "1y", "1,5h", "1:30", "-1s", "1.5", "PT1H", "99999999999999999999s"],
 )
 URLS = (
@@ -30,7 +30,7 @@ URLS = (
 # For each placeholder, the values to accept and those to refuse.
 TABLE = {
     "SIZE": SIZES,
-    "RATE": (SIZES[0] + ["500M/s", "500 MiB/s"], SIZES[1] + ["1G/h", "1Gbit", "/s"]),
+    "RATE": (SIZES[0] + ["500M/s", "500 MiB/s"], SIZES[1] + ["1G/h", "1Gbit", "1Gb/s", "/s"]),
     "TIME": DURATIONS,
     "PERIOD": DURATIONS,
     "URL": URLS,
@@ -140,6 +140,10 @@ def check_doubtful_values(cluster, directory):
         ([*metad, "--api-names=https://a.example:7400"], "is read as 'a.example'"),
         ([*metad, "--listen=0.0.0.0:7400"], "--url"),
         ([*stored, "--data=0.0.0.0:2"], "registers 127.0.0.1:2"),
+        ([*stored, "--data=[::ffff:0.0.0.0]:2"], "cannot reach this node"),
+        ([*stored[:-2], "--meta=http://[::1]:1", "--admin=0.0.0.0:1", "--data=127.0.0.1:2"], "registers 127.0.0.1:1"),
+        ([*stored, "--data=127.0.0.1:0"], "port 0"),
+        ([*metad, "--key-provider=file=file:missing.key"], "missing.key"),
         ([*stored, "--data=127.0.0.1:2", "--shared-cache=256"], "256 bytes"),
     ]:
         done = run(*command, cwd=directory)
@@ -173,7 +177,7 @@ def check_files(cluster, directory):
         "levee-stored run --config": (node, ["levee-stored", "run", "--check-config"]),
     }
     # These are written, hold binary data, or are read by a running daemon with the same function as the others.
-    others = {"--token-out", "--credentials", "--repository-key", "--from-backup", "--backup", "--out", ""}
+    others = {"", "--token-out", "--from", "--credentials", "--repository-key", "--vault-token-file", "--vault-ca-file"}
     files = [option for option in all_options() if option.placeholder == "FILE"]
     assert [str(it) for it in files if not {it.flag, str(it)} & {*readers, *others}] == []
     (directory / "binary").write_bytes(b"\x1f\x8b\x08\xff")
@@ -197,6 +201,7 @@ def check_init(directory, port):
         ("levee-stored.toml", "shared-cache = '1,5G'", "not a size"),
         ("levee-stored.toml", "socket-group = 'no such group'", "--socket-group"),
         ("levee-stored.toml", "cpus = '0,0'", "--cpus"),
+        ("levee-metad.toml", "oidc-issuer = 'a'\noidc-audience = 'b'\noidc-jwks = '/missing.json'", "/missing.json"),
         ("levee-metad.toml", "join = 'https://127.0.0.1:1'", "--join"),
     ]:
         path = directory / "o/a" / file

@@ -19,7 +19,7 @@ pub fn report(error: &anyhow::Error, out: &Output) -> ExitCode {
         // The reader may be gone; the exit status still tells.
         let _ = out.document(&document(kind(error), &line));
     }
-    eprintln!("levee: {line}");
+    out.note(&format!("levee: {line}"));
     ExitCode::from(if error.is::<Usage>() { WRONG_USAGE } else { FAILED })
 }
 

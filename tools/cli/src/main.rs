@@ -5,6 +5,7 @@
 //! also on failure; what goes wrong is told in one line on standard error.
 #![deny(unsafe_code)]
 
+mod advice;
 mod cli;
 mod client;
 mod cluster;
@@ -33,7 +34,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(refusal) => return exit::refuse(refusal),
     };
-    let out = output::Output::new(&cli.global);
+    let is_in_project = cluster::project(&cli).is_ok_and(|project| project.is_some());
+    let out = output::Output::new(&cli.global).advising(advice::Selection::of(&cli.global, is_in_project));
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => return exit::report(&anyhow::Error::new(e).context("cannot start"), &out),

@@ -1,5 +1,6 @@
 //! What a command prints: tables and lines for people, or one document for programs.
 
+use crate::advice::Selection;
 use crate::cli::{Format, Global, Listing};
 use crate::errors::{ReaderGone, Usage};
 use crate::table::{Columns, arranged, case_warning, render};
@@ -21,6 +22,7 @@ pub struct Output {
     yes: bool,
     coloured: bool,
     amendment: Option<Amendment>,
+    selection: Selection,
 }
 
 impl Output {
@@ -33,12 +35,19 @@ impl Output {
             yes: global.yes,
             coloured: std::io::stdout().is_terminal() && !is_plain,
             amendment: None,
+            selection: Selection::default(),
         }
     }
 
     /// For a command line that could not be understood, but for that a program reads what comes.
     pub fn for_programs() -> Output {
-        Output { format: Format::Json, json: true, yes: false, coloured: false, amendment: None }
+        let selection = Selection::default();
+        Output { format: Format::Json, json: true, yes: false, coloured: false, amendment: None, selection }
+    }
+
+    /// Adds options to the commands that messages for people advise.
+    pub fn advising(self, selection: Selection) -> Output {
+        if self.json { self } else { Output { selection, ..self } }
     }
 
     pub fn is_wide(&self) -> bool {
@@ -47,7 +56,7 @@ impl Output {
 
     /// The same output, but for what is done to its documents.
     pub fn amended(&self, amendment: Option<Amendment>) -> Output {
-        Output { amendment, ..*self }
+        Output { amendment, selection: self.selection.clone(), ..*self }
     }
 
     /// Prints the command's result: `document` for programs, or what `text` makes for people.
@@ -56,7 +65,7 @@ impl Output {
             return self.document(document);
         }
         let names = if self.format == Format::Name { names(&serde_json::to_value(document)?) } else { Vec::new() };
-        self.lines(&if names.is_empty() { text() } else { names.join("\n") })
+        self.lines(&if names.is_empty() { self.selection.complete(&text()) } else { names.join("\n") })
     }
 
     /// Prints a list: those of the `items` that are asked for, in the order that is. `row`: what stands in the columns.
@@ -83,7 +92,11 @@ impl Output {
             return self.lines(&rows.iter().map(|row| row[0].as_str()).collect::<Vec<_>>().join("\n"));
         }
         if rows.is_empty() {
-            return self.lines(if items.is_empty() { nothing } else { "Nothing matches --filter." });
+            return self.lines(&self.selection.complete(if items.is_empty() {
+                nothing
+            } else {
+                "Nothing matches --filter."
+            }));
         }
         let mut header = columns.always.to_vec();
         if self.format == Format::Wide {
@@ -150,7 +163,7 @@ impl Output {
 
     /// A line for a person that is not the result: a warning, a hint.
     pub fn note(&self, text: &str) {
-        eprintln!("{text}");
+        eprintln!("{}", self.selection.complete(text));
     }
 
     /// Progress of something that has no measure yet. Shown on a terminal only.

@@ -31,9 +31,11 @@ pub fn contains(topology: &Topology, node: &NodeInfo) -> bool {
 pub fn choose<'a>(wanted: &TopologyRequirement, nodes: &'a [NodeInfo]) -> Result<&'a NodeInfo> {
     let mut places = wanted.preferred.iter().chain(&wanted.requisite);
     let found = places.find_map(|place| nodes.iter().find(|node| contains(place, node)));
-    found
-        .or(nodes.first().filter(|_| wanted.requisite.is_empty()))
-        .ok_or_else(|| Status::resource_exhausted("no storage node is in the required topology: see `levee node list`"))
+    found.or(nodes.first().filter(|_| wanted.requisite.is_empty())).ok_or_else(|| {
+        Status::resource_exhausted(
+            "no storage node is in the required topology: check the class's allowedTopologies, and the pod's node",
+        )
+    })
 }
 
 /// The zone, rack or name of a node. A rack comes with its zone, because its name may be used in others, too.

@@ -3,7 +3,7 @@
 //! The crate `tar` only decodes fields here. Its reader needs padding after the last file and digits in every number,
 //! reads any amount of extended headers into memory, and rejects binary values with a newline.
 
-use crate::fields::{BLOCK, Records, numeric, record};
+use crate::fields::{BLOCK, Records, numeric, path_in, record};
 use crate::limits::{MAX_EXTENSIONS, MAX_PATH};
 use crate::sparse;
 use anyhow::{Context, Result, ensure};
@@ -42,8 +42,8 @@ impl<R: Read> Member<'_, R> {
     }
 
     pub fn path(&self) -> Result<PathBuf> {
-        let key = if record(&self.records, sparse::NAME).is_some() { sparse::NAME } else { "path" };
-        rooted(&self.name(key, &self.header.path_bytes())?)
+        let is_renamed = sparse::size_in(&self.records).and(record(&self.records, sparse::NAME)).is_some();
+        rooted(&self.name(if is_renamed { sparse::NAME } else { "path" }, &path_in(self.header.as_bytes()))?)
     }
 
     pub fn link(&self) -> Result<PathBuf> {
@@ -58,7 +58,8 @@ impl<R: Read> Member<'_, R> {
 
     pub fn number(&self, field: Field) -> Result<i64> {
         let (key, range) = match field {
-            Field::Mode => ("mode", 100..108),
+            // No record overrides it.
+            Field::Mode => return number_of(&self.header, &Records::new(), "mode", 100..108),
             Field::Uid => ("uid", 108..116),
             Field::Gid => ("gid", 116..124),
             Field::Mtime => ("mtime", 136..148),
@@ -98,10 +99,10 @@ pub fn rooted(path: &Path) -> Result<PathBuf> {
     Ok(Path::new("/").join(path).components().collect())
 }
 
-/// `skip` passes over bytes that `visit` has not read.
+/// `skip` passes over bytes that `visit` has not read, and returns how many there were.
 pub fn for_each<R: Read>(
     mut source: R,
-    skip: impl Fn(&mut R, u64) -> io::Result<()>,
+    skip: impl Fn(&mut R, u64) -> io::Result<u64>,
     mut visit: impl FnMut(&mut Member<R>) -> Result<()>,
 ) -> Result<()> {
     let (mut records, none, mut room) = (Records::new(), Records::new(), MAX_EXTENSIONS);
@@ -122,7 +123,7 @@ pub fn for_each<R: Read>(
                 visit(&mut member)?;
             }
             let unread = member.content.limit();
-            skip(&mut source, unread)?;
+            ensure!(skip(&mut source, unread)? == unread, "not a valid tar archive: it ends within a file");
             room = MAX_EXTENSIONS;
         }
         skip(&mut source, size.wrapping_neg() % BLOCK as u64)?;
@@ -130,11 +131,13 @@ pub fn for_each<R: Read>(
     Ok(())
 }
 
-/// `None` at a block of zeros, or at the end of the input.
+/// `None` at two blocks of zeros, or at the end of the input.
 fn next_header(source: &mut impl Read) -> Result<Option<Header>> {
     let mut block = Vec::with_capacity(BLOCK);
     source.take(BLOCK as u64).read_to_end(&mut block)?;
     if block.iter().all(|byte| *byte == 0) {
+        source.take(BLOCK as u64).read_to_end(&mut block)?;
+        ensure!(block.iter().all(|byte| *byte == 0), "not a valid tar archive: it goes on after a block of zeros");
         return Ok(None);
     }
     ensure!(block.len() == BLOCK, "not a valid tar archive: it ends within a header");

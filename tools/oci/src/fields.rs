@@ -21,3 +21,16 @@ pub fn numeric(field: &[u8]) -> Option<i64> {
     let text = str::from_utf8(field).ok()?.trim_matches([' ', '\0']).split('\0').next()?;
     if text.is_empty() { Some(0) } else { u64::from_str_radix(text, 8).ok()?.try_into().ok() }
 }
+
+/// The name, after its prefix if the header has one. Go before 1.8 wrote one into GNU headers, where times belong.
+pub fn path_in(header: &[u8; BLOCK]) -> Vec<u8> {
+    let text = |field: &[u8]| field.split(|byte| *byte == 0).next().unwrap_or_default().to_vec();
+    let is_time = |field: &[u8]| field[0] == 0 || numeric(field).is_some();
+    let prefix = match (&header[257..263], &header[508..]) {
+        (b"ustar\0", b"tar\0") => text(&header[345..476]),
+        (b"ustar\0", _) => text(&header[345..500]),
+        (b"ustar ", _) if !is_time(&header[345..357]) || !is_time(&header[357..369]) => text(&header[345..500]),
+        _ => Vec::new(),
+    };
+    if prefix.is_empty() { text(&header[..100]) } else { [prefix, text(&header[..100])].join(&b'/') }
+}

@@ -30,11 +30,13 @@ struct Own {
     mtime: Option<i64>,
     /// Nothing of lower layers is left below it. This keeps repeated whiteouts from taking quadratic time.
     is_opaque: bool,
+    /// It was left out, and so are hard links to it.
+    is_device: bool,
 }
 
 pub fn apply<R: Read>(tar: R) -> Result<()> {
     let mut layer = Layer::default();
-    let skip = |tar: &mut R, len| io::copy(&mut tar.take(len), &mut io::sink()).map(drop);
+    let skip = |tar: &mut R, len| io::copy(&mut tar.take(len), &mut io::sink());
     archive::for_each(tar, skip, |member| {
         let path = member.path()?;
         layer.add(&path, member).with_context(|| format!("cannot unpack {path:?}"))
@@ -66,8 +68,18 @@ impl Layer {
         fs::create_dir_all(parent).context("its parent is not a directory of the image")?;
         let path = parent.canonicalize()?.join(name);
         ensure!(path.components().count() <= MAX_DEPTH, "it is more than {MAX_DEPTH} directories deep");
-        create(&path, member)?;
-        self.remember(&path)?.mtime = Some(member.number(Field::Mtime)?);
+        let is_device = match member.kind() {
+            EntryType::Link => self.own.get(&rooted(&member.link()?)?).is_some_and(|target| target.is_device),
+            kind => kind.is_character_special() || kind.is_block_special(),
+        };
+        // Runtimes provide devices. Those of an image could give access to the host's disks.
+        if is_device {
+            remove(&path)?
+        } else {
+            create(&path, member)?
+        }
+        let own = self.remember(&path)?;
+        (own.mtime, own.is_device) = (Some(member.number(Field::Mtime)?), is_device);
         Ok(())
     }
 
@@ -129,8 +141,6 @@ fn create(path: &Path, member: &mut Member<impl Read>) -> Result<()> {
         EntryType::Link => {
             return fs::hard_link(rooted(&member.link()?)?, path).context("it must link to a file of the image");
         }
-        // Runtimes provide devices. Those of an image could give access to the host's disks.
-        EntryType::Char | EntryType::Block => return Ok(()),
         _ => bail!("its type {kind:?} is not supported"),
     }
     set_attributes(path, member)

@@ -78,7 +78,7 @@ impl Layout {
         }
         ensure!(path.is_file(), "it is neither a directory nor a regular file");
         let (file, mut members) = (File::open(path)?, BTreeMap::new());
-        let skip = |file: &mut &File, len: u64| file.seek_relative(len.cast_signed());
+        let skip = |file: &mut &File, len: u64| file.seek_relative(len.cast_signed()).map(|()| len);
         archive::for_each(&file, skip, |member| {
             let path = member.path()?;
             if member.kind().is_file() && path.as_os_str().len() <= MAX_MEMBER_NAME {

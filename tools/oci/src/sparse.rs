@@ -40,7 +40,7 @@ impl Map {
 
     /// `None` if the file is not sparse. The newest format has its map at the start of the content.
     pub fn of_pax(records: &Records, content: &mut impl Read) -> Option<Result<Map>> {
-        let size = record(records, "GNU.sparse.size").or(record(records, "GNU.sparse.realsize"))?;
+        let size = size_in(records)?;
         let numbers = match (record(records, "GNU.sparse.major"), record(records, MAP)) {
             (Some(b"1"), _) => read_numbers(content),
             (_, Some(list)) => list.split(|byte| *byte == b',').map(decimal).collect(),
@@ -62,6 +62,11 @@ impl Map {
         }
         Ok(())
     }
+}
+
+/// Present only for a sparse file.
+pub fn size_in(records: &Records) -> Option<&[u8]> {
+    record(records, "GNU.sparse.size").or(record(records, "GNU.sparse.realsize"))
 }
 
 fn decimal(text: &[u8]) -> Option<u64> {

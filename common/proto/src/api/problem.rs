@@ -99,10 +99,20 @@ pub fn without_commands(message: &str) -> String {
         let end = rest[start..].find(')').map_or(rest.len(), |at| start + at + 1);
         rest.replace_range(start..end, "");
     }
-    let clauses = rest.split_inclusive("; ").flat_map(|part| part.split_inclusive(": "));
-    let kept: String = clauses.filter(|clause| !has_command(clause)).collect();
-    let kept = kept.trim_end_matches([':', ';', ' ']);
-    format!("{}{request}", if kept.is_empty() { message } else { kept })
+    let mut kept = String::new();
+    let (mut rest, mut joint) = (rest.as_str(), "");
+    while !rest.is_empty() {
+        let found = ["; ", ": ", ". ", ", or "].into_iter().filter_map(|next| Some((rest.find(next)?, next))).min();
+        let (end, next) = found.unwrap_or((rest.len(), ""));
+        let clause = &rest[..end];
+        if !has_command(clause) {
+            kept.extend([if kept.is_empty() { "" } else { joint }, clause]);
+        }
+        // An alternative to a command takes its place.
+        joint = if has_command(clause) && next == ", or " { joint } else { next };
+        rest = &rest[end + next.len()..];
+    }
+    format!("{}{request}", if kept.is_empty() { message } else { &kept })
 }
 
 impl std::fmt::Display for Problem {
@@ -124,9 +134,11 @@ mod tests {
             ("no type 'p:x': `levee type list` shows them (request 7)", "no type 'p:x' (request 7)"),
             (
                 "cannot mount: no daemon: name one with --node; it may be down",
-                "cannot mount: no daemon: it may be down",
+                "cannot mount: no daemon; it may be down",
             ),
             ("too old: upgrade them (`levee meta list` shows them), then retry", "too old: upgrade them, then retry"),
+            ("not possible: too many, or clone it with `levee volume create`", "not possible: too many"),
+            ("it is busy: run `levee volume detach a`, or wait", "it is busy: wait"),
             ("it is full: add disks; or wait", "it is full: add disks; or wait"),
             ("--size is too small", "--size is too small"),
             ("`levee up` has failed", "`levee up` has failed"),

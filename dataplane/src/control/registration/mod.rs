@@ -67,9 +67,10 @@ impl Registration {
 
     /// Waits until the cluster takes the node, or refuses it.
     async fn register(&self, described: &Described) -> Result<Registered> {
-        let request = RegisterNode { leave_out_removed: true, ..self.introduction(described).await? };
         let mut complaint = Complaint::default();
         loop {
+            // A wildcard address can be replaced only once there is a route.
+            let request = RegisterNode { leave_out_removed: true, ..self.introduction(described).await? };
             let refused = match self.node.meta.register(&request).await {
                 Ok(registered) => return Ok(registered),
                 Err(e) => e,
@@ -93,8 +94,8 @@ impl Registration {
         Ok(RegisterNode {
             name: args.name.clone(),
             incarnation: self.node.incarnation,
-            admin_url: format!("{scheme}://{}", announced(args, args.admin)?),
-            cores: args.data.iter().map(|listen| Ok(announced(args, *listen)?.to_string())).collect::<Result<_>>()?,
+            admin_url: format!("{scheme}://{}", announced(args, args.admin)),
+            cores: args.data.iter().map(|listen| announced(args, *listen).to_string()).collect(),
             cluster: disks.cluster()?,
             disks: described.values().cloned().collect(),
             zone: args.zone.clone(),

@@ -112,6 +112,8 @@ def hostile_layers():
         ("out of range", entry("file", uid=1 << 32, mode=0o4755)),
         ("ends within", entry("file", size=1 << 20)),
         ("not a valid tar", b"\x1b" * 1024),
+        ("block of zeros", entry("a") + bytes(512) + entry("b")),
+        ("ends within", entry(".wh.a", size=1 << 20)),
         ("deep", entry("d/" * 200 + "file")),
         ("too large", entry("file", pax_headers={"comment": " " * (2 << 20)})),
         ("--size", entry("bomb", data=bytes(20 << 20))),
@@ -184,6 +186,9 @@ def lenient_layers():
         patched(entry("old-directory/", DIRTYPE), 156, b"\0"),
         entry("sized", size=0, pax_headers={"size": "5", "uid": ""}) + b"sized".ljust(512, b"\0"),
         entry(".wh..wh.aufs") + entry(".wh..wh.plnk/12.34", data=b"tool") + link("tool", ".wh..wh.plnk/12.34", LNKTYPE),
+        entry("null", BLKTYPE) + link("null-too", "null", LNKTYPE),
+        entry("plain", mode=0o644, pax_headers={"mode": "2541", "GNU.sparse.name": "other"}),
+        patched(patched(entry("prefixed", data=b"prefixed"), 257, b"ustar  \0"), 345, b"directory"),
         entry("unpadded", data=b"unpadded")[: 512 + 8],
     ]
     done = attempt([image(*sparse, b"".join(odd))])
@@ -192,6 +197,7 @@ def lenient_layers():
     assert all((ROOT / f"sparse-{n}").read_bytes() == Path("holes/file").read_bytes() for n in range(len(formats)))
     assert all((ROOT / name).read_text() == name for name in ("blank", "sized", "tool", "unpadded"))
     assert (ROOT / "binary-id").stat().st_uid == 0x300000 and (ROOT / "old-directory").is_dir()
+    assert (ROOT / "plain").stat().st_mode == 0o100644 and (ROOT / "directory/prefixed").exists()
     assert (ROOT / "no-size").is_file() and not list(ROOT.glob(".wh.*"))
     levee("image", "delete", "odd")
     levee("unmount", ROOT)

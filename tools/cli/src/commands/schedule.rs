@@ -40,6 +40,9 @@ pub async fn run(command: &cli::Schedule, meta: &MetaClient, out: &Output) -> an
     }
 }
 
+/// Names that a warning lists.
+const MAX_NAMED: usize = 10;
+
 /// Volumes may be created later, so a name that matches none is no error.
 async fn warn_of_mistakes(meta: &MetaClient, info: &ScheduleInfo, out: &Output) {
     let Schedule { name, volumes: entries, at, .. } = &info.schedule;
@@ -53,7 +56,11 @@ async fn warn_of_mistakes(meta: &MetaClient, info: &ScheduleInfo, out: &Output) 
         let fits = |name: &str| entry.strip_suffix('*').map_or(entry == name, |prefix| name.starts_with(prefix));
         volumes.iter().any(|volume| !volume.image && fits(&volume.name))
     };
-    let unused: Vec<_> = entries.iter().map(String::as_str).filter(|entry| !is_used(entry)).collect();
+    let mut unused: Vec<_> = entries.iter().filter(|entry| !is_used(entry)).cloned().collect();
+    if unused.len() > MAX_NAMED {
+        let more = format!("and {} more", unused.drain(MAX_NAMED..).len());
+        unused.push(more);
+    }
     if !unused.is_empty() {
         out.note(&format!("levee: warning: no volume matches {}: see `levee volume list`", unused.join(", ")));
     }

@@ -8,7 +8,7 @@ use crate::limits::SNAPSHOT_WAIT;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_mount::Frozen;
-use levee_proto::api::{CreateSnapshots, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
+use levee_proto::api::{CreateSnapshots, ProblemKind, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
 use serde_json::json;
@@ -231,6 +231,14 @@ pub async fn rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> a
 }
 
 pub async fn check_rollback(meta: &MetaClient, name: &SnapshotName, out: &Output) -> anyhow::Result<()> {
-    meta.check_rollback(name).await?;
+    match meta.check_rollback(name).await {
+        // Meta servers before 0.3.0 lack the route.
+        Err(error) if error.is(ProblemKind::NotFound) => {
+            complete(meta, name).await?;
+            anyhow::ensure!(!meta.volume(&name.volume).await?.protected, "volume '{}' is protected", name.volume);
+            out.note("levee: warning: these meta servers cannot check sizes and quotas before a rollback");
+        }
+        checked => checked?,
+    }
     out.result(&json!({ "possible": true }), || format!("Volume {} can be rolled back to {name}.", name.volume))
 }

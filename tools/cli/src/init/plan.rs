@@ -124,6 +124,10 @@ impl<'a> Plan<'a> {
         let resolved: BTreeMap<_, _> = named_hosts(self.args).filter_map(|(at, name)| Some((name?, at))).collect();
         let mut notes: Vec<_> =
             resolved.iter().map(|(name, at)| format!("{name} is {at}, which the files use")).collect();
+        let is_local: BTreeSet<_> = named_hosts(self.args).map(|(address, _)| address.is_loopback()).collect();
+        if is_local.len() > 1 {
+            notes.push("some hosts have a loopback address, which the others cannot reach".into());
+        }
         let storing = self.args.node.iter().filter(|node| !node.disks.is_empty()).count();
         if storing < USUAL_COPIES {
             notes

@@ -67,7 +67,7 @@ impl FromStr for HostSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.trim();
+        let text = text.trim().trim_end_matches('.');
         if let Ok(address) = text.trim_start_matches('[').trim_end_matches(']').parse() {
             return Ok(HostSpec { address, name: None });
         }

@@ -6,6 +6,7 @@ A request goes to one meta server after the other until one answers. Every chang
 it after a lost response is safe. Redirects and proxies are not followed: they would see the token.
 """
 
+import codecs
 import http.client
 import json
 import ssl
@@ -18,6 +19,7 @@ RESPONSE_SECONDS = 20
 FIRST_PAUSE_SECONDS = 0.02
 MAX_PAUSE_SECONDS = 0.5
 MAX_RESPONSE_BYTES = 64 << 20
+MAX_TOKEN_BYTES = 64 << 10
 MAX_PAGES = 10_000
 PAGE_ITEMS = 1000
 
@@ -143,6 +145,14 @@ class Client:
         # The detail may advise commands of `levee`, which would bypass the calling system. Older servers have no reason.
         reason = problem.get("reason") or problem.get("detail", f"status {response.status}")
         raise LeveeError(problem.get("kind", "unavailable"), reason)
+
+
+def read_token(file: str) -> str:
+    """Reads a token as editors save it. Of a file that is too large for one, only the start is read."""
+    with open(file, "rb") as opened:
+        data = opened.read(MAX_TOKEN_BYTES)
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return data.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")
 
 
 def _server(url, token):

@@ -3,7 +3,7 @@
 import contextlib
 import uuid
 
-from .api import Client, LeveeError, attempts, path
+from .api import Client, LeveeError, attempts, path, read_token
 
 # Labels: Cinder has a record of it; a snapshot that the driver took for itself; the ancestors of a clone.
 MANAGED = "cinder.managed"
@@ -36,8 +36,7 @@ class Volumes:
         token = None
         if token_file:
             try:
-                with open(token_file, errors="replace") as file:
-                    token = file.read()
+                token = read_token(token_file)
             except OSError as error:
                 raise LeveeError("invalid", f"cannot read the token in {token_file}: {error.strerror}") from None
         self.api = Client(urls, token, ca_file, project, timeout)

@@ -1,12 +1,11 @@
 """The provider's settings, and the program that OpenTofu starts."""
 
 import os
-from pathlib import Path
 
 from tf import iface, runner, types
 from tf.schema import Attribute, Schema
 
-from .api import Client, LeveeError
+from .api import Client, LeveeError, read_token
 from .resources import Snapshot, Volume
 
 SETTINGS = {
@@ -25,7 +24,7 @@ def connect(config):
         raise ValueError("set `cluster` or LEVEE_CLUSTER to the URLs of the meta servers")
     token = None if config["token_file"] else os.environ.get("LEVEE_TOKEN")
     if not token and settings["token_file"]:
-        token = Path(settings["token_file"]).read_text(encoding="ascii", errors="replace")
+        token = read_token(settings["token_file"])
     return Client(settings["cluster"].split(","), token, settings["ca_file"], settings["project"])
 
 

@@ -75,7 +75,10 @@ async fn init(location: &str, key_file: &cli::KeyFile, out: &Output) -> anyhow::
     created?;
     out.result(&json!({ "repository": location }), || {
         let location = levee_file::quoted(location);
-        format!("The repository is created; `levee backup create VOLUME@SNAPSHOT --repository {location}` uses it.")
+        let key = path.map(|path| format!(" --key-file {}", levee_file::quoted(path))).unwrap_or_default();
+        format!(
+            "The repository is created; `levee backup create VOLUME@SNAPSHOT --repository {location}{key}` uses it."
+        )
     })
 }
 

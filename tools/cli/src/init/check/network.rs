@@ -138,11 +138,22 @@ async fn name(node: &Options, admin: Option<&String>, meta: &MetaClient, patienc
     Some(judge_name(&name, own, &nodes))
 }
 
+/// For a wildcard, the daemon registers an address of this host.
+fn is_own(registered: &str, configured: &str) -> bool {
+    let [registered_at, configured_at] = [registered, configured].map(|text| text.parse::<std::net::SocketAddr>().ok());
+    let replaces_wildcard = registered_at.zip(configured_at).is_some_and(|(at, any)| {
+        any.ip().is_unspecified() && at.port() == any.port() && std::net::UdpSocket::bind((at.ip(), 0)).is_ok()
+    });
+    registered == configured || replaces_wildcard
+}
+
 fn judge_name(name: &str, own: &str, nodes: &[NodeInfo]) -> Finding {
     let what = format!("name {name}");
     match nodes.iter().find(|node| node.name == name) {
         None => Finding::ok(what, "no other node has it"),
-        Some(node) if address_of(&node.admin_url) == own => Finding::ok(what, "known to the cluster as this node"),
+        Some(node) if is_own(&address_of(&node.admin_url), own) => {
+            Finding::ok(what, "known to the cluster as this node")
+        }
         Some(node) if node.state == NodeState::Up => Finding::missing(
             what,
             format!("a node of this name is up at {}", node.admin_url),

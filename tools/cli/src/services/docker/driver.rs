@@ -123,6 +123,8 @@ impl Driver {
         let args: Vec<_> = ["volume", "create", name].into_iter().chain(flags.iter().map(String::as_str)).collect();
         match self.levee.run::<Value>(&args) {
             Err(error) if levee_mount::kind(&error) == "exists" => find(meta, name).await.map(drop),
+            // Docker's options have no dashes.
+            Err(error) if levee_mount::kind(&error) == "usage" => bail!(error.to_string().replace("--", "")),
             created => created.map(drop),
         }
     }

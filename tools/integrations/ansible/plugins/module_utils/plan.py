@@ -5,11 +5,10 @@ So check mode cannot change anything, and a task that a module refuses has not b
 
 import os
 from functools import partial
-from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule, env_fallback
 
-from .api import Client, LeveeError
+from .api import Client, LeveeError, read_token
 
 CONNECTION = {
     "cluster": dict(type="list", elements="str", required=True, fallback=(env_fallback, ["LEVEE_CLUSTER"])),
@@ -80,6 +79,6 @@ def _token(params):
     if token or not file:
         return token
     try:
-        return Path(file).read_text(encoding="ascii", errors="replace")
+        return read_token(file)
     except OSError as error:
         refuse(f"cannot read the token from {file}: {error.strerror}")
