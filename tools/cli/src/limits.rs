@@ -127,6 +127,8 @@ pub const MAP_FLUSH_TIME: Duration = Duration::from_secs(30);
 pub const MAP_TIME: Duration = Duration::from_secs(80);
 /// Delay between the death of that process and the start of its standby, which bounds the rate of a crash loop.
 pub const STANDBY_DELAY: Duration = Duration::from_millis(200);
+/// Retry delay of a standby whose process has ended with an error.
+pub const STANDBY_RETRY: Duration = Duration::from_secs(3);
 /// How long `levee map --restart` leaves the device to the standby, before it starts a process itself.
 pub const STANDBY_TIME: Duration = Duration::from_secs(10);
 /// Processes that may take a device one after the other while a command tries to stop them.

@@ -54,6 +54,28 @@ impl Host {
         Ok(())
     }
 
+    /// Gives waiting devices a process with this driver's token: their standby's may have expired.
+    pub fn recover_devices(&self) -> Result<()> {
+        let is_own = |record: &Record| record.driver == self.endpoint && record.kind != Kind::Socket;
+        let staged: Vec<_> = Record::all().filter(is_own).map(|record| record.volume).collect();
+        let mappings: Vec<Mapping> = if staged.is_empty() { Vec::new() } else { self.levee.run(&["mapped"])? };
+        let mut outcome = Ok(());
+        for mapping in mappings.into_iter().filter(|mapping| mapping.recoverable && staged.contains(&mapping.name)) {
+            outcome = outcome.and(self.recover(mapping));
+        }
+        outcome
+    }
+
+    /// A live process is moved too: it may have come up here after the command that started it had given up.
+    fn recover(&self, mut mapping: Mapping) -> Result<()> {
+        if mapping.pid.is_none() {
+            Volume::lock(&self.levee, &mapping.name)?.device()?;
+            mapping = Mapping::find(&self.levee, &mapping.name)?.unwrap_or(mapping);
+        }
+        let mut pids = mapping.pid.into_iter().chain(mapping.standby_pid).filter(|pid| *pid > 0);
+        pids.try_for_each(|pid| self.move_to_cgroups(pid))
+    }
+
     fn mapping(&self, record: &Record) -> Result<Option<Mapping>> {
         Mapping::find(&self.levee, &record.volume)
     }

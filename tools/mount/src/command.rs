@@ -29,17 +29,25 @@ impl MountCommand<'_> {
             .map(drop)
     }
 
-    /// The kernel adds a mount only with the access of the file system's first one. It can be changed afterwards, and
-    /// read-only mounts stay so.
-    pub fn run_beside_others(&self) -> Result<()> {
+    /// The kernel adds a mount only with the access of the file system's first one. It can be changed afterwards, but
+    /// that does not propagate. So it is done at `staging`, where only root can go. Read-only mounts stay so.
+    pub fn run_beside_others(&self, staging: &Path) -> Result<()> {
         let Err(error) = self.run() else { return Ok(()) };
-        if self.norecovery || (MountCommand { read_only: !self.read_only, ..*self }).run().is_err() {
+        if self.norecovery {
             return Err(error);
         }
+        // A killed process may have left it.
+        table::unmount(staging)?;
+        std::fs::create_dir_all(staging)?;
         let change = if self.read_only { "-oremount,bind,ro" } else { "-oremount,rw" };
-        run(Command::new("mount").arg(change).arg(self.target))
-            .map(drop)
-            .inspect_err(|_| _ = table::unmount(self.target))
+        let mounted = MountCommand { read_only: !self.read_only, target: staging, ..*self }
+            .run()
+            .map_err(|_| error)
+            .and_then(|()| run(Command::new("mount").arg(change).arg(staging)))
+            .and_then(|_| run(Command::new("mount").arg("--bind").arg(staging).arg(self.target)));
+        table::unmount(staging)?;
+        std::fs::remove_dir(staging)?;
+        mounted.map(drop)
     }
 
     /// Returns why the file system could not be grown, which is no reason to leave it unmounted. Growing it while it is

@@ -4,8 +4,9 @@ use anyhow::{Context, Result};
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 #[derive(Debug)]
 pub struct Entry {
@@ -42,13 +43,16 @@ pub fn unmount(target: &Path) -> Result<()> {
 /// directory above it gets such a copy, which keeps the device busy. The kernel drops them with their mount point, so
 /// that is replaced, unless it has content.
 pub fn drop_copies(target: &Path) -> Result<()> {
-    let Some(old) = target.symlink_metadata().ok().filter(|_| fs::remove_dir(target).is_ok()) else { return Ok(()) };
-    let restore = || {
-        fs::DirBuilder::new().mode(0o700).create(target)?;
-        chown(target, Some(old.uid()), Some(old.gid()))?;
-        fs::set_permissions(target, old.permissions())
-    };
-    restore().with_context(|| format!("cannot create {} again", target.display()))
+    let is_empty = fs::read_dir(target).is_ok_and(|mut entries| entries.next().is_none());
+    let Some(parent) = target.parent().filter(|_| is_empty) else { return Ok(()) };
+    let twin =
+        parent.join(format!(".levee-{}", std::process::id())).with_extension(target.metadata()?.ino().to_string());
+    // This keeps the owner, the mode, ACLs and security labels. If it fails, the caller finds the device busy.
+    let copied = Command::new("cp").args(["--archive", "--no-target-directory"]).arg(target).arg(&twin).output();
+    if !copied.is_ok_and(|done| done.status.success()) || fs::rename(&twin, target).is_err() {
+        let _ = fs::remove_dir(twin);
+    }
+    Ok(())
 }
 
 fn parse(line: &[u8]) -> Option<Entry> {

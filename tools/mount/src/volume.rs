@@ -36,7 +36,7 @@ pub struct Mounted {
 /// An entry of `levee mapped`.
 #[derive(Deserialize)]
 pub struct Mapping {
-    name: String,
+    pub name: String,
     device: PathBuf,
     pub read_only: bool,
     /// Absent if the process has died.
@@ -131,7 +131,7 @@ impl<'a> Volume<'a> {
     }
 
     pub fn unmap(&self) -> Result<()> {
-        let Some(mapping) = self.mapping()? else { return Ok(()) };
+        let Some(mapping) = self.recovered()? else { return Ok(()) };
         ensure!(!mapping.is_claimed(), self.conflict("is still mounted, perhaps in a container: stop using it"));
         self.levee.run::<IgnoredAny>(&["unmap", &self.name]).map(drop)
     }
@@ -249,7 +249,9 @@ impl<'a> Volume<'a> {
         let norecovery = mapping.read_only;
         let mount = MountCommand { file_system, device: &device, target, flags: &options.flags, read_only, norecovery };
         let not_grown = match () {
-            () if mapping.is_claimed() => mount.run_beside_others().map(|()| None)?,
+            () if mapping.is_claimed() => {
+                mount.run_beside_others(&Path::new(LOCKS).join(format!(".{}", self.name))).map(|()| None)?
+            }
             () if read_only || found.is_none() => mount.run().map(|()| None)?,
             () => mount.run_checked_and_grown()?,
         };

@@ -59,13 +59,20 @@ silently levee mount plain ./a
 for n in 1 2 3; do say "$n" >"a/file-$n" && sync "a/file-$n"; done
 silently levee snapshot create plain@live
 for dir in ./b ./b ./c; do silently levee mount plain@live "$dir"; done
-equal "$(cat b/file-* | xargs) $(levee volume list -q)" '1 2 3 plain'
+equal "$(cat b/file-* | xargs)" '1 2 3'
+wait_for 60 'the clone to be hidden' eval '[ "$(levee volume list -q)" = plain ]'
 refused Read-only touch b/file
 silently levee schedule create all '*' --at @daily --keep-last 1
 silently levee schedule run all
 silently levee unmount ./b
 equal "$(cat c/file-3)" 3
-silently levee unmount plain@live
+silently levee snapshot rename plain@live renamed
+refused 'still mounted' levee unmap plain@renamed
+silently levee unmount plain@renamed
+silently levee snapshot rename plain@renamed live
+silently levee mount plain@live ./b
+umount b
+silently levee unmap plain@live
 equal "$(levee volume list -o wide | grep -c mount-)" 0
 say unsynced >a/late
 silently levee volume create idle --size 16M
@@ -82,11 +89,14 @@ silently levee unmount ./b
 silently levee project quota default --volumes none
 
 step 'read-only and writable mounts go together, and copies in other namespaces do not keep the volume'
-silently levee mount plain ./b --read-only
-refused Read-only touch b/file
+mkdir shared slave
+mount --bind --make-shared shared shared
+mount --bind --make-slave shared slave
+silently levee mount plain shared/b --read-only
+for dir in shared slave; do refused Read-only touch $dir/b/file; done
 touch a/file
-silently levee unmount ./a
-silently levee unmount ./b
+silently levee unmount plain
+umount slave shared
 silently levee mount plain ./b --read-only
 chmod 751 a
 silently levee mount plain ./a
@@ -109,9 +119,18 @@ silently levee unmount old
 
 step 'a mapping follows its token file'
 levee token create old --role operator >token 2>/dev/null
-silently levee mount old ./a --read-only --token-file token
+silently levee mount old ./a --read-only --token-file token --node node-1
 levee token create new --role operator >token 2>/dev/null
 silently levee token revoke old
+# Another project's token must not make the volume look deleted.
+silently levee project create elsewhere
+cp token good
+levee token create elsewhere --role operator --project elsewhere >token 2>/dev/null
+silently levee down --kill node-1
+silently levee up --detach node-1
+wait_for 60 'the token to be refused' grep -q 'another project' /run/levee-map/old.log
+mv good token
+dd if=/dev/levee/old of=/dev/null bs=4k count=1 iflag=direct status=none
 silently levee unmount ./a
 is_detached old
 silently levee volume delete old --purge

@@ -1,7 +1,9 @@
 //! An HTTP client that follows the files of its token and its authorities, which may be replaced while a command runs.
 
-use super::Access;
-use super::http::http_client;
+use super::http::{attempt, http_client};
+use super::{Access, MetaClient, Result};
+use levee_proto::api::{Role, Session};
+use reqwest::Method;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Reads the credentials again; `None` if they cannot be read now, as while a file is being written.
@@ -14,11 +16,20 @@ struct State {
     client: reqwest::Client,
     access: Option<Access>,
     reload: Option<Reload>,
+    /// The project that a new token must have, and the last credentials that did not.
+    pinned: Option<Option<String>>,
+    refused: Option<Access>,
 }
 
 impl Http {
     pub fn new(access: Option<&Access>) -> Http {
-        Http(Arc::new(Mutex::new(State { client: http_client(access), access: access.cloned(), reload: None })))
+        Http(Arc::new(Mutex::new(State {
+            client: http_client(access),
+            access: access.cloned(),
+            reload: None,
+            pinned: None,
+            refused: None,
+        })))
     }
 
     /// A client without a token never gets one, because its URLs may lack TLS.
@@ -28,16 +39,56 @@ impl Http {
     }
 
     pub fn current(&self) -> reqwest::Client {
-        let mut state = self.state();
-        if let Some(access) = state.reload.as_ref().and_then(|reload| reload())
-            && state.access.as_ref() != Some(&access)
+        if self.state().pinned.is_none()
+            && let Some(access) = self.replacement()
         {
-            (state.client, state.access) = (http_client(Some(&access)), Some(access));
+            self.adopt(access);
         }
-        state.client.clone()
+        self.state().client.clone()
+    }
+
+    fn replacement(&self) -> Option<Access> {
+        let state = self.state();
+        let is_new =
+            |access: &Access| ![&state.access, &state.refused].iter().any(|known| known.as_ref() == Some(access));
+        state.reload.as_ref()?().filter(is_new)
+    }
+
+    fn adopt(&self, access: Access) {
+        let mut state = self.state();
+        (state.client, state.access) = (http_client(Some(&access)), Some(access));
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl MetaClient {
+    /// From now on, only tokens that give names the same meaning are followed. With one of another project, a volume
+    /// in use would look as if it had been deleted.
+    pub async fn pin_project(&self) -> Result<()> {
+        if self.has_token {
+            let project = self.own_project().await?;
+            self.http.state().pinned = Some(project);
+        }
+        Ok(())
+    }
+
+    /// Asks the server at `url` about replaced credentials, and adopts them if they fit.
+    pub(super) async fn renew_pinned(&self, url: &str) {
+        let pinned = self.http.state().pinned.clone();
+        let Some((pinned, access)) = pinned.and_then(|pinned| Some((pinned, self.http.replacement()?))) else { return };
+        let answer = attempt(&http_client(Some(&access)), &Method::GET, &format!("{url}/v1/session"), None, None).await;
+        let Some(session) = answer.ok().and_then(|body| serde_json::from_slice::<Session>(&body).ok()) else { return };
+        let is_same = session.project == pinned || session.project.is_none() && self.project.is_some();
+        if is_same && session.role != Role::Viewer {
+            self.http.adopt(access);
+        } else {
+            eprintln!(
+                "levee: the token was replaced by one of another project or of a viewer, so the old one stays in use"
+            );
+            self.http.state().refused = Some(access);
+        }
     }
 }

@@ -78,7 +78,7 @@ pub async fn unmount(Unmount { what }: &Unmount, global: &Global, out: &Output) 
         let meta = cluster::connect(global)?;
         let name = meta.full_name(what).await?;
         if let Some(snapshot) = SnapshotName::parse(&name) {
-            snapshot_mount::unmount_all(&meta, &levee, &snapshot).await?;
+            snapshot_mount::release(&meta, &levee, &snapshot, |clone| clone.unmount_all()).await?;
         }
         let volume = Volume::lock(&levee, &name)?;
         let is_meant = !volume.mounts()?.is_empty() || table::at(path)?.is_none();

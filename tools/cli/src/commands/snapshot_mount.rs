@@ -64,30 +64,48 @@ pub async fn discard(meta: &MetaClient, name: &str) -> Result<()> {
     }
 }
 
-/// Unmounts and deletes this host's clones of a snapshot, and those that a crash has left.
-pub async fn unmount_all(meta: &MetaClient, levee: &Levee, snapshot: &SnapshotName) -> Result<()> {
-    let wanted = [Some(snapshot.snapshot.as_str()), Some(plain_name(&snapshot.volume))];
-    for clone in meta.volumes().await? {
-        if [MOUNT_CLONE_LABEL, VOLUME_LABEL].map(|key| clone.labels.get(key).map(String::as_str)) != wanted {
-            continue;
-        }
+/// Unmaps and deletes this host's clones of a snapshot, and those that a crash has left. Returns whether it had any.
+pub async fn release(
+    meta: &MetaClient,
+    levee: &Levee,
+    snapshot: &SnapshotName,
+    unmap: impl Fn(&Volume) -> Result<()>,
+) -> Result<bool> {
+    let mut had_any = false;
+    for clone in meta.volumes().await?.iter().filter(|clone| is_clone_of(clone, snapshot)) {
         let name = meta.full_name(&clone.name).await?;
         if project_of(&name) != project_of(&snapshot.volume) {
             continue;
         }
         let volume = Volume::lock(levee, &name)?;
-        if Mapping::find(levee, &name)?.is_some() || is_leftover_here(meta, &clone).await? {
-            volume.unmount_all()?;
+        if Mapping::find(levee, &name)?.is_some() || is_leftover_here(meta, clone).await? {
+            unmap(&volume)?;
             discard(meta, &name).await?;
+            had_any = true;
         }
     }
-    Ok(())
+    Ok(had_any)
+}
+
+/// The parent follows a rename. The label names a volume that has been deleted.
+fn is_clone_of(clone: &VolumeInfo, snapshot: &SnapshotName) -> bool {
+    clone.parent.as_ref().filter(|_| is_mount_clone(clone)).is_some_and(|parent| {
+        let volume = parent.volume.as_ref().or(clone.labels.get(VOLUME_LABEL));
+        parent.snapshot == snapshot.snapshot && volume.is_some_and(|it| plain_name(it) == plain_name(&snapshot.volume))
+    })
+}
+
+/// Whether it is such a clone, and in use. One that a crash has left must be seen, because it keeps its snapshot's data.
+pub fn is_hidden(volume: &VolumeInfo) -> bool {
+    is_mount_clone(volume) && is_used(volume)
+}
+
+fn is_used(clone: &VolumeInfo) -> bool {
+    redundancy::user(clone).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
 }
 
 async fn is_leftover_here(meta: &MetaClient, clone: &VolumeInfo) -> Result<bool> {
-    let is_used =
-        redundancy::user(clone).and_then(|user| user.report.as_ref()).is_some_and(|it| it.front_end.connected);
     let is_own =
         |node: &NodeInfo| clone.name.ends_with(&format!("-{}", node.id)) && super::temporary_attach::is_here(node);
-    Ok(!is_used && meta.nodes().await?.iter().any(is_own))
+    Ok(!is_used(clone) && meta.nodes().await?.iter().any(is_own))
 }

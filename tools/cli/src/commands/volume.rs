@@ -1,6 +1,6 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
-use super::snapshot_mount::is_mount_clone;
+use super::snapshot_mount::is_hidden;
 use super::{latency, loss, marks, qos, redundancy, usage};
 use crate::cli::{Create, Listing};
 use crate::client::MetaClient;
@@ -66,7 +66,7 @@ pub fn family(name: &str, count: Option<u32>, first: u32) -> Result<Family, Usag
 /// Images have a list of their own.
 pub async fn list(meta: &MetaClient, how: &Listing, out: &Output) -> anyhow::Result<()> {
     let mut volumes = meta.volumes().await?;
-    volumes.retain(|volume| !volume.image && (out.is_wide() || !is_mount_clone(volume)));
+    volumes.retain(|volume| !volume.image && (out.is_wide() || !is_hidden(volume)));
     let volumes: Vec<_> = volumes.iter().map(|volume| Listed { volume, used: loss::allocated(volume) }).collect();
     out.list(how, &volumes, &COLUMNS, row, "No volumes. `levee volume create NAME --size 10G` creates one.")
 }

@@ -26,6 +26,7 @@ pub async fn serve(meta: MetaClient, args: &Nbd, out: &Output) -> Result<()> {
     let mut signals = Signals::install()?;
     // A wrong token or name is told now, and not to the first client.
     meta.nodes().await?;
+    meta.pin_project().await?;
     let peers = args.peers.load()?;
     let mut args = args.clone();
     for name in &mut args.names {

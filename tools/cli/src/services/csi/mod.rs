@@ -43,6 +43,9 @@ pub async fn serve(args: &Csi, global: &Global, out: &Output) -> Result<()> {
         .add_optional_service(has_controller.then(|| group_controller_server::GroupControllerServer::new(services())))
         .add_optional_service(has_node.then(|| node_server::NodeServer::new(services())));
     out.result(&serde_json::json!({ "address": address }), || format!("Serving CSI on {address}."))?;
+    if has_node {
+        watch::recover_devices(driver.clone())?;
+    }
     notify_ready()?;
     let serving = async {
         tokio::select! {

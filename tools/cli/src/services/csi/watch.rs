@@ -10,6 +10,7 @@ use levee_csi::limits::{RECHECK_TIME, WATCH_PAUSE};
 use levee_csi::record::Record;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 enum Checked {
@@ -51,4 +52,17 @@ async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Resul
         record.volume
     );
     Ok(Checked::Fenced)
+}
+
+/// On a thread of its own, because a restart waits for the cluster.
+pub fn recover_devices(driver: Arc<Driver>) -> std::io::Result<()> {
+    let recover = move || {
+        loop {
+            std::thread::sleep(RECHECK_TIME);
+            if let Err(error) = driver.host.recover_devices() {
+                eprintln!("levee: cannot restart the process of a device yet: {error:#}");
+            }
+        }
+    };
+    std::thread::Builder::new().name("recovery".into()).spawn(recover).map(drop)
 }

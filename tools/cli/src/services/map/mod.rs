@@ -10,17 +10,19 @@ use crate::cli::{Global, Map, Unmap};
 use crate::client::wait_for;
 use crate::cluster::{self, Target};
 use crate::commands::hold::release;
-use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_DELAY, STANDBY_TIME};
+use crate::commands::snapshot_mount;
+use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_TIME};
 use crate::local;
 use crate::login::profile::share_a_server;
 use crate::output::{Output, word};
 use anyhow::{Context, Result, bail, ensure};
-use levee_proto::api::{ProblemKind, Scope, SnapshotName};
+use levee_proto::api::{Scope, SnapshotName};
 use mapping::{Mapping, wait_unused};
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use record::{Claim, Record};
+use serde::de::IgnoredAny;
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
 
@@ -41,7 +43,7 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
              cluster, mapped by 0.3.0 or later"
         );
     } else if let Some(mapping) = live.as_ref().filter(|_| args.reuse) {
-        let is_same = record.is_some_and(|record| share_a_server(&record.cluster, &urls));
+        let is_same = record.as_ref().is_some_and(|record| share_a_server(&record.cluster, &urls));
         ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
         let read_only = args.read_only || SnapshotName::parse(name).is_some();
         ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
@@ -52,33 +54,37 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
     }
     // The common mistakes keep their kind and exit status if they are found in this process. Nor is a process stopped
     // while its successor could not work.
-    match cluster::connect(global)?.volume(&args.volume).await {
-        Err(error) if !(is_continued && error.is(ProblemKind::NotFound)) => return Err(error.into()),
-        _ => {}
-    }
-    if is_continued && let Some(mapping) = leave_to_standby(name, live.is_some()).await? {
-        return mapping.announce(out);
+    let meta = cluster::connect(global)?;
+    match record.and_then(|record| record.session).filter(|_| is_continued) {
+        None => _ = meta.volume(&args.volume).await?,
+        Some(session) => {
+            let is_ours = resume::if_still_ours(&meta, &args.volume, &session).await?.is_some();
+            ensure!(is_ours || live.is_none(), "'{name}' was detached since it was mapped: unmap it, and map it again");
+            if live.is_some() {
+                stop_process(name, Signal::SIGKILL).await?;
+            }
+            if let Some(mapping) = wait_for_standby(name).await? {
+                return mapping.announce(out);
+            }
+            // It may have a token that has expired.
+            drop(stop_and_claim(name, Signal::SIGKILL).await?);
+        }
     }
     start_process(name, args, is_continued).await?.announce(out)
 }
 
-/// Kills the present process if `restarts`, and waits for its standby. If that does not get through, as with a token
-/// that has expired, it is stopped.
-async fn leave_to_standby(name: &str, restarts: bool) -> Result<Option<Mapping>> {
-    let standby = record::read(name)?.and_then(|record| record.session?.standby);
-    if restarts {
-        stop_process(name, Signal::SIGKILL).await?;
-    }
-    let is_coming = || record::process(name).is_some() || standby.is_some_and(|pid| is_running(pid.cast_signed()));
+async fn wait_for_standby(name: &str) -> Result<Option<Mapping>> {
     let served = wait_for(STANDBY_TIME, async || {
         let mapping = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some());
-        anyhow::Ok((mapping.is_some() || !is_coming()).then_some(mapping))
+        let is_coming = record::process(name).is_some() || standby::find(name).is_some();
+        anyhow::Ok((mapping.is_some() || !is_coming).then_some(mapping))
     });
-    let served = served.await?.flatten();
-    if served.is_none() {
-        kill_with_standby(name).await?;
-    }
-    Ok(served)
+    Ok(served.await?.flatten())
+}
+
+/// Whether its device has no process, and so may hold writes back.
+fn is_waiting(name: &str) -> Result<bool> {
+    Ok(Mapping::find(name)?.is_some_and(|mapping| mapping.recoverable && mapping.pid.is_none()))
 }
 
 async fn start_process(name: &str, args: &Map, is_continued: bool) -> Result<Mapping> {
@@ -115,26 +121,20 @@ async fn stop_process(name: &str, signal: Signal) -> Result<()> {
     ended.with_context(|| format!("process {pid} is still unmapping '{name}': check `levee mapped` later"))
 }
 
-/// Stops the process, and each standby that takes its place first.
+/// Stops the standby and the process, and any process that was just about to take the device.
 async fn stop_and_claim(name: &str, signal: Signal) -> Result<Claim> {
     let mut attempts = 1..CLAIM_ATTEMPTS;
     loop {
+        if let Some(standby) = standby::find(name) {
+            // It may just have ended.
+            let _ = kill(standby, Signal::SIGKILL);
+        }
         stop_process(name, signal).await?;
         match Claim::take(name) {
             Err(_) if attempts.next().is_some() => {}
             claim => return claim,
         }
     }
-}
-
-/// Holds the claim until the last standby has found it taken, and has given up.
-async fn kill_with_standby(name: &str) -> Result<()> {
-    let was_claimed = record::process(name).is_some();
-    let _claim = stop_and_claim(name, Signal::SIGKILL).await?;
-    if was_claimed {
-        tokio::time::sleep(5 * STANDBY_DELAY).await;
-    }
-    Ok(())
 }
 
 /// Makes the device fail without writing what is cached. Records of 0.2.0 do not name their attachment.
@@ -152,22 +152,39 @@ pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     if let Some(tenure) = args.fence {
         return fence(name, tenure, out).await;
     }
+    if is_waiting(name)? && wait_for_standby(name).await?.is_none() && is_waiting(name)? && !args.force {
+        let restarted = cluster::program(global, None)?.run::<IgnoredAny>(&["map", "--restart", &args.volume]);
+        if is_waiting(name)? {
+            restarted.with_context(|| format!("'{name}' has no process, and only --force gives up its writes"))?;
+        }
+    }
     match record::read(name)? {
         Some(record) if !args.force => wait_unused(name, &record.device).await?,
-        None if record::process(name).is_none() => bail!("'{name}' is not mapped on this host: see `levee mapped`"),
+        None if record::process(name).is_none() => return unmap_clone(name, global, out).await,
         _ => {}
     }
     let logged = record::file(name, "log").metadata().map_or(0, |log| log.len());
-    let was_served = Mapping::find(name)?.is_none_or(|mapping| mapping.pid.is_some());
+    let lost = is_waiting(name)?.then(|| "it had no process: writes that were only in the page cache are lost".into());
     let mut claim = stop_and_claim(name, Signal::SIGTERM).await?;
-    // Only a forced unmap can lose writes of a device without a process.
-    let complaint = take_complaint(name, logged).filter(|_| was_served || args.force);
+    let complaint = take_complaint(name, logged);
+    let complaint = lost.or(complaint);
     let released = release_recorded(name, claim.record.as_ref(), args, global).await;
     claim.clear().and(released)?;
     match complaint {
         Some(complaint) => bail!("'{name}' is unmapped, but {complaint}"),
         None => out.result(&serde_json::json!({ "name": name }), || format!("{name} is unmapped.")),
     }
+}
+
+/// After `levee mount` and a plain `umount`, a snapshot is still mapped by way of its clone.
+async fn unmap_clone(name: &str, global: &Global, out: &Output) -> Result<()> {
+    let missing = || format!("'{name}' is not mapped on this host: see `levee mapped`");
+    let has_clones = record::names()?.iter().any(|mapped| snapshot_mount::may_be_clone(mapped));
+    ensure!(has_clones && SnapshotName::parse(name).is_some(), missing());
+    let (meta, levee) = (cluster::connect(global)?, cluster::program(global, None)?);
+    let snapshot = SnapshotName::parse(&meta.full_name(name).await?).with_context(missing)?;
+    ensure!(snapshot_mount::release(&meta, &levee, &snapshot, |clone| clone.unmap()).await?, missing());
+    out.result(&serde_json::json!({ "name": name }), || format!("{name} is unmapped."))
 }
 
 /// Ends the attachment that a dead process has left.

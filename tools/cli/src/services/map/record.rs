@@ -36,6 +36,8 @@ pub struct Session {
     /// The process that has served the device last, and its standby.
     pub process: u32,
     pub standby: Option<u32>,
+    /// With the project, even if only the token has named that.
+    pub full_name: String,
     pub volume_id: u64,
     pub tenure: Option<u64>,
     pub seizures: Option<u32>,

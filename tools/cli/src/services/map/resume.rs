@@ -13,7 +13,7 @@ use crate::limits::RESUME_RETRY;
 use anyhow::{Context, Result};
 use levee_export::Disk;
 use levee_proto::NodeId;
-use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, VolumeInfo};
+use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, Scope, VolumeInfo};
 
 /// Retries until it is connected. `None`: the volume is lost.
 pub async fn reconnect(meta: &MetaClient, name: &str, record: &Record, session: &Session) -> Option<Held> {
@@ -50,6 +50,7 @@ async fn attempt(meta: &MetaClient, name: &str, record: &Record, session: &Sessi
             anyhow::bail!("the volume has failed over, and returns to {node}");
         }
     };
+    meta.pin_project().await?;
     let disk = Disk::connect(socket.clone().into(), record.read_only).await?;
     let mut volume = match if_still_ours(meta, name, session).await {
         Ok(Some(volume)) => volume,
@@ -69,8 +70,14 @@ fn tenure_of(session: &Session) -> Tenure {
     Tenure { id: session.tenure, seizures: session.seizures }
 }
 
-async fn if_still_ours(meta: &MetaClient, name: &str, session: &Session) -> Result<Option<VolumeInfo>> {
-    let volume = match meta.volume(name).await {
+pub async fn if_still_ours(meta: &MetaClient, name: &str, session: &Session) -> Result<Option<VolumeInfo>> {
+    let found = meta.volume(name).await;
+    if !found.as_ref().is_ok_and(|volume| volume.id.0 == session.volume_id) {
+        let project = meta.own_project().await?;
+        let is_same = Scope(project.as_deref()).full_name(name) == session.full_name;
+        anyhow::ensure!(is_same, "the token is for another project than that of volume '{}'", session.full_name);
+    }
+    let volume = match found {
         Err(error) if error.is(ProblemKind::NotFound) => return Ok(None),
         volume => volume?,
     };

@@ -3,7 +3,7 @@
 use super::mapping::{Mapping, wait_unused};
 use super::record::{self, Claim, Record, Session};
 use super::resume;
-use super::standby::Standby;
+use super::standby::{self, Standby};
 use crate::cli::{Global, Map};
 use crate::client::MetaClient;
 use crate::cluster;
@@ -33,17 +33,19 @@ struct Server<'a> {
 }
 
 pub async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<()> {
+    if standby::parent().is_some() {
+        // The standby repeats every attempt that fails, so one that is not needed succeeds.
+        let waits = record::process(name).is_none() && record::read(name)?.is_some_and(|it| it.recoverable().is_some());
+        if !waits {
+            return Ok(());
+        }
+    }
     let global = &cluster::anchored(global)?;
-    let (meta, standby) = (cluster::connect_service(global)?, Standby::new(args, global)?);
+    let (meta, standby) = (cluster::connect_service(global)?, Standby::new(name, args, global)?);
     let (peers, signals) = (args.peers.load()?, Signals::install()?);
     // This process must not keep a file system busy.
     std::env::set_current_dir("/")?;
     become_io_flusher();
-    if args.restart {
-        // A standby that is not needed must not keep another command from its claim.
-        let waits = record::read(name)?.is_some_and(|record| record.recoverable().is_some());
-        ensure!(waits, "'{name}' has no device that waits for a process");
-    }
     let claim = Rc::new(RefCell::new(Claim::take(name)?));
     let mut server = Server { name, args, cluster: global.cluster.clone(), meta, claim, standby, signals };
     let (held, session, backend) = match server.resume().await? {
@@ -73,7 +75,8 @@ impl Server<'_> {
             ensure!(!args.restart, "'{name}' has no device of this cluster that waits for a process");
             return Ok(None);
         };
-        self.standby.start()?;
+        let standby = self.standby.start()?;
+        self.claim.borrow_mut().update(|session| session.standby = Some(standby))?;
         let held = tokio::select! {
             held = resume::reconnect(&self.meta, &args.volume, &record, &session) => held,
             () = self.signals.next() => bail!("the device was not served again: writes that waited for it are lost"),
@@ -93,8 +96,12 @@ impl Server<'_> {
         let backend = Backend::choose(self.args.backend.map(|driver| driver.backend()))?;
         let dead = self.claim.borrow().record.clone();
         if let Some(dead) = &dead {
+            let waits = dead.recoverable().is_some();
+            ensure!(!waits, "'{0}' is mapped with other options, and waits: run `levee map --restart {0}`", self.name);
             wait_unused(self.name, &dead.device).await?;
         }
+        let full_name = meta.full_name(name).await?;
+        meta.pin_project().await?;
         let is_migrating = *exclusive && !migratable && meta.volume(name).await?.migration.is_some();
         ensure!(!is_migrating, "volume '{name}' is in use, and is migrating: see `levee volume show {name}`");
         let mut held = match migratable {
@@ -107,6 +114,7 @@ impl Server<'_> {
         let session = Session {
             process: std::process::id(),
             standby: None,
+            full_name,
             volume_id: volume.id.0,
             tenure: tenure.id,
             seizures: tenure.seizures,
@@ -183,12 +191,12 @@ impl Server<'_> {
     }
 
     fn recover(&mut self, disk: &Disk, front_end: Option<(u64, u64)>) -> Result<Device> {
-        let (mut claim, standby) = (self.claim.borrow_mut(), self.standby.start()?);
+        let mut claim = self.claim.borrow_mut();
         let device = claim.record.as_ref().expect("a device is resumed from its record").device.clone();
         // The next process must know the front end as soon as that may have written.
         claim.update(|session| session.front_end = front_end)?;
         device.recover(disk)?;
-        claim.update(|session| (session.process, session.standby) = (std::process::id(), Some(standby)))?;
+        claim.update(|session| session.process = std::process::id())?;
         eprintln!("levee: {} continues with process {}", device.path(), std::process::id());
         if device.size().is_some_and(|size| size < disk.size()) {
             grow(&device, disk.size());
