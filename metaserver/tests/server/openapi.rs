@@ -92,6 +92,7 @@ const OPERATIONS: &[&str] = &[
     "post /v1/volumes/{name}/detach",
     "post /v1/volumes/{name}/end-migration",
     "post /v1/volumes/{name}/migrate",
+    "get /v1/volumes/{name}/snapshots/{snapshot}/rollback-check",
     "post /v1/volumes/{name}/flatten",
     "post /v1/volumes/{name}/flattened",
     "post /v1/volumes/{name}/job",

@@ -302,7 +302,7 @@ impl MetaClient {
         for turn in 0..self.urls.len() {
             let index = (first + turn) % self.urls.len();
             let url = &self.urls[index];
-            self.renew_pinned(url).await;
+            self.http.renew_pinned(url, self.project.is_some()).await;
             match attempt(&self.http.current(), method, &within(format!("{url}{path}"), self.project()), body, key)
                 .await
             {

@@ -24,6 +24,15 @@ impl MetaClient {
         }
     }
 
+    /// From now on, only tokens that give names the same meaning are followed. With one of another project, a volume
+    /// in use would look as if it had been deleted.
+    pub async fn pin_project(&self) -> Result<()> {
+        if self.has_token {
+            self.http.pin(self.own_project().await?);
+        }
+        Ok(())
+    }
+
     /// The name with its project, as backups have it: several projects may share a repository.
     pub async fn full_name(&self, name: &str) -> Result<String> {
         Ok(Scope(self.own_project().await?.as_deref()).full_name(name))

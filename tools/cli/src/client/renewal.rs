@@ -1,7 +1,7 @@
 //! An HTTP client that follows the files of its token and its authorities, which may be replaced while a command runs.
 
+use super::Access;
 use super::http::{attempt, http_client};
-use super::{Access, MetaClient, Result};
 use levee_proto::api::{Role, Session};
 use reqwest::Method;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -62,33 +62,26 @@ impl Http {
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl MetaClient {
-    /// From now on, only tokens that give names the same meaning are followed. With one of another project, a volume
-    /// in use would look as if it had been deleted.
-    pub async fn pin_project(&self) -> Result<()> {
-        if self.has_token {
-            let project = self.own_project().await?;
-            self.http.state().pinned = Some(project);
-        }
-        Ok(())
+    pub fn pin(&self, project: Option<String>) {
+        self.state().pinned = Some(project);
     }
 
-    /// Asks the server at `url` about replaced credentials, and adopts them if they fit.
-    pub(super) async fn renew_pinned(&self, url: &str) {
-        let pinned = self.http.state().pinned.clone();
-        let Some((pinned, access)) = pinned.and_then(|pinned| Some((pinned, self.http.replacement()?))) else { return };
+    /// Asks the server at `url` about replaced credentials, and adopts them if they fit. A token of the whole cluster
+    /// fits if requests name their project.
+    pub async fn renew_pinned(&self, url: &str, names_project: bool) {
+        let pinned = self.state().pinned.clone();
+        let Some((pinned, access)) = pinned.and_then(|pinned| Some((pinned, self.replacement()?))) else { return };
         let answer = attempt(&http_client(Some(&access)), &Method::GET, &format!("{url}/v1/session"), None, None).await;
         let Some(session) = answer.ok().and_then(|body| serde_json::from_slice::<Session>(&body).ok()) else { return };
-        let is_same = session.project == pinned || session.project.is_none() && self.project.is_some();
+        let is_same = session.project == pinned || session.project.is_none() && names_project;
         if is_same && session.role != Role::Viewer {
-            self.http.adopt(access);
+            self.adopt(access);
         } else {
             eprintln!(
                 "levee: the token was replaced by one of another project or of a viewer, so the old one stays in use"
             );
-            self.http.state().refused = Some(access);
+            self.state().refused = Some(access);
         }
     }
 }

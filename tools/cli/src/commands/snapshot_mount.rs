@@ -95,7 +95,7 @@ fn is_clone_of(clone: &VolumeInfo, snapshot: &SnapshotName) -> bool {
     })
 }
 
-/// Whether it is such a clone, and in use. One that a crash has left must be seen, because it keeps its snapshot's data.
+/// Whether it is such a clone, and in use. One that a crash has left must be seen: it keeps its snapshot's data.
 pub fn is_hidden(volume: &VolumeInfo) -> bool {
     is_mount_clone(volume) && is_used(volume)
 }

@@ -121,7 +121,7 @@ fn clusters_that_cannot_work_are_refused() {
         (&["--meta", "10.0.0.1", node[0], node[1], "--meta-port", "7501"], "choose others"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--meta-port", "7490"], "choose others"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--node-port", "65535"], "choose others"),
-        (&["--meta", "10.0.0.1", "--node", "a=host:/dev/x"], "not an IP address"),
+        (&["--meta", "10.0.0.1", "--node", "a=10.0.1:/dev/x"], "not an IP address"),
         (&["--meta", "10.0.0.1", node[0], node[1], "--zone", "b=z"], "no --node is called b"),
         (&["--meta", "10.0.0.1"], "--node"),
     ] {

@@ -47,7 +47,7 @@ fn wrong_input_changes_nothing() {
         ("login --token-file none", 1, "cannot read none"),
         ("login --token-file oidc", 2, "needs --ca-file"),
         ("whoami --token-file short", 1, "short does not hold a token"),
-        ("whoami --token-file /dev/zero", 1, "too large"),
+        ("whoami --token-file /dev/zero", 1, "is larger than"),
         ("whoami --token-file good --ca-file good", 1, "levee security ca show"),
     ] {
         let ran = run_in(dir.path(), &format!("{line} --cluster {}", server.url)).expect(status);

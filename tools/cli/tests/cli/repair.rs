@@ -74,7 +74,7 @@ impl Seen {
         assert_eq!(text.status, document.status);
         let document = document.json();
         assert_eq!(document["healthy"], text.status == 0, "{document}");
-        (text.status, text.stdout, document)
+        (text.status, text.stdout.replace(&server.url, "URL"), document)
     }
 }
 
@@ -131,7 +131,8 @@ fn degraded() -> Value {
 fn a_well_cluster_is_told_in_a_line() {
     let (status, text, document) = Seen::well().doctor();
     assert_eq!(status, 0, "{text}");
-    let open = "Note     the cluster is open to everybody who reaches it: `levee security enable` secures it";
+    let open =
+        "Note     the cluster is open to everybody who reaches it: `levee security enable --cluster URL` secures it";
     assert_eq!(text, format!("{open}\nAll is well: 3 of 3 nodes up.\n"));
     assert_eq!(document["secured"], false);
     assert_eq!((&document["problems"], &document["notes"]), (&json!([]), &json!([])));

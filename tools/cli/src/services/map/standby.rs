@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 /// Tells a process the id of the standby that has started it.
 const PARENT: &str = "LEVEE_MAP_STANDBY";
 
-/// It ends with the first process that succeeds, or with the record. After an error it waits longer than after a signal.
+/// It ends with the first process that succeeds, or with the record. It waits longer after an error than a signal.
 const SCRIPT: &str = r#"record=$1 delay=$2 retry=$3; shift 3; read -r _
 while sleep "$delay"; [ -e "$record" ]; do
     LEVEE_MAP_STANDBY=$$ "$@" </dev/null && break
