@@ -68,7 +68,8 @@ impl Cluster {
     pub fn refused(&self, args: &[&str], status: i32) -> String {
         let ran = Ran::of(command(&self.dir).args(args)).expect(status);
         assert_eq!(ran.stdout, "", "{args:?}: {}", ran.stderr);
-        let line = ran.stderr.trim_end().to_string();
+        // Advice for a person names the cluster, so that it can be pasted.
+        let line = ran.stderr.trim_end().replace(&format!(" --dir {}`", self.dir.display()), "`");
         assert!(line.starts_with("levee: ") && !line.contains('\n'), "{args:?}: {line}");
         // A program gets the same in its document.
         let document = self.run(args).expect(status).json();
