@@ -63,19 +63,20 @@ impl Cluster {
         self.run(args).expect(0).json()
     }
 
-    /// A command as a person gives it, that fails: one line on standard error, which is returned.
+    /// A command as a person gives it, that fails: one line on standard error. Returns it as programs get it.
     #[track_caller]
     pub fn refused(&self, args: &[&str], status: i32) -> String {
         let ran = Ran::of(command(&self.dir).args(args)).expect(status);
         assert_eq!(ran.stdout, "", "{args:?}: {}", ran.stderr);
-        // Advice for a person names the cluster, so that it can be pasted.
-        let line = ran.stderr.trim_end().replace(&format!(" --dir {}`", self.dir.display()), "`");
+        let line = ran.stderr.trim_end().to_string();
         assert!(line.starts_with("levee: ") && !line.contains('\n'), "{args:?}: {line}");
         // A program gets the same in its document.
         let document = self.run(args).expect(status).json();
-        let detail = document["error"]["detail"].as_str().map(without_request);
-        assert_eq!(detail, line.strip_prefix("levee: ").map(without_request), "{args:?}");
-        line
+        let detail = document["error"]["detail"].as_str().unwrap_or_else(|| panic!("{args:?}: {document}"));
+        // Advice for a person also names the cluster, so that it can be pasted.
+        let plain = |text: &str| without_request(text).replace(&format!(" --dir {}`", self.dir.display()), "`");
+        assert_eq!(plain(detail), plain(&line["levee: ".len()..]), "{args:?}");
+        format!("levee: {detail}")
     }
 
     /// Starts what does not run.

@@ -113,7 +113,8 @@ class Guest(threading.Thread):
         self.join(10)
         if self.is_alive():
             raise RuntimeError("the guest does not stop")
-        if self.device.done() != self.device.sent:
+        # The thread may have submitted a request just as it was stopped.
+        if not self.device.wait(vhost.ANSWER_S):
             raise RuntimeError("the guest's last request was never answered")
         for offset, generation in self.generations.items():
             if vhost.transfer(self.device, vhost.READ, offset, length=BLOCK) != block_of(offset, generation):
