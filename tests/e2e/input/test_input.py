@@ -98,7 +98,13 @@ def options_of(*command):
 
 @cache
 def all_options():
-    programs = [["levee"], ["levee-stored"], ["levee-metad"], ["levee-metad", "recover"], ["levee-metad", "admin-token"]]
+    programs = [
+        ["levee"],
+        ["levee-stored"],
+        ["levee-metad"],
+        ["levee-metad", "recover"],
+        ["levee-metad", "admin-token"],
+    ]
     return [option for program in programs for option in options_of(*program)]
 
 
@@ -195,7 +201,8 @@ def check_files(cluster, directory):
 def check_init(directory, port):
     done = run("levee", "init", "--out=o", "--insecure", "--meta=localhost", "--node=a=localhost", "--cores=1",
                f"--meta-port={port}", f"--node-port={port + 100}", cwd=directory)  # fmt: skip
-    assert "localhost is " in done.stdout and 'api-names = ["localhost"]' in (directory / "o/a/levee-metad.toml").read_text()
+    assert "localhost is " in done.stdout
+    assert 'api-names = ["localhost"]' in (directory / "o/a/levee-metad.toml").read_text()
     for file, line, words in [
         ("levee-stored.toml", "guest_memory = '1G'", "guest-memory"),
         ("levee-stored.toml", "shared-cache = '1,5G'", "not a size"),
