@@ -25,11 +25,12 @@ const LAYERS: &[&[&str]] =
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
     ("levee-checksum", &[]),
+    ("levee-erasure", &[]),
     ("levee-file", &[]),
     ("levee-format", &[]),
     ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
-    ("levee-core", &["levee-buffer", "levee-checksum", "levee-ports", "levee-proto"]),
+    ("levee-core", &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-proto"]),
     ("levee-testing", &["levee-ports", "levee-proto"]),
     ("levee-trust", &["levee-file", "levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
