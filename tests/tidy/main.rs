@@ -172,6 +172,10 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
     ("common/checksum/src/x86.rs", "vector instructions"),
+    ("common/erasure/src/kernel/aarch64.rs", "vector instructions"),
+    ("common/erasure/src/kernel/mod.rs", "calls the kernel that the processor supports"),
+    ("common/erasure/src/kernel/vector.rs", "vector loads and stores"),
+    ("common/erasure/src/kernel/x86.rs", "vector instructions"),
     ("common/reactor/src/ring.rs", "buffers that the kernel writes to"),
     ("common/reactor/src/driver.rs", "an eventfd is handed to glommio"),
     ("dataplane/src/allocator.rs", "calls of the allocator are counted and passed on"),

@@ -1,8 +1,8 @@
-//! A systematic Reed-Solomon code over GF(2^8), for 2 to 8 data shards and 1 to 3 parity shards.
+//! A systematic Reed-Solomon code over GF(2^8), for 2 to 8 data fragments and 1 to 3 parity fragments.
 //!
-//! Parity shard i is the sum of 2^(i·j) × data shard j. These bytes are stored, so the formula must never change. They
-//! equal those of ISA-L's `gf_gen_rs_matrix`. Any k shards determine all others; the tests try every choice. With more
-//! parity shards, this matrix does not guarantee that for every k.
+//! Parity fragment i is the sum of 2^(i·j) × data fragment j. These bytes are stored, so the formula must never
+//! change. They equal ISA-L's output with `gf_gen_rs_matrix`. Any k fragments determine all others. This matrix does
+//! not guarantee that for codes of every size, so the tests try every choice.
 //!
 //! Nothing here allocates, and the output does not depend on the processor.
 
@@ -12,9 +12,9 @@ mod matrix;
 
 use matrix::{MAX_DATA, MAX_PARITY, Row, Solution};
 
-/// A code with k data shards at positions `0..k`, and p parity shards at positions `k..k + p`.
+/// A code with k data fragments at positions `0..k`, and p parity fragments at positions `k..k + p`.
 ///
-/// It restores missing shards, but does not detect damaged ones.
+/// It restores missing fragments, but does not detect damaged ones.
 #[derive(Clone, Debug)]
 pub struct Code {
     data: usize,
@@ -22,54 +22,54 @@ pub struct Code {
 }
 
 impl Code {
-    /// Returns `None` unless there are 2 to 8 data shards and 1 to 3 parity shards.
+    /// Returns `None` unless there are 2 to 8 data fragments and 1 to 3 parity fragments.
     pub fn new(data: usize, parity: usize) -> Option<Code> {
         ((2..=MAX_DATA).contains(&data) && (1..=MAX_PARITY).contains(&parity)).then_some(Code { data, parity })
     }
 
-    /// The number of data shards, k.
+    /// The number of data fragments, k.
     pub fn data(&self) -> usize {
         self.data
     }
 
-    /// The number of parity shards, p.
+    /// The number of parity fragments, p.
     pub fn parity(&self) -> usize {
         self.parity
     }
 
-    /// Overwrites the parity shards. Shards may have any length and alignment.
+    /// Overwrites the parity fragments. Fragments may have any length and alignment.
     ///
     /// # Panics
-    /// Unless there are k data shards and p parity shards, all of one length.
+    /// Unless there are k data fragments and p parity fragments, all of one length.
     pub fn encode(&self, data: &[&[u8]], parity: &mut [&mut [u8]]) {
-        assert_eq!((data.len(), parity.len()), (self.data, self.parity), "wrong number of shards");
+        assert_eq!((data.len(), parity.len()), (self.data, self.parity), "wrong number of fragments");
         kernel::combine(&matrix::PARITY[..self.parity], data, parity);
     }
 
-    /// Overwrites each `wanted` shard, data or parity, with the contents of its position. Both lists may be in any
+    /// Overwrites each `wanted` fragment, data or parity, with the contents of its position. Both lists may be in any
     /// order, and a known position may be wanted too.
     ///
     /// # Panics
-    /// Unless exactly k distinct positions are known, all positions are below k + p, and all shards have one length.
+    /// Unless exactly k distinct positions are known, all positions are below k + p, and all fragments have one length.
     pub fn reconstruct(&self, known: &[(usize, &[u8])], wanted: &mut [(usize, &mut [u8])]) {
-        assert_eq!(known.len(), self.data, "wrong number of shards");
+        assert_eq!(known.len(), self.data, "wrong number of fragments");
         let mut positions = [0; MAX_DATA];
         let mut inputs: [&[u8]; MAX_DATA] = Default::default();
-        for (n, &(position, shard)) in known.iter().enumerate() {
+        for (n, &(position, fragment)) in known.iter().enumerate() {
             self.check(position);
             assert!(!positions[..n].contains(&position), "position {position} is known twice");
-            assert_eq!(shard.len(), known[0].1.len(), "shards differ in length");
-            (positions[n], inputs[n]) = (position, shard);
+            assert_eq!(fragment.len(), known[0].1.len(), "fragments differ in length");
+            (positions[n], inputs[n]) = (position, fragment);
         }
         let solution = Solution::new(&positions[..self.data]);
-        // At most p shards are missing, so they take one pass over the inputs.
+        // At most p fragments are missing, so they take one pass over the inputs.
         for group in wanted.chunks_mut(MAX_PARITY) {
             let count = group.len();
             let mut rows = [Row::default(); MAX_PARITY];
             let mut outputs: [&mut [u8]; MAX_PARITY] = Default::default();
-            for (n, (position, shard)) in group.iter_mut().enumerate() {
+            for (n, (position, fragment)) in group.iter_mut().enumerate() {
                 self.check(*position);
-                (rows[n], outputs[n]) = (solution.row(*position), shard);
+                (rows[n], outputs[n]) = (solution.row(*position), fragment);
             }
             kernel::combine(&rows[..count], &inputs[..self.data], &mut outputs[..count]);
         }

@@ -1,14 +1,14 @@
-//! The factors by which known shards are multiplied to obtain other shards.
+//! The factors by which known fragments are multiplied to obtain other fragments.
 
 use crate::field::{self, Products};
 
 pub const MAX_DATA: usize = 8;
 pub const MAX_PARITY: usize = 3;
 
-/// One factor for each input shard. Entries beyond the number of inputs are ignored.
+/// One factor for each input fragment. Entries beyond the number of inputs are ignored.
 pub type Row = [u8; MAX_DATA];
 
-/// The parity shards in terms of the data shards. Smaller codes use the first rows and columns.
+/// The parity fragments in terms of the data fragments. Smaller codes use the first rows and columns.
 pub const PARITY: [Row; MAX_PARITY] = {
     let mut rows = [[0; MAX_DATA]; MAX_PARITY];
     let mut n = 0;
@@ -20,7 +20,7 @@ pub const PARITY: [Row; MAX_PARITY] = {
     rows
 };
 
-/// The data shards in terms of k known shards.
+/// The data fragments in terms of k known fragments.
 pub struct Solution {
     rows: [Row; MAX_DATA],
     data: usize,
@@ -29,8 +29,8 @@ pub struct Solution {
 impl Solution {
     /// Solves for the k distinct positions in `known`.
     ///
-    /// It starts from the data shards as inputs. Each known parity shard then replaces one missing data shard, so the
-    /// work depends on the number of erasures, and no k × k matrix is inverted.
+    /// It starts from the data fragments as inputs. Each known parity fragment then replaces one missing data
+    /// fragment, so the work depends on the number of erasures, and no k × k matrix is inverted.
     pub fn new(known: &[usize]) -> Solution {
         let data = known.len();
         let mut missing = (0..data).filter(|position| !known.contains(position));
@@ -45,7 +45,7 @@ impl Solution {
         solution
     }
 
-    /// The factors that yield the shard at `position`.
+    /// The factors that yield the fragment at `position`.
     pub fn row(&self, position: usize) -> Row {
         let Some(parity) = position.checked_sub(self.data) else { return self.rows[position] };
         let mut sum = Row::default();
@@ -55,9 +55,9 @@ impl Solution {
         sum
     }
 
-    /// Makes the shard at `position` the input number `input`.
+    /// Makes the fragment at `position` the input number `input`.
     fn replace(&mut self, input: usize, position: usize) {
-        // Solve the new shard's equation for the old input. Its factor is not zero, since any k shards are independent.
+        // Solve the new equation for the old input. Any k fragments are independent, so its factor is not 0.
         let mut equation = self.row(position);
         let factor = std::mem::replace(&mut equation[input], 1);
         let mut old_input = Row::default();
