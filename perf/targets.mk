@@ -2,7 +2,7 @@
 
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
-	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start
+	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -24,6 +24,9 @@ bench-memory: build deps ## Compare one daemon on a disk in memory with qemu-sto
 
 bench-instructions: build deps ## Count instructions per request by layer, under callgrind; FUNCTIONS=N lists the top N
 	$(BIN)/levee-bench instructions --functions $(FUNCTIONS) --dir $(TARGET)/bench --out $(TARGET)/bench/instructions.json
+
+bench-erasure: deps ## Compare the erasure code's rates and output with those of ISA-L
+	$(CARGO) run --release -p levee-erasure --example erasure_bench
 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
 	tests/e2e/migration/migrate-test --bench $(or $(ROUNDS),20)

@@ -172,6 +172,8 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
     ("common/checksum/src/x86.rs", "vector instructions"),
+    ("common/erasure/examples/erasure_bench/isal.rs", "calls of ISA-L"),
+    ("common/erasure/examples/erasure_bench/main.rs", "reads the thread's CPU time"),
     ("common/erasure/src/kernel/aarch64.rs", "vector instructions"),
     ("common/erasure/src/kernel/mod.rs", "calls the kernel that the processor supports"),
     ("common/erasure/src/kernel/vector.rs", "vector loads and stores"),
