@@ -13,7 +13,7 @@ pub struct Budget {
     pub damages: u8,
     /// A running replica loses an entry with a page of its index, at any step.
     pub pages: u8,
-    /// Changes of the replica set.
+    /// Changes of the replica set; in the pack model, packs that are begun.
     pub changes: u8,
 }
 

@@ -28,6 +28,8 @@ pub enum Invariant {
     I10,
     /// When nothing more goes wrong, the chunk is served, and writes complete.
     I11,
+    /// A completed snapshot is readable without a gateway, also with one fragment lost.
+    I12,
 }
 
 impl Invariant {
@@ -43,6 +45,7 @@ impl Invariant {
             Invariant::I10 => "a write was acknowledged in a chunk that is not the volume's",
             Invariant::I9 => "two replicas hold the same write with different data",
             Invariant::I11 => "nothing goes wrong any more, and the chunk is not served, or a write does not complete",
+            Invariant::I12 => "a completed snapshot cannot be read unless a gateway runs again",
         }
     }
 }

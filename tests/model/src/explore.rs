@@ -3,12 +3,13 @@
 use crate::allocation::Allocation;
 use crate::check::{self, Invariant};
 use crate::explain::{Told, tell, tell_plainly};
+use crate::packs::Packs;
 use crate::rules::Rules;
 use crate::scenario::{Kind, Scenario};
 use crate::steps::Step;
 use crate::versions::Versions;
 use crate::world::{Setup, World};
-use stateright::{Checker, HasDiscoveries, Model, Path, Property};
+use stateright::{Checker, Expectation, HasDiscoveries, Model, Path, Property};
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
@@ -56,6 +57,8 @@ pub struct Outcome {
     pub took: Duration,
     /// An execution that breaks an invariant: the shortest, unless the scenario is large.
     pub broken: Option<Broken>,
+    /// Situations that the model must reach, and did not. Meaningful only if nothing is broken.
+    pub unreached: Vec<&'static str>,
 }
 
 #[derive(Debug)]
@@ -83,6 +86,10 @@ pub fn explore(scenario: &Scenario, rules: Rules, live: bool, threads: usize) ->
             let invariant = path.last_state().broken;
             Broken { invariant, steps: tell_plainly(path) }
         }),
+        Kind::Packs => run(Packs { bounds, rules }, threads, large, |path| {
+            let invariant = path.last_state().broken(rules);
+            Broken { invariant, steps: tell_plainly(path) }
+        }),
     }
 }
 
@@ -96,18 +103,22 @@ where
 {
     let begin = Instant::now();
     let checker = model.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures);
-    let (states, depth, path) = if large { finish(checker.spawn_dfs()) } else { finish(checker.spawn_bfs()) };
-    Outcome { states, depth, took: begin.elapsed(), broken: path.map(tell) }
+    let (states, depth, path, unreached) =
+        if large { finish(checker.spawn_dfs()) } else { finish(checker.spawn_bfs()) };
+    Outcome { states, depth, took: begin.elapsed(), broken: path.map(tell), unreached }
 }
 
 type Execution<M> = Path<<M as Model>::State, <M as Model>::Action>;
 
-/// Waits for a checker. Returns the number of states, the depth, and an execution that breaks an invariant.
-fn finish<M: Model>(checker: impl Checker<M>) -> (usize, usize, Option<Execution<M>>)
+/// Waits for a checker. Returns the number of states, the depth, an execution that breaks an invariant, and the
+/// `sometimes` properties without an example.
+fn finish<M: Model>(checker: impl Checker<M>) -> (usize, usize, Option<Execution<M>>, Vec<&'static str>)
 where
     M::State: Clone + PartialEq,
     M::Action: Clone + PartialEq,
 {
     let checker = checker.join();
-    (checker.unique_state_count(), checker.max_depth(), checker.discovery(SAFE))
+    let examples = checker.model().properties().into_iter().filter(|p| p.expectation == Expectation::Sometimes);
+    let unreached = examples.map(|p| p.name).filter(|name| checker.discovery(name).is_none()).collect();
+    (checker.unique_state_count(), checker.max_depth(), checker.discovery(SAFE), unreached)
 }

@@ -18,6 +18,7 @@ mod gateway;
 mod meta;
 mod network;
 mod order;
+mod packs;
 mod replica;
 mod rules;
 mod scenario;

@@ -100,12 +100,14 @@ fn check(large: bool, name: Option<&str>, threads: usize) -> anyhow::Result<()> 
     let mut failed = vec![];
     for s in chosen {
         let outcome = explore(s, Rules::ALL, true, threads);
-        let Outcome { states, depth, took, broken } = &outcome;
+        let Outcome { states, depth, took, broken, unreached } = &outcome;
         let seconds = took.as_secs_f64();
         println!("{:18} {:58} {states:>9} states  depth {depth:>2} {seconds:>6.1} s", s.name, bounds(s));
         if let Some(broken) = broken {
             tell(broken);
             failed.push(s.name);
+        } else if !unreached.is_empty() {
+            bail!("scenario {} never reaches these situations: {}", s.name, unreached.join("; "));
         }
     }
     if !failed.is_empty() {

@@ -9,6 +9,7 @@ pub enum Kind {
     Replication,
     Versions,
     Allocation,
+    Packs,
 }
 
 #[derive(Debug)]
@@ -99,6 +100,26 @@ pub const SCENARIOS: &[Scenario] = &[
             three(1, Budget { pages: 2, ..TWO }),
         )
     },
+    Scenario {
+        kind: Kind::Packs,
+        ..of("packs", "a chunk is packed and merged, with a takeover", three(2, Budget { changes: 2, ..ONE }))
+    },
+    Scenario {
+        kind: Kind::Packs,
+        ..of(
+            "packs-discard",
+            "the same with a discard, one gateway",
+            three(1, Budget { discards: 1, changes: 2, ..ONE }),
+        )
+    },
+    Scenario {
+        kind: Kind::Packs,
+        ..large(
+            "large-packs",
+            "two packs, two writes, a discard, a takeover",
+            three(2, Budget { discards: 1, changes: 2, ..TWO }),
+        )
+    },
     large(
         "large-3-2",
         "three writes to two blocks, a broken link",
@@ -182,6 +203,16 @@ pub const MUTANTS: &[Mutant] = &[
     Mutant { with: Some(Rule::RefuseAfterLoss), ..off(Rule::FreeNeedsAll, "free-damaged") },
     off(Rule::MapAfterOpen, "allocation"),
     off(Rule::NewChunkIds, "allocation"),
+    off(Rule::PackSealedFirst, "packs"),
+    off(Rule::PackCoversWrites, "packs"),
+    off(Rule::ClosedUntilOutcome, "packs"),
+    off(Rule::PackByCurrent, "packs"),
+    off(Rule::StaleCommitStops, "packs"),
+    off(Rule::RefusalIsFinal, "packs"),
+    off(Rule::PackAtHeadVersion, "packs"),
+    off(Rule::UnsealedUntilOutcome, "packs"),
+    off(Rule::ReplacedIsNotEmpty, "packs"),
+    off(Rule::SuccessorIsKept, "packs-discard"),
     off(Rule::ReadComplete, "two-blocks"),
 ];
 

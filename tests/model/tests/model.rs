@@ -13,6 +13,7 @@ fn holds(name: &str) {
     let scenario = scenario(name).expect("a scenario of that name");
     let outcome = explore(scenario, Rules::ALL, true, THREADS);
     assert!(outcome.broken.is_none(), "{name}: {:#?}", outcome.broken);
+    assert!(outcome.unreached.is_empty(), "{name} never reaches {:?}", outcome.unreached);
     assert!(outcome.states < MOST_STATES, "{name} has grown to {} states", outcome.states);
     println!("{name}: {} states, depth {}, {:?}", outcome.states, outcome.depth, outcome.took);
 }
@@ -53,6 +54,8 @@ holds! {
     snapshot "snapshot"
     allocation "allocation"
     free_damaged "free-damaged"
+    packs "packs"
+    packs_discard "packs-discard"
 }
 
 #[test]
