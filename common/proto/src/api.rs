@@ -56,6 +56,7 @@
 //! | `GET /v1/images?after=&limit=` | | [`Page`]`<`[`SnapshotInfo`]`>` |
 //! | `GET`, `DELETE /v1/images/{name}` | | [`SnapshotInfo`] |
 //! | `/v1/volume-types`..., `.../qos`, `.../retype` | | see [`VolumeType`], [`IoPolicy`], [`ProjectQos`] |
+//! | `PUT /v1/volume-types/{name}/storage` | [`StorageSettings`] | [`VolumeType`] |
 //! | `/v1/schedules`... | | see [`Schedule`] |
 //! | `POST /v1/disks/{id}/state` | [`SetDiskState`] | [`DiskInfo`] |
 //! | `PATCH /v1/disks/{id}` | [`SetDiskWeight`] | [`DiskInfo`] |
@@ -154,6 +155,7 @@ mod salvage;
 mod schedules;
 mod scope;
 mod software;
+mod storage;
 mod tokens;
 mod topology;
 mod trash;
@@ -199,6 +201,7 @@ pub use salvage::*;
 pub use schedules::*;
 pub use scope::*;
 pub use software::*;
+pub use storage::*;
 pub use tokens::*;
 pub use topology::*;
 pub use trash::*;

@@ -1,5 +1,6 @@
 //! How much the cluster holds, has promised, and may take, in the API's terms.
 
+use super::topology::DiskClass;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -77,6 +78,24 @@ pub struct CapacityInfo {
     /// The limit of `provisioned`; absent: no limit.
     #[serde(default)]
     pub provisionable: Option<u64>,
+    /// The used part of `reported`.
+    pub used: u64,
+    /// Capacity of the disks whose daemons have reported to the current leader.
+    pub reported: u64,
+    pub level: CapacityLevel,
+    /// A description of the problem and its remedy, if there is one.
+    #[serde(default)]
+    pub detail: Option<String>,
+    /// The same for each class that has disks in service.
+    #[serde(default)]
+    pub classes: Vec<ClassCapacity>,
+}
+
+/// Capacity and usage of the disks in service of one class, in bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ClassCapacity {
+    pub class: DiskClass,
+    pub capacity: u64,
     /// The used part of `reported`.
     pub used: u64,
     /// Capacity of the disks whose daemons have reported to the current leader.

@@ -28,11 +28,20 @@ pub struct PlacementPolicy {
     /// While it has free space, a disk accepts this many times the copies that would fit as whole chunks. Absent: 16.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunk_overcommit: Option<u8>,
+    /// Whether the leader starts a rebalance when the disks of a class are unevenly used.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub auto_rebalance: bool,
 }
 
 impl Default for PlacementPolicy {
     fn default() -> Self {
-        PlacementPolicy { scatter_width: None, reserve_percent: 5, local_copy: true, chunk_overcommit: None }
+        PlacementPolicy {
+            scatter_width: None,
+            reserve_percent: 5,
+            local_copy: true,
+            chunk_overcommit: None,
+            auto_rebalance: false,
+        }
     }
 }
 
@@ -49,6 +58,8 @@ pub struct ChangePlacement {
     /// 1 to 128. With 1, each copy reserves a whole chunk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chunk_overcommit: Option<u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_rebalance: Option<bool>,
 }
 
 /// Drains a node, or returns it to service.

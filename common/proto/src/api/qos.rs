@@ -1,5 +1,6 @@
 //! Limits on the I/O of volumes and projects, and volume types.
 
+use super::storage::StorageSettings;
 use crate::ids::VolumeId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -96,18 +97,24 @@ pub struct IoPolicy {
     pub weight: Option<u32>,
 }
 
-/// Named I/O settings that volumes can be given.
+/// Named settings that volumes can be given.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeType {
     pub name: String,
     #[serde(default)]
     pub policy: IoPolicy,
+    /// The class and copies of its volumes. They take precedence over those in a request for a new volume.
+    #[serde(default, skip_serializing_if = "StorageSettings::is_empty")]
+    pub storage: StorageSettings,
 }
 
 /// Changes the type of a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetypeVolume {
     pub volume_type: String,
+    /// A class and copies to set in the same step, as in an update of the volume.
+    #[serde(default, skip_serializing_if = "StorageSettings::is_empty")]
+    pub storage: StorageSettings,
 }
 
 /// The I/O settings of a project.

@@ -13,8 +13,10 @@ use utoipa::ToSchema;
 pub const FEATURE_LINK_2: &str = "link-2";
 /// Version 2 of the disk format, which records the histories of volumes. Release 0.2.0 lacks it.
 pub const FEATURE_DISK_2: &str = "disk-2";
+/// Gateways follow a change of their volume's number of copies. Release 0.2.0 lacks it.
+pub const FEATURE_SET_COPIES: &str = "set-copies";
 /// The features of this build.
-pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2];
+pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES];
 
 /// The subject of the condition about mixed versions.
 pub const VERSIONS: &str = "versions";

@@ -14,6 +14,18 @@ pub enum DiskClass {
     Hdd,
 }
 
+impl DiskClass {
+    pub const ALL: [DiskClass; 2] = [DiskClass::Ssd, DiskClass::Hdd];
+
+    /// As in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            DiskClass::Ssd => "ssd",
+            DiskClass::Hdd => "hdd",
+        }
+    }
+}
+
 /// `POST /v1/disks` of a storage daemon's admin endpoint: it takes one more disk while it runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AddDisk {

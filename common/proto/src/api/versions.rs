@@ -373,6 +373,12 @@ pub struct VolumeVersions {
     /// Its type and its I/O limits, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos: Option<Box<VolumeQos>>,
+    /// The copies that each chunk should have. Absent: as when the volume was opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u8>,
+    /// Present while its class or copies change: the nodes that have a zone or rack, for choosing surplus copies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub domains: Option<Vec<super::NodeDomains>>,
 }
 
 /// Asks a volume's gateway what differs between a snapshot of it and another one, or the volume as it is.

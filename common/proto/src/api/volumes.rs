@@ -6,6 +6,7 @@ use super::jobs::VolumeJob;
 use super::options::VolumeOptions;
 use super::qos::VolumeQos;
 use super::report::VolumeReport;
+use super::storage::{ClassChoice, StorageProgress, StorageSettings};
 use super::topology::DiskClass;
 use super::versions::{ParentInfo, ParentName, RestoreSource, VolumeVersions};
 use crate::ids::{Epoch, Era, NodeId, Version, VolumeId};
@@ -53,6 +54,18 @@ pub struct UpdateVolume {
     /// Who may take over when its node is down: `any`, `none`, or names of nodes, zones and racks, separated by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover: Option<String>,
+    /// The disks that the volume may use. Its copies move there in the background.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<ClassChoice>,
+    /// Copies of every block, from the volume's `min_copies` to 5. They are added or removed in the background.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u8>,
+}
+
+impl UpdateVolume {
+    pub fn storage(&self) -> StorageSettings {
+        StorageSettings { class: self.class, copies: self.copies }
+    }
 }
 
 /// Renames a volume or a snapshot.
@@ -148,6 +161,9 @@ pub struct VolumeInfo {
     /// The class of disks that the volume is restricted to, if any.
     #[serde(default)]
     pub class: Option<DiskClass>,
+    /// Present until all chunks have the `class` and `copies` that were last set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_change: Option<Box<StorageProgress>>,
     /// An import or export that is in progress, or was interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<Box<VolumeJob>>,

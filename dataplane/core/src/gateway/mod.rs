@@ -297,7 +297,15 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// the new version: all that was acknowledged before belongs to the snapshot. What is older than what is known
     /// changes nothing.
     pub fn set_versions(&self, versions: VolumeVersions) -> Result<(), Invalid> {
-        self.0.snapshots.follow(versions)
+        let volume = &self.0.volume;
+        volume::check_copies(&volume.opened, &versions)?;
+        let copies = volume.copies();
+        self.0.snapshots.follow(versions)?;
+        if volume.copies() != copies {
+            crate::reached!("gateway followed a change of copies");
+            volume.chunks.recheck_all();
+        }
+        Ok(())
     }
 
     /// Moves while snapshots are completed, entries dropped, or ancestors' blocks copied; 0 while there is nothing to
@@ -429,6 +437,10 @@ pub fn check(volume: &OpenedVolume) -> Result<(), Invalid> {
     Invalid::unless(is_usable, "its geometry is unusable")?;
     let has_copies = (1..=5).contains(&volume.copies) && (1..=volume.copies).contains(&volume.min_copies);
     Invalid::unless(has_copies, "its copies are out of range")?;
+    volume::check_copies(volume, &volume.versions)?;
+    // One more while a copy is moved; several more only while the number of copies changes.
+    let fits = volume.chunks.iter().all(|chunk| chunk.replicas.len() <= usize::from(volume.copies) + 1);
+    Invalid::unless(fits || volume.versions.domains.is_some(), "a chunk has a wrong number of copies")?;
     let is_snapshot = volume.parent.is_some() && volume.chunks.is_empty();
     Invalid::unless(!volume.read_only || is_snapshot, "it is read-only, but not a snapshot alone")?;
     check_versions(&volume.versions)?;

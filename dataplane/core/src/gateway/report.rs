@@ -74,7 +74,7 @@ fn degraded<R: Runtime>(volume: &Volume<R>, is_fenced: impl Fn(DiskId) -> bool) 
     }
     worst.sort_unstable_by_key(|(key, _)| *key);
     let leaving = volume.leaving.borrow();
-    worst.iter().map(|(_, c)| report(c, volume.opened.copies, &leaving, &is_fenced)).collect()
+    worst.iter().map(|(_, c)| report(c, volume.copies(), &leaving, &is_fenced)).collect()
 }
 
 fn report(chunk: &Chunk, copies: u8, leaving: &Leaving, is_fenced: &impl Fn(DiskId) -> bool) -> ChunkReport {

@@ -5,6 +5,7 @@ use super::member::Member;
 use super::missing::Missing;
 use super::slots::{Slot, Slots};
 use super::state::State;
+use super::surplus::Topology;
 use super::wish::{Wish, wish};
 use super::write_op::WriteOp;
 use super::{Chunk, Stage};
@@ -36,13 +37,19 @@ impl Plan {
 impl Chunk {
     /// What should be done about members that are to be put elsewhere, or about one too many or too few.
     /// `full`: disks that refuse data for lack of space.
-    pub fn plan(self: &Rc<Chunk>, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<Plan> {
+    pub fn plan(
+        self: &Rc<Chunk>,
+        copies: usize,
+        leaving: &Leaving,
+        full: &[DiskId],
+        topology: Option<&Topology<'_>>,
+    ) -> Option<Plan> {
         let state = self.state.borrow();
         let is_decided = matches!(state.stage, Stage::Adopting | Stage::Served);
         if !is_decided || !state.attested.is_empty() || self.closing.get() {
             return None;
         }
-        let Wish { go, add, attest } = wish(&state, copies, leaving, full)?;
+        let Wish { go, add, attest } = wish(&state, copies, leaving, full, topology)?;
         if attest.is_empty() || !attest.iter().all(|slot| state[slot].is_good()) {
             return None;
         }

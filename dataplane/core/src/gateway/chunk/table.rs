@@ -53,6 +53,11 @@ impl ChunkTable {
         self.attention.indexes().into_iter().filter_map(look_at).collect()
     }
 
+    /// Makes [`ChunkTable::needing_attention`] examine every chunk again.
+    pub fn recheck_all(&self) {
+        self.borrow().iter().flatten().for_each(|chunk| self.attention.insert(chunk.index));
+    }
+
     pub fn get(&self, index: u32) -> Option<Rc<Chunk>> {
         self.by_index.borrow().get(index as usize).cloned().flatten()
     }

@@ -5,8 +5,9 @@
 
 use super::leaving::Leaving;
 use super::member::Member;
-use super::slots::{Slot, Slots};
+use super::slots::Slots;
 use super::state::State;
+use super::surplus::{Topology, may_be_needed, spare};
 use levee_proto::DiskId;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -18,7 +19,13 @@ pub(super) struct Wish {
 }
 
 /// `full`: disks that refuse data for lack of space.
-pub(super) fn wish(state: &State, copies: usize, leaving: &Leaving, full: &[DiskId]) -> Option<Wish> {
+pub(super) fn wish(
+    state: &State,
+    copies: usize,
+    leaving: &Leaving,
+    full: &[DiskId],
+    topology: Option<&Topology<'_>>,
+) -> Option<Wish> {
     let replacing = |go: Slots| {
         let attest = state.present().map(|(slot, _)| slot).filter(|slot| !go.contains(*slot)).collect::<Slots>();
         Wish { go, add: copies.saturating_sub(attest.len()) as u8, attest }
@@ -43,7 +50,10 @@ pub(super) fn wish(state: &State, copies: usize, leaving: &Leaving, full: &[Disk
         }
         return Some(Wish { go: Slots::NONE, add: 1, ..replacing(unfit) });
     }
-    let surplus = moving.iter().next().or_else(|| spare(state))?;
+    let surplus = moving.iter().next().or_else(|| spare(state, stuck, topology))?;
+    if topology.is_some() && dead.is_empty() && may_be_needed(state, surplus) {
+        return None;
+    }
     let (newest, _) = state.present().max_by_key(|(_, m)| m.place.replica)?;
     // A move waits for a newcomer that is stuck itself: its replacement might be put on the same disk.
     if stuck.is_empty() || (dead.is_empty() && stuck.contains(newest)) {
@@ -57,18 +67,12 @@ fn members(state: &State, is_wanted: impl Fn(&Member) -> bool) -> Slots {
     state.present().filter(|(_, m)| is_wanted(m)).map(|(slot, _)| slot).collect()
 }
 
-/// The member that leaves when a move is cancelled: one of two on a node, else one that is behind, else the newest.
-fn spare(state: &State) -> Option<Slot> {
-    let on_node = |m: &Member| state.present().filter(|(_, o)| o.place.node == m.place.node).count();
-    let rank = |m: &Member| (on_node(m) > 1, !m.is_good(), m.place.replica);
-    state.present().max_by_key(|(_, m)| rank(m)).map(|(slot, _)| slot)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::gateway::chunk::Chunk;
     use crate::gateway::chunk::missing::Sync;
+    use crate::gateway::chunk::slots::Slot;
     use levee_proto::api::{ChunkInfo, DiskState, ReplicaPlace};
     use levee_proto::{ChunkId, ConfigNo, NodeId, ReplicaId};
     use std::rc::Rc;
@@ -89,7 +93,7 @@ mod tests {
         let mut leaving = Leaving::default();
         leaving.set_replicas(all("mx").map(|n| place(n).replica).collect());
         leaving.set_disks(all("d").map(|n| (DiskId(n), DiskState::Dead)).collect());
-        let wish = wish(&state, copies, &leaving, &all("sx").map(DiskId).collect::<Vec<_>>())?;
+        let wish = wish(&state, copies, &leaving, &all("sx").map(DiskId).collect::<Vec<_>>(), None)?;
         let spell = |slots: Slots| slots.iter().map(|slot| letters.as_bytes()[slot.index()] as char).collect();
         Some((spell(wish.go), wish.add, spell(wish.attest)))
     }

@@ -82,7 +82,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             exclusive,
             shared: written.saturating_sub(exclusive),
             stored,
-            on_disks: stored * u64::from(self.volume.opened.copies),
+            on_disks: stored * u64::from(self.volume.copies()),
             snapshots: told.snapshots.iter().enumerate().map(snapshot).collect(),
         }
     }

@@ -9,13 +9,13 @@
 //! behind.
 //!
 //! To move a member, a newcomer is asked for, filled, and then the old one leaves. When nobody wants the move any more
-//! while there is one member too many, one that is behind leaves, else the newest.
+//! while there is one member too many, or the volume is given fewer copies, `chunk/surplus.rs` chooses which leaves.
 //!
 //! Invariants:
 //! - Between asking for a change and knowing its outcome, the attested members remain so.
 //! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
 
-use crate::gateway::chunk::{Chunk, Plan};
+use crate::gateway::chunk::{Chunk, Plan, Topology};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::Peers;
@@ -71,7 +71,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     /// What should be changed now: first what has the fewest copies. Changes that were refused come last, in turns.
     fn plans(&self) -> Vec<Plan> {
         let leaving = self.volume.leaving.borrow();
-        let copies = usize::from(self.volume.opened.copies);
+        let copies = usize::from(self.volume.copies());
         let mut chunks = if leaving.is_empty() { self.volume.needing_attention() } else { self.volume.chunks.all() };
         let moving = chunks.iter().filter(|c| c.copies() > copies).count();
         let mut moves = MAX_MOVES.saturating_sub(moving);
@@ -82,9 +82,11 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let now = self.volume.rt.now();
         let full: Vec<_> = self.peers.sessions().iter().filter(|s| s.is_full(now)).map(|s| s.disk).collect();
         chunks.sort_by_key(|chunk| chunk.refused_at.get());
+        let told = self.volume.versions.told();
+        let topology = told.domains.as_deref().map(|domains| Topology::new(domains, self.volume.node));
         let mut plans = vec![];
         for chunk in &chunks {
-            let Some(plan) = chunk.plan(copies, &leaving, &full) else { continue };
+            let Some(plan) = chunk.plan(copies, &leaving, &full, topology.as_ref()) else { continue };
             // A newcomer beside a stuck or dead member is a repair.
             let is_move = plan.remove.is_empty() && plan.attest.len() == chunk.copies();
             if (is_move && moves == 0) || !chunk.has_slots(usize::from(plan.add), now) {

@@ -37,7 +37,7 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         let chunks = self.volume.chunks.all();
         let mut report = VerifyReport {
             volume: self.volume.name().to_string(),
-            copies: self.volume.opened.copies,
+            copies: self.volume.copies(),
             chunks: chunks.len() as u32,
             blocks: 0,
             mismatches: vec![],

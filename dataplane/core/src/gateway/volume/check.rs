@@ -1,6 +1,6 @@
 //! Whether what the meta server says of a volume makes sense.
 
-use levee_proto::api::{ChunkInfo, OpenedVolume};
+use levee_proto::api::{ChunkInfo, MAX_COPIES, OpenedVolume, VolumeVersions};
 use levee_proto::units::MAX_EXISTING_VOLUME_SIZE;
 use levee_proto::{BLOCK_SIZE, DiskId, ReplicaId};
 use std::collections::BTreeSet;
@@ -31,12 +31,18 @@ pub fn check_size(size: u64) -> Result<(), Invalid> {
     if is_valid { Ok(()) } else { Err(Invalid(format!("a size of {size} bytes is unusable"))) }
 }
 
+/// Whether the volume can have the number of copies that these versions name.
+pub fn check_copies(volume: &OpenedVolume, versions: &VolumeVersions) -> Result<(), Invalid> {
+    let is_valid = versions.copies.is_none_or(|copies| (volume.min_copies..=MAX_COPIES).contains(&copies));
+    Invalid::unless(is_valid, "its copies are out of range")
+}
+
 /// Whether chunks fit the volume, which has `size` bytes by now.
 pub fn check_chunks(volume: &OpenedVolume, size: u64, chunks: &[ChunkInfo]) -> Result<(), Invalid> {
     let count = volume.geometry.chunk_count(size);
     for c in chunks {
-        // One more while a copy is moved; fewer where nodes were out of service.
-        let copies = usize::from(volume.min_copies)..=usize::from(volume.copies) + 1;
+        // A response can reflect a change of the number of copies that the gateway has not received yet.
+        let copies = usize::from(volume.min_copies)..=usize::from(MAX_COPIES) + 1;
         if c.index >= count || !copies.contains(&c.replicas.len()) {
             return Err(Invalid(format!("chunk {} has a wrong index or number of copies", c.chunk)));
         }

@@ -34,7 +34,7 @@ impl Health {
 impl<R: Runtime> Volume<R> {
     /// Chunks about which something may have to be done. All others are served, and have all their copies.
     pub fn needing_attention(&self) -> Vec<Rc<Chunk>> {
-        let (copies, epoch) = (usize::from(self.opened.copies), self.epoch());
+        let (copies, epoch) = (usize::from(self.copies()), self.epoch());
         let is_quiet = |chunk: &Chunk| chunk.is_quiet(copies, epoch);
         let found = self.chunks.needing_attention(is_quiet);
         if probe::MUTABLE {
@@ -53,7 +53,7 @@ impl<R: Runtime> Volume<R> {
             if !chunk.is_served() {
                 health.waiting += 1;
                 health.new += u32::from(chunk.is_just_allocated());
-            } else if chunk.is_healthy() && chunk.copies() >= usize::from(self.opened.copies) {
+            } else if chunk.is_healthy() && chunk.copies() >= usize::from(self.copies()) {
                 health.healthy += 1;
             } else {
                 health.degraded += 1;
@@ -75,6 +75,6 @@ impl<R: Runtime> Volume<R> {
 
     /// Whether a chunk has fewer copies that are up to date than it should.
     pub fn is_short(&self, chunk: &Chunk) -> bool {
-        chunk.current_members() < usize::from(self.opened.copies)
+        chunk.current_members() < usize::from(self.copies())
     }
 }

@@ -10,7 +10,7 @@ mod pace;
 mod versions;
 
 pub use super::chunk::Trace;
-pub use check::{Invalid, check_chunks, check_size};
+pub use check::{Invalid, check_chunks, check_copies, check_size};
 pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
@@ -145,6 +145,11 @@ impl<R: Runtime> Volume<R> {
 
     pub fn epoch(&self) -> Epoch {
         self.opened.epoch
+    }
+
+    /// The members that each chunk should have. It can change at any time, so no quorum may be derived from it.
+    pub fn copies(&self) -> u8 {
+        self.versions.told().copies.unwrap_or(self.opened.copies)
     }
 
     pub fn min_copies(&self) -> usize {

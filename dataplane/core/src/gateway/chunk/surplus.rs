@@ -1,0 +1,110 @@
+//! Which member leaves a chunk that has more members than its volume has copies.
+//!
+//! Invariant: while the number of copies changes, no member leaves that may hold the only readable copy of a block.
+
+use super::member::Member;
+use super::slots::{Slot, Slots};
+use super::state::State;
+use levee_proto::api::NodeDomains;
+use levee_proto::{BLOCKS_PER_CHUNK, NodeId};
+use std::collections::BTreeMap;
+
+/// Where nodes are. A gateway knows this only while its volume's class or copies change.
+pub struct Topology<'a> {
+    domains: BTreeMap<NodeId, &'a NodeDomains>,
+    gateway: NodeId,
+}
+
+impl<'a> Topology<'a> {
+    pub fn new(domains: &'a [NodeDomains], gateway: NodeId) -> Topology<'a> {
+        Topology { domains: domains.iter().map(|one| (one.node, one)).collect(), gateway }
+    }
+
+    /// The number of members on other nodes of this node's zone, and of its rack.
+    fn neighbors(&self, state: &State, node: NodeId) -> (usize, usize) {
+        let Some(own) = self.domains.get(&node) else { return (0, 0) };
+        let members = || state.present().filter_map(|(_, m)| self.domains.get(&m.place.node));
+        let near = || members().filter(|other| other.node != node && other.zone == own.zone);
+        let in_rack = near().filter(|other| own.rack.is_some() && other.rack == own.rack).count();
+        (if own.zone.is_some() { near().count() } else { 0 }, in_rack)
+    }
+}
+
+/// The member to remove: one of two on a node, else one that is behind, else the newest. With a topology, a stuck
+/// member and then one that shares its zone or rack precede those that are behind, and the local copy comes last.
+pub(super) fn spare(state: &State, stuck: Slots, topology: Option<&Topology<'_>>) -> Option<Slot> {
+    let rank = |slot: Slot, m: &Member| {
+        let node = m.place.node;
+        let shares_node = state.present().filter(|(_, other)| other.place.node == node).count() > 1;
+        let spread = topology.map(|topology| (stuck.contains(slot), topology.neighbors(state, node)));
+        let is_remote = topology.is_some_and(|topology| topology.gateway != node);
+        (shares_node, spread, !m.is_good(), is_remote, m.place.replica)
+    };
+    state.present().max_by_key(|(slot, m)| rank(*slot, m)).map(|(slot, _)| slot)
+}
+
+/// Whether another member has failed to read a block that this one may be able to supply.
+pub(super) fn may_be_needed(state: &State, slot: Slot) -> bool {
+    let mut unreadable = state.present().flat_map(|(_, m)| m.bad.within(&(0..BLOCKS_PER_CHUNK)));
+    unreadable.any(|(block, version)| !state[slot].bad.contains(block, version))
+        && !crate::mutant!("the last readable copy leaves as a surplus")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::missing::Sync;
+    use super::super::{Chunk, Leaving, Stage};
+    use super::*;
+    use levee_proto::api::{ChunkInfo, ReplicaPlace};
+    use levee_proto::{ChunkId, ConfigNo, DiskId, ReplicaId, Version};
+    use std::rc::Rc;
+
+    /// A served chunk with replica n on node n, all up to date.
+    fn chunk(members: u32) -> Rc<Chunk> {
+        let place = |n: u32| ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) };
+        let replicas = (0..members).map(place).collect();
+        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas };
+        let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
+        chunk.state_mut().stage = Stage::Served;
+        chunk.state_mut().members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));
+        chunk
+    }
+
+    /// The replica that leaves next. `places` has the zone and rack of each node, such as "a1".
+    fn leaves(chunk: &Rc<Chunk>, copies: usize, places: &[&str], gateway: u32) -> Option<u64> {
+        let domains = (0..).zip(places).map(|(n, place)| NodeDomains {
+            node: NodeId(n),
+            zone: place.get(..1).map(Into::into),
+            rack: place.get(1..2).map(Into::into),
+        });
+        let domains: Vec<_> = domains.collect();
+        let plan = chunk.plan(copies, &Leaving::default(), &[], Some(&Topology::new(&domains, NodeId(gateway))))?;
+        assert_eq!((plan.remove.len(), plan.add, plan.attest.len()), (1, 0, chunk.copies() - 1));
+        Some(plan.remove[0].0)
+    }
+
+    #[test]
+    fn copies_leave_one_at_a_time_and_keep_their_spread_and_the_local_copy() {
+        assert_eq!(leaves(&chunk(5), 2, &[], 9), Some(4));
+        assert_eq!(leaves(&chunk(3), 2, &[], 2), Some(1));
+        assert_eq!(leaves(&chunk(3), 2, &["a", "a", "b"], 9), Some(1));
+        assert_eq!(leaves(&chunk(3), 2, &["a", "a", "b"], 1), Some(0));
+        assert_eq!(leaves(&chunk(3), 2, &["a1", "a1", "a2"], 9), Some(1));
+        assert_eq!(leaves(&chunk(3), 2, &["a1", "b1", "c1"], 9), Some(2));
+
+        let chunk = chunk(3);
+        chunk.state_mut()[Slot::new(2)].live = false;
+        assert_eq!(leaves(&chunk, 2, &["a", "a", "b"], 9), None, "the only copy in zone b is waited for");
+    }
+
+    #[test]
+    fn an_absent_copy_stays_while_the_other_cannot_read_a_block() {
+        let chunk = chunk(2);
+        chunk.state_mut()[Slot::new(1)].live = false;
+        assert_eq!(leaves(&chunk, 1, &[], 0), Some(1));
+        chunk.state_mut()[Slot::new(0)].bad.insert(7, Version::FIRST);
+        assert_eq!(leaves(&chunk, 1, &[], 0), None);
+        chunk.state_mut()[Slot::new(1)].bad.insert(7, Version::FIRST);
+        assert_eq!(leaves(&chunk, 1, &[], 0), Some(1), "a block that is lost everywhere holds nothing up");
+    }
+}
