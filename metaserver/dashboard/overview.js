@@ -4,6 +4,9 @@ const HISTORY_VOLUMES = 100;
 
 const tile = (title, value, note) => el("li", el("span", title), el("b", value), el("small", note));
 
+const classTile = ({ class: name, used, reported }) =>
+  tile(`${name.toUpperCase()} used`, `${percentOf(used, reported)} %`, `${size(used)} of ${size(reported)}`);
+
 function tiles({ capacity, disks, load }) {
   const { nodes } = known;
   const { guests } = load;
@@ -14,6 +17,7 @@ function tiles({ capacity, disks, load }) {
     tile("Nodes", `${up} of ${nodes.length}`, "up"),
     tile("Disks", `${serving} of ${disks.length}`, "in service"),
     tile("Used", `${percentOf(used, reported)} %`, `${size(used)} of ${size(reported)}`),
+    ...(capacity.classes?.length > 1 ? capacity.classes.map(classTile) : []),
     tile("Provisioned", size(provisioned), provisionable ? `of ${size(provisionable)}` : "no limit"),
     tile("IOPS", count(requests(guests)), `${count(guests.reads)} reads, ${count(guests.writes)} writes`),
     tile("Throughput", perSecond(bytes(guests)), `${perSecond(guests.write_bytes)} written`),

@@ -13,6 +13,8 @@ function guestFact(report) {
   return `${guest(report)}${since}${others}`;
 }
 
+const changeFact = ({ chunks_left: left, paused }) => `chunks left: ${left}${paused ? `; paused: ${paused}` : ""}`;
+
 function copiesFact(volume, report) {
   const wanted = `${volume.copies}, writes need ${volume.min_copies}`;
   if (!report) return wanted;
@@ -56,6 +58,7 @@ function volumeFacts(volume) {
     ["Project's I/O limits", limitsFact(volume.qos?.project_limits)],
     ["Throttled", report?.load.throttled && throttledFact(report.load.throttled)],
     ["Disk class", volume.class],
+    ["Changing", volume.storage_change && changeFact(volume.storage_change)],
     ["Cloned from", parent && parentFact(parent)],
     ["Restored from", volume.restoring],
     ["Job", job && `${job.kind} by ${job.by} since ${moment(job.since)}`],

@@ -178,6 +178,15 @@ groups:
           description: Writes will wait, even if other disks have space. `levee doctor` names a disk and the remedy.
           page: capacity.md
 
+      - alert: LeveeClassFillsUp
+        expr: levee_class_level > ignoring (class) group_left levee_capacity_level
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.class }} disks are above the warning level, or full"
+          description: Add disks of this class, free space on them, or move volumes to another class.
+          page: capacity.md
+
       - alert: LeveeClusterFull
         expr: levee_capacity_level >= 2
         labels: { severity: critical }

@@ -37,6 +37,7 @@ mod slips;
 mod snapshots;
 mod space;
 mod states;
+mod storage;
 mod tide;
 mod trash;
 mod usage;

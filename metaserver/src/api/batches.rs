@@ -6,12 +6,14 @@
 use super::call::Call;
 use super::extract::{Answer, Body};
 use super::keys;
+use super::volumes::class_of_new;
 use crate::error::Error;
 use crate::limits::BATCH_PIECE;
 use axum::extract::Request;
 use axum::http::Method;
 use levee_meta_state::limits::MAX_BATCH_VOLUMES;
 use levee_proto::api::*;
+use std::collections::BTreeSet;
 
 /// Create many volumes
 ///
@@ -26,7 +28,9 @@ pub async fn create_volumes(call: Call, Body(request): Body<CreateVolumes>) -> R
         let detail = format!("{count} volumes in one batch: 1 to {MAX_BATCH_VOLUMES} are allowed");
         return Err(Error::new(ProblemKind::Invalid, detail));
     }
-    call.check_room(|| format!("{count} volumes cannot be created"))?;
+    for class in volumes.iter().map(|volume| class_of_new(&call, volume)).collect::<BTreeSet<_>>() {
+        call.check_room_in(class, || format!("{count} volumes cannot be created"))?;
+    }
     for volume in &volumes {
         keys::prepare(&call, &volume.name, &volume.options).await?;
     }

@@ -8,7 +8,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use levee_meta_state::{Change, Command, State};
 use levee_proto::NodeId;
-use levee_proto::api::{CapacityLevel, Problem, ProblemKind, Scope};
+use levee_proto::api::{CapacityLevel, DiskClass, Problem, ProblemKind, Scope};
 use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -89,11 +89,18 @@ impl Call {
 
     /// Refuses what would take more while the cluster counts as full.
     pub fn check_room(&self, what: impl FnOnce() -> String) -> Result<(), Error> {
+        self.check_room_in(None, what)
+    }
+
+    /// The same for a volume that may be restricted to a class, which must have room too.
+    pub fn check_room_in(&self, class: Option<DiskClass>, what: impl FnOnce() -> String) -> Result<(), Error> {
         if self.origin.is_repeated() {
             return Ok(());
         }
         let info = self.observed(|observed, _| self.replicated.read(|state| fullness::info(state, observed)));
-        match info.detail.filter(|_| info.level == CapacityLevel::Full) {
+        let of_class =
+            info.classes.into_iter().find(|one| Some(one.class) == class && one.level == CapacityLevel::Full);
+        match info.detail.filter(|_| info.level == CapacityLevel::Full).or(of_class.and_then(|one| one.detail)) {
             None => Ok(()),
             Some(detail) => Err(Error::new(ProblemKind::NoSpace, format!("{}: {detail}", what()))),
         }

@@ -278,6 +278,8 @@ fn limit(schemas: &mut Map<String, Value>) {
         ("CreateVolume", "size", size.clone()),
         ("CreateVolume", "copies", copies.clone()),
         ("CreateVolume", "min_copies", copies.clone()),
+        ("UpdateVolume", "copies", copies.clone()),
+        ("StorageSettings", "copies", copies.clone()),
         ("ResizeVolume", "size", size.clone()),
         ("CreateClones", "size", size),
         ("CreateClones", "copies", copies.clone()),

@@ -23,7 +23,12 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
     }
     let all = request.names.clone();
     check_count(u64::from(all.len()))?;
-    call.check_room(|| format!("clone '{}' cannot be created", shown_name(&all.name)))?;
+    let class = call.replicated.read(|state| {
+        let parent = request.restore.is_none().then_some(request.from.volume.as_str());
+        let inherited = parent.and_then(|name| state.volume_named(name).ok()?.class);
+        state.storage_of_new(&all.name, &request.options, parent).class_or(inherited)
+    });
+    call.check_room_in(class, || format!("clone '{}' cannot be created", shown_name(&all.name)))?;
     keys::prepare(&call, &all.name, &request.options).await?;
     // All of them or none, if it is known beforehand.
     if all.len() > MAX_FAMILY_PER_COMMAND && !call.origin.is_repeated() {

@@ -12,7 +12,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state as state;
 use levee_proto::api::{
-    CapacityInfo, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, Resource, Scope, VolumeReport,
+    CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, Resource, Scope,
+    VolumeReport,
 };
 use openraft::{BasicNode, RaftMetrics};
 use std::fmt::{Display, Write};
@@ -39,6 +40,7 @@ fn cluster(app: &App) -> String {
             let View { state, observed, .. } = *view;
             nodes_and_disks(view, &mut text);
             trash(state, &mut text);
+            storage_changes(state, &mut text);
             backups(view, &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
@@ -168,6 +170,25 @@ fn capacity(info: &CapacityInfo, text: &mut String) {
     for (name, value) in rows {
         family(text, name, "gauge", value.map(|value| (String::new(), value)));
     }
+    let of_classes: [(&str, OfClass); 4] = [
+        ("levee_class_capacity_bytes", |class| class.capacity),
+        ("levee_class_reported_bytes", |class| class.reported),
+        ("levee_class_used_bytes", |class| class.used),
+        ("levee_class_level", |class| class.level as u64),
+    ];
+    for (name, value) in of_classes {
+        let rows = info.classes.iter().map(|class| (format!("{{class=\"{}\"}}", class.class.name()), value(class)));
+        family(text, name, "gauge", rows);
+    }
+}
+
+type OfClass = fn(&ClassCapacity) -> u64;
+
+fn storage_changes(state: &state::State, text: &mut String) {
+    let changes = state.storage_changes().filter_map(|id| state.volume(id)?.storage_change.as_ref());
+    let paused = changes.clone().filter(|change| change.paused.is_some()).count();
+    let rows = [("running", changes.count() - paused), ("paused", paused)];
+    family(text, "levee_storage_changes", "gauge", rows.map(|(word, count)| (format!("{{state=\"{word}\"}}"), count)));
 }
 
 fn trash(state: &state::State, text: &mut String) {

@@ -38,6 +38,7 @@ mod salvage;
 mod schedules;
 mod security;
 mod snapshots;
+mod storage;
 mod tokens;
 mod trash;
 mod volumes;
@@ -123,6 +124,7 @@ fn qos_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
         .routes(routes!(qos::create_type, qos::list_types))
         .routes(routes!(qos::show_type, qos::update_type, qos::delete_type))
+        .routes(routes!(storage::set_type))
         .routes(routes!(qos::retype))
         .routes(routes!(qos::set_volume))
         .routes(routes!(qos::show_project, qos::set_project))

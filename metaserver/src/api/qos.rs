@@ -2,6 +2,7 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Path};
+use super::storage;
 use super::volumes::change;
 use crate::error::Error;
 use axum::http::StatusCode;
@@ -34,7 +35,7 @@ pub async fn show_type(call: Call, Path(name): Path<String>) -> Result<Answer<Vo
     Ok(Answer(call.replicated.read(|state| state.volume_type(&name))?))
 }
 
-/// Replace the settings of a volume type, for all of its volumes
+/// Replace the I/O settings of a volume type, for all of its volumes
 #[utoipa::path(put, path = "/v1/volume-types/{name}", tag = "volumes", operation_id = "update_volume_type",
     request_body = IoPolicy, params(("name" = String, Path, description = "The type")),
     responses((status = 200, body = VolumeType)))]
@@ -43,9 +44,10 @@ pub async fn update_type(
     Path(name): Path<String>,
     Body(request): Body<IoPolicy>,
 ) -> Result<Answer<VolumeType>, Error> {
-    let changed = VolumeType { name, policy: request };
+    let changed = VolumeType { name, policy: request, storage: StorageSettings::default() };
     call.propose(UpdateVolumeType(changed.clone())).await?;
-    Ok(Answer(changed))
+    let storage = call.replicated.read(|state| state.volume_type(&changed.name)).map(|known| known.storage);
+    Ok(Answer(VolumeType { storage: storage.unwrap_or_default(), ..changed }))
 }
 
 /// Delete a volume type that nothing uses
@@ -58,6 +60,8 @@ pub async fn delete_type(call: Call, Path(name): Path<String>) -> Result<StatusC
 }
 
 /// Change the type of a volume, also while it is in use
+///
+/// The volume gets the class and copies that the type sets, as in an update. They take precedence over `storage`.
 #[utoipa::path(post, path = "/v1/volumes/{name}/retype", tag = "volumes", operation_id = "retype_volume",
     request_body = RetypeVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
@@ -66,7 +70,11 @@ pub async fn retype(
     Path(name): Path<String>,
     Body(request): Body<RetypeVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+    call.barrier.pass().await?;
+    let of_type = call.replicated.read(|state| state.volume_type(&request.volume_type)).map(|known| known.storage);
+    let (wanted, command) = (of_type.unwrap_or_default().or(request.storage), OnVolume { name, request });
+    storage::check_room(&call, wanted, &command).await?;
+    change(&call, command).await
 }
 
 /// Replace a volume's own I/O limits

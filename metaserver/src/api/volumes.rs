@@ -5,6 +5,7 @@ use super::claims;
 use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
 use super::keys;
 use super::labels::Labelled;
+use super::storage;
 use crate::error::Error;
 use crate::health;
 use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
@@ -26,7 +27,7 @@ pub(super) async fn change(
     command: impl Change<Answer = VolumeInfo> + Into<Command>,
 ) -> Result<Answer<VolumeInfo>, Error> {
     let mut volume = call.propose(command).await?;
-    fill(call, std::slice::from_mut(&mut volume));
+    fill_one(call, &mut volume);
     Ok(Answer(volume))
 }
 
@@ -34,11 +35,23 @@ fn fill(call: &Call, volumes: &mut [VolumeInfo]) {
     health::with_view(call, |view| volumes.iter_mut().for_each(|volume| view.fill_volume(volume)));
 }
 
+/// Also adds what is too slow for lists.
+fn fill_one(call: &Call, volume: &mut VolumeInfo) {
+    fill(call, std::slice::from_mut(volume));
+    if let Some(change) = &mut volume.storage_change {
+        change.chunks_left = Some(call.replicated.read(|state| state.unsettled_chunks(volume.id)));
+    }
+}
+
 /// The volume as this leader knows it now.
 pub(super) fn look_at(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
     let mut volume = call.replicated.read(|state| state.volume_named(name))?;
-    fill(call, std::slice::from_mut(&mut volume));
+    fill_one(call, &mut volume);
     Ok(volume)
+}
+
+pub(super) fn class_of_new(call: &Call, request: &CreateVolume) -> Option<DiskClass> {
+    call.replicated.read(|state| state.storage_of_new(&request.name, &request.options, None)).class_or(request.class)
 }
 
 /// Create a volume
@@ -46,7 +59,8 @@ pub(super) fn look_at(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
     operation_id = "create_volume",
     responses((status = 201, body = VolumeInfo)))]
 pub async fn create(call: Call, Body(request): Body<CreateVolume>) -> Result<Created<VolumeInfo>, Error> {
-    call.check_room(|| format!("volume '{}' cannot be created", shown_name(&request.name)))?;
+    let what = || format!("volume '{}' cannot be created", shown_name(&request.name));
+    call.check_room_in(class_of_new(&call, &request), what)?;
     keys::prepare(&call, &request.name, &request.options).await?;
     let Answer(volume) = change(&call, request).await?;
     Ok(Created(format!("/v1/volumes/{}", volume.name), volume))
@@ -93,7 +107,10 @@ pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeI
     Ok(Answer(look_at(&call, &name)?))
 }
 
-/// Change the labels, the deletion protection or the failover policy of a volume
+/// Change the labels, deletion protection, failover policy, class or copies of a volume
+///
+/// A new class or number of copies applies to new chunks at once. Existing chunks follow in the background, while
+/// `storage_change` is present. The request is refused if the disks lack room for that.
 #[utoipa::path(patch, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "update_volume",
     request_body = UpdateVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
@@ -102,7 +119,9 @@ pub async fn update(
     Path(name): Path<String>,
     Body(request): Body<UpdateVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+    let command = OnVolume { name, request };
+    storage::check_room(&call, command.request.storage(), &command).await?;
+    change(&call, command).await
 }
 
 /// Rename a detached volume or an image
@@ -357,9 +376,9 @@ pub async fn resize(
     Body(request): Body<ResizeVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
     check_not_image(&call, &name)?;
-    let size = call.replicated.read(|state| state.volume_named(&name).map(|volume| volume.size));
-    if size.is_ok_and(|size| request.size > size) {
-        call.check_room(|| format!("volume '{}' cannot grow", shown_name(&name)))?;
+    let volume = call.replicated.read(|state| state.volume_named(&name));
+    if let Some(volume) = volume.ok().filter(|volume| request.size > volume.size) {
+        call.check_room_in(volume.class, || format!("volume '{}' cannot grow", shown_name(&name)))?;
     }
     change(&call, OnVolume { name, request }).await
 }

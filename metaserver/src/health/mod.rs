@@ -18,6 +18,7 @@ mod operations;
 pub mod salvage;
 pub mod schedules;
 mod space;
+mod storage;
 mod tell;
 #[cfg(test)]
 mod tests;
@@ -58,6 +59,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     operations::derive(view, &mut all);
     schedules::derive(view, &mut all);
     space::derive(view, &mut all);
+    storage::derive(view, &mut all);
     for condition in &mut all {
         condition.since_ms = view.state.told_since(&condition.key());
     }

@@ -20,6 +20,7 @@ mod failover;
 mod local_copies;
 mod schedules;
 mod space;
+mod storage;
 
 const DOWN: Duration = Duration::from_secs(3);
 const CHUNKS: u64 = 10;

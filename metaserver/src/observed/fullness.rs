@@ -11,14 +11,9 @@ use levee_proto::units::show_size;
 /// How full the cluster is, as far as is known.
 pub fn info(state: &State, observed: &Observed) -> CapacityInfo {
     let limits = state.limits();
-    let in_service = state.disks().filter(|(_, disk)| disk.state() == DiskState::InService);
-    let (mut used, mut reported) = (0_u64, 0_u64);
-    for (id, disk) in in_service {
-        if let Some(bytes) = observed.used(disk.node, id) {
-            used = used.saturating_add(bytes);
-            reported = reported.saturating_add(disk.capacity);
-        }
-    }
+    let classes: Vec<_> = DiskClass::ALL.into_iter().filter_map(|class| of_class(state, observed, class)).collect();
+    let used = classes.iter().map(|class| class.used).fold(0, u64::saturating_add);
+    let reported = classes.iter().map(|class| class.reported).fold(0, u64::saturating_add);
     let level = level(&limits, used, reported);
     CapacityInfo {
         limits,
@@ -29,7 +24,38 @@ pub fn info(state: &State, observed: &Observed) -> CapacityInfo {
         reported,
         level,
         detail: detail(level, &limits, used, reported),
+        classes,
     }
+}
+
+/// `None` if the class has no disk in service.
+fn of_class(state: &State, observed: &Observed, class: DiskClass) -> Option<ClassCapacity> {
+    let (mut capacity, mut used, mut reported) = (0_u64, 0_u64, 0_u64);
+    for (id, disk) in state.disks().filter(|(_, disk)| disk.state() == DiskState::InService && disk.class == class) {
+        capacity = capacity.saturating_add(disk.capacity);
+        if let Some(bytes) = observed.used(disk.node, id) {
+            used = used.saturating_add(bytes);
+            reported = reported.saturating_add(disk.capacity);
+        }
+    }
+    let level = level(&state.limits(), used, reported);
+    let detail = class_detail(class, level, used, reported);
+    (capacity > 0).then_some(ClassCapacity { class, capacity, used, reported, level, detail })
+}
+
+fn class_detail(class: DiskClass, level: CapacityLevel, used: u64, reported: u64) -> Option<String> {
+    let (verb, effect) = match level {
+        CapacityLevel::Fine => return None,
+        CapacityLevel::Warn => ("are filling up", "changes to this class pause"),
+        CapacityLevel::Full => ("are full", "new volumes, clones and growth in this class are refused"),
+    };
+    let (name, percent) = (class.name(), u128::from(used) * 100 / u128::from(reported.max(1)));
+    Some(format!(
+        "the {name} disks {verb}: {} of {} are used ({percent} %), and {effect}: add {name} disks, free space on \
+         them, or move volumes with `levee volume set --class`",
+        show_size(used),
+        show_size(reported)
+    ))
 }
 
 fn saturated(bytes: u128) -> u64 {

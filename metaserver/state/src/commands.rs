@@ -43,6 +43,7 @@ use crate::volumes::jobs::{CleanUpJob, EndJob};
 use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 use crate::volumes::reassign::Reassign;
+use crate::volumes::storage::{SetTypeStorage, StepStorageChange};
 use crate::volumes::temporary::{AttachTemporarily, DetachOwned};
 use crate::volumes::trash::{EvictTrash, InTrash, TrashVolume, TrashVolumes};
 use crate::volumes::unused::{AttachRepair, DetachRepair};
@@ -192,6 +193,8 @@ commands! {
     ExpectNodes(ExpectNodes),
     RecordMetaBackup(RecordMetaBackup),
     MoveToGateway(MoveToGateway),
+    SetTypeStorage(SetTypeStorage),
+    StepStorageChange(StepStorageChange),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -12,8 +12,8 @@
 //!
 //! Invariants, all of them asserted by [`State::check`]:
 //! - ids of nodes, disks, volumes, chunks, replicas and attachments are given out once, ever;
-//! - a chunk has as many replicas as its volume has copies, or one more while one is moved, each on
-//!   another disk; on another node, too, as it is allocated;
+//! - a chunk has as many replicas as its volume has copies, or one more while one is moved, unless that number is
+//!   changing; each on another disk; on another node, too, as it is allocated;
 //! - a disk has one replica of a chunk at most, those that wait to be deleted included;
 //! - an epoch only grows, and belongs to one incarnation of one attachment;
 //! - a disk's count of placed replicas includes those that wait to be deleted: space is given out
@@ -74,6 +74,7 @@ pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 pub use placement::salvage::{EndSalvage, Salvage};
+pub use placement::storage_changes::{Obstacle, StoragePass, StorageStatus, Targets};
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};
 pub use projects::usage::{Reading, RecordUsage};
@@ -99,6 +100,7 @@ pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 pub use volumes::reassign::{Reassign, Reassignment};
 pub use volumes::restore::RestoreReports;
+pub use volumes::storage::{SetTypeStorage, StepStorageChange};
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
 pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};

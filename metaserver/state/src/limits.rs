@@ -17,7 +17,7 @@ pub const MAX_ADDRESS: usize = 1024;
 /// Bytes of one disk: 1 EiB, so that sums over a cluster stay far from overflow.
 pub const MAX_DISK_CAPACITY: u64 = 1 << 60;
 /// Copies of a block.
-pub const MAX_COPIES: u8 = 5;
+pub const MAX_COPIES: u8 = levee_proto::api::MAX_COPIES;
 /// Chunks that one command may allocate.
 pub const MAX_ALLOCATE: usize = 256;
 /// Chunks whose replica sets one command may change.

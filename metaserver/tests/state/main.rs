@@ -42,6 +42,8 @@ mod salvage;
 mod schedules;
 mod snapshots;
 mod state_file;
+mod storage;
+mod storage_types;
 mod temporary;
 mod trash;
 mod writers;

@@ -6,8 +6,8 @@ use levee_meta_state::{
     DeleteSchedule, DeleteSnapshot, DeleteVolume, DeleteVolumeType, Detach, DetachRepair, EndJob, EndMaintenance,
     EvictTrash, Eviction, Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, Reassign, Reassignment,
     RecordUsage, RemoveDisk, RemoveNode, Rollback, RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight,
-    SetProjectQos, SetQuotas, SkipMoves, StartRebalance, State, TrashVolume, TrashVolumes, UpdateVolumeType,
-    VolumeAttachment,
+    SetProjectQos, SetQuotas, SetTypeStorage, SkipMoves, StartRebalance, State, StepStorageChange, StorageStatus,
+    TrashVolume, TrashVolumes, UpdateVolumeType, VolumeAttachment,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -162,15 +162,30 @@ fn qos_command() -> impl Strategy<Value = Command> {
         let (name, limits) = (format!("t{number}"), IoRates { iops, ..IoRates::default() });
         let policy = IoPolicy { limits, iops_per_gib: iops.map(|iops| iops / 2), ..IoPolicy::default() };
         match kind {
-            0 => UpdateVolumeType(VolumeType { name, policy }).into(),
+            0 => UpdateVolumeType(VolumeType { name, policy, storage: Default::default() }).into(),
             1 => DeleteVolumeType { name }.into(),
             2 => OnVolume { name: volume, request: policy }.into(),
             3 => {
                 let qos = ProjectQos { limits, burst: None, default_type: iops.map(|_| name) };
                 SetProjectQos { name: DEFAULT_PROJECT.into(), qos }.into()
             }
-            4 | 5 => OnVolume { name: volume, request: RetypeVolume { volume_type: name } }.into(),
-            _ => VolumeType { name, policy }.into(),
+            4 | 5 => {
+                OnVolume { name: volume, request: RetypeVolume { volume_type: name, storage: Default::default() } }
+                    .into()
+            }
+            _ => VolumeType { name, policy, storage: Default::default() }.into(),
+        }
+    })
+}
+
+fn storage_command() -> impl Strategy<Value = Command> {
+    let class = proptest::option::of(proptest::sample::select(vec![ClassChoice::Any, ClassChoice::Ssd]));
+    (0..6u8, volume_name(), 1..6u64, class, proptest::option::of(0..5u8)).prop_map(|(kind, name, id, class, copies)| {
+        let storage = StorageSettings { class, copies };
+        match kind {
+            0 => SetTypeStorage { name: format!("t{}", id % 2), storage }.into(),
+            1 => StepStorageChange { volume: VolumeId(id), moves: vec![], status: StorageStatus::Done }.into(),
+            _ => OnVolume { name, request: UpdateVolume { class, copies, ..UpdateVolume::default() } }.into(),
         }
     })
 }
@@ -222,6 +237,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         1 => volume_name().prop_map(|name| Command::DeleteVolume(DeleteVolume { name })),
         35 => version_command(),
         6 => qos_command(),
+        3 => storage_command(),
         5 => crate::encryption::command(),
         5 => (volume_name(), proptest::option::of((0..5u8).prop_map(|n| format!("n{n}"))), alive())
             .prop_map(|(name, node, alive)| Command::Attach(Attach { name, node, alive })),

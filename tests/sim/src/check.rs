@@ -2,6 +2,7 @@
 
 use crate::guest::Guest;
 use crate::snapshots;
+use crate::storage;
 use crate::world::World;
 use levee_core::ports::Runtime;
 use levee_core::store::ReplicaMeta;
@@ -39,7 +40,9 @@ pub fn unfinished(world: &World) -> Option<String> {
         if health.degraded + health.waiting > short_chunks(world, guest) {
             return Some(format!("{} does not become whole: {:?}", guest.name(), device.gateway.report()));
         }
-        snapshots::unfinished(world, guest).or_else(|| replicas_to_move(world, guest))
+        snapshots::unfinished(world, guest)
+            .or_else(|| replicas_to_move(world, guest))
+            .or_else(|| storage::unfinished(world, guest.volume()))
     })
 }
 

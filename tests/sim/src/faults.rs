@@ -91,6 +91,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Fill => crate::ballast::strike(world),
         Fault::Users => crate::users::strike(world, unsettle).await,
+        Fault::Storage => crate::storage::strike(world, unsettle).await,
         Fault::RestartAfterFence => crate::crashes::restart_after_fence(world).await,
         Fault::Restart => restart(world, &node),
         Fault::Checkpoint => {

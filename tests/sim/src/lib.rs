@@ -48,6 +48,7 @@ pub mod rollbacks;
 mod run;
 pub mod setup;
 pub mod snapshots;
+mod storage;
 mod trials;
 mod users;
 pub mod world;

@@ -112,6 +112,7 @@ pub const MUTANTS: &[&str] = &[
     "the fast path ignores ancestors",
     "the fast path ignores overlaps",
     "the last batch is dropped",
+    "the last readable copy leaves as a surplus",
     "the log opens an unlisted segment",
     "the only source is evicted",
     "the order begins with the chunk",
@@ -138,6 +139,10 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    (
+        "the last readable copy leaves as a surplus",
+        "gateway::chunk::surplus::tests::an_absent_copy_stays_while_the_other_cannot_read_a_block",
+    ),
     (
         "a checkpoint releases another one's segment",
         "store::tests::full::a_checkpoint_keeps_a_segment_that_the_older_root_names",

@@ -209,7 +209,7 @@ impl Process {
             path: format!("/disk/{}", d.uuid),
             capacity: SLOTS * CHUNK_SIZE,
             shards: world.setup().shards,
-            class: levee_proto::api::DiskClass::default(),
+            class: world.setup().class_of(d.uuid),
         };
         let request = RegisterNode {
             name: format!("n{}", self.node),
@@ -224,7 +224,7 @@ impl Process {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: self.seen(opened),
-            software: None,
+            software: world.setup().software(),
         };
         loop {
             match world.meta().ask(self, request.clone()).await {

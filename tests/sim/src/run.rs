@@ -5,6 +5,7 @@ use crate::ballast;
 use crate::check;
 use crate::faults;
 use crate::setup::Setup;
+use crate::storage;
 use crate::trials;
 use crate::world::{Failure, World};
 use levee_core::ports::Runtime;
@@ -80,6 +81,7 @@ fn written(world: &World) -> u64 {
 
 async fn story(world: &World) {
     world.log(|| format!("{:?}", world.setup()));
+    storage::start(world);
     let nodes = world.nodes();
     nodes.iter().for_each(|n| world.start(n));
     world.guests().iter().for_each(|guest| faults::attach(world, guest.name()));
@@ -113,6 +115,7 @@ async fn recover(world: &World) {
         while let Some(why) = check::unfinished(world) {
             // A daemon that was still starting shows its ballast only now.
             ballast::remove(world);
+            storage::lift_classes(world);
             if world.rt().now() + RECOVERY / 2 > end {
                 ballast::shrink_fillers(world).await;
             }

@@ -3,8 +3,10 @@
 //! Each seed sees only some kinds of faults, each with a weight of its own: a run that sees everything at once seldom
 //! gets far enough into any one of them.
 
+use levee_proto::api::{DiskClass, Software};
 use levee_testing::TestRng;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The longest that an operation of a slow disk takes, milliseconds.
 pub const SLOWEST: u64 = 5000;
@@ -74,6 +76,8 @@ pub enum Fault {
     Users,
     /// Disks are full, or have room again.
     Fill,
+    /// The class or the copies of a volume are changed.
+    Storage,
 }
 
 /// A kind of stress without faults: see `trials.rs`.
@@ -191,6 +195,7 @@ impl Setup {
         some_bad_sectors(seed, &volumes, &mut faults);
         faults.extend(late_faults(seed));
         some_crash_loops(seed, nearly_full, &mut faults);
+        some_storage_changes(seed, nearly_full, &mut faults);
         for (fault, _) in faults.iter_mut().filter(|(fault, _)| *fault == Fault::Restart && seed % 16 == 15) {
             *fault = Fault::RestartAfterFence;
         }
@@ -224,6 +229,21 @@ impl Setup {
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             index_memory,
         }
+    }
+
+    pub fn has(&self, fault: Fault) -> bool {
+        self.faults.iter().any(|(other, _)| *other == fault)
+    }
+
+    /// Classes alternate in runs that change them, so a node with two disks has both.
+    pub fn class_of(&self, disk: Uuid) -> DiskClass {
+        let (node, number) = (disk.as_u128() >> 32, disk.as_u128() & 1);
+        if self.has(Fault::Storage) && (node + number).is_multiple_of(2) { DiskClass::Hdd } else { DiskClass::Ssd }
+    }
+
+    /// What daemons report of themselves.
+    pub fn software(&self) -> Option<Software> {
+        self.has(Fault::Storage).then(Software::current)
     }
 }
 
@@ -302,6 +322,15 @@ fn some_crash_loops(seed: u64, nearly_full: bool, faults: &mut Vec<(Fault, u64)>
     if TestRng::new(seed ^ 0xc4a5_4e50).below(8) < if nearly_full { 6 } else { 1 } {
         let others: u64 = faults.iter().map(|(_, weight)| weight).sum();
         faults.push((Fault::CrashLoop, 1 + others / if nearly_full { 2 } else { 6 }));
+    }
+}
+
+/// In an eighth of the runs whose disks have room for more copies. Drawn apart.
+fn some_storage_changes(seed: u64, nearly_full: bool, faults: &mut Vec<(Fault, u64)>) {
+    let has_room = !nearly_full && faults.iter().all(|(fault, _)| *fault != Fault::Fill);
+    if has_room && TestRng::new(seed ^ 0xc1a5_5e50).one_in(8) {
+        let others: u64 = faults.iter().map(|(_, weight)| weight).sum();
+        faults.push((Fault::Storage, 1 + others / 2));
     }
 }
 

@@ -152,7 +152,7 @@ impl World {
             locks: Vec::new(),
             missing: Vec::new(),
             seen: Default::default(),
-            software: None,
+            software: setup.software(),
         };
         match self.0.meta.apply(&register) {
             Ok(r) => {
@@ -199,7 +199,7 @@ impl World {
             path: format!("/disk/{}", disk.uuid),
             capacity,
             shards: self.setup().shards,
-            class: levee_proto::api::DiskClass::default(),
+            class: self.setup().class_of(disk.uuid),
         }
     }
 

@@ -7,8 +7,8 @@ use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, freeze, image,
     image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu,
-    qos, rebalance, salvage, schedule, security, snapshot, status, test_link, token, top, transfer, trash, verify,
-    version, volume,
+    qos, rebalance, salvage, schedule, security, snapshot, status, storage, test_link, token, top, transfer, trash,
+    verify, version, volume,
 };
 use crate::init;
 use crate::local;
@@ -201,6 +201,7 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::Protect { name } => marks::protect(&meta, name, true, out).await,
         Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
         Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,
+        Volume::Set(args) => storage::set_volume(&meta, args, out).await,
         Volume::Retype { name, volume_type } => qos::retype(&meta, name, volume_type, out).await,
         Volume::Resize { name, size, allow_shrink } => clones::resize(&meta, name, *size, *allow_shrink, out).await,
         Volume::RecoverEpochs { name } => volume::recover_epochs(&meta, name, out).await,

@@ -4,7 +4,9 @@
 //! them were set here.
 
 use crate::parameters::{Map, label};
-use levee_proto::api::{IoPolicy, IoRates, MEASURES, is_valid_name, shown_name};
+use levee_proto::api::{
+    ClassChoice, IoPolicy, IoRates, MAX_COPIES, MEASURES, StorageSettings, is_valid_name, shown_name,
+};
 use levee_proto::units::parse_rate;
 use std::collections::BTreeMap;
 use tonic::{Result, Status};
@@ -15,6 +17,7 @@ const LIMITS: [&str; MEASURES] = ["iops", "readIops", "writeIops", "bandwidth", 
 #[derive(Default)]
 pub struct Attributes {
     pub volume_type: Option<String>,
+    pub storage: StorageSettings,
     /// By their labels. `None` removes a limit.
     limits: BTreeMap<String, Option<u64>>,
 }
@@ -25,7 +28,10 @@ impl Attributes {
         for (key, value) in given {
             parsed.set(key, value).ok_or_else(|| {
                 let (given, limits) = (shown_name(&format!("{key}: {value}")), LIMITS.join(", "));
-                let valid = format!("type, and the limits {limits} (such as 5000, 200Mi or none)");
+                let valid = format!(
+                    "type, class (ssd, hdd, any), copies (1 to 5), and the limits {limits} (such as 5000, 200Mi or \
+                     none)"
+                );
                 Status::invalid_argument(format!("the attribute {given:?} is not valid: there are {valid}"))
             })?;
         }
@@ -35,6 +41,11 @@ impl Attributes {
     fn set(&mut self, key: &str, value: &str) -> Option<()> {
         let limit = match (key, value) {
             ("type", _) => return is_valid_name(value).then(|| self.volume_type = Some(value.into())),
+            ("class", _) => return ClassChoice::parse(value).map(|class| self.storage.class = Some(class)),
+            ("copies", _) => {
+                let copies = value.parse().ok().filter(|copies| (1..=MAX_COPIES).contains(copies));
+                return copies.map(|copies| self.storage.copies = Some(copies));
+            }
             _ if !LIMITS.contains(&key) => return None,
             (_, "none") => None,
             _ if key.ends_with("andwidth") => Some(parse_rate(value).ok()?),
@@ -78,7 +89,16 @@ mod tests {
         };
         assert_eq!(Attributes::parse(&given).unwrap().policy(&before).unwrap().limits, expected);
         assert!(Attributes::parse(&map(&[("type", "gold")])).unwrap().policy(&before).is_none());
-        for wrong in [("iops", "0"), ("iops", "5k"), ("bandwidth", "fast"), ("type", "a b"), ("copies", "2")] {
+        for wrong in [("iops", "0"), ("iops", "5k"), ("bandwidth", "fast"), ("type", "a b"), ("minCopies", "2")] {
+            assert!(Attributes::parse(&map(&[wrong])).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn class_and_copies_are_attributes() {
+        let parsed = Attributes::parse(&map(&[("class", "any"), ("copies", "2")])).unwrap();
+        assert_eq!(parsed.storage, StorageSettings { class: Some(ClassChoice::Any), copies: Some(2) });
+        for wrong in [("class", "tape"), ("copies", "0"), ("copies", "6")] {
             assert!(Attributes::parse(&map(&[wrong])).is_err(), "{wrong:?}");
         }
     }

@@ -53,7 +53,8 @@ impl Passes {
         }
     }
 
-    fn is_repairing(&mut self, view: &View<'_>) -> bool {
+    /// Whether a repair or drain runs that has not stalled.
+    pub fn is_repairing(&mut self, view: &View<'_>) -> bool {
         let out_of_service = view.state.disks().filter(|(_, disk)| disk.state() != DiskState::InService);
         let count = out_of_service.map(|(_, disk)| disk.live()).sum();
         self.leaving.take_if(|(before, _)| *before != count);

@@ -8,6 +8,7 @@
 //! is remembered beyond a term, so a new leader starts its waits again.
 
 mod abandoned_jobs;
+pub mod auto_rebalance;
 mod background_rate;
 mod features;
 pub mod local_copies;
@@ -17,6 +18,7 @@ pub mod salvages;
 mod schedules;
 mod scrubs;
 mod stalled_moves;
+pub mod storage_changes;
 mod trash;
 pub mod unused_volumes;
 
@@ -42,6 +44,8 @@ struct Memory {
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
     passes: local_copies::Passes,
+    storage: storage_changes::Changes,
+    balancer: auto_rebalance::Balancer,
     jobs: abandoned_jobs::Jobs,
     schedules: schedules::Schedules,
     trash: trash::Trash,
@@ -71,7 +75,7 @@ pub async fn run(app: Arc<App>) {
 }
 
 /// What should be changed now.
-fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
+fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
     let mut commands = Vec::new();
     tell_level(app, &mut memory.level);
     let now_ms = now_ms();
@@ -92,6 +96,11 @@ fn look(app: &App, memory: &mut Memory) -> Vec<Command> {
             memory.schedules.run(&view, &mut commands);
             features::tend(&view, &mut commands);
             memory.passes.tend(&view, &mut commands);
+            let is_repairing = memory.passes.is_repairing(&view);
+            memory.storage.tend(&view, is_repairing, &mut commands);
+            if let Some(class) = memory.balancer.due(&view, is_repairing) {
+                memory.balancer.start(app, class);
+            }
             held
         })
     });

@@ -8,7 +8,7 @@ use crate::app::App;
 use crate::clock::now_ms;
 use crate::limits::{DEFAULT_TOLERANCE, DISKS_LOOK, DISKS_WAIT, MAX_PLAN, SIZES_WAIT};
 use crate::observed::reports::Observed;
-use levee_meta_state::{Bounds, State, Surroundings, Weights};
+use levee_meta_state::{Bounds, Change, State, Surroundings, Weights};
 use levee_proto::api::*;
 use levee_proto::{ReplicaId, VolumeId};
 use std::collections::BTreeMap;
@@ -45,6 +45,15 @@ pub async fn what_if(app: &App, request: WhatIf) -> Result<Forecast, Problem> {
 
 /// The plan with all of its moves.
 pub async fn plan(app: &App, request: RebalanceRequest) -> Result<RebalancePlan, Problem> {
+    plan_class(app, request, None).await
+}
+
+/// The same among the disks of one class, if one is given.
+pub async fn plan_class(
+    app: &App,
+    request: RebalanceRequest,
+    class: Option<DiskClass>,
+) -> Result<RebalancePlan, Problem> {
     let tolerance_percent = request.tolerance_percent.unwrap_or(DEFAULT_TOLERANCE);
     if !(1..=100).contains(&tolerance_percent) {
         let detail = format!("tolerance_percent must be between 1 and 100, not {tolerance_percent}");
@@ -60,9 +69,24 @@ pub async fn plan(app: &App, request: RebalanceRequest) -> Result<RebalancePlan,
     let (bytes, load) = (sizes(app).await, loads(app));
     let weights = Weights { around: surroundings(app), bytes, load };
     let frozen = app.replicated.read(State::freeze);
-    let mut plan = apart(move || frozen.plan_rebalance(&weights, bounds)).await?;
+    let mut plan = apart(move || frozen.plan_rebalance_of(class, &weights, bounds)).await?;
     plan.seconds = seconds(app, plan.bytes);
     Ok(plan)
+}
+
+/// Refuses a change of class or copies that the disks cannot satisfy.
+pub async fn check_storage_room(app: &App, command: &(impl Change + Clone + Send + 'static)) -> Result<(), Problem> {
+    let check = |bytes| {
+        let weights = Weights { around: surroundings(app), bytes, load: BTreeMap::new() };
+        let (frozen, command) = (app.replicated.read(State::freeze), command.clone());
+        apart(move || frozen.check_storage_room(&command, &weights))
+    };
+    wait_for_disks(app).await;
+    // Listing the sizes of all copies is slow, and unnecessary if whole chunks fit.
+    if check(BTreeMap::new()).await?.is_ok() {
+        return Ok(());
+    }
+    check(sizes(app).await).await?
 }
 
 /// Disks of nodes that have just joined are measured a moment later: a plan without them would be no good.

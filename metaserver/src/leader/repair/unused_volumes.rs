@@ -109,7 +109,10 @@ impl Repairs {
         }
         let new = Watched { attachment: attachment.id, last: None, moved: view.now, done: None };
         let watched = self.watched.entry(id).or_insert(new);
-        let has_work = |p: &Progress| view.state.has_chores(id) || (self.scrubs.is_running(id) && !p.is_scrubbed);
+        // The gateway's report may predate the newest moves.
+        let has_moves = view.state.local_moves().any(|one| one.volume == id);
+        let has_work =
+            |p: &Progress| has_moves || view.state.has_chores(id) || (self.scrubs.is_running(id) && !p.is_scrubbed);
         watched.look(view.observed.report(view.state, id), has_work, view.now);
         let passed = |since: Instant| view.now.saturating_duration_since(since);
         if watched.done.is_some_and(|since| passed(since) >= REPAIR_SETTLED) {
@@ -161,7 +164,7 @@ impl Repairs {
 }
 
 /// The next of these volumes, which are in ascending order, after the one that had the last turn.
-fn in_turn(volumes: impl Iterator<Item = VolumeId>, last: &mut VolumeId, count: usize) -> Vec<VolumeId> {
+pub(super) fn in_turn(volumes: impl Iterator<Item = VolumeId>, last: &mut VolumeId, count: usize) -> Vec<VolumeId> {
     let (before, after): (Vec<VolumeId>, Vec<VolumeId>) = volumes.partition(|id| id <= last);
     let chosen: Vec<VolumeId> = after.into_iter().chain(before).take(count).collect();
     *last = chosen.last().copied().unwrap_or(*last);

@@ -146,12 +146,13 @@ impl State {
             && volume.chunks.get(&index).is_none_or(|known| known.id < chunk.id)
             && chunk.replicas.iter().all(is_valid)
             && count_nodes(chunk) >= usize::from(volume.min_copies)
-            && chunk.replicas.len() <= usize::from(volume.copies) + 1
+            && chunk.replicas.len() <= self.most_recovered_members(volume)
     }
 
     fn put_chunk(&mut self, id: VolumeId, index: u32, new: Chunk) {
         let tables = &mut self.tables;
         let Some(volume) = tables.volumes.get_mut(&id) else { return };
+        let members = new.replicas.len();
         let mut disks: Vec<_> = new.replicas.iter().map(|place| place.disk).collect();
         for place in &new.replicas {
             tables.recovery.held.insert(place.replica);
@@ -175,6 +176,7 @@ impl State {
         }
         self.refresh_evacuation(disks.iter().copied());
         self.forget_empty_disks(disks);
+        self.note_recovered_members(id, members);
     }
 
     /// A newer chunk has taken the index, so the remaining replicas of this one are no sign of a loss.

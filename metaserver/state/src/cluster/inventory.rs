@@ -276,7 +276,7 @@ impl State {
         let Some(Newer { volume: id, index, config, .. }) = replicas.last().copied() else { return };
         let Some(volume) = self.tables.volumes.get(&id) else { return };
         let Some(chunk) = volume.chunks.get(&index) else { return };
-        let (min_copies, most) = (usize::from(volume.min_copies), usize::from(volume.copies) + 1);
+        let (min_copies, most) = (usize::from(volume.min_copies), self.most_recovered_members(volume));
         let newer = replicas.iter().rev().map(|r| ReplicaPlace { replica: r.replica, node: r.node, disk: r.disk });
         let may_stay = |place: &&ReplicaPlace| {
             let is_covered = self.level() < HISTORIES || self.tables.recovery.covered.contains(&place.disk);
@@ -295,6 +295,7 @@ impl State {
             return self.tables.recovery.note_lost(id, chunk);
         };
         self.put_set(id, index, Chunk { id: chunk, config: next, replicas: set });
+        self.note_recovered_members(id, found.min(most));
         if found > most {
             // Which of them were members last nobody can tell.
             self.tables.recovery.note_lost(id, chunk);

@@ -32,6 +32,8 @@ pub(crate) struct Index {
     pub chores: BTreeSet<VolumeId>,
     /// Backups that volumes begin with.
     pub backups: BTreeSet<VolumeId>,
+    /// Volumes whose class or copies are changing.
+    pub changing: BTreeSet<VolumeId>,
     /// What all volumes may come to take of the disks, bytes.
     pub provisioned: u128,
     pub tallies: Tallies,
@@ -55,6 +57,7 @@ impl Index {
             snapshotted: BTreeSet::new(),
             chores: BTreeSet::new(),
             backups: BTreeSet::new(),
+            changing: BTreeSet::new(),
             trash: tables.volumes.iter().filter_map(|(id, v)| Some((v.trashed.as_ref()?.since_ms, *id))).collect(),
             tallies: Tallies::of(tables),
             provisioned: tables.volumes.values().map(Volume::promised).sum(),
@@ -86,12 +89,14 @@ impl Index {
         note(&mut self.snapshotted, id, !history.snapshots.is_empty());
         note(&mut self.chores, id, history.has_chores());
         note(&mut self.backups, id, history.restore.is_some());
+        note(&mut self.changing, id, volume.storage_change.is_some());
     }
 
     pub fn forget_history(&mut self, id: VolumeId) {
         note(&mut self.snapshotted, id, false);
         note(&mut self.chores, id, false);
         note(&mut self.backups, id, false);
+        note(&mut self.changing, id, false);
     }
 
     pub fn detach(&mut self, node: NodeId, volume: VolumeId) {

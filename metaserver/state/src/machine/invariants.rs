@@ -2,7 +2,7 @@
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
-    MAX_ANCESTORS, MAX_EVENTS, MAX_KEYS, MAX_KEYS_WEIGHT, MAX_MOVES_PER_DISK, MAX_SNAPSHOTS, MAX_TOLD,
+    MAX_ANCESTORS, MAX_COPIES, MAX_EVENTS, MAX_KEYS, MAX_KEYS_WEIGHT, MAX_MOVES_PER_DISK, MAX_SNAPSHOTS, MAX_TOLD,
 };
 use crate::machine::index::Index;
 use crate::machine::records::history::{Grouped, History, Parent, Snapshot};
@@ -67,7 +67,14 @@ impl State {
     fn check_qos(&self) -> Result<(), Error> {
         let qos = &self.tables.qos;
         let defaults = qos.projects.values().filter_map(|project| project.default_type.as_deref());
-        for name in self.tables.volumes.values().filter_map(Volume::volume_type).chain(defaults) {
+        for name in self
+            .tables
+            .volumes
+            .values()
+            .filter_map(Volume::volume_type)
+            .chain(defaults)
+            .chain(qos.storage.keys().map(String::as_str))
+        {
             ensure!(qos.types.contains_key(name), "volume type '{name}' is used, but does not exist");
         }
         ensure!(qos.projects.keys().all(|name| self.check_project(name).is_ok()), "a deleted project has I/O limits");
@@ -297,6 +304,8 @@ impl State {
         ensure!((1..=self.tables.last.chunk).contains(&id.0), "chunk {id} was never given out");
         ensure!(seen.chunks.insert(id.0), "chunk {id} is in use twice");
         let (members, copies) = (chunk.replicas.len(), usize::from(volume.copies));
+        // Chunks keep the former number of copies until the gateway has removed the surplus.
+        let copies = if volume.storage_change.is_some() { usize::from(MAX_COPIES) } else { copies };
         let fewest = usize::from(volume.min_copies);
         ensure!((fewest..=copies + 1).contains(&members), "chunk {id} has {members} replicas, of {copies}");
         let disks: BTreeSet<DiskId> = chunk.replicas.iter().map(|r| r.disk).collect();

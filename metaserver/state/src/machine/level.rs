@@ -86,6 +86,12 @@ pub const LOCAL_COPIES: u32 = 13;
 /// From this one on a schedule can name more than [`crate::limits::MAX_SHORT_SCHEDULE`] volumes.
 pub const LONG_SCHEDULES: u32 = 13;
 
+/// From this one on a volume's class and copies can change, and volume types can set them.
+pub const STORAGE_CHANGES: u32 = 13;
+
+/// From this one on the leader can rebalance without a command.
+pub const AUTO_REBALANCE: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

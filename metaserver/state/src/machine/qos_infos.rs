@@ -29,14 +29,14 @@ pub struct IoPools {
 
 impl State {
     pub fn volume_types(&self) -> Vec<VolumeType> {
-        self.tables.qos.types.iter().map(|(name, policy)| VolumeType { name: name.clone(), policy: *policy }).collect()
+        self.tables.qos.types.keys().filter_map(|name| self.volume_type(name).ok()).collect()
     }
 
     pub fn volume_type(&self, name: &str) -> Result<VolumeType, Problem> {
         let policy = self.tables.qos.types.get(name).ok_or_else(|| {
             not_found(format!("there is no volume type named '{}': `levee type list` shows them", shown_name(name)))
         })?;
-        Ok(VolumeType { name: name.into(), policy: *policy })
+        Ok(VolumeType { name: name.into(), policy: *policy, storage: self.tables.qos.storage_of(Some(name)) })
     }
 
     /// The volume whose settings apply: for an attached snapshot, the one that it was taken of.

@@ -1,10 +1,12 @@
 //! Volumes in the API's terms. What their gateways report is for the caller to fill in.
 
 use crate::machine::records::history::Parent;
-use crate::machine::records::volumes::Volume;
+use crate::machine::records::volumes::{StorageChange, Volume};
 use crate::machine::refusals::no_volume;
 use crate::machine::state::State;
-use levee_proto::api::{Attachment, ChunkInfo, MigrationInfo, ParentName, Problem, Scope, SnapshotName, VolumeInfo};
+use levee_proto::api::{
+    Attachment, ChunkInfo, MigrationInfo, ParentName, Problem, Scope, SnapshotName, StorageProgress, VolumeInfo,
+};
 use levee_proto::{Epoch, Version, VolumeId};
 use std::ops::Bound;
 
@@ -77,6 +79,7 @@ impl State {
             restoring: None,
             read_only: true,
             class: volume.class,
+            storage_change: None,
             job: None,
             image: false,
             labels: snapshot.labels.clone(),
@@ -130,6 +133,7 @@ impl State {
             restoring: self.restoring_from(volume),
             read_only: volume.read_only,
             class: volume.class,
+            storage_change: volume.storage_change.as_deref().map(progress),
             job: self.job(id).cloned().map(Box::new),
             image: volume.is_image(),
             labels: volume.labels.clone(),
@@ -156,4 +160,8 @@ impl State {
         let Some(volume) = self.tables.volumes.get(&id) else { return Vec::new() };
         indexes.iter().filter_map(|i| Some(volume.chunks.get(i)?.info(*i))).collect()
     }
+}
+
+fn progress(change: &StorageChange) -> Box<StorageProgress> {
+    Box::new(StorageProgress { started_ms: change.started_ms, chunks_left: None, paused: change.paused.clone() })
 }

@@ -10,7 +10,7 @@
 
 use crate::machine::{Chunk, Disk, Frozen, State};
 use crate::placement::what_if::Surroundings;
-use levee_proto::api::{DiskForecast, DiskState, Load, PlannedMove, RebalanceGoal, RebalancePlan};
+use levee_proto::api::{DiskClass, DiskForecast, DiskState, Load, PlannedMove, RebalanceGoal, RebalancePlan};
 use levee_proto::{DiskId, ReplicaId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,9 +72,14 @@ struct Planner<'a> {
 impl Frozen {
     /// The plan with all of its moves. Slow where there are many chunks: it looks at all of them.
     pub fn plan_rebalance(self, weights: &Weights, bounds: Bounds) -> RebalancePlan {
+        self.plan_rebalance_of(None, weights, bounds)
+    }
+
+    /// The same among the disks of one class, if one is given.
+    pub fn plan_rebalance_of(self, class: Option<DiskClass>, weights: &Weights, bounds: Bounds) -> RebalancePlan {
         let state = State::of_tables(self.into_tables());
         let mut candidates = state.candidates(weights, bounds.goal);
-        let sides = state.sides(weights, bounds, &candidates);
+        let sides = state.sides(class, weights, bounds, &candidates);
         let mut planner =
             Planner { state, weights, bounds, sides, moved: BTreeSet::new(), moves: Vec::new(), bytes: 0, cut: false };
         // Exactly to the targets first; then what is still beyond the tolerance may go a little below.
@@ -116,12 +121,17 @@ impl State {
     /// Disks that may give and take.
     fn sides(
         &self,
+        class: Option<DiskClass>,
         weights: &Weights,
         bounds: Bounds,
         all: &BTreeMap<DiskId, Vec<Candidate>>,
     ) -> BTreeMap<DiskId, Side> {
         let around = &weights.around;
-        let usable = |disk: &Disk| disk.state() == DiskState::InService && around.alive.contains(&disk.node);
+        let usable = |disk: &Disk| {
+            disk.state() == DiskState::InService
+                && around.alive.contains(&disk.node)
+                && class.is_none_or(|class| class == disk.class)
+        };
         let disks: Vec<(DiskId, &Disk)> =
             self.tables.disks.iter().filter(|(_, disk)| usable(disk)).map(|(id, disk)| (*id, disk)).collect();
         // What daemons say need not fit to each other.

@@ -260,6 +260,11 @@ impl<'a> Room<'a> {
         self.state.disk(id).map_or(u128::MAX, |disk| Share { used: disk.live(), ..self.share(id, disk, None) }.ratio())
     }
 
+    /// Whether the disk is above the warning level.
+    pub fn is_filling(&self, disk: DiskId) -> bool {
+        self.scope.space.is_some_and(|space| space.filling.contains(&disk))
+    }
+
     /// Whether this very disk can take one more member of a chunk.
     pub fn takes(&self, node: NodeId, disk: DiskId, taken: &Taken) -> bool {
         let has_room = self.nodes.get(&node).is_some_and(|at| at.disks.contains_key(&disk));

@@ -8,7 +8,7 @@
 //! copies of a chunk, groups are not heeded: copies count more.
 
 use crate::limits::{MAX_COPIES, MIN_GROUP};
-use crate::machine::{Change, OVERCOMMIT, State, invalid};
+use crate::machine::{AUTO_REBALANCE, Change, OVERCOMMIT, State, invalid};
 use levee_proto::NodeId;
 use levee_proto::api::{
     ChangePlacement, EventKind, MAX_CHUNK_OVERCOMMIT, MAX_RESERVE_PERCENT, PlacementPolicy, Problem,
@@ -21,6 +21,9 @@ impl Change for ChangePlacement {
     const OF_CLUSTER: bool = true;
 
     fn level(&self) -> u32 {
+        if self.auto_rebalance.is_some() {
+            return AUTO_REBALANCE;
+        }
         if self.chunk_overcommit.is_some() { OVERCOMMIT } else { Self::LEVEL }
     }
 
@@ -52,6 +55,7 @@ impl Change for ChangePlacement {
         policy.reserve_percent = self.reserve_percent.unwrap_or(policy.reserve_percent);
         policy.local_copy = self.local_copy.unwrap_or(policy.local_copy);
         policy.chunk_overcommit = self.chunk_overcommit.or(policy.chunk_overcommit);
+        policy.auto_rebalance = self.auto_rebalance.unwrap_or(policy.auto_rebalance);
         let after = *policy;
         if before.scatter_width != after.scatter_width {
             state.regroup();
@@ -62,8 +66,9 @@ impl Change for ChangePlacement {
         if before != after {
             let width = after.scatter_width.map_or("no limit".into(), |width| width.to_string());
             let overcommit = after.chunk_overcommit.map(|n| format!(", chunk overcommit {n}")).unwrap_or_default();
+            let auto = if after.auto_rebalance { ", automatic rebalancing" } else { "" };
             let text = format!(
-                "placement: scatter width {width}, {} % of each disk for repairs, local copies {}{overcommit}",
+                "placement: scatter width {width}, {} % of each disk for repairs, local copies {}{overcommit}{auto}",
                 after.reserve_percent,
                 if after.local_copy { "on" } else { "off" }
             );

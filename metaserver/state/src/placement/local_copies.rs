@@ -95,10 +95,11 @@ impl State {
         }
     }
 
-    /// Volumes with an unfinished pass are reported at its end instead.
+    /// Volumes with an unfinished pass are reported at its end instead. A change of class plans its moves again.
     pub(crate) fn report_abandoned_moves(&mut self, abandoned: &[PlannedMove]) {
         for id in abandoned.iter().map(|one| one.volume).collect::<BTreeSet<_>>() {
-            let volume = self.volume(id).filter(|volume| volume.local_pass.is_none());
+            let volume =
+                self.volume(id).filter(|volume| volume.local_pass.is_none() && volume.storage_change.is_none());
             if let Some(node) = volume.and_then(|volume| Some(volume.user()?.node)) {
                 self.report_remote_chunks(id, node, abandoned);
             }
@@ -123,7 +124,7 @@ impl State {
         }
     }
 
-    /// The moves to gateways that are under way.
+    /// The moves under way that belong to no rebalance: to gateways, and for changes of class.
     pub fn local_moves(&self) -> impl Iterator<Item = &PlannedMove> {
         self.tables.local_moves.values()
     }

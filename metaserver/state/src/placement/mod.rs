@@ -1,8 +1,8 @@
 //! On which disks the copies of chunks are, and what they may come to take there.
 //!
 //! `choose_disks` decides where each new copy goes. `new_chunks` and `replica_changes` ask it for gateways; `moves`
-//! carries out a `balance_plan`, or the steps of `local_copies`. `disk_service` and `leaving` say which disks copies
-//! have to leave.
+//! carries out a `balance_plan`, or the steps of `local_copies` and `storage_changes`. `disk_service` and `leaving` say
+//! which disks copies have to leave.
 
 pub mod balance_plan;
 pub mod capacity;
@@ -18,4 +18,6 @@ pub mod overcommit;
 pub mod replica_changes;
 pub mod salvage;
 mod salvage_plan;
+pub mod storage_changes;
+mod storage_forecast;
 pub mod what_if;

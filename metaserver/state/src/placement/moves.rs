@@ -317,7 +317,7 @@ impl State {
         self.moves_under_way().map(|m| m.volume).collect()
     }
 
-    /// Moves under way: those of the rebalance, and those to gateways.
+    /// Moves under way: those of the rebalance, those to gateways, and those for changes of class.
     pub fn moves_under_way(&self) -> impl Iterator<Item = &PlannedMove> + Clone {
         self.tables.rebalance.iter().flat_map(|r| r.under_way.values()).chain(self.tables.local_moves.values())
     }

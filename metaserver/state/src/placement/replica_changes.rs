@@ -8,7 +8,8 @@
 //! A chunk has `copies` members, fewer if it began so (`placement`), or one more while a member is moved: first the
 //! newcomer joins, and when it is whole the other leaves. A newcomer goes to a live node without a member that stays.
 //! Where there is none, it may go to another disk of a node all of whose members are on dead or draining disks, so that
-//! a disk can be replaced in a cluster with no more nodes than copies.
+//! a disk can be replaced in a cluster with no more nodes than copies. After `copies` was lowered, a chunk may have
+//! several members too many, and gets no newcomer until they have left.
 //!
 //! A change in which all members leave and none comes frees the chunk: its gateway says that it holds no data, and
 //! writes nothing to it any more. A chunk that is gone is not mentioned in the answer; asking again is no error. Chunks
@@ -126,7 +127,7 @@ impl State {
         let (leave, keep) = split(chunk, change)?;
         let (members, copies) = (keep.len() + usize::from(change.add), usize::from(volume.copies));
         let is_short = members < copies && members <= chunk.replicas.len();
-        if is_short || members > copies + 1 {
+        if is_short || (members > copies + 1 && change.add > 0) {
             return Err(Misplaced.because(format!(
                 "it would have {members} members; the volume has {copies} copies, one more at most"
             )));
@@ -136,10 +137,15 @@ impl State {
         }
         let mut taken = self.taken(chunk, &keep);
         let due = self.due_move(chunk, copies, change);
+        let is_growth =
+            volume.storage_change.is_some() && leave.is_empty() && keep.len() < copies && self.is_in_service(chunk);
         let mut join = Vec::new();
         for _ in 0..change.add {
             let (node, disk) = match &due {
                 Some(one) => self.move_target(one, &taken, room)?,
+                None if is_growth => {
+                    room.pick(&taken).filter(|(_, disk)| !room.is_filling(*disk)).ok_or_else(paused)?
+                }
                 None => room.pick(&taken).ok_or_else(no_place)?,
             };
             taken.nodes.insert(node);
@@ -227,6 +233,11 @@ fn no_place() -> Error {
     Misplaced.because(format!(
         "no live node without a copy of it has a disk in service with room: add nodes or disks, {MAKE_ROOM}"
     ))
+}
+
+/// Further copies leave the rest of the disks to guests and repairs. Without [`MAKE_ROOM`], no trash is purged for them.
+fn paused() -> Error {
+    Misplaced.because("its further copies wait for disks with room below the warning level")
 }
 
 /// The first refusal, and how many more there are.

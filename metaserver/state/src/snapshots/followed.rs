@@ -3,10 +3,10 @@
 //! Each change moves the number that is part of the node's intent, so that the gateway asks for the whole, which is
 //! small. What it has done it reports under its epoch: a deposed one changes nothing any more.
 
-use crate::machine::{HISTORIES, Stage, State, Volume};
+use crate::machine::{HISTORIES, STORAGE_CHANGES, Stage, State, Volume};
 use crate::snapshots::hidden::empty_ranges;
 use levee_proto::VolumeId;
-use levee_proto::api::{AttachmentId, Problem, VolumeVersions};
+use levee_proto::api::{AttachmentId, NodeDomains, Problem, VolumeVersions};
 
 impl State {
     pub(crate) fn versions(&self, id: VolumeId) -> VolumeVersions {
@@ -26,7 +26,14 @@ impl State {
             prune: history.prune.is_some(),
             flatten: history.flatten,
             hold: history.group.filter(|g| !self.has_moved(g.group)).map(|g| g.version),
+            copies: (self.level() >= STORAGE_CHANGES).then_some(volume.copies),
+            domains: volume.storage_change.as_ref().map(|_| self.node_domains()),
         }
+    }
+
+    fn node_domains(&self) -> Vec<NodeDomains> {
+        let placed = self.tables.nodes.iter().filter(|(_, node)| node.zone.is_some() || node.rack.is_some());
+        placed.map(|(id, node)| NodeDomains { node: *id, zone: node.zone.clone(), rack: node.rack.clone() }).collect()
     }
 
     /// What the gateway of the volume should know of its versions.

@@ -11,6 +11,7 @@ use crate::machine::{
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::{RestoreReports, validate_source};
+use crate::volumes::storage::copies_of_new;
 use levee_proto::api::{ChangeKind, CreateClones, CreatedClones, EventKind, Family, Problem, ThingKind};
 use serde::{Deserialize, Serialize};
 
@@ -194,11 +195,14 @@ impl State {
         let min_copies = request.min_copies.unwrap_or(volume.min_copies.min(copies));
         let name = request.names.name_at(0);
         validate_copies(&name, copies, min_copies)?;
-        self.check_copies(&name, copies, volume.class)?;
+        let storage = self.storage_of_new(&name, &request.options, Some(&from.volume));
+        let ((copies, min_copies), class) =
+            (copies_of_new(storage, copies, min_copies), storage.class_or(volume.class));
+        self.check_copies(&name, copies, class)?;
         self.check_decryptable(id)?;
         let key = self.new_key(&name, request.options.encrypt || volume.key.is_some())?;
         let qos = self.qos_of_new(&name, &request.options, Some(volume))?;
-        let Volume { geometry, class, .. } = *volume;
+        let geometry = volume.geometry;
         let parent = Parent { volume: id, version };
         let pattern = Volume::new(name, size, copies, min_copies);
         Ok((Volume { geometry, class, key, qos, ..pattern }, Some(parent)))

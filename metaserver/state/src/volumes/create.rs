@@ -5,6 +5,7 @@ use crate::machine::{
     Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, State, TENANTS, Thing, Volume, exists, invalid, no_space,
     promised, validate_failover, validate_full_name, validate_labels,
 };
+use crate::volumes::storage::copies_of_new;
 use levee_proto::api::*;
 use levee_proto::units::{MAX_EXISTING_VOLUME_SIZE, MAX_VOLUME_SIZE, show_size};
 use levee_proto::{BLOCK_SIZE, DiskId};
@@ -112,9 +113,10 @@ impl State {
         let mut promise = 0_u128;
         let mut growth = Growth::new();
         for (i, volume) in volumes.iter().enumerate() {
-            let checked = volume.validate_at(self.level()).and_then(|()| {
+            let (valid, volume) = (volume.validate_at(self.level()), &self.with_type_storage(volume));
+            let checked = valid.and_then(|()| {
                 promise = promise.saturating_add(promised(volume.size, volume.copies));
-                if !names.insert(&volume.name) {
+                if !names.insert(volume.name.clone()) {
                     return Err(exists(format!("volume '{}' is named twice", volume.name)));
                 }
                 self.check_creation(volume, i, promise)?;
@@ -129,6 +131,13 @@ impl State {
         Ok(())
     }
 
+    /// The request with the class and copies that the volume's type sets.
+    fn with_type_storage(&self, request: &CreateVolume) -> CreateVolume {
+        let storage = self.storage_of_new(&request.name, &request.options, None);
+        let (copies, min_copies) = copies_of_new(storage, request.copies, request.min_copies);
+        CreateVolume { copies, min_copies, class: storage.class_or(request.class), ..request.clone() }
+    }
+
     /// The record of a volume that is about to be created.
     fn new_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
         let CreateVolume { name, size, copies, min_copies, class, .. } = request;
@@ -139,6 +148,7 @@ impl State {
     }
 
     fn add_volume(&mut self, request: &CreateVolume) -> Result<VolumeInfo, Problem> {
+        let request = &self.with_type_storage(request);
         let CreateVolume { name, size, copies, .. } = request;
         let promise = promised(*size, *copies);
         self.check_creation(request, 0, promise)?;

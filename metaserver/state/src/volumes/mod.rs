@@ -21,6 +21,7 @@ pub mod reassign;
 pub mod rename;
 pub mod resize;
 pub mod restore;
+pub mod storage;
 pub mod temporary;
 pub mod trash;
 mod trash_space;

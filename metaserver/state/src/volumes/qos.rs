@@ -4,8 +4,10 @@ use crate::limits::{
     BANDWIDTH_RANGE, IOPS_RANGE, MAX_BURST_PERCENT, MAX_BURST_SECONDS, MAX_IO_WEIGHT, MAX_VOLUME_TYPES,
 };
 use crate::machine::{
-    Change, OnVolume, QosChoice, State, TENANTS, Volume, conflict, exists, invalid, no_space, validate_name,
+    Change, OnVolume, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists, invalid, no_space,
+    validate_name,
 };
+use crate::volumes::storage::validate_storage;
 use levee_proto::VolumeId;
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
@@ -15,8 +17,13 @@ impl Change for VolumeType {
     type Answer = ();
     const LEVEL: u32 = TENANTS;
 
+    fn level(&self) -> u32 {
+        if self.storage.is_empty() { TENANTS } else { STORAGE_CHANGES }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
         validate_name("volume type", &self.name)?;
+        validate_storage(self.storage)?;
         validate_policy(&self.policy)
     }
 
@@ -33,12 +40,13 @@ impl Change for VolumeType {
             )));
         }
         types.insert(name.clone(), self.policy);
+        state.store_type_storage(name, self.storage);
         state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' was created"));
         Ok(())
     }
 }
 
-/// Replaces the settings of a type, for all of its volumes. No quota prevents that.
+/// Replaces the I/O settings of a type, for all of its volumes. No quota prevents that.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateVolumeType(pub VolumeType);
 
@@ -51,8 +59,8 @@ impl Change for UpdateVolumeType {
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
-        let VolumeType { name, policy } = &self.0;
-        if state.volume_type(name)? != self.0 {
+        let VolumeType { name, policy, .. } = &self.0;
+        if state.volume_type(name)?.policy != *policy {
             state.tables.qos.types.insert(name.clone(), *policy);
             let typed = state.tables.volumes.iter().filter(|(_, volume)| volume.volume_type() == Some(name));
             let typed: Vec<VolumeId> = typed.map(|(id, _)| *id).collect();
@@ -96,6 +104,7 @@ impl Change for DeleteVolumeType {
         }
         deleted.into_iter().for_each(|id| state.store_qos(id, None));
         state.tables.qos.types.remove(name);
+        state.tables.qos.storage.remove(name);
         state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' was deleted"));
         Ok(())
     }
@@ -105,7 +114,12 @@ impl Change for OnVolume<RetypeVolume> {
     type Answer = VolumeInfo;
     const LEVEL: u32 = TENANTS;
 
+    fn level(&self) -> u32 {
+        if self.request.storage.is_empty() { TENANTS } else { STORAGE_CHANGES }
+    }
+
     fn validate(&self) -> Result<(), Problem> {
+        validate_storage(self.request.storage)?;
         validate_name("volume type", &self.request.volume_type)
     }
 
@@ -114,8 +128,12 @@ impl Change for OnVolume<RetypeVolume> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let name = state.volume_type(&self.request.volume_type)?.name;
-        state.choose_qos(&self.name, &format!("has type {name} now"), |choice| choice.volume_type = Some(name))
+        let VolumeType { name, storage, .. } = state.volume_type(&self.request.volume_type)?;
+        let (id, storage) = (state.user_volume_id(&self.name)?, storage.or(self.request.storage));
+        state.check_own_storage(&state.tables.volumes[&id], storage)?;
+        state.choose_qos(&self.name, &format!("has type {name} now"), |choice| choice.volume_type = Some(name))?;
+        state.set_storage(id, storage);
+        state.volume_info(id)
     }
 }
 

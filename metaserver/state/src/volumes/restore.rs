@@ -11,6 +11,7 @@
 use crate::limits::MAX_ADDRESS;
 use crate::machine::{BACKUPS, History, Parent, RESTORE_SOURCES, Snapshot, State, Volume, hidden_name, invalid};
 use crate::volumes::create::{validate_copies, validate_size};
+use crate::volumes::storage::copies_of_new;
 use levee_proto::api::{CreateClones, Encryption, Problem, RestoreSource, SnapshotState};
 use levee_proto::{Version, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -61,8 +62,11 @@ impl State {
         let copies = request.copies.unwrap_or(COPIES);
         let min_copies = request.min_copies.unwrap_or(MIN_COPIES.min(copies));
         validate_copies(&name, copies, min_copies)?;
-        self.check_copies(&name, copies, None)?;
+        let storage = self.storage_of_new(&name, &request.options, None);
+        let ((copies, min_copies), class) = (copies_of_new(storage, copies, min_copies), storage.class_or(None));
+        self.check_copies(&name, copies, class)?;
         let pattern = Volume {
+            class,
             key: self.new_key(&name, request.options.encrypt)?,
             qos: self.qos_of_new(&name, &request.options, None)?,
             ..Volume::new(name, size, copies, min_copies)

@@ -1,9 +1,10 @@
-//! Changing the labels and the deletion protection of volumes and snapshots, and the failover policy of volumes.
+//! Changing the labels and the deletion protection of volumes and snapshots, and the other settings of volumes.
 
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Parent, State, TENANTS, Thing,
-    changed_labels, invalid, snapshot_thing, validate_failover, validate_label_changes,
+    Answer, Change, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Parent, STORAGE_CHANGES, State, TENANTS,
+    Thing, changed_labels, invalid, snapshot_thing, validate_failover, validate_label_changes,
 };
+use crate::volumes::storage::validate_storage;
 use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
 
 impl Change for OnVolume<UpdateVolume> {
@@ -11,6 +12,9 @@ impl Change for OnVolume<UpdateVolume> {
     const LEVEL: u32 = LABELS;
 
     fn level(&self) -> u32 {
+        if !self.request.storage().is_empty() {
+            return STORAGE_CHANGES;
+        }
         if self.request.failover.is_some() {
             return MOBILITY;
         }
@@ -22,6 +26,7 @@ impl Change for OnVolume<UpdateVolume> {
     }
 
     fn validate(&self) -> Result<(), Problem> {
+        validate_storage(self.request.storage())?;
         validate_failover(self.request.failover.as_deref())?;
         validate_label_changes(&self.request.labels)
     }
@@ -33,6 +38,9 @@ impl Change for OnVolume<UpdateVolume> {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let id = state.user_volume_id(&self.name)?;
         let failover = state.new_failover(self.request.failover.as_deref())?;
+        let storage = self.request.storage();
+        state.check_against_type(&state.tables.volumes[&id], storage)?;
+        state.check_own_storage(&state.tables.volumes[&id], storage)?;
         if let Some(volume) = state.tables.volumes.get_mut(&id) {
             volume.labels = changed_labels(&volume.labels, &self.request.labels)?;
             if let Some(text) = protect(&mut volume.protected, self.request.protected) {
@@ -45,6 +53,7 @@ impl Change for OnVolume<UpdateVolume> {
             volume.failover = failover;
             state.tell(EventKind::Volume, &self.name, format!("has the failover policy '{policy}' now"));
         }
+        state.set_storage(id, storage);
         state.volume_info(id)
     }
 }
@@ -56,6 +65,9 @@ impl Change for OnSnapshot<UpdateVolume> {
     fn validate(&self) -> Result<(), Problem> {
         if self.request.failover.is_some() {
             return Err(invalid("a snapshot has the failover policy of its volume: change it there"));
+        }
+        if !self.request.storage().is_empty() {
+            return Err(invalid("a snapshot has the class and copies of its volume: change them there"));
         }
         validate_label_changes(&self.request.labels)
     }

@@ -32,7 +32,8 @@ Copies of a chunk are always on different nodes, and in different zones and rack
 Examples:
   levee cluster placement
   levee cluster placement --scatter-width 10    make simultaneous failures less likely to lose data
-  levee cluster placement --reserve 10% --local-copy off")]
+  levee cluster placement --reserve 10% --local-copy off
+  levee cluster placement --auto-rebalance on")]
     Placement(Placement),
 }
 
@@ -50,13 +51,17 @@ pub struct Placement {
     /// While it has free space, a disk accepts this many times the copies that would fit as whole chunks; 1 to 128
     #[arg(long, value_name = "FACTOR", value_parser = value_parser!(u8).range(1..=i64::from(MAX_CHUNK_OVERCOMMIT)))]
     chunk_overcommit: Option<u8>,
+    /// Rebalance without a command when the disks of a class are unevenly used: on or off
+    #[arg(long, value_name = "ON|OFF", value_parser = on_or_off)]
+    auto_rebalance: Option<bool>,
 }
 
 impl Placement {
     /// What is to be changed; `None`: nothing.
     pub fn change(&self) -> Option<ChangePlacement> {
-        let Placement { scatter_width, reserve, local_copy, chunk_overcommit } = *self;
-        let change = ChangePlacement { scatter_width, reserve_percent: reserve, local_copy, chunk_overcommit };
+        let Placement { scatter_width, reserve, local_copy, chunk_overcommit, auto_rebalance } = *self;
+        let change =
+            ChangePlacement { scatter_width, reserve_percent: reserve, local_copy, chunk_overcommit, auto_rebalance };
         Some(change).filter(|change| *change != ChangePlacement::default())
     }
 }

@@ -1,6 +1,7 @@
 //! The grammar of `levee type` and `levee qos`.
 
 use super::Listing;
+use super::storage::{SetType, Storage};
 use crate::values;
 use clap::{Args, Subcommand};
 use levee_proto::api::{Burst, IoPolicy, IoRates};
@@ -11,15 +12,20 @@ pub enum Type {
     /// Create a volume type
     #[command(after_help = "Examples:
   levee type create gold --iops-per-gib 50 --iops 20000 --bandwidth 500M --weight 200
-  levee type create basic --iops 500 --burst-percent 600 --burst-time 30m")]
+  levee type create basic --iops 500 --burst-percent 600 --burst-time 30m
+  levee type create archive --class hdd --copies 2")]
     Create {
         /// Name of the type
         #[arg(value_parser = values::name)]
         name: String,
         #[command(flatten)]
         policy: Policy,
+        #[command(flatten)]
+        storage: Storage,
     },
-    /// Replace all settings of a type; its volumes follow at once
+    /// Change the disk class or the copies of a type and its volumes
+    Set(SetType),
+    /// Replace all I/O limits of a type; its volumes follow at once
     #[command(after_help = "Example:\n  levee type update basic --iops 1000 --write-bandwidth 50M")]
     Update {
         /// Name of the type

@@ -58,8 +58,14 @@ Examples:
         #[arg(long)]
         latency: bool,
     },
+    /// Change the disk class or the copies of a volume, also while it is in use
+    Set(super::storage::SetVolume),
     /// Change the type of a volume, also while it is in use
-    #[command(after_help = "Example:\n  levee volume retype vm1 gold")]
+    #[command(after_help = "\
+The volume gets the limits of the type, and its class and copies if it sets them.
+
+Example:
+  levee volume retype vm1 gold")]
     Retype {
         /// Name of the volume
         #[arg(value_parser = values::volume)]

@@ -21,6 +21,10 @@ impl MetaClient {
         self.call(Method::PUT, &format!("/v1/volume-types/{name}"), Some(request)).await
     }
 
+    pub async fn set_type_storage(&self, name: &str, request: &StorageSettings) -> Result<VolumeType> {
+        self.call(Method::PUT, &format!("/v1/volume-types/{name}/storage"), Some(request)).await
+    }
+
     pub async fn retype(&self, name: &str, request: &RetypeVolume) -> Result<VolumeInfo> {
         self.call(Method::POST, &format!("/v1/volumes/{name}/retype"), Some(request)).await
     }

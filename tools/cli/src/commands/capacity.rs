@@ -43,8 +43,21 @@ fn describe(info: &CapacityInfo) -> String {
         format!("Warn            {}", percent(limits.warn_percent)),
         format!("Full            {}", percent(limits.full_percent)),
     ];
-    lines.extend(info.detail.iter().map(|detail| format!("State           {detail}")));
+    lines.extend(classes(info).map(|(class, usage)| format!("{class:<16}{usage}")));
+    let of_classes = info.classes.iter().filter(|class| class.level > info.level).flat_map(|class| &class.detail);
+    lines.extend(info.detail.iter().chain(of_classes).map(|detail| format!("State           {detail}")));
     lines.join("\n")
+}
+
+/// A label and the usage of each class, if there are several.
+pub fn classes(info: &CapacityInfo) -> impl Iterator<Item = (String, String)> {
+    info.classes.iter().filter(|_| info.classes.len() > 1).map(|one| {
+        let usage = match one.reported {
+            0 => format!("{}, usage not known yet", show_size(one.capacity)),
+            all => format!("{} of {} used ({} %)", show_size(one.used), show_size(all), share(one.used, all)),
+        };
+        (format!("Class {}", one.class.name()), usage)
+    })
 }
 
 /// Percent, rounded down; of nothing: 0.
@@ -55,7 +68,12 @@ fn share(part: u64, whole: u64) -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use levee_proto::api::{CapacityLevel, CapacityLimits};
+    use levee_proto::api::{CapacityLevel, CapacityLimits, ClassCapacity, DiskClass};
+
+    fn class(class: DiskClass, used: u64, level: CapacityLevel) -> ClassCapacity {
+        let detail = (level == CapacityLevel::Full).then(|| format!("{} is full", class.name()));
+        ClassCapacity { class, capacity: 50 << 30, used: used << 30, reported: 50 << 30, level, detail }
+    }
 
     #[test]
     fn figures_and_limits_are_said() {
@@ -68,6 +86,10 @@ mod tests {
             reported: 100 << 30,
             level: CapacityLevel::Warn,
             detail: Some("the cluster fills up".into()),
+            classes: vec![
+                class(DiskClass::Ssd, 49, CapacityLevel::Full),
+                class(DiskClass::Hdd, 32, CapacityLevel::Fine),
+            ],
         };
         let text = describe(&info);
         for line in [
@@ -76,7 +98,10 @@ mod tests {
             "Used            81 GiB of 100 GiB (81 %)",
             "Warn            from 80 % on",
             "Full            from 95 % on",
+            "Class ssd       49 GiB of 50 GiB used (98 %)",
+            "Class hdd       32 GiB of 50 GiB used (64 %)",
             "State           the cluster fills up",
+            "State           ssd is full",
         ] {
             assert!(text.contains(line), "{text}");
         }

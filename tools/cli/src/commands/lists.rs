@@ -5,7 +5,7 @@ use crate::cli::Listing;
 use crate::client::MetaClient;
 use crate::output::Output;
 use crate::table::Columns;
-use levee_proto::api::{DiskClass, DiskInfo, NodeInfo};
+use levee_proto::api::{DiskInfo, NodeInfo};
 use levee_proto::ids::NodeId;
 use levee_proto::units::show_size;
 use serde::Serialize;
@@ -92,7 +92,7 @@ fn disk_row(disk: &DiskInfo, nodes: &[NodeInfo]) -> Vec<String> {
         disk.replicas.to_string(),
         disk.path.clone(),
         disk.reason.clone().unwrap_or_default(),
-        class_word(disk.class).into(),
+        disk.class.name().into(),
         disk.weight.to_string(),
     ]
 }
@@ -100,13 +100,6 @@ fn disk_row(disk: &DiskInfo, nodes: &[NodeInfo]) -> Vec<String> {
 /// A zone or rack, if one is known.
 pub fn place(name: &Option<String>) -> String {
     name.clone().unwrap_or_else(|| "-".into())
-}
-
-fn class_word(class: DiskClass) -> &'static str {
-    match class {
-        DiskClass::Ssd => "ssd",
-        DiskClass::Hdd => "hdd",
-    }
 }
 
 /// A node's name, or its number if it is not known.

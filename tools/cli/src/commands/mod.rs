@@ -46,6 +46,7 @@ pub mod security;
 pub mod snapshot;
 pub mod snapshot_mount;
 pub mod status;
+pub mod storage;
 pub mod temporary_attach;
 pub mod tenure;
 pub mod test_link;

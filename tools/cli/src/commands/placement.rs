@@ -20,9 +20,11 @@ fn describe(policy: &PlacementPolicy) -> String {
         "Scatter width   {width}\n\
          Reserve         {} % of each disk for repairs and moves\n\
          Overcommit      up to {} times the copies that fit on a disk as whole chunks\n\
-         Local copy      {}",
+         Local copy      {}\n\
+         Rebalancing     {}",
         policy.reserve_percent,
         policy.chunk_overcommit.unwrap_or(DEFAULT_CHUNK_OVERCOMMIT),
-        if policy.local_copy { "on the node that serves the volume" } else { "off" }
+        if policy.local_copy { "on the node that serves the volume" } else { "off" },
+        if policy.auto_rebalance { "automatic" } else { "by command" }
     )
 }

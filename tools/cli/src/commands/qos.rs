@@ -1,6 +1,7 @@
 //! `levee type`, `levee qos` and `levee volume retype`.
 
 use super::lists::shown;
+use super::storage;
 use crate::cli::{Qos, Type};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -10,17 +11,24 @@ use levee_proto::api::*;
 use levee_proto::units::{counted, show_size, show_time};
 use serde_json::json;
 
-const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS"], wide: &[] };
+const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS", "STORAGE"], wide: &[] };
 const NONE: &str = "No volume types. `levee type create` creates one.";
 
 pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let changed = match command {
-        Type::Create { name, policy } => {
-            meta.create_volume_type(&VolumeType { name: name.clone(), policy: policy.request() }).await?
+        Type::Create { name, policy, storage } => {
+            let request = VolumeType { name: name.clone(), policy: policy.request(), storage: storage.settings() };
+            let created = meta.create_volume_type(&request).await?;
+            anyhow::ensure!(created.storage == request.storage, storage::IGNORED);
+            created
         }
+        Type::Set(args) => storage::set_type(meta, args).await?,
         Type::Update { name, policy } => meta.update_volume_type(name, &policy.request()).await?,
         Type::List(how) => {
-            let row = |one: &VolumeType| vec![one.name.clone(), describe(&one.policy)];
+            let row = |one: &VolumeType| {
+                let storage = if one.storage.is_empty() { "-".into() } else { one.storage.to_string() };
+                vec![one.name.clone(), describe(&one.policy), storage]
+            };
             return shown(how, async || out.list(how, &meta.volume_types().await?, &COLUMNS, row, NONE)).await;
         }
         Type::Delete { name } => {
@@ -28,7 +36,8 @@ pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::R
             return out.result(&json!({ "deleted": name }), || format!("Volume type {name} is deleted."));
         }
     };
-    out.result(&changed, || format!("Volumes of type {} have {}.", changed.name, describe(&changed.policy)))
+    let storage = if changed.storage.is_empty() { String::new() } else { format!("; {}", changed.storage) };
+    out.result(&changed, || format!("Volumes of type {} have {}{storage}.", changed.name, describe(&changed.policy)))
 }
 
 pub async fn run(command: &Qos, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
@@ -45,7 +54,8 @@ pub async fn run(command: &Qos, meta: &MetaClient, out: &Output) -> anyhow::Resu
 }
 
 pub async fn retype(meta: &MetaClient, name: &str, volume_type: &str, out: &Output) -> anyhow::Result<()> {
-    volume(&meta.retype(name, &RetypeVolume { volume_type: volume_type.into() }).await?, out)
+    let request = RetypeVolume { volume_type: volume_type.into(), storage: StorageSettings::default() };
+    volume(&meta.retype(name, &request).await?, out)
 }
 
 /// A command without options must not remove limits by accident.
@@ -58,7 +68,8 @@ fn given<T: Default + PartialEq>(settings: T, clear: &str) -> Result<T, Usage> {
 
 fn volume(volume: &VolumeInfo, out: &Output) -> anyhow::Result<()> {
     let qos = volume.qos.clone().unwrap_or_default();
-    out.result(volume, || format!("Volume {} has {}.", volume.name, effective(&qos)))
+    let change = volume.storage_change.as_ref().map(|_| format!("\n{}", storage::describe(volume)));
+    out.result(volume, || format!("Volume {} has {}.{}", volume.name, effective(&qos), change.unwrap_or_default()))
 }
 
 fn project(name: &str, qos: &ProjectQos, out: &Output) -> anyhow::Result<()> {

@@ -208,6 +208,8 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
         volumes.degraded,
         volumes.stalled,
     );
+    let classes = status.capacity.iter().flat_map(capacity::classes);
+    text.extend(classes.map(|(class, usage)| format!("{class:<14}{usage}\n")));
     text.extend((!status.secured).then(|| format!("Security      {OPEN}\n")));
     text.extend(repair_line(&status.repair));
     let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());

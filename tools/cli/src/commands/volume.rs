@@ -1,7 +1,7 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
 use super::snapshot_mount::is_hidden;
-use super::{latency, loss, marks, qos, redundancy, usage};
+use super::{latency, loss, marks, qos, redundancy, storage, usage};
 use crate::cli::{Create, Listing};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -9,8 +9,8 @@ use crate::limits::DETACH_GLANCE;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_proto::api::{
-    CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, VolumeInfo, VolumeLatency, VolumeReport,
-    VolumeUsage,
+    ClassChoice, CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, StorageSettings, VolumeInfo,
+    VolumeLatency, VolumeReport, VolumeUsage,
 };
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
@@ -36,8 +36,11 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
             options: args.options(),
         })
         .await?;
+    let asked = StorageSettings { class: args.class.map(|it| ClassChoice::of(Some(it.into()))), copies: args.copies };
     out.result(&volume, || {
-        format!("Volume {name} of {} is created; `levee volume attach {name}` serves it.", show_size(volume.size))
+        let size = show_size(volume.size);
+        let note = if storage::has(&volume, asked) { "" } else { "\nIts type overrides --class or --copies." };
+        format!("Volume {name} of {size} is created; `levee volume attach {name}` serves it.{note}")
     })
 }
 
@@ -200,6 +203,7 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     lines.extend((!volume.labels.is_empty()).then(|| format!("Labels      {}", marks::labels(&volume.labels, ""))));
     lines.extend(volume.protected.then(|| "Protection  cannot be deleted".into()));
     lines.extend(volume.encryption.map(|_| "Encryption  AES-256-XTS".into()));
+    lines.extend(storage::lines(volume));
     lines.extend(qos::lines(volume));
     lines.extend(volume.migration.iter().map(|it| format!("Migration   from {} to {}", it.source, it.target)));
     lines.extend(volume.failover.iter().map(|policy| format!("Failover    {policy}")));

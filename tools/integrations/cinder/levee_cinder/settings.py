@@ -1,5 +1,7 @@
 """What a Cinder volume type asks of a volume. Unknown keys are errors: a typo must not cost a copy or a limit."""
 
+from __future__ import annotations
+
 from .api import LeveeError
 
 PREFIX = "levee:"
@@ -8,7 +10,7 @@ EXTRA_SPECS = {
     "min_copies": ("integer", "Copies that must be durable before a write is acknowledged."),
     "disk_class": ("string", "Restricts the volume to disks of the class ssd or hdd."),
     "encrypt": ("boolean", "Encrypts the volume with the key of its Levee project."),
-    "volume_type": ("string", "The Levee volume type, which sets I/O limits."),
+    "volume_type": ("string", "The Levee volume type, which sets I/O limits, and may set class and copies."),
 }
 # Keys of QoS specs, and their places in the API's IoPolicy.
 QOS_SPECS = {
@@ -48,17 +50,32 @@ class Settings:
         """Why a clone of the volume cannot have these settings, or None."""
         if self.disk_class not in (None, volume.get("class")):
             return f"it is not restricted to disks of the class {self.disk_class}"
+        return self._unfit_type(volume)
+
+    def _unfit_type(self, volume: dict) -> str | None:
         if self.volume_type is None and volume.get("qos", {}).get("volume_type"):
             return f"its Levee volume type can be replaced, but not removed; set {PREFIX}volume_type"
         return None
 
     def unfit(self, volume):
-        """Why the volume cannot get these settings without being copied, or None."""
+        """Why the volume cannot get these settings without any of its data being moved, or None."""
         if (volume["copies"], volume["min_copies"]) != (self.copies, self.min_copies):
             return f"it has {PREFIX}copies={volume['copies']} and {PREFIX}min_copies={volume['min_copies']}"
+        return self.needs_copy(volume) or self.unfit_parent(volume)
+
+    def needs_copy(self, volume: dict) -> str | None:
+        """Why Levee cannot give the volume these settings in place, or None."""
+        if volume["min_copies"] != self.min_copies:
+            return f"it has {PREFIX}min_copies={volume['min_copies']}"
         if self.encrypt and not volume.get("encryption"):
             return "it is not encrypted"
-        return self.unfit_parent(volume)
+        return self._unfit_type(volume)
+
+    def storage_changes(self, volume: dict, of_type: dict) -> dict:
+        """The class and copies that the volume lacks. Those that its Levee volume type sets take precedence."""
+        wanted = {"class": self.disk_class or "any", "copies": self.copies, **of_type}
+        present = {"class": volume.get("class") or "any", "copies": volume["copies"]}
+        return {key: wanted[key] for key in present if wanted[key] != present[key]}
 
 
 def _policy(qos):

@@ -128,6 +128,15 @@ class Walk(unittest.TestCase):
         for wrong in volume_type(copys="2"), volume_type(encrypt="ture"), volume_type({"total_iops_sec": "1"}):
             self.assertIsNone(api.find(f"volumes/volume-{new(wanted='error', volume_type=wrong)}"))
 
+    def test_retype_in_place(self):
+        volume = write(new(), b"stays", FAR)
+        before = in_levee(volume)["id"]
+        for copies in 2, 3:
+            act(volume, "os-retype", new_type=volume_type(copies=str(copies)))
+            self.assertEqual((in_levee(volume)["id"], in_levee(volume)["copies"]), (before, copies))
+            api.wait("the copies to follow", lambda: "storage_change" not in in_levee(volume))
+        self.assertEqual(read(volume, FAR), b"stays")
+
     def test_retype_by_copy(self):
         volume, other = write(new(), b"copied", FAR), volume_type(copies="2", min_copies="1", encrypt="true")
         act(volume, "os-retype", new_type=other, migration_policy="on-demand")

@@ -39,10 +39,20 @@ class Attributes(Rules):
             modify(volume, type="fast", iops="5000")
         self.assertEqual(qos(volume), {"volume_type": "fast", "limits": {"iops": 5000, "bandwidth": 8 << 20}})
         modify(volume, iops="none", bandwidth="none")
-        for wrong in {"copies": "2"}, {"iops": "0"}, {"type": "absent", "iops": "50"}:
+        for wrong in {"minCopies": "2"}, {"class": "tape"}, {"iops": "0"}, {"type": "absent", "iops": "50"}:
             self.fails("INVALID_ARGUMENT", modify, volume, **wrong)
             self.fails("INVALID_ARGUMENT", create, mutable_parameters=wrong)
         self.assertEqual(qos(volume), {"volume_type": "fast", "limits": {"iops": 9000}})
+
+    def test_modify_copies(self):
+        """ControllerModifyVolume: “This RPC allows the CO to change mutable key attributes of a volume.”"""
+        volume = create(parameters={"copies": "3"}, mutable_parameters={"copies": "2"})
+        self.assertEqual(levee("volume", "show", volume.volume_id)["copies"], 2)
+        for _ in range(2):
+            modify(volume, **{"copies": "3", "class": "any"})
+        self.assertEqual(levee("volume", "show", volume.volume_id)["copies"], 3)
+        self.fails("INVALID_ARGUMENT", modify, volume, copies="1")
+        self.fails("RESOURCE_EXHAUSTED", modify, volume, copies="5")
 
     def test_limits_need_an_admin(self):
         """ControllerModifyVolume Errors: “INVALID_ARGUMENT … Indicates that the CO has specified mutable parameters not

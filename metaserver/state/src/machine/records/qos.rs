@@ -1,13 +1,16 @@
 //! Volume types, and the I/O settings of projects and volumes.
 
 use crate::limits::{BANDWIDTH_RANGE, IOPS_RANGE};
-use levee_proto::api::{IoPolicy, IoRates, ProjectQos, VolumeQos};
+use levee_proto::api::{IoPolicy, IoRates, ProjectQos, StorageSettings, VolumeQos};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct QosTables {
     pub types: BTreeMap<String, IoPolicy>,
+    /// Of the types that set a class or copies.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub storage: BTreeMap<String, StorageSettings>,
     /// Only projects that have a setting are listed.
     pub projects: BTreeMap<String, ProjectQos>,
 }
@@ -34,6 +37,11 @@ impl QosChoice {
 }
 
 impl QosTables {
+    /// The class and copies that a type sets.
+    pub fn storage_of(&self, volume_type: Option<&str>) -> StorageSettings {
+        volume_type.and_then(|name| self.storage.get(name)).copied().unwrap_or_default()
+    }
+
     /// The limits of a volume of `size` bytes, without those of its project.
     pub fn resolve(&self, choice: Option<&QosChoice>, size: u64) -> VolumeQos {
         let QosChoice { volume_type, own } = choice.cloned().unwrap_or_default();

@@ -57,7 +57,7 @@ pub(crate) struct Tables {
     pub maintenance: Windows,
     #[serde(default)]
     pub rebalance: Option<Rebalance>,
-    /// Those under way: see [`crate::placement::local_copies`].
+    /// Those under way for [`crate::placement::local_copies`] and [`crate::placement::storage_changes`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub local_moves: BTreeMap<ReplicaId, PlannedMove>,
     /// Of disks that have left the cluster, oldest first: what is on them is old.

@@ -87,6 +87,17 @@ pub struct Volume {
     pub temporary: Option<Box<(u64, TemporaryUse)>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_pass: Option<LocalPass>,
+    /// Present while chunks may lack its `class` or `copies`: see [`crate::placement::storage_changes`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_change: Option<Box<StorageChange>>,
+}
+
+/// An unfinished change of a volume's class or copies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StorageChange {
+    pub started_ms: u64,
+    /// With the reason.
+    pub paused: Option<String>,
 }
 
 /// How far copies have followed a volume to its new node: see [`crate::placement::local_copies`].
@@ -172,6 +183,7 @@ impl Volume {
             last_backup: None,
             temporary: None,
             local_pass: None,
+            storage_change: None,
         }
     }
 

@@ -15,7 +15,7 @@ use levee_csi::request::{self, Sizes, digest, missing, snapshot_id, unknown, vol
 use levee_csi::topology;
 use levee_csi::v1::volume_content_source::Type;
 use levee_csi::v1::{CreateVolumeRequest, CreateVolumeResponse, Volume};
-use levee_proto::api::{CreateClones, CreateVolume, Family, SnapshotName, SnapshotState};
+use levee_proto::api::{CreateClones, CreateVolume, Family, SnapshotName, SnapshotState, VolumeInfo};
 use tonic::{Code, Status};
 
 /// The label with a digest of the parameters and the source, by which a repeated request is recognized.
@@ -59,7 +59,7 @@ pub async fn create(driver: &Driver, request: CreateVolumeRequest) -> Result<Cre
         && topology::choose(&places, &nodes).is_ok();
     let differs = format!("volume '{}' exists with another size, source, topology or parameters", plan.name);
     ensure!(is_compatible, Status::already_exists(differs));
-    if let Err(error) = modify::set_limits(&meta, &info, &plan.attributes).await {
+    if let Err(error) = plan.apply_attributes(&meta, &info).await {
         // After a final error, the caller takes the volume for never created.
         if is_new && error.is::<Status>() {
             meta.discard_volume(&plan.name).await?;
@@ -76,6 +76,8 @@ impl Plan {
         let (sizes, mut parameters) = (Sizes::of(request.capacity_range)?, Parameters::parse(given)?);
         let attributes = Attributes::parse(&request.mutable_parameters)?;
         parameters.options.volume_type = attributes.volume_type.clone().or(parameters.options.volume_type);
+        parameters.copies = attributes.storage.copies.or(parameters.copies);
+        parameters.class = attributes.storage.class_or(parameters.class);
         let (from, is_temporary) = match request.volume_content_source.as_ref().map(|source| &source.r#type) {
             None => (None, false),
             Some(Some(Type::Snapshot(source))) => (Some(snapshot_id(&source.snapshot_id)?), false),
@@ -106,9 +108,15 @@ impl Plan {
         Ok(())
     }
 
+    async fn apply_attributes(&self, meta: &MetaClient, volume: &VolumeInfo) -> Result<()> {
+        modify::set_limits(meta, volume, &self.attributes).await?;
+        modify::set_storage(meta, volume, self.attributes.storage).await
+    }
+
     /// Returns the size of the snapshot.
     async fn prepare_source(&self, meta: &MetaClient, from: &SnapshotName) -> Result<u64> {
-        if self.parameters.class.is_some() {
+        // A class among the attributes is set on the clone afterwards.
+        if self.parameters.class.is_some() && self.attributes.storage.class.is_none() {
             let is_same = meta.volume(&from.volume).await?.class == self.parameters.class;
             ensure!(is_same, Status::invalid_argument("a clone must have the disk class of its source"));
         }

@@ -1,12 +1,13 @@
-//! Changes the type and the limits of a volume.
+//! Changes the type, the class, the copies and the limits of a volume.
 
 use super::call::Driver;
 use crate::client::{ClientError, MetaClient};
+use crate::commands::storage;
 use anyhow::Result;
 use levee_csi::attributes::Attributes;
 use levee_csi::request::{missing, volume_id};
 use levee_csi::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};
-use levee_proto::api::{ProblemKind, RetypeVolume, UpdateVolume, VolumeInfo};
+use levee_proto::api::{ProblemKind, RetypeVolume, StorageSettings, UpdateVolume, VolumeInfo};
 use tonic::Status;
 
 pub async fn modify(driver: &Driver, request: ControllerModifyVolumeRequest) -> Result<ControllerModifyVolumeResponse> {
@@ -17,10 +18,25 @@ pub async fn modify(driver: &Driver, request: ControllerModifyVolumeRequest) -> 
     let volume = meta.volume(name).await?;
     check_type(&meta, attributes.volume_type.as_deref()).await?;
     set_limits(&meta, &volume, &attributes).await?;
-    if let Some(volume_type) = attributes.volume_type {
-        meta.retype(name, &RetypeVolume { volume_type }).await?;
+    match attributes.volume_type {
+        Some(volume_type) => _ = meta.retype(name, &RetypeVolume { volume_type, storage: attributes.storage }).await?,
+        None => set_storage(&meta, &volume, attributes.storage).await?,
     }
     Ok(ControllerModifyVolumeResponse {})
+}
+
+/// Returns when the record has changed. The copies follow in the background.
+pub async fn set_storage(meta: &MetaClient, volume: &VolumeInfo, wanted: StorageSettings) -> Result<()> {
+    let types = if wanted.is_empty() { Vec::new() } else { meta.volume_types().await? };
+    let own_type = volume.qos.as_ref().and_then(|qos| qos.volume_type.as_ref());
+    // A type takes precedence, as for a new volume.
+    let fixed = types.iter().find(|known| Some(&known.name) == own_type).map(|known| known.storage);
+    let wanted @ StorageSettings { class, copies } = fixed.unwrap_or_default().or(wanted);
+    if !storage::has(volume, wanted) {
+        let changed = meta.update_volume(&volume.name, &UpdateVolume { class, copies, ..Default::default() }).await?;
+        anyhow::ensure!(storage::has(&changed, wanted), Status::failed_precondition(storage::IGNORED));
+    }
+    Ok(())
 }
 
 /// To the caller, NOT_FOUND would mean that the volume or its source is missing.

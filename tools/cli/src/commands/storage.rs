@@ -1,0 +1,61 @@
+//! `levee volume set` and `levee type set`: the disk class and the number of copies.
+
+use crate::cli::{SetType, SetVolume};
+use crate::client::MetaClient;
+use crate::errors::Usage;
+use crate::output::{Output, local};
+use anyhow::{Result, ensure};
+use levee_proto::api::{ClassChoice, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
+
+/// Meta servers of release 0.2.0 ignore fields that they do not know.
+pub const IGNORED: &str = "the meta servers have ignored the class or the copies: upgrade them";
+
+pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {
+    let wanted @ StorageSettings { class, copies } = args.storage.settings();
+    ensure!(!wanted.is_empty(), Usage("nothing to change: give --class or --copies".into()));
+    let volume = meta.update_volume(&args.name, &UpdateVolume { class, copies, ..UpdateVolume::default() }).await?;
+    ensure!(has(&volume, wanted), IGNORED);
+    out.result(&volume, || describe(&volume))
+}
+
+pub async fn set_type(meta: &MetaClient, args: &SetType) -> Result<VolumeType> {
+    let wanted = args.storage.settings();
+    ensure!(args.clear || !wanted.is_empty(), Usage("nothing to change: give --class, --copies or --clear".into()));
+    let known = meta.volume_types().await?.into_iter().find(|known| known.name == args.name);
+    let kept = known.filter(|_| !args.clear).map(|known| known.storage).unwrap_or_default();
+    Ok(meta.set_type_storage(&args.name, &wanted.or(kept)).await?)
+}
+
+fn settings(volume: &VolumeInfo) -> StorageSettings {
+    StorageSettings { class: Some(ClassChoice::of(volume.class)), copies: Some(volume.copies) }
+}
+
+/// Whether the volume has these settings.
+pub fn has(volume: &VolumeInfo, wanted: StorageSettings) -> bool {
+    wanted.or(settings(volume)) == settings(volume)
+}
+
+/// The volume's settings, and what follows from them.
+pub fn describe(volume: &VolumeInfo) -> String {
+    let name = &volume.name;
+    let mut text = format!("Volume {name} is set to {}.", settings(volume));
+    if volume.storage_change.is_some() {
+        text += &format!(" Its chunks follow in the background; `levee volume show {name}` has the progress.");
+    }
+    if volume.copies == volume.min_copies {
+        text += "\nWrites need all of its copies, so they wait while one is unreachable.";
+    }
+    text
+}
+
+/// The lines of `levee volume show`.
+pub fn lines(volume: &VolumeInfo) -> Vec<String> {
+    let mut lines: Vec<_> = volume.class.iter().map(|class| format!("Disk class  {}", class.name())).collect();
+    if let Some(change) = &volume.storage_change {
+        let done = volume.chunks.saturating_sub(change.chunks_left.unwrap_or(volume.chunks));
+        let (target, since) = (settings(volume), local(change.started_ms));
+        lines.push(format!("Changing    to {target} since {since}: {done} of {} chunks done", volume.chunks));
+        lines.extend(change.paused.iter().map(|why| format!("Paused      {why}")));
+    }
+    lines
+}
