@@ -115,6 +115,7 @@ const OPERATIONS: &[&str] = &[
     "get /v1/volume-types",
     "get /v1/volume-types/{name}",
     "put /v1/volume-types/{name}",
+    "put /v1/volume-types/{name}/storage",
     "delete /v1/volume-types/{name}",
     "post /v1/volumes/{name}/resume",
     "post /v1/volumes/{name}/retype",

@@ -94,13 +94,15 @@ async fn one(world: &World, fault: Fault) {
         Fault::Storage => crate::storage::strike(world, unsettle).await,
         Fault::RestartAfterFence => crate::crashes::restart_after_fence(world).await,
         Fault::Restart => restart(world, &node),
-        Fault::Checkpoint => {
-            let process = node.process.borrow().clone();
-            let shards = process.iter().flat_map(|p| p.shards.borrow().values().cloned().collect::<Vec<_>>());
-            for (shard, process) in shards.zip(process.iter().cycle()) {
-                process.rt.spawn(async move { drop(shard.checkpoint().await) });
-            }
-        }
+        Fault::Checkpoint => checkpoint(&node),
+    }
+}
+
+fn checkpoint(node: &Node) {
+    let process = node.process.borrow().clone();
+    let shards = process.iter().flat_map(|p| p.shards.borrow().values().cloned().collect::<Vec<_>>());
+    for (shard, process) in shards.zip(process.iter().cycle()) {
+        process.rt.spawn(async move { drop(shard.checkpoint().await) });
     }
 }
 

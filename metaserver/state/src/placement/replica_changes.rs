@@ -235,7 +235,8 @@ fn no_place() -> Error {
     ))
 }
 
-/// Further copies leave the rest of the disks to guests and repairs. Without [`MAKE_ROOM`], no trash is purged for them.
+/// Further copies leave the remaining space to guests and repairs. The text lacks [`MAKE_ROOM`], which would make the
+/// leader purge the trash.
 fn paused() -> Error {
     Misplaced.because("its further copies wait for disks with room below the warning level")
 }

@@ -18,9 +18,7 @@ pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::R
     let changed = match command {
         Type::Create { name, policy, storage } => {
             let request = VolumeType { name: name.clone(), policy: policy.request(), storage: storage.settings() };
-            let created = meta.create_volume_type(&request).await?;
-            anyhow::ensure!(created.storage == request.storage, storage::IGNORED);
-            created
+            meta.create_volume_type(&request).await?
         }
         Type::Set(args) => storage::set_type(meta, args).await?,
         Type::Update { name, policy } => meta.update_volume_type(name, &policy.request()).await?,

@@ -7,14 +7,10 @@ use crate::output::{Output, local};
 use anyhow::{Result, ensure};
 use levee_proto::api::{ClassChoice, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
 
-/// Meta servers of release 0.2.0 ignore fields that they do not know.
-pub const IGNORED: &str = "the meta servers have ignored the class or the copies: upgrade them";
-
 pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {
     let wanted @ StorageSettings { class, copies } = args.storage.settings();
     ensure!(!wanted.is_empty(), Usage("nothing to change: give --class or --copies".into()));
     let volume = meta.update_volume(&args.name, &UpdateVolume { class, copies, ..UpdateVolume::default() }).await?;
-    ensure!(has(&volume, wanted), IGNORED);
     out.result(&volume, || describe(&volume))
 }
 

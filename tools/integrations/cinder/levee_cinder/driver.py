@@ -1,7 +1,5 @@
 """The volume driver. It keeps no state: volumes and snapshots have Cinder's names for them, in one Levee project."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import math
@@ -147,26 +145,25 @@ class LeveeDriver(driver.VolumeDriver):
     @operation
     def retype(self, context, volume, new_type, diff, host):
         settings, found = self._settings(new_type), self._volumes.get(volume.name)
-        reason = settings.needs_copy(found) or self._change_in_place(volume.name, found, settings)
+        reason = settings.needs_copy(found)
         if reason:
             LOG.info("Volume %s has to be migrated to get its new type: %s", volume.id, reason)
         else:
+            self._change_in_place(volume.name, found, settings)
             self._limit(volume.name, settings)
         return not reason, None
 
-    def _change_in_place(self, name: str, found: dict, settings: Settings) -> str | None:
-        """Sets type, class and copies in one request; Levee moves the data afterwards. Returns why it has failed."""
+    def _change_in_place(self, name: str, found: dict, settings: Settings) -> None:
+        """Sets type, class and copies in one request; Levee moves the data afterwards."""
         levee_type = settings.volume_type
         of_type = self._api.request("GET", path("volume-types", levee_type)).get("storage", {}) if levee_type else {}
         changes = settings.storage_changes(found, of_type)
         if levee_type:
-            self._volumes.post(name, "retype", {"volume_type": levee_type, "storage": changes})
+            # Release 0.2.0 refuses the field even if it is empty.
+            storage = {"storage": changes} if changes else {}
+            self._volumes.post(name, "retype", {"volume_type": levee_type, **storage})
         elif changes:
             self._api.request("PATCH", resource(name), changes)
-        # Release 0.2.0 ignores fields that it does not know.
-        if settings.storage_changes(self._volumes.get(name), of_type):
-            return "this release of Levee cannot change its class or copies"
-        return None
 
     # Volumes
 

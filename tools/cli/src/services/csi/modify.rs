@@ -33,8 +33,7 @@ pub async fn set_storage(meta: &MetaClient, volume: &VolumeInfo, wanted: Storage
     let fixed = types.iter().find(|known| Some(&known.name) == own_type).map(|known| known.storage);
     let wanted @ StorageSettings { class, copies } = fixed.unwrap_or_default().or(wanted);
     if !storage::has(volume, wanted) {
-        let changed = meta.update_volume(&volume.name, &UpdateVolume { class, copies, ..Default::default() }).await?;
-        anyhow::ensure!(storage::has(&changed, wanted), Status::failed_precondition(storage::IGNORED));
+        meta.update_volume(&volume.name, &UpdateVolume { class, copies, ..Default::default() }).await?;
     }
     Ok(())
 }
