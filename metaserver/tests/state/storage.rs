@@ -203,6 +203,28 @@ fn further_copies_stop_at_the_warning_level_and_purge_no_trash() {
 }
 
 #[test]
+fn a_detached_volume_is_opened_for_more_copies_unless_they_are_paused_or_repairs_wait() {
+    let mut state = five_nodes();
+    state.apply(&Detach { name: "v".into() }).unwrap();
+    set(&mut state, None, Some(4)).unwrap();
+    let is_due = |state: &State| state.scan_for_repair(VolumeId(0), 1000).volumes.contains(&VOLUME);
+    assert!(is_due(&state));
+    let full = disks_of(&state, DiskClass::Ssd);
+    step_with(&mut state, &full, true);
+    assert!(!is_due(&state));
+    step(&mut state);
+    assert!(is_due(&state));
+
+    let (name, class, options) = ("w".into(), Some(DiskClass::Hdd), Default::default());
+    state.apply(&CreateVolume { name, size: 1 << 30, copies: 2, min_copies: 1, class, options }).unwrap();
+    attach(&mut state, "w", Some("n1")).unwrap();
+    let epoch = open(&mut state, "w", 101).unwrap().epoch;
+    let disk = allocate(&mut state, "w", epoch, &[0]).unwrap()[0].replicas[0].disk;
+    set_disk(&mut state, disk.0, DiskState::Dead, Decider::Operator);
+    assert!(!is_due(&state));
+}
+
+#[test]
 fn two_copies_on_one_node_are_separated_after_copies_were_raised_during_a_move() {
     let mut state = five_nodes();
     set(&mut state, HDD, None).unwrap();

@@ -1,7 +1,7 @@
 //! Volumes that nobody uses are opened by the cluster itself to make their copies whole.
 
-use crate::machine::{Change, Chunk, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
-use levee_proto::api::{Problem, VolumeInfo};
+use crate::machine::{Change, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
+use levee_proto::api::{DiskState, Problem, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -103,12 +103,13 @@ impl State {
     }
 
     fn needs_repair(&self, volume: &Volume) -> bool {
-        volume.chunks.values().any(|chunk| self.chunk_needs_repair(volume, chunk))
-    }
-
-    fn chunk_needs_repair(&self, volume: &Volume, chunk: &Chunk) -> bool {
-        chunk.replicas.len() != usize::from(volume.copies)
-            || chunk.replicas.iter().any(|place| self.index.evacuate.contains_key(&place.disk))
+        // Few volumes are opened at a time, so a change of copies must not delay the replacement of lost ones.
+        let has_lost_copies = || self.index.evacuate.values().any(|state| *state == DiskState::Dead);
+        let must_wait = volume.storage_change.as_ref().is_some_and(|it| it.paused.is_some() || has_lost_copies());
+        volume.chunks.values().any(|chunk| {
+            (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
+                || chunk.replicas.iter().any(|place| self.index.evacuate.contains_key(&place.disk))
+        })
     }
 
     /// The node to repair the next volume on: the one of these that serves the fewest.
