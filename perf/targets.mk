@@ -2,7 +2,8 @@
 
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
-	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure
+	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
+	bench-packs
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -27,6 +28,10 @@ bench-instructions: build deps ## Count instructions per request by layer, under
 
 bench-erasure: deps ## Compare the erasure code's rates and output with those of ISA-L
 	$(CARGO) run --release -p levee-erasure --example erasure_bench
+
+bench-packs: build ## Compare packed volumes with plain ones (root); PARTS=space,reads selects parts, IMAGE=FILE adds a raw image
+	$(BIN)/levee-bench packs $(if $(PARTS),--parts $(PARTS)) $(if $(IMAGE),--image $(IMAGE)) \
+		$(if $(ROUNDS),--rounds $(ROUNDS)) --dir $(TARGET)/bench --out $(TARGET)/bench/packs.json
 
 bench-migrate: build deps ## Measure the pause that Levee adds to ROUNDS live migrations (20)
 	tests/e2e/migration/migrate-test --bench $(or $(ROUNDS),20)

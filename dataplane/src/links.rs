@@ -9,8 +9,8 @@ use levee_client::heartbeats;
 use levee_core::gateway::{Accomplished, Answer, Cluster, LinkDown, NotDone};
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{
-    AttachmentId, ByteRange, ChangedReplicas, ChunkInfo, LinkReport, OpenedVolume, ParentInfo, PeerInfo, ReplicaChange,
-    RestoreSource, VolumeVersions,
+    AttachmentId, ByteRange, ChangePack, ChangedPack, ChangedReplicas, ChunkInfo, LinkReport, OpenedVolume, PackStep,
+    ParentInfo, PeerInfo, ReplicaChange, RestoreSource, VolumeVersions,
 };
 use levee_proto::wire::Request;
 use levee_proto::{Caller, ChunkId, DiskId, Epoch, NodeId};
@@ -189,6 +189,10 @@ impl Cluster for VolumeLinks {
 
     fn allocate(&self, indexes: Vec<u32>) -> impl Future<Output = Result<Vec<ChunkInfo>, NotDone>> + 'static {
         self.links.0.asks.allocate(&self.volume, self.epoch, indexes)
+    }
+
+    fn change_pack(&self, step: PackStep) -> impl Future<Output = Result<ChangedPack, NotDone>> + 'static {
+        self.links.0.asks.change_pack(&self.volume, ChangePack { epoch: self.epoch, step })
     }
 
     fn accomplished(&self, what: Accomplished) -> impl Future<Output = Result<VolumeVersions, NotDone>> + 'static {

@@ -3,7 +3,8 @@
 use levee_core::gateway::{Accomplished, NotDone};
 use levee_proto::Epoch;
 use levee_proto::api::{
-    AttachmentId, ChangedReplicas, ChunkInfo, Claim, Claimed, ParentInfo, ReplicaChange, VolumeVersions,
+    AttachmentId, ChangePack, ChangedPack, ChangedReplicas, ChunkInfo, Claim, Claimed, ParentInfo, ReplicaChange,
+    VolumeVersions,
 };
 use std::future::Future;
 use std::sync::Arc;
@@ -45,6 +46,13 @@ pub struct ChangeAsk {
     pub answer: async_channel::Sender<Answer<ChangedReplicas>>,
 }
 
+/// A step of a pack.
+pub struct PackAsk {
+    pub volume: Attached,
+    pub request: ChangePack,
+    pub answer: async_channel::Sender<Answer<ChangedPack>>,
+}
+
 /// What was done about a volume's versions.
 pub struct VersionsAsk {
     pub volume: Attached,
@@ -72,6 +80,7 @@ pub struct ClaimAsk {
 pub struct Asks {
     allocate: async_channel::Sender<AllocateAsk>,
     change: async_channel::Sender<ChangeAsk>,
+    pack: async_channel::Sender<PackAsk>,
     versions: async_channel::Sender<VersionsAsk>,
     parent: async_channel::Sender<ParentAsk>,
     claim: async_channel::Sender<ClaimAsk>,
@@ -81,6 +90,7 @@ pub struct Asks {
 pub struct Asked {
     pub allocate: async_channel::Receiver<AllocateAsk>,
     pub change: async_channel::Receiver<ChangeAsk>,
+    pub pack: async_channel::Receiver<PackAsk>,
     pub versions: async_channel::Receiver<VersionsAsk>,
     pub parent: async_channel::Receiver<ParentAsk>,
     pub claim: async_channel::Receiver<ClaimAsk>,
@@ -90,12 +100,19 @@ pub struct Asked {
 pub fn channel() -> (Asks, Asked) {
     let (allocate, allocates) = async_channel::bounded(QUEUE);
     let (change, changes) = async_channel::bounded(QUEUE);
+    let (pack, packs) = async_channel::bounded(QUEUE);
     let (versions, versions_asked) = async_channel::bounded(QUEUE);
     let (parent, parents) = async_channel::bounded(QUEUE);
     let (claim, claims) = async_channel::bounded(QUEUE);
-    let asked =
-        Asked { allocate: allocates, change: changes, versions: versions_asked, parent: parents, claim: claims };
-    (Asks { allocate, change, versions, parent, claim }, asked)
+    let asked = Asked {
+        allocate: allocates,
+        change: changes,
+        pack: packs,
+        versions: versions_asked,
+        parent: parents,
+        claim: claims,
+    };
+    (Asks { allocate, change, pack, versions, parent, claim }, asked)
 }
 
 impl Asks {
@@ -121,6 +138,16 @@ impl Asks {
         let (answer, answered) = async_channel::bounded(1);
         let ask = ChangeAsk { volume: volume.clone(), epoch, changes, answer };
         outcome(self.change.clone(), ask, answered)
+    }
+
+    /// With [`NotDone::Retry`] it is not known whether the step has taken effect.
+    pub fn change_pack(
+        &self,
+        volume: &Attached,
+        request: ChangePack,
+    ) -> impl Future<Output = Answer<ChangedPack>> + use<> {
+        let (answer, answered) = async_channel::bounded(1);
+        outcome(self.pack.clone(), PackAsk { volume: volume.clone(), request, answer }, answered)
     }
 
     /// Tells what was done about a volume's versions; answers what they are then.

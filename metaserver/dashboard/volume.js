@@ -15,6 +15,32 @@ function guestFact(report) {
 
 const changeFact = ({ chunks_left: left, paused }) => `chunks left: ${left}${paused ? `; paused: ${paused}` : ""}`;
 
+function coldFact({ policy, from_type: fromType }) {
+  if (!policy) return "none; existing packs stay";
+  const { code, after_s: after, class: disks, hot_bytes: hot } = policy;
+  const tiers = `${disks ? ` on ${disks}` : ""}${hot ? `, up to ${size(hot)} on ssd` : ""}`;
+  return `${code.data}+${code.parity} after ${duration(after)}${tiers}${fromType ? ", from its type" : ""}`;
+}
+
+function packsFact({ cold, copies }, report) {
+  const { packs, data_bytes: data, disk_bytes: disks } = cold;
+  const saved = size(Math.max(0, data * copies - disks));
+  const states = ["hot", "degraded", "unreadable"].filter((state) => report?.packs?.[state]);
+  const counts = states.map((state) => `; ${count(report.packs[state])} ${state}`).join("");
+  return `${count(packs)}, ${size(data)} of data in ${size(disks)} on disks, ${saved} saved${counts}`;
+}
+
+function coldFacts(volume, report) {
+  const { cold, chunks } = volume;
+  if (!cold) return [];
+  return [
+    ["Cold policy", coldFact(cold)],
+    ["Packs", cold.packs ? packsFact(volume, report) : null],
+    ["Packing", cold.packing ? `${count(cold.packs)} of ${plural(chunks, "chunk")} packed` : null],
+    ["Packing problem", report?.packs?.problem ?? cold.problem],
+  ];
+}
+
 function copiesFact(volume, report) {
   const wanted = `${volume.copies}, writes need ${volume.min_copies}`;
   if (!report) return wanted;
@@ -59,6 +85,7 @@ function volumeFacts(volume) {
     ["Throttled", report?.load.throttled && throttledFact(report.load.throttled)],
     ["Disk class", volume.class],
     ["Changing", volume.storage_change && changeFact(volume.storage_change)],
+    ...coldFacts(volume, report),
     ["Cloned from", parent && parentFact(parent)],
     ["Restored from", volume.restoring],
     ["Job", job && `${job.kind} by ${job.by} since ${moment(job.since)}`],

@@ -77,6 +77,10 @@ pub const REPAIR_TICK: Duration = Duration::from_secs(1);
 pub const MAX_REPAIRS: usize = 4;
 /// Unused volumes that are opened at a time to complete snapshots, drop what no snapshot needs, or flatten them.
 pub const MAX_CHORES: usize = 8;
+/// Unused volumes that are packed at a time, in the whole cluster. They take no slot of repairs or chores.
+pub const MAX_PACK_PASSES: usize = 2;
+/// The shortest delay before a failed pass over an unused volume is repeated.
+pub const PACK_PASS_RETRY: Duration = Duration::from_secs(600);
 /// Chunks that one look at unused volumes goes through, about: commits wait meanwhile.
 pub const REPAIR_SCAN: usize = 20_000;
 /// In this time every unused volume has its turn to be scrubbed: a week, as of those in use.

@@ -8,6 +8,7 @@ tests:
       - { series: 'levee_volume_stalled_requests{volume="v"}', values: 0+0x40 }
       - { series: 'levee_chunks_waiting{volume="v"}', values: 0+0x40 }
       - { series: 'levee_volume_full{volume="v"}', values: 0+0x40 }
+      - { series: levee_packs_unreadable, values: 0+0x40 }
       - { series: 'levee_volume_recent_latency_p99_seconds{volume="v"}', values: 0.001+0x40 }
       - { series: 'levee_repair_held', values: 0+0x40 }
       - { series: 'levee_repair_leaving_replicas{volume="v"}', values: 0+0x40 }
@@ -49,6 +50,7 @@ tests:
       - { series: 'levee_condition{kind="volume",subject="v",condition="down",severity="error"}', values: 1+0x40 }
       - { series: 'levee_chunks_waiting{volume="v"}', values: 1+0x40 }
       - { series: 'levee_volume_full{volume="v"}', values: 1+0x40 }
+      - { series: levee_packs_unreadable, values: 1+0x40 }
       - { series: 'levee_volume_recent_latency_p99_seconds{volume="v"}', values: 1+0x40 }
       - { series: 'levee_condition{kind="repair",subject="chunks",condition="degraded",severity="warning"}', values: 1+0x40 }
       - { series: 'levee_repair_held', values: 1+0x40 }
@@ -109,6 +111,7 @@ tests:
           - { labels: '{alertname="LeveeMetaServerDown"}', value: 1 }
           - { labels: '{alertname="LeveeNoLeader"}', value: 1 }
           - { labels: '{alertname="LeveeNodeDown"}', value: 1 }
+          - { labels: '{alertname="LeveePacksUnreadable"}', value: 1 }
           - { labels: '{alertname="LeveeRedundancyLost"}', value: 1 }
           - { labels: '{alertname="LeveeRepairHeld"}', value: 1 }
           - { labels: '{alertname="LeveeRepairStuck"}', value: 1 }

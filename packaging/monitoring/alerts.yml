@@ -31,6 +31,15 @@ groups:
           description: Too few of their copies are reachable, so guests wait. Start the nodes that are down.
           page: lose-a-node.md
 
+      - alert: LeveePacksUnreadable
+        expr: levee_packs_unreadable > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} packs have too few fragments to be read"
+          description: Reads of that data wait. Start the nodes that are down; `levee doctor` names the volumes.
+          page: cold-data.md
+
       - alert: LeveeVolumeFull
         expr: max by (volume) (levee_volume_full) == 1
         for: 30s

@@ -24,6 +24,7 @@ mod names;
 mod nbd;
 mod node_loss;
 mod operations;
+mod packs;
 mod projects;
 mod qos;
 mod readers;

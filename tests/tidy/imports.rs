@@ -12,7 +12,20 @@ const WITH_CIRCLES: &[&str] = &["perf", "tests/faults", "tests/harness", "tests/
 /// is everything that no other names.
 const LAYERS: &[(&str, &[&str])] = &[(
     "dataplane/core/src/gateway",
-    &["mod.rs", "report.rs", "upkeep", "takeover", "io", "snapshots", "clones", "peers", "volume", "chunk", ""],
+    &[
+        "mod.rs",
+        "report.rs",
+        "upkeep",
+        "takeover",
+        "io",
+        "snapshots",
+        "clones",
+        "packs",
+        "peers",
+        "volume",
+        "chunk",
+        "",
+    ],
 )];
 
 /// What files below `folder` use of each other.

@@ -107,7 +107,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-cluster-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-compatibility-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-tidy", &[]),
-    ("levee-perf", &["levee-client", "levee-frontend", "levee-harness", "levee-proto"]),
+    ("levee-perf", &["levee-client", "levee-faults", "levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-model", &[]),
 ];
 

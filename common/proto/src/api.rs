@@ -34,6 +34,10 @@
 //! | `POST /v1/volumes/{name}/open` | [`OpenVolume`] | [`OpenedVolume`] |
 //! | `POST /v1/volumes/{name}/allocate` | [`AllocateChunks`] | [`AllocatedChunks`] |
 //! | `POST /v1/volumes/{name}/replicas` | [`ChangeReplicas`] | [`ChangedReplicas`] |
+//! | `POST /v1/volumes/{name}/packs` | [`ChangePack`] | [`ChangedPack`] |
+//! | `PUT /v1/volumes/{name}/cold` | [`SetColdPolicy`] | [`VolumeInfo`] |
+//! | `PUT /v1/volume-types/{name}/cold` | [`SetColdPolicy`] | [`VolumeType`] |
+//! | `POST /v1/volumes/{name}/pack` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/rollback` | [`Rollback`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/resize` | [`ResizeVolume`] | [`VolumeInfo`] |
 //! | `POST /v1/volumes/{name}/flatten` | | [`VolumeInfo`] |
@@ -142,6 +146,7 @@ mod members;
 mod migration;
 mod nodes;
 mod options;
+mod packs;
 mod placement;
 mod problem;
 mod projects;
@@ -189,6 +194,7 @@ pub use members::*;
 pub use migration::*;
 pub use nodes::*;
 pub use options::*;
+pub use packs::*;
 pub use placement::*;
 pub use problem::*;
 pub use projects::*;

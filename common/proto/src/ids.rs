@@ -140,6 +140,16 @@ impl Version {
 impl ConfigNo {
     /// The replica set that a chunk is allocated with.
     pub const FIRST: ConfigNo = ConfigNo(1);
+    /// The same for the successor of a packed chunk. Its replicas thus record that they do not hold all of its data.
+    pub const FIRST_OF_SUCCESSOR: ConfigNo = ConfigNo((1 << 30) + 1);
+
+    pub fn is_first(self) -> bool {
+        self == Self::FIRST || self == Self::FIRST_OF_SUCCESSOR
+    }
+
+    pub fn is_of_successor(self) -> bool {
+        self.0 >> 30 == 1
+    }
 
     /// The replica set that follows, or `None` when the numbers are used up.
     pub fn next(self) -> Option<ConfigNo> {

@@ -7,6 +7,7 @@ mod bitmap;
 pub mod control;
 pub mod gateway;
 pub mod load;
+mod pack;
 pub mod probe;
 pub mod replica;
 pub mod shared;

@@ -183,6 +183,14 @@ impl MetaClient {
         Ok(changed)
     }
 
+    pub async fn change_pack(&self, node: NodeId, by: &Attached, request: &ChangePack) -> Result<ChangedPack> {
+        let changed = self.post(&by.path("packs"), request).await?;
+        if matches!(request.step, PackStep::Begin { .. } | PackStep::BeginMove { .. } | PackStep::Commit { .. }) {
+            self.fetch_grant(node, by.caller.volume).await?;
+        }
+        Ok(changed)
+    }
+
     pub async fn versions(&self, by: &Attached) -> Result<VolumeVersions> {
         self.get(&by.path("versions")).await
     }

@@ -271,6 +271,7 @@ impl Volume {
             },
             stall,
             evicted_disks: gateway.evicted_disks,
+            packs: gateway.packs.map(Box::new),
         };
         let counts = Counts {
             hedged_reads: gateway.hedged_reads,

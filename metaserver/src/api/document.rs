@@ -7,11 +7,13 @@ use super::middleware::access::role_of;
 use super::middleware::scope_rules::Rule;
 use levee_meta_state::limits::{MAX_ALLOCATE, MAX_CHANGES, MAX_COPIES, MAX_DELETES, MAX_KEY, MAX_REASON};
 use levee_proto::api::{
-    IDEMPOTENCY_HEADER, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME, MAX_PAGE, MAX_PURGED, MAX_REQUEST_ID,
-    MAX_RETENTION_S, MAX_SCHEDULE_VOLUMES, MAX_SNAPSHOT_GROUP, MAX_WAIT_MS, MAX_WEIGHT, REQUEST_ID_HEADER,
+    DATA_FRAGMENTS, IDEMPOTENCY_HEADER, MAX_COLD_AFTER_S, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME,
+    MAX_PAGE, MAX_PURGED, MAX_REQUEST_ID, MAX_RETENTION_S, MAX_SCHEDULE_VOLUMES, MAX_SNAPSHOT_GROUP, MAX_WAIT_MS,
+    MAX_WEIGHT, PARITY_FRAGMENTS, REQUEST_ID_HEADER,
 };
 use levee_proto::units::MAX_VOLUME_SIZE;
 use serde_json::{Map, Value, json};
+use std::ops::RangeInclusive;
 use utoipa::openapi::OpenApi;
 
 /// The tag of what storage daemons ask.
@@ -273,6 +275,7 @@ fn limit(schemas: &mut Map<String, Value>) {
     let size = json!({ "minimum": 4096, "maximum": MAX_VOLUME_SIZE, "multipleOf": 4096 });
     let copies = json!({ "minimum": 1, "maximum": MAX_COPIES });
     let items = |least: usize, most: usize| json!({ "minItems": least, "maxItems": most });
+    let range = |allowed: RangeInclusive<u8>| json!({ "minimum": allowed.start(), "maximum": allowed.end() });
     let limits = [
         ("CreateVolume", "name", named(FULL_NAME)),
         ("CreateVolume", "size", size.clone()),
@@ -280,6 +283,9 @@ fn limit(schemas: &mut Map<String, Value>) {
         ("CreateVolume", "min_copies", copies.clone()),
         ("UpdateVolume", "copies", copies.clone()),
         ("StorageSettings", "copies", copies.clone()),
+        ("PackCode", "data", range(DATA_FRAGMENTS)),
+        ("PackCode", "parity", range(PARITY_FRAGMENTS)),
+        ("ColdPolicy", "after_s", json!({ "minimum": 1, "maximum": MAX_COLD_AFTER_S })),
         ("ResizeVolume", "size", size.clone()),
         ("CreateClones", "size", size),
         ("CreateClones", "copies", copies.clone()),
@@ -352,6 +358,7 @@ fn examples(schemas: &mut Map<String, Value>) {
         ("CreateClones", json!({ "from": snapshot, "name": "desk-{}", "count": 100 })),
         ("DeleteVolumes", json!({ "volumes": [{ "name": "desk-{}", "count": 100 }] })),
         ("Rollback", json!({ "snapshot": "monday" })),
+        ("SetColdPolicy", json!({ "policy": { "code": { "data": 4, "parity": 2 }, "after_s": 3600 } })),
         ("Schedule", json!({ "name": "nightly", "volumes": ["db-*"], "at": "0 3 * * *", "keep": { "daily": 7 } })),
         ("SetDiskState", json!({ "state": "draining", "reason": "is to be replaced" })),
         ("ChangeLimits", json!({ "over_provision": { "percent": 300 }, "warn": { "percent": 70 } })),

@@ -151,6 +151,16 @@ pub async fn change_replicas(gateway: Gateway<ChangeReplicas>) -> Result<Answer<
     gateway.ask_for_places(Observed::best, Demand::Repair, |changed| changed.refused.as_deref()).await
 }
 
+/// Reserve or commit fragments of a pack
+#[utoipa::path(post, path = "/v1/volumes/{name}/packs", tag = "daemons", request_body = ChangePack,
+    operation_id = "change_pack",
+    params(("name" = String, Path, description = "The volume"), Calling),
+    responses((status = 200, body = ChangedPack)))]
+pub async fn change_pack(gateway: Gateway<ChangePack>) -> Result<Answer<ChangedPack>, Error> {
+    // Packing is optional, so the trash does not give way to it.
+    gateway.ask_for_places(Observed::best, Demand::Repair, |_| None).await
+}
+
 /// Get the versions of a volume
 #[utoipa::path(get, path = "/v1/volumes/{name}/versions", tag = "daemons", operation_id = "get_versions",
     params(("name" = String, Path, description = "The volume"), Calling),

@@ -41,6 +41,7 @@ fn cluster(app: &App) -> String {
             nodes_and_disks(view, &mut text);
             trash(state, &mut text);
             storage_changes(state, &mut text);
+            packs(view, &mut text);
             backups(view, &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
@@ -191,10 +192,26 @@ fn storage_changes(state: &state::State, text: &mut String) {
     family(text, "levee_storage_changes", "gauge", rows.map(|(word, count)| (format!("{{state=\"{word}\"}}"), count)));
 }
 
+fn packs(view: &View<'_>, text: &mut String) {
+    let (survey, degraded) = (&view.observed.packs, health::packs::degraded(view));
+    let rows = [
+        ("levee_packs", survey.packs),
+        ("levee_packs_data_bytes", survey.data_bytes),
+        ("levee_packs_disk_bytes", survey.disk_bytes),
+        ("levee_packs_saved_bytes", survey.saved_bytes),
+        ("levee_packs_degraded", degraded.values().map(|volume| u64::from(volume.packs)).sum()),
+        ("levee_packs_unreadable", degraded.values().map(|volume| u64::from(volume.unreadable)).sum()),
+    ];
+    for (name, value) in rows {
+        family(text, name, "gauge", [(String::new(), value)]);
+    }
+}
+
 fn trash(state: &state::State, text: &mut String) {
     let copies: u64 = state.trash().map(|(_, volume)| volume.chunks.len() as u64 * u64::from(volume.copies)).sum();
+    let packed: u64 = state.trash().filter_map(|(_, volume)| state.cold_info(volume)).map(|cold| cold.disk_bytes).sum();
     family(text, "levee_trash_volumes", "gauge", [(String::new(), state.trash().len() as u64)]);
-    family(text, "levee_trash_allocated_bytes", "gauge", [(String::new(), copies * levee_proto::CHUNK_SIZE)]);
+    family(text, "levee_trash_allocated_bytes", "gauge", [(String::new(), copies * levee_proto::CHUNK_SIZE + packed)]);
 }
 
 fn backups(view: &View<'_>, text: &mut String) {

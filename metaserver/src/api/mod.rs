@@ -6,6 +6,7 @@ mod capacity;
 mod certificates;
 mod claims;
 mod cluster;
+mod cold;
 mod dashboard;
 mod deprecated;
 mod document;
@@ -74,6 +75,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let (by_leader, documented) = documented_routes()
         .merge(security_routes())
         .merge(qos_routes())
+        .merge(pack_routes())
         .merge(trash_routes())
         .merge(project_routes())
         .split_for_parts();
@@ -128,6 +130,14 @@ fn qos_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(qos::retype))
         .routes(routes!(qos::set_volume))
         .routes(routes!(qos::show_project, qos::set_project))
+}
+
+fn pack_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(cold::set_type))
+        .routes(routes!(cold::set_volume))
+        .routes(routes!(cold::pack))
+        .routes(routes!(gateways::change_pack))
 }
 
 fn recovery_routes() -> OpenApiRouter<Arc<App>> {

@@ -44,10 +44,11 @@ pub async fn update_type(
     Path(name): Path<String>,
     Body(request): Body<IoPolicy>,
 ) -> Result<Answer<VolumeType>, Error> {
-    let changed = VolumeType { name, policy: request, storage: StorageSettings::default() };
+    let changed = VolumeType { name, policy: request, storage: StorageSettings::default(), cold: None };
     call.propose(UpdateVolumeType(changed.clone())).await?;
-    let storage = call.replicated.read(|state| state.volume_type(&changed.name)).map(|known| known.storage);
-    Ok(Answer(VolumeType { storage: storage.unwrap_or_default(), ..changed }))
+    let known = call.replicated.read(|state| state.volume_type(&changed.name)).map(|known| (known.storage, known.cold));
+    let (storage, cold) = known.unwrap_or_default();
+    Ok(Answer(VolumeType { storage, cold, ..changed }))
 }
 
 /// Delete a volume type that nothing uses

@@ -55,6 +55,13 @@ fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
             format!("volumes with {needed} copies need {needed} nodes: start the nodes that are down, or add some");
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
+    let width = view.observed.packs.widest_leaving;
+    if nodes < usize::from(width) {
+        let up = counted(nodes as u64, "node is", "nodes are");
+        let what = format!("fragments of packs cannot be rebuilt: only {up} up with disks in service");
+        let why = format!("packs of {width} fragments need {width} nodes: start the nodes that are down, or add some");
+        return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
+    }
     let what = format!("{} on dead or draining disks are being moved to other disks", copies_of(leaving));
     condition(EventKind::Repair, "cluster", ConditionWord::Leaving, Severity::Info, what)
 }
@@ -66,12 +73,13 @@ fn nodes_for_copies(view: &View<'_>) -> usize {
 }
 
 fn degraded(view: &View<'_>) -> Option<Condition> {
-    let (mut chunks, mut volumes) = (0_u64, 0_u64);
+    let (mut chunks, mut volumes, mut packs) = (0_u64, 0_u64, 0_u64);
     let mut away: BTreeSet<NodeId> = BTreeSet::new();
     let mut excused = true;
     for (_, report) in view.observed.notable(view.state, |report| report.degraded_chunks > 0) {
         chunks += u64::from(report.degraded_chunks);
         volumes += 1;
+        packs += report.packs.as_ref().map_or(0, |report| u64::from(report.degraded));
         for behind in report.degraded.iter().flat_map(|chunk| &chunk.behind) {
             excused &= view.is_maintained(behind.node);
             if !view.is_up(behind.node) {
@@ -87,8 +95,12 @@ fn degraded(view: &View<'_>) -> Option<Condition> {
     let are = if chunks == 1 { "is" } else { "are" };
     let what = format!("{} of {of} {are} degraded", counted(chunks, "chunk", "chunks"));
     let mut found = condition(EventKind::Repair, "cluster", ConditionWord::Degraded, severity, what);
+    let copies = if packs > 0 { "copies or fragments" } else { "copies" };
+    if packs > 0 {
+        found = found.doing(format!("{} fragments, so reads are slower", counted(packs, "pack lacks", "packs lack")));
+    }
     for node in &away {
-        found = found.doing(format!("some of their copies are on node {}, which is unreachable", view.name(*node)));
+        found = found.doing(format!("some of their {copies} are on node {}, which is unreachable", view.name(*node)));
     }
     if away.is_empty() {
         found = found.doing("they are being repaired; `levee status` shows the progress");

@@ -15,6 +15,7 @@ mod members;
 mod metadata;
 mod nodes;
 mod operations;
+pub mod packs;
 pub mod salvage;
 pub mod schedules;
 mod space;
@@ -54,6 +55,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     nodes::derive_disks(view, &mut all);
     evictions::derive(view, &mut all);
     copies::derive(view, &mut all);
+    packs::derive(view, &mut all);
     volumes::derive(view, &mut all);
     keys::derive(view, &mut all);
     operations::derive(view, &mut all);

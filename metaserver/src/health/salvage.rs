@@ -1,7 +1,7 @@
 //! The checks of a salvage that depend on what nodes report.
 
 use super::view::View;
-use levee_meta_state::Salvage;
+use levee_meta_state::{Chunk, Salvage};
 use levee_proto::api::{Problem, ProblemKind, SalvagePlan, SalvageVolume, Software};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -11,8 +11,8 @@ pub fn plan(view: &View<'_>, name: &str) -> Result<SalvagePlan, Problem> {
     let damaged = damaged_ancestors(view, name)?;
     let plan = view.state.salvage_plan(name, &damaged)?;
     let volumes = view.state.salvaged_with(name, &damaged)?.into_iter().filter_map(|id| view.state.volume(id));
-    let members = volumes.flat_map(|volume| volume.chunks.values()).flat_map(|chunk| &chunk.replicas);
-    let disks: BTreeSet<DiskId> = members.map(|place| place.disk).collect();
+    let members = volumes.flat_map(|volume| volume.chunks.values()).flat_map(Chunk::places);
+    let disks: BTreeSet<DiskId> = members.map(|(_, place)| place.disk).collect();
     disks.into_iter().try_for_each(|disk| check_disk(view, name, disk))?;
     Ok(plan)
 }

@@ -77,7 +77,13 @@ fn chunks(view: &View<'_>) -> Option<Condition> {
     let is_exhausted = nodes_with_room < USUAL_COPIES.min(room_of_nodes.len());
     let raise = if is_near_max { ", raise the chunk overcommit (see `levee cluster placement --help`)" } else { "" };
     let found = capacity("chunks", is_exhausted, what).doing("without room, writes to new parts of volumes wait");
-    Some(found.doing(format!("add disks or nodes{raise}, or delete volumes")))
+    let found = found.doing(format!("add disks or nodes{raise}, or delete volumes"));
+    if is_near_max && view.observed.packs.packs > 0 {
+        return Some(
+            found.doing("each fragment counts as a copy: disks full of packs need a chunk overcommit of 6 or more"),
+        );
+    }
+    Some(found)
 }
 
 fn capacity(subject: &str, is_imminent: bool, what: String) -> Condition {

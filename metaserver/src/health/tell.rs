@@ -4,6 +4,7 @@
 //! nothing before it can have heard of everybody.
 
 use super::derive;
+use super::packs::PACKS;
 use super::view::View;
 use crate::limits::{LINK_PATIENCE, SETTLE};
 use crate::observed::reports::one_line;
@@ -83,6 +84,7 @@ fn patience(kind: EventKind, word: ConditionWord, begins: bool) -> Duration {
     match word {
         Degraded | Slow | Waiting | Opening | Behind | Silent | Leaving | NoPlace => SETTLE,
         Down if kind == EventKind::Volume => SETTLE,
+        Failed if kind == EventKind::Repair => SETTLE,
         Stalled | Full | Filling if !begins => SETTLE,
         _ => Duration::ZERO,
     }
@@ -127,13 +129,22 @@ fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
         EventKind::Volume => view.state.volume_named(subject).is_ok(),
         _ => true,
     };
-    let text = is_there.then(|| over(*kind, *word)).flatten()?;
+    let is_of_packs = *kind == EventKind::Repair && subject == PACKS;
+    let text = if is_of_packs { over_for_packs(*word) } else { is_there.then(|| over(*kind, *word)).flatten() }?;
     is_told(*kind, *word).then(|| Note {
         kind: *kind,
         severity: Severity::Info,
         subject: subject.clone(),
         text: text.into(),
     })
+}
+
+fn over_for_packs(word: ConditionWord) -> Option<&'static str> {
+    match word {
+        ConditionWord::Degraded => Some("no unserved volume lacks fragments any more"),
+        ConditionWord::NoPlace => Some("all cold policies can be satisfied again"),
+        _ => None,
+    }
 }
 
 fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
@@ -152,7 +163,7 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Capacity, Filling) => "is below the warning level again",
         (EventKind::Volume, Down | Unserved) => "is served, or detached",
         (EventKind::Volume, Stalled) => "its guest's requests are answered again",
-        (EventKind::Volume, Waiting) => "has enough copies to be written again",
+        (EventKind::Volume, Waiting) => "has enough copies to be read and written again",
         (EventKind::Volume, Lost) => "can be read everywhere again",
         (EventKind::Snapshot, Behind) => "is no longer overdue",
         (EventKind::Cluster, Behind) => "no longer has an overdue backup",

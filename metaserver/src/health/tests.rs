@@ -18,6 +18,7 @@ mod damage;
 mod disks;
 mod failover;
 mod local_copies;
+mod packs;
 mod schedules;
 mod space;
 mod storage;

@@ -1,6 +1,7 @@
 //! Volumes, as their guests find them.
 
 use super::condition::{Doing, condition};
+use super::packs;
 use super::view::View;
 use crate::observed::damage::Damage;
 use levee_meta_state::Volume;
@@ -45,10 +46,15 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             found.extend(view.state.volume(id).map(|volume| damaged(volume, &damage)));
         }
     }
+    for (id, degraded) in packs::degraded(view).into_iter().filter(|(_, it)| it.unreadable > 0).take(MAX_CONDITIONS) {
+        view.state.volume(id).inspect(|volume| packs::add_unreadable(&volume.name, degraded, &mut found));
+        stranded.extend((degraded.lost > 0).then_some(id));
+    }
     stranded.into_iter().take(MAX_CONDITIONS).for_each(|id| advise_salvage(view, id, &mut found));
     for (id, at) in view.state.repairs().filter(|(_, at)| !view.is_down(at.node)) {
         let Some(volume) = view.state.volume(id) else { continue };
-        let what = format!("detached volume {} is being repaired on {}", volume.name, view.name(at.node));
+        let work = if volume.history().pack.is_some() { "packed" } else { "repaired" };
+        let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(at.node));
         found.push(of(&volume.name, ConditionWord::Repairing, Severity::Info, what));
     }
     found.extend(view.state.jobs().filter_map(|(id, job)| unfinished(view, id, job)));
@@ -75,6 +81,8 @@ fn crashing(Volume { name, .. }: &Volume) -> Condition {
 fn is_stranded(view: &View<'_>, report: &VolumeReport) -> bool {
     let is_stuck = |member: &MemberReport| {
         [MemberReport::AWAITS_QUORUM, MemberReport::AWAITS_COMPARISON].contains(&member.doing.as_str())
+            // Fragments cannot give the chunk a quorum.
+            || member.doing.starts_with("fragment ")
             || view.state.disk(member.disk).is_some_and(|disk| disk.state() == DiskState::Dead)
     };
     let has_no_copy = |chunk: &ChunkReport| chunk.current == 0 && chunk.behind.iter().all(is_stuck);
@@ -85,13 +93,14 @@ fn is_stranded(view: &View<'_>, report: &VolumeReport) -> bool {
 fn damaged(volume: &Volume, damage: &Damage) -> Condition {
     let (name, disks) = (&volume.name, damage.disks.iter().map(ToString::to_string).collect::<Vec<_>>());
     let on = if disks.len() == 1 { "disk" } else { "disks" };
-    let what = format!("volume {name} has damaged copies on {on} {}", disks.join(", "));
+    let copies = if volume.cold.is_some() { "copies or fragments" } else { "copies" };
+    let what = format!("volume {name} has damaged {copies} on {on} {}", disks.join(", "));
     let todo = match volume.user() {
         Some(_) if damage.is_blocking => {
             format!("run `levee volume verify {name}` before you detach it: otherwise it would have to be salvaged")
         }
         Some(_) => format!("they are repaired when they are next used; `levee volume verify {name}` does that now"),
-        None => "they are repaired from the other copies".into(),
+        None => format!("they are repaired from the other {copies}"),
     };
     of(name, ConditionWord::Degraded, Severity::Warning, what).doing(todo)
 }

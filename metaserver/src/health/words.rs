@@ -66,8 +66,13 @@ fn is_absent(view: &View<'_>, disk: DiskId, node: NodeId) -> bool {
 
 /// Whether copies on it can be used now.
 pub fn is_serving(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
+    disk.state() == DiskState::InService && is_readable(view, id, disk)
+}
+
+/// The same, but a draining disk counts too.
+pub fn is_readable(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
     let works = view.observed.disk_failure(disk.node, id).is_none() && !is_absent(view, id, disk.node);
-    disk.state() == DiskState::InService && !view.is_down(disk.node) && works
+    disk.state() != DiskState::Dead && !view.is_down(disk.node) && works
 }
 
 /// `serving, 3 degraded`, `its node is down`
@@ -91,6 +96,9 @@ pub fn volume(view: &View<'_>, volume: &VolumeInfo) -> String {
 fn stage(view: &View<'_>, volume: &VolumeInfo) -> String {
     match &volume.attachment {
         None => "detached".into(),
+        Some(at) if at.repair && volume.cold.as_ref().is_some_and(|cold| cold.packing) => {
+            format!("detached (being packed on {})", at.node_name)
+        }
         Some(at) if at.repair => format!("detached (being repaired on {})", at.node_name),
         Some(at) => gateway(view, at.node, at.report.as_ref()),
     }

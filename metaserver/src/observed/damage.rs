@@ -1,7 +1,7 @@
 //! The damaged copies that nodes report, by volume.
 
 use super::reports::Observed;
-use levee_meta_state::{Chunk, State, Volume};
+use levee_meta_state::{State, Volume};
 use levee_proto::api::{NodeState, ReplicaPlace};
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ pub struct Damage {
 type Reported = BTreeSet<(ChunkId, NodeId, DiskId)>;
 
 impl Observed {
-    /// What nodes that are up report of copies that are members of their chunks.
+    /// What nodes that are up report of copies that are members of their chunks, and of fragments.
     pub fn damage(&self, state: &State, now: Instant) -> BTreeMap<VolumeId, Damage> {
         let mut reported = BTreeMap::<VolumeId, Reported>::new();
         for (node, heard) in self.nodes.iter().filter(|(node, _)| self.node_state(**node, now) == NodeState::Up) {
@@ -32,12 +32,15 @@ impl Observed {
     }
 }
 
+/// Damaged fragments never count as blocking: they may lack different blocks, so only a gateway can tell.
 fn assess(state: &State, volume: &Volume, reported: &Reported) -> Damage {
-    let is_damaged = |chunk: &Chunk, place: &ReplicaPlace| reported.contains(&(chunk.id, place.node, place.disk));
+    let is_damaged = |chunk: ChunkId, place: &ReplicaPlace| reported.contains(&(chunk, place.node, place.disk));
     let mut damage = Damage::default();
-    for chunk in volume.chunks.values().filter(|chunk| chunk.replicas.iter().any(|place| is_damaged(chunk, place))) {
-        damage.disks.extend(chunk.replicas.iter().filter(|place| is_damaged(chunk, place)).map(|place| place.disk));
-        damage.is_blocking |= volume.lacks_quorum(chunk, |p| is_damaged(chunk, p) || state.is_on_dead_disk(p));
+    for chunk in volume.chunks.values() {
+        damage.disks.extend(chunk.places().filter(|(id, place)| is_damaged(*id, place)).map(|(_, place)| place.disk));
+        if chunk.replicas.iter().any(|place| is_damaged(chunk.id, place)) {
+            damage.is_blocking |= volume.lacks_quorum(chunk, |p| is_damaged(chunk.id, p) || state.is_on_dead_disk(p));
+        }
     }
     damage
 }

@@ -6,5 +6,6 @@ pub mod fullness;
 pub mod io_shares;
 pub mod load_history;
 pub mod node_condition;
+pub mod packs;
 pub mod reports;
 pub mod successor;

@@ -3,6 +3,7 @@
 //! Whether a node is up is told from its heartbeats alone; what more is known of it is its
 //! [condition](crate::observed::node_condition).
 
+use super::packs::PackSurvey;
 use crate::limits::{LINK_PATIENCE, MAX_FLAPS};
 use crate::observed::io_shares::IoShares;
 use levee_meta_state::State;
@@ -37,6 +38,7 @@ pub struct Observed {
     pub(crate) software: BTreeMap<NodeId, (Uuid, Software)>,
     /// When volumes were last refused places for copies.
     pub(crate) unmet: BTreeMap<(VolumeId, Demand), Instant>,
+    pub(crate) packs: PackSurvey,
 }
 
 /// What a volume needs places for.
@@ -84,6 +86,7 @@ impl Observed {
             cuts: BTreeMap::new(),
             troubled: BTreeSet::new(),
             io_shares: IoShares::new(now),
+            packs: PackSurvey::default(),
             software: BTreeMap::new(),
             unmet: BTreeMap::new(),
         }

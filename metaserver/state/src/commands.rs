@@ -34,6 +34,7 @@ use crate::snapshots::take::BeginSnapshots;
 use crate::volumes::accept_loss::AcceptLoss;
 use crate::volumes::attach::{Attach, Detach};
 use crate::volumes::clones::RestoreBackup;
+use crate::volumes::cold::{PackUnused, PackVolume, SetTypeCold};
 use crate::volumes::delete::DeleteVolume;
 use crate::volumes::encryption::ChangeKey;
 use crate::volumes::eras::RecoverEpochs;
@@ -195,6 +196,11 @@ commands! {
     MoveToGateway(MoveToGateway),
     SetTypeStorage(SetTypeStorage),
     StepStorageChange(StepStorageChange),
+    ChangePack(Placing<ChangePack>),
+    SetColdPolicy(OnVolume<SetColdPolicy>),
+    SetTypeCold(SetTypeCold),
+    PackVolume(PackVolume),
+    PackUnused(PackUnused),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -89,6 +89,7 @@ pub use snapshots::take::BeginSnapshots;
 pub use volumes::accept_loss::AcceptLoss;
 pub use volumes::attach::{Attach, Detach};
 pub use volumes::clones::RestoreBackup;
+pub use volumes::cold::{PackUnused, PackVolume, SetTypeCold};
 pub use volumes::delete::DeleteVolume;
 pub use volumes::encryption::{ChangeKey, KeyChange, Rewrapped};
 pub use volumes::eras::RecoverEpochs;

@@ -80,6 +80,7 @@ fn body_of(operation: &str, name: &str) -> Option<Value> {
         "purge_volumes" => json!({ "ids": [3] }),
         "update_volume" | "update_snapshot" => json!({ "labels": { "a": "b" } }),
         "retype_volume" => json!({ "volume_type": "gold" }),
+        "set_volume_cold_policy" => json!({ "policy": null }),
         "attach_volume" => json!({}),
         "resume_volume" => json!({ "node": "n1", "tenure": 1 }),
         "migrate_volume" => json!({ "node": "n1" }),

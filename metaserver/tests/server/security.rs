@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 /// The changes that only an admin may make, written out here so that moving one to another role takes two edits.
 const ADMIN_ONLY: &str = "accept_loss add_member create_join_token create_token enable_security get_token \
     create_project delete_project update_project create_key delete_key rotate_key update_key \
-    create_volume_type delete_volume_type set_project_qos set_volume_qos update_volume_type set_volume_type_storage \
+    create_volume_type delete_volume_type set_project_qos set_volume_qos update_volume_type \
+    set_volume_type_cold_policy set_volume_type_storage \
     list_audit_records list_tokens recover_epochs remove_disk remove_member remove_node replace_member \
     revoke_certificates revoke_token take_security_step transfer_leadership update_limits update_placement \
     confirm_nodes forget_metadata_backup record_metadata_backup \

@@ -2,7 +2,8 @@
 //!
 //! `golden/commands.jsonl` has every kind of command, one a line, in an order in which they have something to work on;
 //! `golden/outcomes.jsonl` says for each its level, its weight, whether it takes an idempotency key, and what came of
-//! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end.
+//! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end. The files `pack-*` are
+//! the same for packs, which need a cluster of their own.
 
 use levee_meta_state::{Change, Command, State};
 
@@ -19,11 +20,10 @@ fn compare(name: &str, found: &str) {
     assert_eq!(found.len(), golden.len(), "{name}");
 }
 
-#[test]
-fn commands_answers_and_snapshots_keep_their_forms() {
+fn replay(commands: &str, prefix: &str) {
     let mut state = State::default();
     let mut outcomes = String::new();
-    for line in COMMANDS.lines() {
+    for line in commands.lines() {
         let command: Command = serde_json::from_str(line).unwrap_or_else(|e| panic!("{e}: {line}"));
         assert_eq!(serde_json::to_string(&command).expect("JSON"), line);
         let about = (command.level(), command.weight(), command.takes_key());
@@ -33,8 +33,18 @@ fn commands_answers_and_snapshots_keep_their_forms() {
     }
     let mut snapshot = Vec::new();
     state.freeze().save(&mut snapshot).expect("memory takes it");
-    compare("outcomes.jsonl", &outcomes);
-    compare("state.jsonl", &String::from_utf8(snapshot).expect("JSON"));
+    compare(&format!("{prefix}outcomes.jsonl"), &outcomes);
+    compare(&format!("{prefix}state.jsonl"), &String::from_utf8(snapshot).expect("JSON"));
+}
+
+#[test]
+fn commands_answers_and_snapshots_keep_their_forms() {
+    replay(COMMANDS, "");
+}
+
+#[test]
+fn those_of_packs_keep_their_forms() {
+    replay(include_str!("golden/pack-commands.jsonl"), "pack-");
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn a_recovery_ends_moves_that_the_lost_changes_may_have_completed() {
     obey(&mut lost);
     for (index, chunk) in lost.volume(VOLUME).unwrap().chunks.iter() {
         let replicas = chunk.replicas.clone();
-        world.hold(VOLUME, &ChunkInfo { index: *index, chunk: chunk.id, config: chunk.config, replicas }, 1);
+        world.hold(VOLUME, &ChunkInfo { replicas, ..chunk.info(*index) }, 1);
     }
     assert_eq!(recovered(&old, &world).local_moves().count(), 0);
 }

@@ -33,7 +33,7 @@ fn replace_all(state: &mut State, disk: u32) {
     let chunks = state.volume(volume.id).unwrap().chunks.clone();
     for (index, chunk) in chunks {
         let Some(gone) = chunk.replicas.iter().find(|r| r.disk == DiskId(disk)).copied() else { continue };
-        let info = ChunkInfo { index, chunk: chunk.id, config: chunk.config, replicas: chunk.replicas };
+        let info = chunk.info(index);
         let changed = change(state, "v", volume.epoch, &[(&info, &[gone.replica], 1)]).unwrap();
         assert_eq!(changed.refused, None);
     }

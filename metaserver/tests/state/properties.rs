@@ -43,6 +43,8 @@ impl History {
     }
 
     fn record_chunk(&mut self, chunk: &ChunkInfo) {
+        // Fragments move without a new config number.
+        let chunk = &ChunkInfo { pack: None, ..chunk.clone() };
         let known = self.chunks.entry((chunk.chunk, chunk.config)).or_insert_with(|| chunk.clone());
         assert_eq!(known, chunk, "a chunk changed its place without a new number");
         for place in &chunk.replicas {
@@ -190,6 +192,10 @@ fn mostly_moves() -> impl Strategy<Value = Command> {
     prop_oneof![3 => failover_command(), 2 => migration_command(), 2 => command()]
 }
 
+fn mostly_packs() -> impl Strategy<Value = Command> {
+    prop_oneof![crate::random_packs::command(), command()]
+}
+
 /// Applies the commands, and checks everything that can be checked after each.
 fn run(start: fn() -> State, raw: Vec<Command>) -> Result<(), TestCaseError> {
     let mut state = start();
@@ -250,5 +256,10 @@ proptest! {
     #[test]
     fn so_they_do_when_volumes_move_often(raw in proptest::collection::vec(mostly_moves(), 1..60)) {
         run(start_with_failover, raw)?;
+    }
+
+    #[test]
+    fn so_they_do_when_volumes_are_packed(raw in proptest::collection::vec(mostly_packs(), 1..100)) {
+        run(crate::random_packs::start, raw)?;
     }
 }

@@ -12,7 +12,7 @@ fn policy(iops: u64, iops_per_gib: Option<u64>) -> IoPolicy {
 }
 
 fn gold(per_gib: u64) -> VolumeType {
-    VolumeType { name: "gold".into(), policy: policy(500, Some(per_gib)), storage: Default::default() }
+    VolumeType { name: "gold".into(), policy: policy(500, Some(per_gib)), storage: Default::default(), cold: None }
 }
 
 fn retype(state: &mut State, name: &str, to: &str) -> Result<VolumeInfo, Problem> {
@@ -69,8 +69,17 @@ fn snapshots_clones_and_types_are_no_way_around_limits() {
 fn a_project_stays_within_its_quota_on_iops() {
     let mut state = golden();
     state.apply(&gold(50)).unwrap();
-    state.apply(&VolumeType { name: "free".into(), policy: IoPolicy::default(), storage: Default::default() }).unwrap();
-    state.apply(&VolumeType { name: "fast".into(), policy: policy(101, None), storage: Default::default() }).unwrap();
+    state
+        .apply(&VolumeType {
+            name: "free".into(),
+            policy: IoPolicy::default(),
+            storage: Default::default(),
+            cold: None,
+        })
+        .unwrap();
+    state
+        .apply(&VolumeType { name: "fast".into(), policy: policy(101, None), storage: Default::default(), cold: None })
+        .unwrap();
     state.apply(&CreateProject { name: "p".into(), quotas: [(Resource::Iops, 100)].into() }).unwrap();
     assert_eq!(kind(create(&mut state, "p:v", GIB, 1)), ProblemKind::OverQuota);
     default_to_gold(&mut state, "p");

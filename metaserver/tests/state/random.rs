@@ -162,7 +162,7 @@ fn qos_command() -> impl Strategy<Value = Command> {
         let (name, limits) = (format!("t{number}"), IoRates { iops, ..IoRates::default() });
         let policy = IoPolicy { limits, iops_per_gib: iops.map(|iops| iops / 2), ..IoPolicy::default() };
         match kind {
-            0 => UpdateVolumeType(VolumeType { name, policy, storage: Default::default() }).into(),
+            0 => UpdateVolumeType(VolumeType { name, policy, storage: Default::default(), cold: None }).into(),
             1 => DeleteVolumeType { name }.into(),
             2 => OnVolume { name: volume, request: policy }.into(),
             3 => {
@@ -173,7 +173,7 @@ fn qos_command() -> impl Strategy<Value = Command> {
                 OnVolume { name: volume, request: RetypeVolume { volume_type: name, storage: Default::default() } }
                     .into()
             }
-            _ => VolumeType { name, policy, storage: Default::default() }.into(),
+            _ => VolumeType { name, policy, storage: Default::default(), cold: None }.into(),
         }
     })
 }
@@ -238,7 +238,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         35 => version_command(),
         6 => qos_command(),
         3 => storage_command(),
-        5 => crate::encryption::command(),
+        7 => prop_oneof![5 => crate::encryption::command(), 2 => crate::random_packs::command()],
         5 => (volume_name(), proptest::option::of((0..5u8).prop_map(|n| format!("n{n}"))), alive())
             .prop_map(|(name, node, alive)| Command::Attach(Attach { name, node, alive })),
         3 => volume_name().prop_map(|name| Command::Detach(Detach { name })),
@@ -341,7 +341,7 @@ fn operator_command() -> impl Strategy<Value = Command> {
 fn aim_moves(moves: Vec<PlannedMove>, state: &State) -> Vec<PlannedMove> {
     let volumes = (1..60).map(VolumeId).filter_map(|id| Some((id, state.volume(id)?)));
     let all: Vec<(VolumeId, u32, ReplicaPlace)> = volumes
-        .flat_map(|(id, v)| v.chunks.iter().flat_map(move |(i, c)| c.replicas.iter().map(move |r| (id, *i, *r))))
+        .flat_map(|(id, v)| v.chunks.iter().flat_map(move |(i, c)| c.places().map(move |(_, r)| (id, *i, r))))
         .collect();
     let mut seen = BTreeSet::new();
     let aimed = moves.into_iter().map(|one| match all.get(one.replica.0 as usize % all.len().max(1)) {
@@ -403,6 +403,7 @@ pub fn aim(command: Command, state: &State) -> Command {
         Command::Claim(OnVolume { name, request }) => {
             Command::Claim(OnVolume { request: aim_claim(&name, &request, state).unwrap_or(request), name })
         }
+        Command::ChangePack(command) => crate::random_packs::aim(command, state),
         other => aim_version(other, state),
     }
 }

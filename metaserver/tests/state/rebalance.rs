@@ -45,7 +45,7 @@ pub fn obey(state: &mut State) -> usize {
         let chunks = &state.volume(one.volume).unwrap().chunks;
         let found = chunks.iter().find(|(_, c)| c.replicas.iter().any(|r| r.replica == one.replica));
         let (index, chunk) = found.map(|(i, c)| (*i, c.clone())).expect("it is in a chunk");
-        let info = ChunkInfo { index, chunk: chunk.id, config: chunk.config, replicas: chunk.replicas };
+        let info = chunk.info(index);
         let grown = change(state, "v", volume.epoch, &[(&info, &[], 1)]).unwrap();
         if grown.chunks[0].replicas.len() == info.replicas.len() {
             return false;

@@ -72,7 +72,7 @@ fn finish(state: &mut State) -> StorageStatus {
 
 fn chunk(state: &State, index: u32) -> ChunkInfo {
     let chunk = state.volume(VOLUME).unwrap().chunks[&index].clone();
-    ChunkInfo { index, chunk: chunk.id, config: chunk.config, replicas: chunk.replicas }
+    chunk.info(index)
 }
 
 /// Requests the removal of the chunk's last members, and new ones. Returns the refusal.

@@ -9,7 +9,7 @@ const HDD_2: StorageSettings = StorageSettings { class: HDD, copies: Some(2) };
 
 fn with_type(storage: StorageSettings) -> State {
     let mut state = five_nodes();
-    state.apply(&VolumeType { name: "t".into(), policy: IoPolicy::default(), storage }).unwrap();
+    state.apply(&VolumeType { name: "t".into(), policy: IoPolicy::default(), storage, cold: None }).unwrap();
     state
 }
 
@@ -78,7 +78,9 @@ fn a_type_changes_all_of_its_volumes_or_none() {
     assert_eq!(Vec::from_iter(state.storage_changes()), [VOLUME], "w has no chunks");
 
     let policy = IoPolicy { weight: Some(7), ..IoPolicy::default() };
-    state.apply(&UpdateVolumeType(VolumeType { name: "t".into(), policy, storage: Default::default() })).unwrap();
+    state
+        .apply(&UpdateVolumeType(VolumeType { name: "t".into(), policy, storage: Default::default(), cold: None }))
+        .unwrap();
     assert_eq!(state.volume_type("t").unwrap().storage, storage, "new limits keep the class and copies");
     state.apply(&SetTypeStorage { name: "t".into(), storage: StorageSettings::default() }).unwrap();
     assert_eq!(settings(&state, "v"), (Some(DiskClass::Hdd), 4, 2));
@@ -89,7 +91,9 @@ fn a_type_that_is_created_again_has_no_old_settings() {
     let mut state = with_type(HDD_2);
     state.apply(&DeleteVolumeType { name: "t".into() }).unwrap();
     state.check().unwrap();
-    state.apply(&VolumeType { name: "t".into(), policy: IoPolicy::default(), storage: Default::default() }).unwrap();
+    state
+        .apply(&VolumeType { name: "t".into(), policy: IoPolicy::default(), storage: Default::default(), cold: None })
+        .unwrap();
     assert!(state.volume_type("t").unwrap().storage.is_empty());
 }
 

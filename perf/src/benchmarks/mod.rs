@@ -6,6 +6,7 @@
 //! - [`index`]: how much memory a daemon with a full disk takes, and how soon it serves after a crash.
 //! - [`instructions`]: instructions per request, by layer, and their budget.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
+//! - [`packs`]: the space that packs save, and their cost for reads and writes.
 //! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
 //! - [`scale`]: what hundreds of nodes and thousands of volumes cost the meta servers.
@@ -20,6 +21,7 @@ pub mod failover;
 pub mod index;
 pub mod instructions;
 pub mod moves;
+pub mod packs;
 pub mod qos;
 pub mod repair;
 pub mod scale;

@@ -12,6 +12,7 @@ use levee_perf::benchmarks::failover::{self, FailoverOptions};
 use levee_perf::benchmarks::index::{self, IndexOptions};
 use levee_perf::benchmarks::instructions::{self, InstructionOptions};
 use levee_perf::benchmarks::moves::{self, MoveOptions};
+use levee_perf::benchmarks::packs::{self, PackOptions};
 use levee_perf::benchmarks::qos::{self, QosOptions};
 use levee_perf::benchmarks::repair::{self, RepairOptions};
 use levee_perf::benchmarks::scale::{self, ManyOptions};
@@ -42,6 +43,7 @@ use levee_perf::results::page::{self, ReportOptions};
   levee-bench index --disk /dev/zram0                          fill a disk, and measure the memory of its daemon
   levee-bench instructions --functions 30                      count instructions per request under callgrind
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
+  levee-bench packs --parts space,reads                        compare packed volumes with plain ones
   levee-bench qos --time 60                                    measure how exactly I/O limits hold
   levee-bench security                                         compare open, authenticated and encrypted clusters
   levee-bench security --at-rest                               compare a plain and an encrypted volume
@@ -87,6 +89,8 @@ enum Command {
     Index(IndexOptions),
     /// Count instructions per request under callgrind; the exit status is 1 if they exceed the budget
     Instructions(InstructionOptions),
+    /// Measure the space that packs save, and their cost for reads and writes
+    Packs(PackOptions),
     /// Measure how exactly I/O limits and weights hold, and what they cost other volumes
     Qos(QosOptions),
     /// Measure the cost of authenticated links, of encrypted links, and of authentication in the API
@@ -137,6 +141,7 @@ fn bench(args: Args) -> Result<()> {
         Some(Command::Upkeep(options)) => (background::run(&options)?, options.out),
         Some(Command::Index(options)) => (index::run(&options)?, options.out),
         Some(Command::Security(options)) => (security::run(&options)?, options.out),
+        Some(Command::Packs(options)) => (packs::run(&options)?, options.out),
         Some(Command::Qos(options)) => (qos::run(&options)?, options.out),
         Some(Command::Moves(options)) => (moves::run(&options)?, options.out),
         None => return measure(&args.load.context("--socket is missing: name the volume's socket")?, args.json),

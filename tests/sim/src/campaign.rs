@@ -1,6 +1,7 @@
 //! Many seeds, over all cores.
 
 use crate::run::{Outcome, run};
+use crate::setup::Setup;
 use crate::world::Failure;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -19,6 +20,8 @@ pub struct Plan {
     pub limit: Option<Duration>,
     /// A failure does not end it.
     pub keep_going: bool,
+    /// Seeds without packs are left out.
+    pub only_packs: bool,
 }
 
 /// What came of them.
@@ -68,6 +71,9 @@ pub fn campaign(plan: Plan, prepare: impl Fn() + Sync, mut tell: impl FnMut(u64,
                     let n = next.fetch_add(1, Ordering::Relaxed);
                     if n >= plan.seeds {
                         break;
+                    }
+                    if plan.only_packs && Setup::of(plan.from + n).cold.is_none() {
+                        continue;
                     }
                     let outcome = run_caught(plan.from + n, false);
                     let report = &mut *report.lock().unwrap_or_else(PoisonError::into_inner);

@@ -43,6 +43,7 @@ pub fn unfinished(world: &World) -> Option<String> {
         snapshots::unfinished(world, guest)
             .or_else(|| replicas_to_move(world, guest))
             .or_else(|| storage::unfinished(world, guest.volume()))
+            .or_else(|| crate::packs::unfinished(world, guest))
     })
 }
 
@@ -95,7 +96,7 @@ pub async fn compare(world: &World) -> bool {
         let chunks = world.meta().state().volume(guest.volume()).map(|v| v.chunks.clone()).unwrap_or_default();
         let keep = keep(world, &guest);
         for (index, chunk) in chunks {
-            let info = ChunkInfo { index, chunk: chunk.id, config: chunk.config, replicas: chunk.replicas };
+            let info = chunk.info(index);
             if let Err(why) = compare_chunk(world, &info, &keep).await {
                 if unfinished(world).is_some() {
                     return false;

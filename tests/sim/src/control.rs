@@ -124,8 +124,13 @@ impl Process {
         world.log(|| format!("{}: {name} opened at epoch {epoch}", self.node));
         let links = Links::new(world.clone(), self.clone(), name.clone(), caller(&open.want), epoch);
         let (commit_period, write_window) = (world.setup().commit_period, world.setup().write_window);
-        let options =
-            Options { commit_period, write_window, replicas_per_page: REPLICAS_PER_PAGE, ..Options::default() };
+        let options = Options {
+            commit_period,
+            write_window,
+            replicas_per_page: REPLICAS_PER_PAGE,
+            min_pack_blocks: 1,
+            ..Options::default()
+        };
         let writers = Writers::new(self.rt.clone(), self.claims(world, &name, open.want.tenure.id));
         writers.open(epoch, opened.writer);
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);

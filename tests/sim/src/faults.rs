@@ -53,11 +53,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Partition => partition(world, &node),
         Fault::BreakLinks => world.net().break_links(node.id, world.some_node().id),
         Fault::Move => move_volume(world),
-        Fault::GuestCrash => {
-            if let Some(guest) = world.some_guest() {
-                guest.crash();
-            }
-        }
+        Fault::GuestCrash => world.some_guest().into_iter().for_each(|guest| guest.crash()),
         Fault::MetaOutage => {
             world.meta().set_up(false);
             let (meta, time) = (world.meta().clone(), world.some_time(4000));
@@ -90,6 +86,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Unattended => crate::failover::strike(world).await,
         Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Fill => crate::ballast::strike(world),
+        Fault::Pack => crate::packs::strike(world).await,
         Fault::Users => crate::users::strike(world, unsettle).await,
         Fault::Storage => crate::storage::strike(world, unsettle).await,
         Fault::RestartAfterFence => crate::crashes::restart_after_fence(world).await,

@@ -10,8 +10,8 @@ use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_meta_state::{Change, OnVolume, Placing};
 use levee_proto::api::{
-    AllocateChunks, AttachmentId, ByteRange, ChangeReplicas, ChangedReplicas, ChunkInfo, Flattened, Moved, ParentInfo,
-    Pruned, ReplicaChange, RestoreSource, Sealed, VolumeVersions,
+    AllocateChunks, AttachmentId, ByteRange, ChangePack, ChangeReplicas, ChangedPack, ChangedReplicas, ChunkInfo,
+    Flattened, Moved, PackStep, ParentInfo, Pruned, ReplicaChange, RestoreSource, Sealed, VolumeVersions,
 };
 use levee_proto::wire::Request;
 use levee_proto::{ChunkId, DiskId, Epoch, NodeId};
@@ -73,6 +73,19 @@ impl Cluster for Links {
             let (name, alive, full) = (this.volume.clone(), this.world.meta().alive(), Default::default());
             let allocated = this.ask(Placing { name, request, alive, full, space: None }).await.map_err(not_done)?;
             Ok(allocated.chunks)
+        }
+    }
+
+    fn change_pack(&self, step: PackStep) -> impl Future<Output = Result<ChangedPack, NotDone>> + 'static {
+        let this = self.clone();
+        async move {
+            let request = ChangePack { epoch: this.epoch, step };
+            let (name, alive, full) = (this.volume.clone(), this.world.meta().alive(), Default::default());
+            let changed = this.ask(Placing { name, request, alive, full, space: None }).await;
+            if this.world.meta().withholds_pack_responses() {
+                return Err(not_done(MetaError::Unreachable));
+            }
+            changed.map_err(not_done)
         }
     }
 

@@ -41,6 +41,8 @@ mod moments;
 pub mod moves;
 pub mod mutants;
 pub mod net;
+mod packed_reader;
+mod packs;
 pub mod process;
 pub mod recreate;
 pub mod restore;

@@ -31,6 +31,9 @@ struct Args {
     /// Go on after failures, and list them
     #[arg(long)]
     keep_going: bool,
+    /// Leave out the seeds that pack no chunks
+    #[arg(long)]
+    only_packs: bool,
     /// Show what happens (with --seed), and what the code says about it (twice)
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -71,16 +74,25 @@ fn run(args: &Args) -> Result<bool> {
     let jobs = args.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZero::get));
     if let Some(Command::Mutants { seeds, limit, only, tests }) = &args.command {
         let limit = Some(Duration::from_secs(*limit));
-        return mutants::hunt_all(Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false }, only, tests);
+        return mutants::hunt_all(
+            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only_packs: args.only_packs },
+            only,
+            tests,
+        );
     }
     if let Ok(name) = std::env::var("LEVEE_MUTANT") {
         mutants::switch_on(&name)?;
     }
     match (args.seed, args.seeds) {
         (Some(seed), None) => Ok(one(seed, args.verbose)),
-        (None, Some(seeds)) => {
-            Ok(many(Plan { from: args.from, seeds, jobs, limit: None, keep_going: args.keep_going }))
-        }
+        (None, Some(seeds)) => Ok(many(Plan {
+            from: args.from,
+            seeds,
+            jobs,
+            limit: None,
+            keep_going: args.keep_going,
+            only_packs: args.only_packs,
+        })),
         _ => bail!("say what to run: --seed N, or --seeds COUNT"),
     }
 }

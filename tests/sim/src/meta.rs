@@ -48,6 +48,8 @@ struct Inner {
     world: RefCell<Option<World>>,
     /// An earlier state.
     kept: RefCell<Option<State>>,
+    /// Until when responses about packs are lost.
+    withheld_until: Cell<Duration>,
 }
 
 impl Meta {
@@ -64,6 +66,7 @@ impl Meta {
             changed: Event::new(),
             world: RefCell::default(),
             kept: RefCell::default(),
+            withheld_until: Cell::default(),
         }))
     }
 
@@ -99,6 +102,15 @@ impl Meta {
     /// Completes when the state has changed.
     pub fn changed(&self) -> Listener {
         self.0.changed.listen()
+    }
+
+    /// Steps of packs take effect, but their responses are lost for this long.
+    pub fn withhold_pack_responses(&self, time: Duration) {
+        self.0.withheld_until.set(self.world().rt().now() + time);
+    }
+
+    pub fn withholds_pack_responses(&self) -> bool {
+        self.world().rt().now() < self.0.withheld_until.get()
     }
 
     pub fn set_up(&self, up: bool) {

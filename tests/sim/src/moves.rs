@@ -80,6 +80,6 @@ fn some_copy(world: &World, state: &State, to: DiskId) -> Option<PlannedMove> {
     let volume = *volumes.get(world.below(volumes.len().max(1) as u64) as usize)?;
     let chunks = &state.volume(volume)?.chunks;
     let (index, chunk) = chunks.iter().nth(world.below(chunks.len().max(1) as u64) as usize)?;
-    let place = chunk.replicas.get(world.below(chunk.replicas.len().max(1) as u64) as usize)?;
+    let (_, place) = chunk.places().nth(world.below(chunk.places().count().max(1) as u64) as usize)?;
     Some(PlannedMove { volume, index: *index, replica: place.replica, from: place.disk, to, bytes: 0 })
 }

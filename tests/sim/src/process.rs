@@ -17,7 +17,7 @@ use levee_core::store::{self, Shard, Superblock};
 use levee_proto::api::{RegisterDisk, RegisterNode, Registered};
 use levee_proto::callers::Callers;
 use levee_proto::wire::{Reply, Request, Status};
-use levee_proto::{CHUNK_SIZE, DiskId, Epoch, NodeId, VolumeId};
+use levee_proto::{DiskId, Epoch, NodeId, VolumeId};
 use levee_testing::{MemDisk, TestRuntime};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,8 +31,6 @@ type SimService = ReplicaService<MemDisk, TestRuntime>;
 
 /// Before the meta server is asked again.
 pub(crate) const RETRY: Duration = Duration::from_millis(200);
-/// What a disk says it has room for, chunks.
-const SLOTS: u64 = 64;
 
 /// A disk, which outlives the processes that use it.
 pub struct SimDisk {
@@ -207,7 +205,7 @@ impl Process {
         let disk = |d: &Rc<SimDisk>| RegisterDisk {
             uuid: d.uuid,
             path: format!("/disk/{}", d.uuid),
-            capacity: SLOTS * CHUNK_SIZE,
+            capacity: world.setup().disk_capacity(),
             shards: world.setup().shards,
             class: world.setup().class_of(d.uuid),
         };

@@ -2,9 +2,9 @@
 //! of everything.
 //!
 //! What gateways did meanwhile stays: what was answered must be there when they have been taken over. The lost part may
-//! have snapshots, deletions of snapshots and rollbacks. It has no new or freed chunk that is still on disks, and no
-//! replica set that was changed so often that nobody can tell who is in it: what becomes of those is for an operator to
-//! decide (and tests of the state machine tell it).
+//! have snapshots, deletions of snapshots, rollbacks and packs. It has no other new or freed chunk that is still on
+//! disks, and no replica set that was changed so often that nobody can tell who is in it: what becomes of those is for
+//! an operator to decide (and tests of the state machine tell it).
 
 use crate::faults;
 use crate::meta::Meta;
@@ -16,8 +16,8 @@ use levee_core::sync::timeout;
 use levee_core::{mutant, reached};
 use levee_meta_state::{AcceptLoss, Decider, Parent, Recover, SetDisk, State};
 use levee_proto::api::{DiskState, HoldReason};
-use levee_proto::{ChunkId, Version, VolumeId};
-use std::collections::{BTreeMap, BTreeSet};
+use levee_proto::{ChunkId, ConfigNo, Version, VolumeId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Changes of a replica set after which all that were members still fit into one.
@@ -32,7 +32,7 @@ const POLL: Duration = Duration::from_millis(20);
 struct Kept {
     name: String,
     size: u64,
-    chunks: BTreeMap<u32, ChunkId>,
+    indexes: Vec<u32>,
     parent: Option<Parent>,
 }
 
@@ -41,7 +41,7 @@ fn kept(state: &State, id: VolumeId) -> Option<Kept> {
     Some(Kept {
         name: volume.name.clone(),
         size: volume.size,
-        chunks: volume.chunks.iter().map(|(index, chunk)| (*index, chunk.id)).collect(),
+        indexes: volume.chunks.keys().copied().collect(),
         parent: volume.parent,
     })
 }
@@ -63,9 +63,10 @@ pub async fn strike(world: &World) {
     if lost.deletion {
         reached!("snapshot deletion lost with the meta servers");
     }
+    let loses_packs = loses_packs(&meta.state(), &old);
     go_back(world, meta, old);
-    world.rt().spawn(accept_empty_volumes(world.clone()));
-    if lost.rollback || lost.deletion {
+    world.rt().spawn(accept_empty_volumes(world.clone(), loses_packs));
+    if lost.rollback || lost.deletion || loses_packs {
         // No disk is declared dead meanwhile: a history that is reported late needs an operator's decision.
         faults::unsettle(world);
         timeout(world.rt(), 4 * faults::LONGEST, until_reported(world)).await;
@@ -87,12 +88,18 @@ async fn until_reported(world: &World) {
 }
 
 /// A volume with chunks that were never created on disks looks deleted or flattened. The operator knows better.
-async fn accept_empty_volumes(world: World) {
+/// So does a volume whose successor was not created on all its disks.
+async fn accept_empty_volumes(world: World, loses_packs: bool) {
     until_reported(&world).await;
     let held = world.meta().state().recovery_info().held;
+    match (loses_packs, held.is_empty()) {
+        (true, true) => reached!("packs returned by themselves"),
+        (true, false) => reached!("packs returned after an operator's decision"),
+        (false, _) => {}
+    }
     let lacks_copies =
         |reason| matches!(reason, HoldReason::CopiesDeleted | HoldReason::Flattened | HoldReason::DisksAbsent);
-    for name in held.into_iter().filter(|h| h.reason.is_some_and(lacks_copies)).filter_map(|h| h.name) {
+    for name in held.into_iter().filter(|h| h.reason.map_or(loses_packs, lacks_copies)).filter_map(|h| h.name) {
         if let Err(problem) = world.meta().apply(&AcceptLoss { name }) {
             world.fail("meta", &format!("a loss cannot be accepted: {}", problem.detail));
         }
@@ -125,8 +132,33 @@ fn is_possible(world: &World, old: &State) -> bool {
     ids(&now) == ids(old)
         && ids(old).into_iter().all(|id| kept(&now, id) == kept(old, id) && changes(&now, old, id) <= MAX_CHANGES)
         && ids(old).into_iter().all(|id| dead_members_fit(&now, old, id))
-        && being_deleted(world, &now).is_subset(&known(world, old))
+        && ids(old).into_iter().all(|id| are_same_or_packed(&now, old, id))
+        && if loses_packs(&now, old) {
+            are_all_disks_awaited(world, &now, old)
+        } else {
+            being_deleted(world, &now).is_subset(&known(world, old))
+        }
         && is_history_certain(world, &now, old)
+}
+
+/// Whether a pack was committed, or a fragment moved, since the old state.
+fn loses_packs(now: &State, old: &State) -> bool {
+    let packs = |state: &State| {
+        let chunks = state.volume_ids().filter_map(|id| state.volume(id)).flat_map(|volume| volume.chunks.values());
+        chunks.filter_map(|chunk| chunk.pack.clone()).collect::<Vec<_>>()
+    };
+    packs(now) != packs(old)
+}
+
+fn are_same_or_packed(now: &State, old: &State, id: VolumeId) -> bool {
+    let (Some(volume), Some(before)) = (now.volume(id), old.volume(id)) else { return true };
+    volume.chunks.iter().all(|(index, chunk)| chunk.id == before.chunks[index].id || chunk.pack.is_some())
+}
+
+/// A pack returns only with the reports of its disks.
+fn are_all_disks_awaited(world: &World, now: &State, old: &State) -> bool {
+    let is_whole = |state: &State| state.disks().all(|(_, disk)| disk.state() != DiskState::Dead);
+    is_whole(now) && is_whole(old) && world.nodes().iter().all(|node| !node.lost.get())
 }
 
 /// Whether guests know what their volumes hold after the recovery. A rollback without a write after it may be lost.
@@ -143,13 +175,19 @@ fn is_history_certain(world: &World, now: &State, old: &State) -> bool {
 fn changes(now: &State, old: &State, id: VolumeId) -> u32 {
     let config = |state: &State, index: &u32| state.volume(id).map_or(0, |v| v.chunks[index].config.0);
     let chunks = now.volume(id).into_iter().flat_map(|volume| volume.chunks.keys());
-    chunks.map(|index| config(now, index) - config(old, index)).max().unwrap_or(0)
+    let id_at = |state: &State, index: &u32| state.volume(id).map(|v| v.chunks[index].id);
+    let since = |index: &u32| match id_at(now, index) == id_at(old, index) {
+        true => config(now, index) - config(old, index),
+        // All replicas that it ever had may be reported.
+        false => config(now, index).saturating_sub(ConfigNo::FIRST_OF_SUCCESSOR.0),
+    };
+    chunks.map(since).max().unwrap_or(0)
 }
 
 /// A dead disk cannot report that its replica has left, and a set has room for only one member more than its copies.
 fn dead_members_fit(now: &State, old: &State, id: VolumeId) -> bool {
     let (Some(volume), Some(before)) = (now.volume(id), old.volume(id)) else { return true };
-    volume.chunks.iter().all(|(index, chunk)| {
+    volume.chunks.iter().filter(|(index, chunk)| chunk.id == before.chunks[index].id).all(|(index, chunk)| {
         let left = before.chunks[index].replicas.iter().filter(|place| !chunk.replicas.contains(place));
         let dead = left.filter(|place| now.disk(place.disk).is_none_or(|disk| disk.state() == DiskState::Dead));
         chunk.replicas.len() + dead.count() <= usize::from(volume.copies) + 1
@@ -164,7 +202,7 @@ fn being_deleted(world: &World, state: &State) -> BTreeSet<ChunkId> {
 
 fn known(world: &World, state: &State) -> BTreeSet<ChunkId> {
     let volumes = state.volume_ids().filter_map(|id| state.volume(id));
-    let used = volumes.flat_map(|volume| volume.chunks.values().map(|chunk| chunk.id));
+    let used = volumes.flat_map(|volume| volume.places().map(|(chunk, _)| chunk));
     used.chain(being_deleted(world, state)).collect()
 }
 

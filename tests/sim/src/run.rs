@@ -4,6 +4,7 @@
 use crate::ballast;
 use crate::check;
 use crate::faults;
+use crate::packs;
 use crate::setup::Setup;
 use crate::storage;
 use crate::trials;
@@ -12,6 +13,8 @@ use levee_core::ports::Runtime;
 use levee_core::probe;
 use levee_testing::TestRuntime;
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::time::Duration;
 
 /// Before the first fault.
@@ -91,13 +94,22 @@ async fn story(world: &World) {
     for (guest, volume) in world.guests().iter().zip(&world.setup().volumes) {
         guest.start(volume.depth, world.setup().think);
     }
+    let (mut striking, mut packing) = (pin!(strike_repeatedly(world)), pin!(packs::keep_packing(world)));
+    poll_fn(|cx| {
+        _ = packing.as_mut().poll(cx);
+        striking.as_mut().poll(cx)
+    })
+    .await;
+    recover(world).await;
+}
+
+async fn strike_repeatedly(world: &World) {
     world.rt().sleep(WARM_UP).await;
     for _ in 0..world.setup().rounds {
         faults::strike(world).await;
         let pause = world.below(world.setup().pause.as_micros() as u64);
         world.rt().sleep(Duration::from_micros(pause)).await;
     }
-    recover(world).await;
 }
 
 /// Faults stop: everything becomes healthy, all copies equal, every sector as it may be.
@@ -110,6 +122,7 @@ async fn recover(world: &World) {
     world.rt().sleep(faults::LONGEST).await;
     faults::stop_all(world);
     ballast::remove_all(world).await;
+    packs::remove_policies(world);
     let end = world.rt().now() + if world.setup().slow.is_some() { SLOW_RECOVERY } else { RECOVERY };
     loop {
         while let Some(why) = check::unfinished(world) {

@@ -3,7 +3,7 @@
 //! Each seed sees only some kinds of faults, each with a weight of its own: a run that sees everything at once seldom
 //! gets far enough into any one of them.
 
-use levee_proto::api::{DiskClass, Software};
+use levee_proto::api::{DiskClass, PackCode, Software};
 use levee_testing::TestRng;
 use std::time::Duration;
 use uuid::Uuid;
@@ -78,6 +78,8 @@ pub enum Fault {
     Fill,
     /// The class or the copies of a volume are changed.
     Storage,
+    /// Something happens at a critical moment of a pack.
+    Pack,
 }
 
 /// A kind of stress without faults: see `trials.rs`.
@@ -161,6 +163,8 @@ pub struct Setup {
     pub slow: Option<SlowDisks>,
     /// What entries of blocks may take in memory, bytes of each shard.
     pub index_memory: u64,
+    /// The code with which volumes are packed, if they are.
+    pub cold: Option<PackCode>,
 }
 
 /// Disks that are slow for good, in some of the runs with slow disks: everything has to become whole all the same.
@@ -173,6 +177,11 @@ pub struct SlowDisks {
 }
 
 impl Setup {
+    /// What a disk says that it has room for, bytes. Fragments count like whole chunks.
+    pub fn disk_capacity(&self) -> u64 {
+        levee_proto::CHUNK_SIZE * if self.cold.is_some() { 256 } else { 64 }
+    }
+
     /// Equal seeds give equal setups.
     pub fn of(seed: u64) -> Setup {
         let rng = &mut TestRng::new(seed ^ 0x5e7u64.rotate_left(32));
@@ -202,6 +211,7 @@ impl Setup {
         if faults.is_empty() {
             faults.push((Fault::Kill, 1));
         }
+        let cold = some_code(seed, nodes, nearly_full, &mut faults);
         let is_slow = faults.iter().any(|(fault, _)| *fault == Fault::SlowDisk);
         // A disk that takes seconds is not asked three times for each write, too.
         let index_memory = if is_slow { u64::MAX } else { some_index_memory(seed, &faults) };
@@ -228,6 +238,7 @@ impl Setup {
             trial: some_trial(seed).filter(|_| !nearly_full),
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             index_memory,
+            cold,
         }
     }
 
@@ -243,7 +254,7 @@ impl Setup {
 
     /// What daemons report of themselves.
     pub fn software(&self) -> Option<Software> {
-        self.has(Fault::Storage).then(Software::current)
+        (self.has(Fault::Storage) || self.cold.is_some()).then(Software::current)
     }
 }
 
@@ -345,6 +356,21 @@ fn some_index_memory(seed: u64, faults: &[(Fault, u64)]) -> u64 {
         2..7 if has_bad_sectors => 0,
         _ => u64::MAX,
     }
+}
+
+/// In a third of the runs. A node that is lost for ever needs another one for its fragments. Drawn apart.
+fn some_code(seed: u64, nodes: u32, nearly_full: bool, faults: &mut Vec<(Fault, u64)>) -> Option<PackCode> {
+    let rng = &mut TestRng::new(seed ^ 0xc01d_9ac5);
+    let most = u64::from(nodes) - u64::from(faults.iter().any(|(fault, _)| *fault == Fault::LoseNode));
+    if !rng.one_in(3) || most < 3 || nearly_full {
+        return None;
+    }
+    let width = rng.between(3, most);
+    let parity = rng.between(1, (width - 2).min(3));
+    let others: u64 = faults.iter().map(|(_, weight)| weight).sum();
+    faults.push((Fault::Pack, 1 + others / 3));
+    faults.extend(rng.one_in(2).then_some((Fault::Snapshot, 1 + others / 3)));
+    Some(PackCode { data: (width - parity) as u8, parity: parity as u8 })
 }
 
 /// Those that came later are drawn apart, too.

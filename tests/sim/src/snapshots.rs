@@ -356,7 +356,8 @@ pub fn unfinished(world: &World, guest: &Guest) -> Option<String> {
     if versions.flatten {
         return Some(format!("{}: it still depends on its parent", guest.name()));
     }
-    versions.prune.then(|| format!("{}: what no snapshot needs is not dropped", guest.name()))
+    (versions.prune && !crate::packs::lack_nodes(world))
+        .then(|| format!("{}: what no snapshot needs is not dropped", guest.name()))
 }
 
 /// Reads complete snapshots from every replica that says that it can: what all of them show has to be the same, and
@@ -411,17 +412,18 @@ fn check_order(world: &World, guest: &Guest) {
 /// Blocks of a snapshot, by their number in the volume, from each replica that has them.
 async fn read(world: &World, volume: VolumeId, view: &View, blocks: &BTreeSet<u64>) -> Vec<(u64, Bytes)> {
     let chunks = world.meta().state().volume(volume).map(|v| v.chunks.clone()).unwrap_or_default();
-    let chunks: BTreeMap<u32, ChunkInfo> = chunks
-        .into_iter()
-        .map(|(index, c)| (index, ChunkInfo { index, chunk: c.id, config: c.config, replicas: c.replicas }))
-        .collect();
-    let mut seen = vec![];
+    let chunks: BTreeMap<u32, ChunkInfo> = chunks.iter().map(|(index, chunk)| (*index, chunk.info(*index))).collect();
+    let (mut seen, mut packed) = (vec![], vec![]);
     for block in blocks {
         let place: Extent = Geometry::default().locate(block * BLOCK_SIZE as u64, BLOCK_SIZE as u64);
         let Some(chunk) = chunks.get(&place.chunk_index) else {
             seen.push((*block, Bytes::from(vec![0; BLOCK_SIZE])));
             continue;
         };
+        if chunk.pack.is_some() {
+            packed.push(*block);
+            continue;
+        }
         for replica in &chunk.replicas {
             let node = world.nodes().into_iter().find(|n| n.id == replica.node);
             let Some(process) = node.and_then(|n| n.process.borrow().clone()) else { continue };
@@ -431,6 +433,7 @@ async fn read(world: &World, volume: VolumeId, view: &View, blocks: &BTreeSet<u6
             }
         }
     }
+    seen.extend(crate::packed_reader::read(world, volume, view, &packed).await);
     seen
 }
 

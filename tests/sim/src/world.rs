@@ -14,9 +14,7 @@ use levee_core::reached;
 use levee_core::store::{self, NewReplica, RecoveryReport, Shard, Superblock};
 use levee_proto::api::{CreateVolume, RegisterDisk, RegisterNode};
 use levee_proto::wire::{BlockKind, Crcs};
-use levee_proto::{
-    BLOCK_SIZE, CHUNK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId,
-};
+use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId};
 use levee_testing::{CrashStyle, MemDisk, Registers, TestRng, TestRuntime};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -105,6 +103,7 @@ impl World {
         for n in 1..=world.setup().nodes {
             world.add_node(NodeId(n)).await;
         }
+        crate::packs::enable(&world);
         for n in 0..world.setup().volumes.len() {
             world.add_volume(n);
         }
@@ -193,7 +192,7 @@ impl World {
     }
 
     fn describe(&self, disk: &SimDisk) -> RegisterDisk {
-        let capacity = 64 * CHUNK_SIZE;
+        let capacity = self.setup().disk_capacity();
         RegisterDisk {
             uuid: disk.uuid,
             path: format!("/disk/{}", disk.uuid),

@@ -56,6 +56,18 @@ pub const FORMATS: &[Format] = &[
         ],
     },
     Format {
+        name: "pack",
+        version: Fixed(1),
+        released: 0,
+        roots: &[
+            Binary("dataplane/core/src/pack/"),
+            Named("dataplane/core/src/pack/header.rs", &["MAGIC"]),
+            Named("dataplane/core/src/pack/layout.rs", &["CELL_BLOCKS"]),
+            Named("dataplane/core/src/pack/frame.rs", &["FRAME_BLOCKS", "TAG"]),
+            Named("dataplane/core/src/pack/index.rs", &["MAX_RUN"]),
+        ],
+    },
+    Format {
         name: "link",
         version: Constant("common/proto/src/wire/limits.rs", "PROTO_VERSION"),
         released: 2,

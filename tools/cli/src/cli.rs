@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod cold;
 mod csi;
 mod failover;
 #[cfg(test)]
@@ -31,6 +32,7 @@ mod volume;
 
 pub use backup::{Backup, KeyFile, Preheat, Repository, Restore};
 pub use cluster::Cluster;
+pub use cold::{ColdOptions, PackVolume, TypeCold, VolumeCold};
 pub use csi::{Csi, CsiMode};
 pub use image::{Image, ImageImport, ImportOci, NewImage};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};

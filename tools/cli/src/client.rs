@@ -6,6 +6,7 @@
 //! repeated one that finds its work done has succeeded in any case.
 
 mod access;
+mod cold;
 mod error;
 mod events;
 mod group;

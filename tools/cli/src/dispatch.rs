@@ -5,7 +5,7 @@ use crate::cli::{
 };
 use crate::cluster;
 use crate::commands::{
-    attach, audit, backup, capacity, clones, deprecated, diff, diff_stream, disk, doctor, events, freeze, image,
+    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, freeze, image,
     image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu,
     qos, rebalance, salvage, schedule, security, snapshot, status, storage, test_link, token, top, transfer, trash,
     verify, version, volume,
@@ -202,6 +202,8 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
         Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,
         Volume::Set(args) => storage::set_volume(&meta, args, out).await,
+        Volume::Cold(args) => cold::volume(&meta, args, out).await,
+        Volume::Pack(args) => cold::pack(&meta, args, out).await,
         Volume::Retype { name, volume_type } => qos::retype(&meta, name, volume_type, out).await,
         Volume::Resize { name, size, allow_shrink } => clones::resize(&meta, name, *size, *allow_shrink, out).await,
         Volume::RecoverEpochs { name } => volume::recover_epochs(&meta, name, out).await,

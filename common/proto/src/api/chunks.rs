@@ -1,5 +1,6 @@
 //! Where the chunks of a volume are, and how gateways have that changed.
 
+use super::{FragmentInfo, PackInfo};
 use crate::ids::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -12,6 +13,9 @@ pub struct ChunkInfo {
     pub chunk: ChunkId,
     pub config: ConfigNo,
     pub replicas: Vec<ReplicaPlace>,
+    /// Has the blocks of which the chunk has no entry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pack: Option<Box<PackInfo>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -66,4 +70,23 @@ pub struct ChangedReplicas {
     /// Why some were not, if so: human-readable.
     #[serde(default)]
     pub refused: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangedPack {
+    /// After `Begin` or `BeginMove`: the pack with only the reserved fragments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reserved: Option<PackInfo>,
+    /// After `Commit` or `CommitMove`, even a refused one: the chunk that is at the index now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chunk: Option<ChunkInfo>,
+    /// Why the step had no effect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+}
+
+impl FragmentInfo {
+    pub fn place(&self) -> ReplicaPlace {
+        ReplicaPlace { replica: self.replica, node: self.node, disk: self.disk }
+    }
 }

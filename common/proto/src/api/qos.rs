@@ -106,6 +106,9 @@ pub struct VolumeType {
     /// The class and copies of its volumes. They take precedence over those in a request for a new volume.
     #[serde(default, skip_serializing_if = "StorageSettings::is_empty")]
     pub storage: StorageSettings,
+    /// The cold policy of those of its volumes that have none of their own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<super::ColdPolicy>,
 }
 
 /// Changes the type of a volume.

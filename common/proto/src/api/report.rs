@@ -134,6 +134,9 @@ pub struct VolumeReport {
     /// [`MAX_EVICTED_DISKS`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub evicted_disks: Vec<DiskId>,
+    /// Present if the volume has a cold policy, or has ever had packs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub packs: Option<Box<super::PackReport>>,
 }
 
 /// Most evicted disks named in one [`VolumeReport`].

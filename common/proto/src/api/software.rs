@@ -15,8 +15,10 @@ pub const FEATURE_LINK_2: &str = "link-2";
 pub const FEATURE_DISK_2: &str = "disk-2";
 /// Gateways follow a change of their volume's number of copies. Release 0.2.0 lacks it.
 pub const FEATURE_SET_COPIES: &str = "set-copies";
+/// Version 1 of the format of packs. A daemon without it would read packed data as zeros.
+pub const FEATURE_PACK_1: &str = "pack-1";
 /// The features of this build.
-pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES];
+pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES, FEATURE_PACK_1];
 
 /// The subject of the condition about mixed versions.
 pub const VERSIONS: &str = "versions";

@@ -370,6 +370,9 @@ pub struct VolumeVersions {
     /// ([`Moved`]): other volumes of a group may still be written at the versions that are to be frozen.
     #[serde(default)]
     pub hold: Option<Version>,
+    /// Present if the volume has a cold policy, or has ever had packs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<Box<super::ColdOrders>>,
     /// Its type and its I/O limits, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub qos: Option<Box<VolumeQos>>,

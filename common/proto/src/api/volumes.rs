@@ -197,6 +197,9 @@ pub struct VolumeInfo {
     /// Absent if no backup was recorded. The cluster does not know whether the repository still has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<Box<super::LastBackup>>,
+    /// Present if the volume has a cold policy or packs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<Box<super::ColdInfo>>,
 }
 
 impl VolumeInfo {

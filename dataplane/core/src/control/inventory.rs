@@ -2,8 +2,10 @@
 
 use crate::ports::{Disk, Runtime};
 use crate::store::{ReplicaMeta, Shard};
-use levee_proto::api::{HeldFence, HeldHistory, HeldPosition, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY};
-use levee_proto::{DiskId, Fence, VolumeId};
+use levee_proto::api::{
+    FragmentRole, HeldFence, HeldHistory, HeldPosition, HeldReplica, Inventory, MAX_HISTORIES, MAX_INVENTORY,
+};
+use levee_proto::{DiskId, Fence, Version, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -40,7 +42,11 @@ impl Holdings {
         shard: &Shard<D, R>,
         replicas: impl IntoIterator<Item = &'a ReplicaMeta>,
     ) {
-        self.replicas.extend(replicas.into_iter().map(|r| HeldReplica {
+        // A recovery takes any fragment that is reported for complete.
+        let is_useless =
+            |r: &ReplicaMeta| FragmentRole::of(r.config).is_some() && (r.damaged || r.sealed < Version::FIRST);
+        let replicas = replicas.into_iter().filter(|r| !is_useless(r));
+        self.replicas.extend(replicas.map(|r| HeldReplica {
             disk,
             volume: r.volume,
             chunk: r.chunk,

@@ -3,7 +3,8 @@
 use crate::shared::SharedBlocks;
 use levee_buffer::Bytes;
 use levee_proto::api::{
-    ByteRange, ChangedReplicas, ChunkInfo, ParentInfo, ReplicaChange, RestoreSource, VolumeVersions,
+    ByteRange, ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, RestoreSource,
+    VolumeVersions,
 };
 use levee_proto::wire::{Reply, Request};
 use levee_proto::{ChunkId, DiskId, NodeId, Version};
@@ -65,6 +66,9 @@ pub trait Cluster: 'static {
 
     /// Asks the meta server for chunks of the volume.
     fn allocate(&self, indexes: Vec<u32>) -> impl Future<Output = Result<Vec<ChunkInfo>, NotDone>> + 'static;
+
+    /// Reserves or commits fragments. A repeated commit takes effect once.
+    fn change_pack(&self, step: PackStep) -> impl Future<Output = Result<ChangedPack, NotDone>> + 'static;
 
     /// Tells the meta server what was done; answers the volume's versions as they are then. What is told twice takes
     /// effect once.

@@ -16,13 +16,14 @@
 //!   what it asks for ([`Failure::Lost`]).
 //!
 //! This file is the face. Below it, each directory uses only those further down: `upkeep`, `takeover`, `io`,
-//! `snapshots`, `clones`, `peers` (what is asked of daemons and of the meta server), `volume` and `chunk` (what is
-//! known).
+//! `snapshots`, `clones`, `packs`, `peers` (what is asked of daemons and of the meta server), `volume` and `chunk`
+//! (what is known).
 
 mod chunk;
 mod clones;
 mod cluster;
 mod io;
+mod packs;
 mod peers;
 mod report;
 mod snapshots;
@@ -48,6 +49,7 @@ use levee_proto::api::{
 use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
+use packs::Packs;
 use peers::{PeerEvent, Peers};
 use snapshots::Snapshots;
 use std::collections::{BTreeMap, BTreeSet};
@@ -297,15 +299,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// the new version: all that was acknowledged before belongs to the snapshot. What is older than what is known
     /// changes nothing.
     pub fn set_versions(&self, versions: VolumeVersions) -> Result<(), Invalid> {
-        let volume = &self.0.volume;
-        volume::check_copies(&volume.opened, &versions)?;
-        let copies = volume.copies();
-        self.0.snapshots.follow(versions)?;
-        if volume.copies() != copies {
-            crate::reached!("gateway followed a change of copies");
-            volume.chunks.recheck_all();
-        }
-        Ok(())
+        self.0.snapshots.follow(versions)
     }
 
     /// Moves while snapshots are completed, entries dropped, or ancestors' blocks copied; 0 while there is nothing to
@@ -410,14 +404,16 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 impl<R: Runtime, C: Cluster> Inner<R, C> {
     fn new(volume: Rc<Volume<R>>, cluster: C, tell: impl Fn(PeerEvent) + 'static) -> Inner<R, C> {
         let peers = Peers::new(volume.clone(), cluster, tell);
-        let ancestors = Ancestors::new(volume.clone(), peers.clone());
-        let snapshots = Snapshots::new(volume.clone(), peers.clone(), ancestors.clone());
-        let reader = Reader::new(volume.clone(), peers.clone(), ancestors.clone());
+        let packs = Packs::new(volume.clone(), peers.clone());
+        let ancestors = Ancestors::new(volume.clone(), peers.clone(), packs.clone());
+        let snapshots = Snapshots::new(volume.clone(), peers.clone(), packs.clone(), ancestors.clone());
+        let reader = Reader::new(volume.clone(), peers.clone(), packs.clone(), ancestors.clone());
         let writer = Writer::new(reader.clone(), snapshots.clone());
         let takeover = Takeover::new(volume.clone(), peers.clone(), reader.clone(), writer.clone());
         let upkeep = Upkeep::new(Parts {
             volume: volume.clone(),
             peers: peers.clone(),
+            packs,
             ancestors,
             snapshots: snapshots.clone(),
             reader: reader.clone(),

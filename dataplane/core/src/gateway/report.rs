@@ -1,11 +1,13 @@
 //! What the gateway tells operators: how redundant the volume is, and what is being done about it.
 
-use super::chunk::{Chunk, Leaving, Member, Stage, Step};
+use super::chunk::{Chunk, Leaving, Member, Pack, Stage, Step};
 use super::cluster::Cluster;
 use super::peers::Peers;
 use super::volume::{Health, Volume};
 use crate::ports::Runtime;
-use levee_proto::api::{ByteRange, ChunkReport, MAX_CHUNK_REPORTS, MAX_EVICTED_DISKS, MAX_LOST_RANGES, MemberReport};
+use levee_proto::api::{
+    ByteRange, ChunkReport, MAX_CHUNK_REPORTS, MAX_EVICTED_DISKS, MAX_LOST_RANGES, MemberReport, PackReport,
+};
 use levee_proto::{BLOCK_SIZE, DiskId};
 use std::rc::Rc;
 
@@ -37,6 +39,8 @@ pub struct GatewayReport {
     pub scrub_passes: u64,
     /// Blocks found bad, by reading or scrubbing.
     pub bad_blocks: u64,
+    /// Present if the volume has a cold policy, or has ever had packs.
+    pub packs: Option<PackReport>,
 }
 
 impl GatewayReport {
@@ -57,6 +61,7 @@ impl GatewayReport {
             scrubbed_blocks: counters.scrubbed_blocks.get(),
             scrub_passes: counters.scrub_passes.get(),
             bad_blocks: counters.bad_blocks.get(),
+            packs: volume.versions.told().cold.is_some().then(|| pack_report(volume)),
         }
     }
 }
@@ -95,7 +100,35 @@ fn report(chunk: &Chunk, copies: u8, leaving: &Leaving, is_fenced: &impl Fn(Disk
         current: chunk.current_members() as u8,
         wanted: copies,
         served: chunk.is_served(),
-        behind: behind.into_iter().flatten().collect(),
+        behind: behind.into_iter().flatten().chain(chunk.pack.iter().flat_map(|pack| unsound(pack, leaving))).collect(),
+    }
+}
+
+/// The fragments that cannot be read.
+fn unsound(pack: &Pack, leaving: &Leaving) -> Vec<MemberReport> {
+    let info = pack.info();
+    let all = info.fragments.iter().filter(|fragment| !pack.is_sound(fragment.number)).map(|fragment| {
+        let doing = match () {
+            () if leaving.is_dead(&fragment.place()) => "disk dead: waiting to be rebuilt",
+            () if pack.is_away(fragment.number) => "disk unreachable: waiting for it, or to be rebuilt",
+            () => "damaged: waiting to be rewritten",
+        };
+        let doing = format!("fragment {} of {}, {doing}", fragment.number, pack.code);
+        MemberReport { node: fragment.node, disk: fragment.disk, doing, missing_blocks: 0 }
+    });
+    all.collect()
+}
+
+fn pack_report<R: Runtime>(volume: &Volume<R>) -> PackReport {
+    let (counters, chunks) = (&volume.counters, volume.needing_attention());
+    let degraded = || chunks.iter().flat_map(|chunk| &chunk.pack).filter(|pack| !pack.is_whole());
+    PackReport {
+        degraded: degraded().count() as u32,
+        unreadable: degraded().filter(|pack| pack.sound_fragments() < pack.code.data).count() as u32,
+        hot: counters.hot_packs.get(),
+        committed: counters.committed_packs.get(),
+        degraded_reads: counters.degraded_reads.get(),
+        problem: counters.pack_problem.borrow().clone(),
     }
 }
 

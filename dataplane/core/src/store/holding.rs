@@ -6,7 +6,7 @@ use super::record::Record;
 use super::shard::Shard;
 use super::superblock;
 use crate::ports::{Disk, Runtime};
-use levee_proto::api::HeldHistory;
+use levee_proto::api::{FragmentRole, HeldHistory};
 use levee_proto::{ChunkId, ReplicaId, Version, VolumeId};
 
 /// The largest ids that a shard has come across; 0: none.
@@ -47,6 +47,10 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         let state = self.inner().state.borrow();
         let Some(replica) = state.index.get(chunk) else { return Version(0) };
         let written = replica.chains.newest_version();
+        // A fragment's seal stands for no snapshot.
+        if FragmentRole::of(replica.config).is_some() {
+            return written.unwrap_or_default();
+        }
         let after_sealed = Some(replica.sealed).filter(|v| *v > Version(0)).and_then(Version::next);
         written.max(after_sealed).unwrap_or_default()
     }

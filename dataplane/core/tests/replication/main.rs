@@ -20,6 +20,8 @@ mod mirrors;
 mod moves;
 mod order;
 mod overload;
+mod pack_repair;
+mod packs;
 mod readers;
 mod replica;
 mod restore;

@@ -8,12 +8,13 @@ mod ballast;
 mod index;
 mod links;
 mod meta;
+mod packs;
 
 use levee_core::gateway::{Gateway, Options};
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
 use levee_core::store::{self, Shard};
-use levee_proto::api::{ChunkInfo, DiskState, OpenedVolume, RestoreSource, VolumeVersions};
+use levee_proto::api::{ChunkInfo, DiskState, OpenedVolume, PackInfo, RestoreSource, VolumeVersions};
 use levee_proto::wire::{Request, Status};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, Version, View, VolumeId};
 use levee_testing::{CrashStyle, MemDisk, TestRng, TestRuntime};
@@ -87,6 +88,8 @@ struct Volume {
     read_only: bool,
     /// It is a backup.
     restore: Option<Box<RestoreSource>>,
+    /// Fragments that are being written.
+    reserved: Option<PackInfo>,
 }
 
 /// What volumes are restored from.
@@ -109,7 +112,16 @@ impl Volume {
             size: VOLUME_SIZE,
             ..VolumeVersions::default()
         };
-        Volume { epoch: 0, era: Era(0), chunks: BTreeMap::new(), versions, parent, read_only: false, restore: None }
+        Volume {
+            epoch: 0,
+            era: Era(0),
+            chunks: BTreeMap::new(),
+            versions,
+            parent,
+            read_only: false,
+            restore: None,
+            reserved: None,
+        }
     }
 }
 
@@ -137,9 +149,10 @@ struct Inner {
     wanted: RefCell<BTreeMap<ReplicaId, NodeId>>,
     /// Replicas that come with new chunks have lower ids.
     last_replica: Cell<u64>,
-    /// Changes of replica sets that are carried out but whose answer is lost, and how many were made.
+    /// Changes of replica sets and packs that are carried out but whose answer is lost, and how many were made.
     mute_changes: Cell<bool>,
     fail_lookups: Cell<bool>,
+    keeps_deleted: Cell<bool>,
     /// How many cores of each node gateways know of.
     known_cores: Cell<u16>,
     changes: Cell<u64>,
@@ -185,6 +198,7 @@ impl World {
             last_replica: Cell::new(1 << 40),
             mute_changes: Cell::new(false),
             fail_lookups: Cell::new(false),
+            keeps_deleted: Cell::new(false),
             known_cores: Cell::new(CORES),
             changes: Cell::new(0),
             freed: Cell::new(0),

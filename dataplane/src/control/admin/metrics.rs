@@ -7,7 +7,7 @@ use crate::disks::ShardReport;
 use crate::stats::{IoSnapshot, KINDS};
 use crate::volume::VolumeStatus;
 use levee_core::shared::SharedReport;
-use levee_proto::api::{ChunkLoad, LinkReport, MEASURE_NAMES, Throttled, VolumeLoad};
+use levee_proto::api::{ChunkLoad, LinkReport, MEASURE_NAMES, PackReport, Throttled, VolumeLoad};
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::path::PathBuf;
@@ -19,6 +19,7 @@ pub fn render(cores: &[CoreReport], paths: &Paths, failed: &[bool], cache: Share
     requests(&mut out, &volumes);
     parts(&mut out, &volumes);
     copies(&mut out, &volumes);
+    packs(&mut out, &volumes);
     load(&mut out, &volumes);
     limits(&mut out, &volumes);
     let assigned = cores.iter().flat_map(|core| core.volumes.iter().map(|v| (volume_label(v), core.core)));
@@ -135,6 +136,22 @@ fn copies(out: &mut Text, volumes: &[&VolumeStatus]) {
     for (name, help, value) in counters {
         out.counter(&format!("levee_volume_{name}_total"), help, of(value));
     }
+}
+
+fn packs(out: &mut Text, volumes: &[&VolumeStatus]) {
+    let of = |value: fn(&PackReport) -> u64| {
+        volumes.iter().map(move |v| (volume_label(v), v.report.packs.as_deref().map_or(0, value)))
+    };
+    let gauges: [Metric<PackReport, u64>; 3] = [
+        ("degraded", "Packs with a fragment that is unreachable, damaged or missing.", |p| p.degraded.into()),
+        ("unreadable", "Packs with too few sound fragments to be read.", |p| p.unreadable.into()),
+        ("hot", "Often-read packs that are kept on SSDs.", |p| p.hot.into()),
+    ];
+    for (name, help, value) in gauges {
+        out.gauge(&format!("levee_volume_packs_{name}"), help, of(value));
+    }
+    out.counter("levee_volume_packs_committed_total", "Packs written, merges included.", of(|p| p.committed));
+    out.counter("levee_volume_degraded_reads_total", "Reads decoded from other fragments.", of(|p| p.degraded_reads));
 }
 
 fn limits(out: &mut Text, volumes: &[&VolumeStatus]) {

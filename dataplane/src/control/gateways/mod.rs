@@ -5,7 +5,7 @@ mod change;
 
 use super::meta::MetaError;
 use super::node::Node;
-use crate::meta_requests::{AllocateAsk, Answer, Asked, ClaimAsk, ParentAsk, VersionsAsk};
+use crate::meta_requests::{AllocateAsk, Answer, Asked, ClaimAsk, PackAsk, ParentAsk, VersionsAsk};
 use levee_core::control;
 use levee_core::gateway::{Accomplished, NotDone};
 use levee_core::sync::join_all;
@@ -38,6 +38,7 @@ impl Gateways {
             answer_all(&asked.allocate, async |ask| self.allocate(ask).await),
             answer_all(&asked.versions, async |ask| self.accomplished(ask).await),
             answer_all(&asked.parent, async |ask| self.find_parent(ask).await),
+            answer_all(&asked.pack, async |ask| self.change_pack(ask).await),
             answer_all(&asked.claim, async |ask| self.claim(ask).await),
             self.change(&asked.change),
         );
@@ -60,6 +61,10 @@ impl Gateways {
             Err(NotDone::Fenced(_)) => {}
         }
         let _ = answer.send(allocated).await;
+    }
+
+    async fn change_pack(&self, PackAsk { volume, request, answer }: PackAsk) {
+        let _ = answer.send(self.node.meta.change_pack(self.node.id(), &volume, &request).await.map_err(refusal)).await;
     }
 
     async fn claim(&self, ClaimAsk { name, tenure, claim, answer }: ClaimAsk) {

@@ -127,6 +127,7 @@ fn not_opened(volume: VolumeId, epoch: Epoch, why: String) -> VolumeReport {
         load: VolumeLoad::default(),
         stall: None,
         evicted_disks: Vec::new(),
+        packs: None,
         front_end: FrontEndReport::default(),
     }
 }

@@ -37,6 +37,8 @@ const FOR_OPERATORS: &[&str] = &[
     "resize_volume",
     "retype_volume",
     "flatten_volume",
+    "set_volume_cold_policy",
+    "pack_volume",
     "roll_back_volume",
     "create_clones",
     "create_snapshots",

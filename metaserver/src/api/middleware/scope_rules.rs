@@ -31,6 +31,8 @@ const WITHIN_PROJECT: &[&str] = &[
     "resize_volume",
     "retype_volume",
     "flatten_volume",
+    "set_volume_cold_policy",
+    "pack_volume",
     "roll_back_volume",
     "check_rollback",
     "begin_job",

@@ -4,8 +4,8 @@
 //! ([`lost_disks`]), volumes that nobody uses and that are opened to repair them ([`unused_volumes`]), and what
 //! background copying may take ([`background_rate`]). It has snapshots taken when it is time ([`schedules`]). It cleans
 //! up behind commands that died ([`abandoned_jobs`]), and tells what has begun and ended ([`health`]). It enables
-//! [`features`]. Gateways do the work. Each part decides by a function of the state and the observations; nothing here
-//! is remembered beyond a term, so a new leader starts its waits again.
+//! [`features`], and has detached volumes packed ([`packs`]). Gateways do the work. Each part decides by a function of
+//! the state and the observations; nothing here is remembered beyond a term, so a new leader starts its waits again.
 
 mod abandoned_jobs;
 pub mod auto_rebalance;
@@ -13,6 +13,7 @@ mod background_rate;
 mod features;
 pub mod local_copies;
 mod lost_disks;
+pub mod packs;
 pub mod planning;
 pub mod salvages;
 mod schedules;
@@ -44,6 +45,7 @@ struct Memory {
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
     passes: local_copies::Passes,
+    packs: packs::Sweep,
     storage: storage_changes::Changes,
     balancer: auto_rebalance::Balancer,
     jobs: abandoned_jobs::Jobs,
@@ -84,11 +86,11 @@ fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
             observed.excuse(state.node_ids().filter(|node| state.node_is_maintained(*node, now_ms)));
             observed.look(now);
             observed.unmet.retain(|_, at| now.saturating_duration_since(*at) < DEMAND_LIFE);
-            let observed = &*observed;
             let view = View::new(state, observed, app.policy, now, now_ms);
             let held = memory.disks.judge(&view, &mut commands);
             memory.trash.tend(&view, &mut commands);
             memory.volumes.tend(&view, &mut commands);
+            let survey = memory.packs.tend(&view, memory.volumes.free_pass_slots(), &mut commands);
             memory.salvages.tend(&view, &mut commands);
             memory.rate.share(&view, &mut commands);
             memory.moves.watch(&view, &mut commands);
@@ -100,6 +102,9 @@ fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
             memory.storage.tend(&view, is_repairing, &mut commands);
             if let Some(class) = memory.balancer.due(&view, is_repairing) {
                 memory.balancer.start(app, class);
+            }
+            if let Some(survey) = survey {
+                observed.packs = survey;
             }
             held
         })

@@ -5,6 +5,9 @@
 //! have *chores*: snapshots to complete, entries to drop that no snapshot needs, ancestors to copy; the state knows
 //! them. Somebody may wait for a chore, so it waits neither for the search nor for repairs.
 //!
+//! A pass that packs a volume can take hours, so passes have slots of their own. A volume that was opened for another
+//! reason is not kept open for a pass that has no slot.
+//!
 //! Nodes name those that have damaged copies. All of them have their turn to be scrubbed (`scrubs.rs`).
 //!
 //! A repair that gets nowhere makes room for others, and is tried again later.
@@ -27,6 +30,10 @@ pub struct Repairs {
     last_chore: VolumeId,
     /// The same for damaged copies.
     last_damaged: VolumeId,
+    /// The same for passes.
+    last_pass: VolumeId,
+    /// The volumes that hold a slot for a pass.
+    passes: BTreeSet<VolumeId>,
     watched: BTreeMap<VolumeId, Watched>,
     resting: BTreeMap<VolumeId, Rest>,
     scrubs: Scrubs,
@@ -79,6 +86,7 @@ impl Repairs {
         self.watched.retain(|id, w| running.iter().any(|(other, a)| other == id && a.id == w.attachment));
         self.resting.retain(|_, rest| rest.until > view.now);
         self.scrubs.keep_running(|id| running.iter().any(|(other, _)| *other == id));
+        let mut begun = self.next_passes(view, &running);
         for (id, attachment) in &running {
             let verdict = self.judge(view, *id, attachment);
             if verdict != Verdict::GoesOn {
@@ -87,11 +95,10 @@ impl Repairs {
                 commands.push(DetachRepair { volume: *id, attachment: attachment.id }.into());
             }
         }
-        let chores = running.iter().filter(|(id, _)| view.state.has_chores(*id)).count();
-        let mut begun = self.next_chores(view, MAX_CHORES.saturating_sub(chores));
-        let scrubs =
-            running.iter().filter(|(id, _)| self.scrubs.is_running(*id) && !view.state.has_chores(*id)).count();
-        let slots = MAX_REPAIRS.saturating_sub(running.len() - chores - scrubs);
+        let chores = running.iter().filter(|(id, _)| has_other_chores(view, *id)).count();
+        begun.extend(self.next_chores(view, MAX_CHORES.saturating_sub(chores)));
+        let has_own_slot = |id| has_other_chores(view, id) || self.passes.contains(&id) || self.scrubs.is_running(id);
+        let slots = MAX_REPAIRS.saturating_sub(running.iter().filter(|(id, _)| !has_own_slot(*id)).count());
         if !view.state.is_maintained(view.now_ms) {
             let named = self.named(view, slots);
             begun.extend(self.search(view, slots.saturating_sub(named.len())));
@@ -103,6 +110,24 @@ impl Repairs {
         begin(view, &begun, commands);
     }
 
+    /// How many further passes could start at once.
+    pub fn free_pass_slots(&self) -> usize {
+        MAX_PACK_PASSES.saturating_sub(self.passes.len())
+    }
+
+    /// Assigns the slots for passes, first to volumes that are open. Returns the volumes to open.
+    fn next_passes(&mut self, view: &View<'_>, running: &[(VolumeId, VolumeAttachment)]) -> BTreeSet<VolumeId> {
+        let open = || running.iter().map(|(id, _)| *id).filter(|id| has_pass(view, *id));
+        self.passes.retain(|id| open().any(|other| other == *id));
+        let admitted: Vec<_> = open().filter(|id| !self.passes.contains(id)).take(self.free_pass_slots()).collect();
+        self.passes.extend(admitted);
+        let slots = self.free_pass_slots();
+        let may_start = |id: &VolumeId| has_pass(view, *id) && self.resting.get(id).is_none_or(|rest| !rest.stalled);
+        let begun = in_turn(view.state.chores().filter(may_start), &mut self.last_pass, slots);
+        self.passes.extend(&begun);
+        begun.into_iter().collect()
+    }
+
     fn judge(&mut self, view: &View<'_>, id: VolumeId, attachment: &VolumeAttachment) -> Verdict {
         if view.is_down(attachment.node) {
             return Verdict::Stalled;
@@ -111,8 +136,8 @@ impl Repairs {
         let watched = self.watched.entry(id).or_insert(new);
         // The gateway's report may predate the newest moves.
         let has_moves = view.state.local_moves().any(|one| one.volume == id);
-        let has_work =
-            |p: &Progress| has_moves || view.state.has_chores(id) || (self.scrubs.is_running(id) && !p.is_scrubbed);
+        let has_chores = has_other_chores(view, id) || self.passes.contains(&id);
+        let has_work = |p: &Progress| has_moves || has_chores || (self.scrubs.is_running(id) && !p.is_scrubbed);
         watched.look(view.observed.report(view.state, id), has_work, view.now);
         let passed = |since: Instant| view.now.saturating_duration_since(since);
         if watched.done.is_some_and(|since| passed(since) >= REPAIR_SETTLED) {
@@ -126,7 +151,8 @@ impl Repairs {
 
     /// Volumes with chores, in turn.
     fn next_chores(&mut self, view: &View<'_>, slots: usize) -> BTreeSet<VolumeId> {
-        let tried = |id: &VolumeId| self.resting.get(id).is_none_or(|rest| !rest.stalled);
+        let tried =
+            |id: &VolumeId| has_other_chores(view, *id) && self.resting.get(id).is_none_or(|rest| !rest.stalled);
         in_turn(view.state.chores().filter(tried), &mut self.last_chore, slots).into_iter().collect()
     }
 
@@ -161,6 +187,16 @@ impl Repairs {
         };
         begun
     }
+}
+
+fn has_pass(view: &View<'_>, id: VolumeId) -> bool {
+    view.state.volume(id).is_some_and(|volume| volume.history().pack.is_some())
+}
+
+/// Whether it has a chore other than a pass.
+fn has_other_chores(view: &View<'_>, id: VolumeId) -> bool {
+    let history = view.state.volume(id).filter(|_| view.state.has_chores(id)).map(|volume| volume.history());
+    history.is_some_and(|it| it.pack.is_none() || it.prune.is_some() || it.flatten || it.pending().is_some())
 }
 
 /// The next of these volumes, which are in ascending order, after the one that had the last turn.

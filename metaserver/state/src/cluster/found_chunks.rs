@@ -83,10 +83,13 @@ impl State {
                 self.supersede(chunk, replicas.iter().map(|found| found.place));
                 continue;
             }
-            let candidate = index.zip(self.candidate(id, chunk, &replicas));
+            let mut candidate = index.zip(self.candidate(id, chunk, &replicas));
+            let has_dead_members =
+                candidate.as_mut().is_some_and(|(index, new)| self.add_dead_members(id, *index, new));
             match candidate.filter(|(index, new)| self.fits(id, *index, new)) {
                 Some((index, new))
                     if all_reported
+                        && !has_dead_members
                         && !is_trashed
                         && is_complete(&self.tables.volumes[&id], &new, has_freed_chunks) =>
                 {
@@ -114,6 +117,7 @@ impl State {
         let Some(chunks) = self.tables.recovery.unverified.remove(&id) else { return };
         let mut restored = 0;
         for (index, chunk) in chunks {
+            let chunk = self.on_remaining_disks(id, chunk);
             if self.fits(id, index, &chunk) {
                 self.put_chunk(id, index, chunk);
                 restored += 1;
@@ -124,6 +128,22 @@ impl State {
         self.note(EventKind::Volume, Severity::Warning, name, text);
     }
 
+    /// The disks of an unverified pack count as empty, so they may have been removed since it was found.
+    fn on_remaining_disks(&mut self, id: VolumeId, mut chunk: Chunk) -> Chunk {
+        let Some(mut pack) = chunk.pack.take() else { return chunk };
+        pack.fragments.retain(|fragment| self.disk(fragment.disk).is_some());
+        chunk.replicas.retain(|place| self.disk(place.disk).is_some());
+        match self.volume(id).filter(|_| self.is_readable(&pack)) {
+            // Its successor has not been created yet.
+            Some(volume) if chunk.config.is_first() => {
+                let places = self.places_beside(&pack, volume);
+                self.empty_successor(*pack, places.into_iter())
+            }
+            Some(_) => Chunk { pack: Some(pack), ..chunk },
+            None => chunk,
+        }
+    }
+
     /// The chunk with these replicas, unless none was ever filled, or the volume was used without it.
     fn candidate(&self, id: VolumeId, chunk: ChunkId, replicas: &[FoundReplica]) -> Option<Chunk> {
         let adopted = replicas.iter().filter_map(|found| found.position).map(|position| position.adopted.0).max()?;
@@ -131,12 +151,20 @@ impl State {
         let fence = self.tables.recovery.fenced.get(&id).map_or(0, |epoch| epoch.0);
         let is_current = adopted > 0 && fence <= adopted.saturating_add(MAX_EPOCH_LAG);
         let config = replicas.iter().map(|found| found.config).max()?.next()?;
-        is_current.then(|| Chunk { id: chunk, config, replicas: replicas.iter().map(|found| found.place).collect() })
+        let pack = self.found_pack_of(id, chunk).filter(|_| config.is_of_successor());
+        is_current.then(|| Chunk {
+            id: chunk,
+            config,
+            replicas: replicas.iter().map(|found| found.place).collect(),
+            pack,
+        })
     }
 
     /// Whether the chunk can be served at this index, and is newer than what the state has there.
     fn fits(&self, id: VolumeId, index: u32, chunk: &Chunk) -> bool {
-        let Some(volume) = self.tables.volumes.get(&id).filter(|volume| has_user_head(volume)) else { return false };
+        // A deleted volume gets no new chunks, but what its clones need may be packed.
+        let can_have_it = |volume: &&Volume| has_user_head(volume) || chunk.pack.is_some();
+        let Some(volume) = self.tables.volumes.get(&id).filter(can_have_it) else { return false };
         let is_valid = |place: &ReplicaPlace| {
             (1..=self.tables.last.replica).contains(&place.replica.0)
                 && !self.tables.recovery.held.contains(&place.replica)
@@ -144,7 +172,7 @@ impl State {
         };
         index < volume.chunk_count()
             && volume.chunks.get(&index).is_none_or(|known| known.id < chunk.id)
-            && chunk.replicas.iter().all(is_valid)
+            && chunk.places().all(|(_, place)| is_valid(&place))
             && count_nodes(chunk) >= usize::from(volume.min_copies)
             && chunk.replicas.len() <= self.most_recovered_members(volume)
     }
@@ -153,8 +181,11 @@ impl State {
         let tables = &mut self.tables;
         let Some(volume) = tables.volumes.get_mut(&id) else { return };
         let members = new.replicas.len();
-        let mut disks: Vec<_> = new.replicas.iter().map(|place| place.disk).collect();
-        for place in &new.replicas {
+        let mut disks: Vec<_> = new.places().map(|(_, place)| place.disk).collect();
+        if new.pack.is_some() {
+            volume.cold.get_or_insert_default();
+        }
+        for (_, place) in new.places() {
             tables.recovery.held.insert(place.replica);
             if let Some(disk) = tables.disks.get_mut(&place.disk) {
                 disk.placed += 1;
@@ -164,14 +195,15 @@ impl State {
         if let Some(old) = volume.chunks.insert(index, new) {
             // These are replicas of the old chunk, and must not become members of the new one.
             self.tables.recovery.newer.retain(|replica| (replica.volume, replica.index) != (id, index));
-            for place in &old.replicas {
+            for (_, place) in old.places() {
                 if let Some(disk) = self.tables.disks.get_mut(&place.disk) {
                     disk.placed -= 1;
                     disks.push(place.disk);
                 }
             }
-            self.finish_moves(&old.replicas.iter().map(|place| place.replica).collect::<Vec<_>>());
-            let left = old.replicas.into_iter().filter(|place| self.tables.recovery.held.contains(&place.replica));
+            self.finish_moves(&old.places().map(|(_, place)| place.replica).collect::<Vec<_>>());
+            let left =
+                old.places().map(|(_, place)| place).filter(|place| self.tables.recovery.held.contains(&place.replica));
             self.supersede(old.id, left.collect::<Vec<_>>());
         }
         self.refresh_evacuation(disks.iter().copied());
@@ -209,5 +241,6 @@ fn is_complete(volume: &Volume, chunk: &Chunk, has_freed_chunks: bool) -> bool {
     // acknowledged a write alone, and a takeover needs all of a set this small. But so few may also be what a freed
     // chunk has left behind on nodes that were down.
     let is_quorum = chunk.replicas.len() == quorum && copies < 2 * quorum && !has_freed_chunks;
-    count_nodes(chunk) >= copies || is_quorum
+    let lacks_pack = chunk.config.is_of_successor() && chunk.pack.is_none();
+    (count_nodes(chunk) >= copies || is_quorum) && !lacks_pack
 }

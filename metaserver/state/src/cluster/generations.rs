@@ -147,7 +147,10 @@ impl State {
         debug_assert!(cancelled.is_ok());
         self.cancel_local_moves();
         let volumes: Vec<VolumeId> = self.tables.volumes.iter().map(|(id, _)| *id).collect();
-        volumes.into_iter().for_each(|id| self.leap_epoch(id));
+        for id in volumes {
+            self.forget_reservation(id);
+            self.leap_epoch(id);
+        }
         let text = "the meta servers' state may be outdated: volumes stay offline until all nodes report their disks";
         self.note(EventKind::Cluster, Severity::Warning, "cluster", text);
     }

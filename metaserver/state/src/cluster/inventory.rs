@@ -82,7 +82,13 @@ impl Change for OnNode<Inventory> {
         }
         for (volume, held) in by_volume {
             let was_whole = !state.tables.recovery.lost.contains_key(&volume);
-            state.sort_out(node, volume, &held);
+            let (fragments, replicas): (Vec<_>, Vec<_>) =
+                held.iter().partition(|r| FragmentRole::of(r.config).is_some());
+            if state.believes(node, volume) {
+                state.raise_version(volume, held.iter().map(|r| r.version).max().unwrap_or_default());
+            }
+            state.note_fragments(node, volume, &fragments);
+            state.sort_out(node, volume, &replicas);
             if was_whole && state.level() >= HISTORIES && state.believes(node, volume) {
                 state.stop_if_lost(volume);
             }
@@ -156,9 +162,6 @@ impl State {
 
     /// Replicas of one volume on one node.
     fn sort_out(&mut self, node: NodeId, id: VolumeId, held: &[HeldReplica]) {
-        if self.believes(node, id) {
-            self.raise_version(id, held.iter().map(|r| r.version).max().unwrap_or_default());
-        }
         let (is_collecting, mut found, mut is_new_volume) = (self.is_collecting(), vec![], false);
         let State { tables, .. } = self;
         let (recovery, volume) = (&mut tables.recovery, tables.volumes.get(&id));
@@ -166,9 +169,13 @@ impl State {
             volume.iter().flat_map(|v| &v.chunks).map(|(index, chunk)| (chunk.id, *index)).collect();
         for r in held {
             let deleted = tables.disks.get(&r.disk).is_some_and(|disk| disk.deletes_chunk(r.disk, r.chunk));
+            // A salvage gives a pack a new successor with the same id, whose config numbers begin again.
+            let this = ReplicaRef { disk: r.disk, chunk: r.chunk, replica: r.replica };
+            let is_given_up = r.config.is_of_successor() && tables.disks[&r.disk].deletes.contains(&this);
+            let may_be_newer = recovery.waiting && !is_given_up;
             match (volume, indexes.get(&r.chunk)) {
                 // Later, the chunk may have been served without it.
-                (Some(volume), Some(index)) if recovery.waiting && r.config > volume.chunks[index].config => {
+                (Some(volume), Some(index)) if may_be_newer && r.config > volume.chunks[index].config => {
                     let (index, config, replica, disk) = (*index, r.config, r.replica, r.disk);
                     recovery.newer.push(Newer { volume: id, index, config, replica, node, disk });
                 }
@@ -242,6 +249,7 @@ impl State {
         recovery.awaited.clear();
         if self.level() >= HISTORIES {
             self.restore_found_chunks();
+            self.restore_found_fragments();
         }
         let mut newer = std::mem::take(&mut self.tables.recovery.newer);
         if self.level() >= HISTORIES {
@@ -289,12 +297,12 @@ impl State {
                 set.push(place);
             }
         }
-        let (chunk, found) = (chunk.id, set.len());
+        let (chunk, pack, found) = (chunk.id, chunk.pack.clone(), set.len());
         set.truncate(most);
         let Some(next) = config.next().filter(|_| set.len() >= min_copies) else {
             return self.tables.recovery.note_lost(id, chunk);
         };
-        self.put_set(id, index, Chunk { id: chunk, config: next, replicas: set });
+        self.put_set(id, index, Chunk { id: chunk, config: next, replicas: set, pack });
         self.note_recovered_members(id, found.min(most));
         if found > most {
             // Which of them were members last nobody can tell.

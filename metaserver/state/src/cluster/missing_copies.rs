@@ -4,7 +4,7 @@
 //! covers its disk. A volume that absent disks leave in doubt is held until they are reported.
 
 use crate::machine::{Chunk, HISTORIES, State, Volume};
-use levee_proto::api::{EventKind, FEATURE_DISK_2, HoldReason};
+use levee_proto::api::{EventKind, FEATURE_DISK_2, FragmentInfo, HoldReason, ReplicaPlace};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
@@ -15,6 +15,8 @@ struct Copies {
     missing: u8,
     /// On disks that no report covers.
     absent: u8,
+    /// A successor is never freed.
+    has_pack: bool,
 }
 
 impl State {
@@ -79,8 +81,17 @@ impl State {
     /// Why the volume must be held, if it must.
     fn doubt(&self, id: VolumeId, changed: &BTreeSet<(VolumeId, u32)>) -> Option<HoldReason> {
         let volume = self.tables.volumes.get(&id)?;
-        let unchanged = volume.chunks.iter().filter(|(index, _)| !changed.contains(&(id, **index)));
-        let chunks: Vec<Copies> = unchanged.map(|(_, chunk)| self.count_copies(chunk)).collect();
+        // A chunk that an unverified successor has replaced blocks the volume already, and was not deleted.
+        let unverified = self.tables.recovery.unverified.get(&id);
+        let is_packed =
+            |index| unverified.and_then(|all| all.get(index)).is_some_and(|new| new.config.is_of_successor());
+        let unchanged =
+            volume.chunks.iter().filter(|(index, _)| !changed.contains(&(id, **index)) && !is_packed(*index));
+        let count = |chunk: &Chunk| Copies {
+            has_pack: chunk.pack.is_some(),
+            ..self.count_copies(chunk.replicas.iter().copied())
+        };
+        let chunks: Vec<Copies> = unchanged.map(|(_, chunk)| count(chunk)).collect();
         // An acknowledged write may have been on this many copies only.
         let quorum = volume.min_copies;
         let is_whole = |c: &Copies| c.reported > 0 && c.missing == 0 && c.absent < quorum;
@@ -88,7 +99,7 @@ impl State {
         let mut gone = chunks.iter().filter(|c| c.missing >= quorum).peekable();
         if gone.peek().is_some() {
             // A copy that missed the deletion may have missed writes, too.
-            if !is_in_use || gone.any(|c| c.reported + c.absent > 0) {
+            if !is_in_use || gone.any(|c| c.has_pack || c.reported + c.absent > 0) {
                 return Some(HoldReason::CopiesDeleted);
             }
             return self.doubt_freeing(id, volume);
@@ -107,9 +118,22 @@ impl State {
         volume.parent.map(|_| HoldReason::Flattened)
     }
 
-    fn count_copies(&self, chunk: &Chunk) -> Copies {
+    /// Whether so many of the chunk's copies or fragments are missing that it must have been deleted.
+    pub(crate) fn seems_deleted(&self, volume: &Volume, chunk: &Chunk) -> bool {
+        let has_newer_set = self.tables.recovery.newer.iter().any(|newer| {
+            let changed = self.volume(newer.volume).and_then(|volume| volume.chunks.get(&newer.index));
+            changed.is_some_and(|changed| changed.id == chunk.id)
+        });
+        let Copies { reported, missing, .. } = self.count_copies(chunk.replicas.iter().copied());
+        let is_pack_gone = chunk.pack.as_ref().is_some_and(|pack| {
+            self.count_copies(pack.fragments.iter().map(FragmentInfo::place)).missing > pack.code.parity
+        });
+        is_pack_gone || (!has_newer_set && missing >= volume.min_copies && missing > reported)
+    }
+
+    fn count_copies(&self, places: impl Iterator<Item = ReplicaPlace>) -> Copies {
         let (recovery, mut copies) = (&self.tables.recovery, Copies::default());
-        for place in &chunk.replicas {
+        for place in places {
             if recovery.held.contains(&place.replica) {
                 copies.reported += 1;
             } else if self.tables.disks.get(&place.disk).is_some_and(|disk| disk.death.is_none()) {

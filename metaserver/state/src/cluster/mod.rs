@@ -5,6 +5,7 @@ pub mod conditions;
 pub mod expected_nodes;
 pub mod features;
 pub mod found_chunks;
+mod found_packs;
 pub mod founding;
 pub mod generations;
 pub mod histories;

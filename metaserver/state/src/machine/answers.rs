@@ -50,6 +50,7 @@ answers! {
     /// In the order asked for.
     Created(Vec<CreatedVolume>),
     Claimed(Claimed),
+    Packed(ChangedPack),
 }
 
 impl From<()> for Answer {

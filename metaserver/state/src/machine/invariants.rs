@@ -11,8 +11,8 @@ use crate::machine::records::nodes::Decider;
 use crate::machine::records::recovery::Recovery;
 use crate::machine::records::volumes::{Chunk, Volume, hidden_name, mirror_name, trash_name};
 use crate::machine::state::State;
-use levee_proto::api::{DiskState, RebalanceState, SnapshotState, is_valid_full_name, project_of};
-use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, VolumeId};
+use levee_proto::api::{DiskState, PackInfo, RebalanceState, SnapshotState, is_valid_full_name, project_of};
+use levee_proto::{ChunkId, DiskId, Epoch, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 macro_rules! ensure {
@@ -146,8 +146,7 @@ impl State {
                 ensure!(busy[&disk] <= MAX_MOVES_PER_DISK, "too many moves from and to disk {disk}");
             }
             let chunk = self.tables.volumes.get(&one.volume).and_then(|v| v.chunks.get(&one.index));
-            let is_there =
-                chunk.is_some_and(|c| c.replicas.iter().any(|r| r.replica == *replica && r.disk == one.from));
+            let is_there = chunk.is_some_and(|c| c.places().any(|(_, r)| r.replica == *replica && r.disk == one.from));
             ensure!(is_there, "replica {replica} is to be moved and is not there");
             let to = self.tables.disks.get(&one.to).map(|d| d.state());
             ensure!(to == Some(DiskState::InService), "replica {replica} is to be moved to a disk that is {to:?}");
@@ -210,6 +209,30 @@ impl State {
         for (index, chunk) in &volume.chunks {
             ensure!(*index < count, "volume {id} has a chunk {index} beyond its end");
             self.check_chunk(volume, chunk, seen)?;
+        }
+        self.check_packs(id, volume, seen)
+    }
+
+    fn check_packs(&self, id: VolumeId, volume: &Volume, seen: &mut Seen) -> Result<(), Error> {
+        for (chunk, pack) in volume.chunks.values().filter_map(|chunk| Some((chunk, chunk.pack.as_deref()?))) {
+            ensure!(volume.cold.is_some(), "volume {id} has packs and does not know it");
+            let is_successor = chunk.id == pack.successor() && chunk.config.is_of_successor();
+            ensure!(is_successor, "chunk {} is not the successor of pack {}", chunk.id, pack.id);
+            ensure!(seen.chunks.insert(pack.id.0), "pack {} is in use twice", pack.id);
+            self.check_fragments(pack, seen)?;
+        }
+        let reserved = volume.cold.iter().flat_map(|cold| &cold.reserved);
+        reserved.into_iter().try_for_each(|one| self.check_fragments(&one.pack, seen))
+    }
+
+    fn check_fragments(&self, pack: &PackInfo, seen: &mut Seen) -> Result<(), Error> {
+        let id = pack.id;
+        ensure!(pack.is_valid() && pack.successor().0 <= self.tables.last.chunk, "pack {id} is malformed");
+        for fragment in &pack.fragments {
+            let owner = self.tables.disks.get(&fragment.disk).map(|d| d.node);
+            ensure!(owner == Some(fragment.node), "a fragment of pack {id} is on a disk of another node");
+            ensure!(seen.chunk_disks.insert((fragment.disk, id)), "pack {id} has two fragments on one disk");
+            self.count_replica(fragment.replica.0, fragment.disk, seen)?;
         }
         Ok(())
     }
@@ -310,7 +333,7 @@ impl State {
         ensure!((fewest..=copies + 1).contains(&members), "chunk {id} has {members} replicas, of {copies}");
         let disks: BTreeSet<DiskId> = chunk.replicas.iter().map(|r| r.disk).collect();
         ensure!(disks.len() == members, "chunk {id} has two replicas on one disk");
-        if chunk.config == ConfigNo::FIRST {
+        if chunk.config.is_first() {
             let nodes: BTreeSet<NodeId> = chunk.replicas.iter().map(|r| r.node).collect();
             ensure!(members <= copies && nodes.len() == members, "chunk {id} was allocated wrongly");
         }

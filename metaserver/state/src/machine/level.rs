@@ -56,6 +56,9 @@ pub const CLOCK_CORRECTION: u32 = 13;
 /// From this one on disks accept more copies than would fit as whole chunks.
 pub const OVERCOMMIT: u32 = 13;
 
+/// From this one on cold chunks can be packed.
+pub const PACKS: u32 = 13;
+
 /// From this one on volumes can be salvaged from too few copies.
 pub const SALVAGE: u32 = 13;
 

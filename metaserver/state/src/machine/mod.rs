@@ -4,6 +4,7 @@
 
 mod answers;
 mod change;
+mod cold_infos;
 mod events;
 mod failover_policy;
 mod index;

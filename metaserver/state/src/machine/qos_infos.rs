@@ -36,7 +36,8 @@ impl State {
         let policy = self.tables.qos.types.get(name).ok_or_else(|| {
             not_found(format!("there is no volume type named '{}': `levee type list` shows them", shown_name(name)))
         })?;
-        Ok(VolumeType { name: name.into(), policy: *policy, storage: self.tables.qos.storage_of(Some(name)) })
+        let (storage, cold) = (self.tables.qos.storage_of(Some(name)), self.tables.qos.cold.get(name).copied());
+        Ok(VolumeType { name: name.into(), policy: *policy, storage, cold })
     }
 
     /// The volume whose settings apply: for an attached snapshot, the one that it was taken of.

@@ -20,6 +20,12 @@ impl State {
         self.tables.volumes.iter().map(|(id, _)| *id)
     }
 
+    /// The volumes with a higher id, in ascending order.
+    pub fn volumes_above(&self, id: VolumeId) -> impl Iterator<Item = (VolumeId, &Volume)> + '_ {
+        let range = (std::ops::Bound::Excluded(id), std::ops::Bound::Unbounded);
+        self.tables.volumes.range(range).map(|(id, volume)| (*id, volume))
+    }
+
     /// How many volumes users see in lists: without images, attached snapshots and internal ones.
     pub fn listed_volumes(&self) -> usize {
         self.tables.volumes.iter().filter(|(_, v)| !v.is_hidden() && !v.read_only && !v.is_image()).count()
@@ -88,6 +94,7 @@ impl State {
             seizures: None,
             writer: None,
             last_backup: None,
+            cold: None,
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),
@@ -142,6 +149,7 @@ impl State {
             seizures: volume.seizures,
             writer: volume.writer,
             last_backup: volume.last_backup.clone(),
+            cold: self.cold_info(volume),
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),

@@ -99,11 +99,12 @@ impl State {
                 if chunk.replicas.len() != usize::from(volume.copies) {
                     continue;
                 }
-                for place in &chunk.replicas {
+                for (owner, place) in chunk.places() {
                     let bytes = weights.bytes.get(&place.replica).copied();
                     let bytes = bytes.unwrap_or_else(|| self.mean_copy(place.disk, &weights.around));
                     let amount = match goal {
                         RebalanceGoal::Space => bytes,
+                        RebalanceGoal::Load if owner != chunk.id => continue,
                         RebalanceGoal::Load => weights.load_of(*id, *index, chunk.replicas.len()),
                     };
                     let (volume, index, replica) = (*id, *index, place.replica);
@@ -308,9 +309,13 @@ impl Planner<'_> {
         let node = self.state.tables.disks.get(&to).map(|disk| disk.node);
         let volume = self.state.tables.volumes.get_mut(&one.volume);
         let chunk: Option<&mut Chunk> = volume.and_then(|volume| volume.chunks.get_mut(&one.index));
-        let place = chunk.and_then(|chunk| chunk.replicas.iter_mut().find(|r| r.replica == one.replica));
-        if let (Some(place), Some(node)) = (place, node) {
+        let Some((chunk, node)) = chunk.zip(node) else { return };
+        for place in chunk.replicas.iter_mut().filter(|r| r.replica == one.replica) {
             (place.disk, place.node) = (to, node);
+        }
+        for fragment in chunk.pack.iter_mut().flat_map(|pack| &mut pack.fragments).filter(|f| f.replica == one.replica)
+        {
+            (fragment.disk, fragment.node) = (to, node);
         }
     }
 

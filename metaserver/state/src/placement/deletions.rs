@@ -58,8 +58,39 @@ impl State {
     }
 
     pub(crate) fn release<'a>(&mut self, chunks: impl Iterator<Item = &'a Chunk>) {
-        let gone = chunks.flat_map(|chunk| chunk.replicas.iter().map(|place| (chunk.id, *place)));
-        self.delete_replicas(gone.collect());
+        self.delete_replicas(chunks.flat_map(Chunk::places).collect());
+    }
+
+    /// Counts new replicas or fragments on their disks.
+    pub(crate) fn count_placed(&mut self, new: impl Iterator<Item = (ChunkId, ReplicaPlace)>) {
+        let disks: Vec<DiskId> = new.map(|(_, place)| place.disk).collect();
+        for disk in &disks {
+            if let Some(disk) = self.tables.disks.get_mut(disk) {
+                disk.placed += 1;
+            }
+        }
+        self.refresh_evacuation(disks);
+    }
+
+    /// In a recovery: these replicas or fragments are not needed as far as the state knows, and are not deleted.
+    pub(crate) fn forget_placed(&mut self, old: impl Iterator<Item = (ChunkId, ReplicaPlace)>) {
+        let (disks, replicas): (Vec<DiskId>, Vec<ReplicaId>) =
+            old.map(|(_, place)| (place.disk, place.replica)).unzip();
+        for disk in &disks {
+            if let Some(disk) = self.tables.disks.get_mut(disk) {
+                disk.placed -= 1;
+            }
+        }
+        self.finish_moves(&replicas);
+        self.refresh_evacuation(disks.iter().copied());
+        self.forget_empty_disks(disks);
+    }
+
+    /// A newer replica of the chunk on the disk replaces the earlier ones there.
+    pub(crate) fn forget_earlier_deletes(&mut self, disk: DiskId, chunk: ChunkId) {
+        if let Some(disk) = self.tables.disks.get_mut(&disk) {
+            disk.placed -= disk.deletes.extract_if(.., |deleted| deleted.chunk == chunk).count() as u64;
+        }
     }
 
     /// Puts the replicas on their disks' delete lists.
@@ -90,7 +121,7 @@ impl State {
         self.index.forget_history(id);
         self.set_claim(volume.owner(), id, Claim::default());
         self.tables.recovery.forget(id);
-        self.release(volume.chunks.values());
+        self.delete_replicas(volume.places().collect());
         volume.parent
     }
 }

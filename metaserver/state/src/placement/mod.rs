@@ -15,6 +15,7 @@ pub mod local_copies;
 pub mod moves;
 pub mod new_chunks;
 pub mod overcommit;
+pub mod packs;
 pub mod replica_changes;
 pub mod salvage;
 mod salvage_plan;

@@ -154,7 +154,7 @@ impl State {
         for replica in gone {
             let Some(one) = rebalance.under_way.remove(replica) else { continue };
             let chunk = self.tables.volumes.get(&one.volume).and_then(|volume| volume.chunks.get(&one.index));
-            if chunk.is_some_and(|chunk| chunk.replicas.iter().any(|r| r.disk == one.to)) {
+            if chunk.is_some_and(|chunk| chunk.places().any(|(_, r)| r.disk == one.to)) {
                 rebalance.done.add(&one);
             } else {
                 rebalance.skip("the copy is gone");
@@ -232,25 +232,27 @@ impl State {
     pub(crate) fn check_move(&self, one: &PlannedMove) -> Result<(), Error> {
         let volume = self.tables.volumes.get(&one.volume).ok_or_else(|| Misplaced.because("its volume is gone"))?;
         let chunk = volume.chunks.get(&one.index).ok_or_else(|| Misplaced.because("its chunk is gone"))?;
-        let place = chunk
-            .replicas
-            .iter()
-            .find(|r| r.replica == one.replica)
-            .ok_or_else(|| Misplaced.because("the copy is not there any more"))?;
+        // A fragment keeps its distance from the other fragments, and stays in its class.
+        let pack = chunk.pack.as_ref().filter(|pack| pack.fragments.iter().any(|f| f.replica == one.replica));
+        let siblings =
+            pack.map_or_else(|| chunk.replicas.clone(), |pack| pack.fragments.iter().map(|f| f.place()).collect());
+        let class = pack.map_or(volume.class, |_| self.disk(one.from).map(|disk| disk.class));
+        let place = siblings.iter().find(|r| r.replica == one.replica);
+        let place = place.ok_or_else(|| Misplaced.because("the copy is not there any more"))?;
         let to = self.tables.disks.get(&one.to).ok_or_else(|| Misplaced.because("its target is gone"))?;
         if place.disk != one.from {
             return Err(Misplaced.because("the copy is elsewhere"));
         }
-        if chunk.replicas.iter().any(|r| r.disk == one.to) {
+        if siblings.iter().any(|r| r.disk == one.to) {
             return Err(Misplaced.because(format!("disk {} has a copy of the chunk already", one.to)));
         }
         if to.state() != DiskState::InService || to.placed >= self.max_slots(to) {
             return Err(Misplaced.because(format!("disk {} accepts no new copies", one.to)));
         }
-        if volume.class.is_some_and(|class| class != to.class) {
+        if class.is_some_and(|class| class != to.class) {
             return Err(Misplaced.because(format!("disk {} is of another class", one.to)));
         }
-        if self.is_worse(chunk, place, to.node) {
+        if self.is_worse(&siblings, place, to.node) {
             return Err(
                 Misplaced.because(format!("the copies would be closer to each other with one on disk {}", one.to))
             );
@@ -259,8 +261,8 @@ impl State {
     }
 
     /// Whether a chunk's copies would be spread less if one went to this node.
-    fn is_worse(&self, chunk: &Chunk, place: &ReplicaPlace, to: NodeId) -> bool {
-        let others = || chunk.replicas.iter().filter(|r| r.replica != place.replica).map(|r| &r.node);
+    fn is_worse(&self, siblings: &[ReplicaPlace], place: &ReplicaPlace, to: NodeId) -> bool {
+        let others = || siblings.iter().filter(|r| r.replica != place.replica).map(|r| &r.node);
         let group = self.group_of(others());
         let leaves_group = group.is_some() && self.group_of([to].iter()) != group;
         let stays_in_group = self.group_of([place.node].iter()) == group;

@@ -89,7 +89,7 @@ impl State {
             replicas.push(ReplicaPlace { replica: tables.last.next_replica(), node, disk });
         }
         if let Some(volume) = tables.volumes.get_mut(&id) {
-            volume.chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas });
+            volume.chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None });
         }
     }
 }

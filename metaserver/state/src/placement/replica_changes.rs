@@ -208,7 +208,9 @@ impl State {
 /// Whether the whole chunk, as it is, is given back. Replica ids tell it from a later one at the same place.
 fn is_free(chunk: &Chunk, change: &ReplicaChange) -> bool {
     let all: BTreeSet<_> = chunk.replicas.iter().map(|r| r.replica).collect();
-    change.add == 0
+    // The tombstones of a successor hide its pack.
+    chunk.pack.is_none()
+        && change.add == 0
         && change.config == chunk.config
         && all.iter().eq(&change.remove.iter().copied().collect::<BTreeSet<_>>())
 }

@@ -8,7 +8,9 @@
 //! - The consent lives no longer than that attachment, so no user's gateway ever has it.
 //! - Replica sets are not changed here. If a salvage fails, chunks that it has not merged wait for a quorum as before.
 
-use crate::machine::{Change, SALVAGE, SalvageState, State, conflict, invalid, not_found, validate_reason};
+use crate::machine::{
+    Change, SALVAGE, SalvageState, State, conflict, fragment_places, invalid, not_found, validate_reason,
+};
 use levee_proto::api::{AttachmentId, EventKind, Problem, SalvageStatus, SalvageVolume, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{DiskId, NodeId, VolumeId};
@@ -161,12 +163,25 @@ impl State {
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         // A salvage that is running is superseded; it has not failed.
         volume.salvage = None;
-        let mut gone = Vec::new();
-        volume.chunks.retain(|_, chunk| {
-            let is_lost = chunk.replicas.iter().all(|place| given_up.contains(&place.disk));
-            gone.extend(chunk.replicas.iter().filter(|_| is_lost).map(|place| (chunk.id, *place)));
-            !is_lost
+        let (mut chunks, mut gone) = (std::mem::take(&mut volume.chunks), Vec::new());
+        chunks.retain(|_, chunk| {
+            if let Some(pack) = chunk.pack.take_if(|pack| self.is_pack_lost(pack)) {
+                gone.extend(fragment_places(&pack));
+            }
+            if !chunk.replicas.iter().all(|place| given_up.contains(&place.disk)) {
+                return true;
+            }
+            gone.extend(chunk.replicas.iter().map(|place| (chunk.id, *place)));
+            let Some(pack) = chunk.pack.take() else { return false };
+            let places = self.places_beside(&pack, &self.tables.volumes[&id]);
+            *chunk = self.empty_successor(*pack, places.into_iter());
+            chunk.replicas.iter().for_each(|place| self.forget_earlier_deletes(place.disk, chunk.id));
+            self.count_placed(chunk.replicas.iter().map(|place| (chunk.id, *place)));
+            true
         });
+        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+            volume.chunks = chunks;
+        }
         self.delete_replicas(gone);
         self.set_attachment(id, node, true);
         if let Some(volume) = self.tables.volumes.get_mut(&id) {

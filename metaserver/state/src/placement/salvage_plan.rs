@@ -1,7 +1,7 @@
 //! What a [salvage](super::salvage) would give up, which volumes it would change, and when it is refused.
 
 use crate::machine::{Chunk, Decider, State, Volume, conflict};
-use levee_proto::api::{DiskState, Problem, ReplicaPlace, SalvagePlan};
+use levee_proto::api::{DiskState, PackInfo, Problem, ReplicaPlace, SalvagePlan};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
@@ -21,9 +21,21 @@ impl State {
                 disks.extend(dead.iter().map(|place| place.disk));
                 let survivors = chunk.replicas.len() - dead.len();
                 let is_stale = survivors > 0 && volume.lacks_quorum(chunk, |place| self.is_on_dead_disk(place));
-                plan.lost_chunks += u64::from(survivors == 0);
-                plan.stale_chunks += u64::from(is_stale);
-                needs_replacements |= is_stale || (1..usize::from(volume.min_copies)).contains(&survivors);
+                let has_pack = chunk.pack.as_deref().map(|pack| !self.is_pack_lost(pack));
+                if has_pack == Some(false) {
+                    let mut fragments = chunk.places().map(|(_, place)| place).filter(|p| self.is_on_dead_disk(p));
+                    fragments.try_for_each(|place| {
+                        disks.insert(place.disk);
+                        self.check_given_up(name, place.disk)
+                    })?;
+                }
+                // A pack outlives its successor, and lacks only what was written since.
+                let is_lost = has_pack.map_or(survivors == 0, |has_pack| !has_pack);
+                plan.lost_chunks += u64::from(is_lost);
+                plan.stale_chunks += u64::from(!is_lost && (is_stale || survivors == 0));
+                needs_replacements |= (survivors == 0 && !is_lost)
+                    || is_stale
+                    || (1..usize::from(volume.min_copies)).contains(&survivors);
             }
             if needs_replacements {
                 self.check_enough_nodes(name, volume.copies)?;
@@ -55,7 +67,16 @@ impl State {
 
     /// Whether copies on dead disks alone may hold an acknowledged write of the volume.
     pub fn has_lost_quorum(&self, volume: &Volume) -> bool {
-        volume.chunks.values().any(|chunk| volume.lacks_quorum(chunk, |place| self.is_on_dead_disk(place)))
+        volume.chunks.values().any(|chunk| {
+            volume.lacks_quorum(chunk, |place| self.is_on_dead_disk(place))
+                || chunk.pack.as_ref().is_some_and(|pack| self.is_pack_lost(pack))
+        })
+    }
+
+    /// Whether too few of its fragments are on live disks to read it.
+    pub fn is_pack_lost(&self, pack: &PackInfo) -> bool {
+        let live = pack.fragments.iter().filter(|fragment| !self.is_on_dead_disk(&fragment.place()));
+        live.count() < usize::from(pack.code.data)
     }
 
     pub fn is_on_dead_disk(&self, place: &ReplicaPlace) -> bool {

@@ -7,7 +7,7 @@ use crate::machine::{Change, Chunk, Disk, Frozen, Index, Node, State, Volume, no
 use crate::placement::balance_plan::Weights;
 use levee_proto::api::{DiskClass, DiskState, Problem};
 use levee_proto::units::show_size;
-use levee_proto::{CHUNK_SIZE, DiskId, NodeId};
+use levee_proto::{BLOCK_SIZE, CHUNK_SIZE, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The copies that changes still have to create on one class.
@@ -36,6 +36,7 @@ impl Frozen {
             let demand = demands.entry(volume.class).or_default();
             let earlier = demand.copies;
             volume.chunks.values().for_each(|chunk| state.add_demand(volume, chunk, weights, demand));
+            state.add_fragments(volume, demand);
             if demand.copies > earlier && old.map(settings) != Some(settings(volume)) {
                 requested.insert(volume.class);
             }
@@ -62,6 +63,20 @@ impl State {
         demand.copies += missing;
         demand.bytes = demand.bytes.saturating_add(bytes.saturating_mul(missing));
         demand.bytes_per_node = demand.bytes_per_node.saturating_add(bytes);
+    }
+
+    /// Packs follow the volume's class, unless the policy names one.
+    fn add_fragments(&self, volume: &Volume, demand: &mut Demand) {
+        if self.cold_policy(volume).is_some_and(|policy| policy.class.is_some()) {
+            return;
+        }
+        for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()) {
+            let missing = pack.fragments.iter().filter(|one| !self.has_class_of(volume, one.disk)).count() as u64;
+            let bytes = u64::from(pack.fragment_blocks) * BLOCK_SIZE as u64;
+            demand.copies += missing;
+            demand.bytes = demand.bytes.saturating_add(bytes * missing);
+            demand.bytes_per_node = demand.bytes_per_node.saturating_add(bytes * missing.min(1));
+        }
     }
 
     fn target_disks(&self, class: Option<DiskClass>) -> impl Iterator<Item = (DiskId, &Disk)> {

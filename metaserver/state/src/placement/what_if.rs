@@ -2,6 +2,8 @@
 
 use crate::machine::{Chunk, Decider, Decision, Disk, FreeSpace, Frozen, State, Volume, no_disk};
 use crate::placement::choose_disks::{Room, Scope, Taken};
+use crate::placement::packs::taken_by;
+use levee_proto::api::PackInfo;
 use levee_proto::api::{DiskClass, DiskForecast, DiskState, Forecast, Load, Problem, ReplicaPlace, WhatIf};
 use levee_proto::{CHUNK_SIZE, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +72,12 @@ impl State {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, scope));
                 self.place_chunk(volume, chunk, leaving, around, room, (zones, racks), &mut count);
             }
+            let class = self.cold_policy(volume).and_then(|policy| policy.class).or(class);
+            let is_affected = |pack: &&PackInfo| pack.fragments.iter().any(|fragment| leaving.contains(&fragment.disk));
+            for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()).filter(is_affected) {
+                let room = rooms.entry(class).or_insert_with(|| Room::of(self, Scope { class, ..scope }));
+                self.place_fragments(pack, leaving, room, &mut count);
+            }
         }
         count
     }
@@ -125,6 +133,24 @@ impl State {
         }
         count.unwritable += u64::from(whole < usize::from(volume.min_copies));
         count.crowded += u64::from(crowded);
+    }
+
+    fn place_fragments(&self, pack: &PackInfo, leaving: &BTreeSet<DiskId>, room: &mut Room<'_>, count: &mut Count) {
+        let (gone, stay): (Vec<_>, Vec<_>) = pack.fragments.iter().partition(|one| leaving.contains(&one.disk));
+        let mut taken = taken_by(pack.id, &stay);
+        taken.disks.extend(gone.iter().map(|fragment| fragment.disk));
+        for _ in gone {
+            count.copies += 1;
+            let is_allowed = |(node, _): &(_, _)| self.check_zone(*node, &taken.nodes, pack.code).is_ok();
+            let Some((node, disk)) = room.pick(&taken).filter(is_allowed) else {
+                count.homeless += 1;
+                continue;
+            };
+            room.take_place(node, disk);
+            taken.nodes.insert(node);
+            let gain = count.gains.entry(disk).or_default();
+            *gain = gain.saturating_add(u64::from(pack.fragment_blocks) * levee_proto::BLOCK_SIZE as u64);
+        }
     }
 
     /// Bytes of a copy on the disk, as if all of them were of one size.

@@ -125,6 +125,7 @@ impl Frozen {
     /// What each project stores, given the sizes of copies on the nodes that `answered`. It looks at every chunk.
     ///
     /// A chunk counts as its largest copy times the volume's copies, so that repairs and moves do not show on a bill.
+    /// A pack counts with all its fragments.
     /// Mirrors are the cluster's own choice, and are free. A figure does not fall while a chunk cannot be measured.
     pub fn stored(self, sizes: &BTreeMap<ReplicaId, u64>, answered: &BTreeSet<NodeId>) -> Vec<(String, Reading)> {
         let tables = self.into_tables();
@@ -135,6 +136,12 @@ impl Frozen {
                 let largest = copies.iter().filter_map(|copy| sizes.get(&copy.replica)).max();
                 *sum = sum.saturating_add(largest.map_or(0, |bytes| bytes.saturating_mul(volume.copies.into())));
                 *has_gaps |= largest.is_none() && copies.iter().any(|copy| !answered.contains(&copy.node));
+            }
+            for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()) {
+                let largest = pack.fragments.iter().filter_map(|fragment| sizes.get(&fragment.replica)).max();
+                let bytes =
+                    largest.copied().unwrap_or(u64::from(pack.fragment_blocks) * levee_proto::BLOCK_SIZE as u64);
+                *sum = sum.saturating_add(bytes.saturating_mul(pack.code.width().into()));
             }
         }
         let reading = |(name, project): (&String, &Project)| {

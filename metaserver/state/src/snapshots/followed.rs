@@ -25,6 +25,7 @@ impl State {
             qos: self.volume_qos(id),
             prune: history.prune.is_some(),
             flatten: history.flatten,
+            cold: self.cold_orders(volume),
             hold: history.group.filter(|g| !self.has_moved(g.group)).map(|g| g.version),
             copies: (self.level() >= STORAGE_CHANGES).then_some(volume.copies),
             domains: volume.storage_change.as_ref().map(|_| self.node_domains()),
@@ -97,7 +98,7 @@ fn settle(volume: &mut Volume) {
         return;
     }
     let history = volume.history_mut();
-    history.prune = None;
+    (history.prune, history.pack) = (None, None);
     if let Some(pending) = history.pending() {
         history.seal(pending);
     }

@@ -3,6 +3,7 @@
 pub mod accept_loss;
 pub mod attach;
 pub mod clones;
+pub mod cold;
 pub mod create;
 pub mod delete;
 pub mod encryption;

@@ -4,9 +4,10 @@ use crate::limits::{
     BANDWIDTH_RANGE, IOPS_RANGE, MAX_BURST_PERCENT, MAX_BURST_SECONDS, MAX_IO_WEIGHT, MAX_VOLUME_TYPES,
 };
 use crate::machine::{
-    Change, OnVolume, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists, invalid, no_space,
+    Change, OnVolume, PACKS, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists, invalid, no_space,
     validate_name,
 };
+use crate::volumes::cold::validate_cold;
 use crate::volumes::storage::validate_storage;
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -18,16 +19,21 @@ impl Change for VolumeType {
     const LEVEL: u32 = TENANTS;
 
     fn level(&self) -> u32 {
+        if self.cold.is_some() {
+            return PACKS;
+        }
         if self.storage.is_empty() { TENANTS } else { STORAGE_CHANGES }
     }
 
     fn validate(&self) -> Result<(), Problem> {
         validate_name("volume type", &self.name)?;
         validate_storage(self.storage)?;
+        self.cold.iter().try_for_each(validate_cold)?;
         validate_policy(&self.policy)
     }
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        self.cold.iter().try_for_each(|policy| state.check_cold(policy, self.storage.class_or(None)))?;
         let (name, types) = (&self.name, &mut state.tables.qos.types);
         if types.contains_key(name) {
             return Err(exists(format!(
@@ -41,6 +47,7 @@ impl Change for VolumeType {
         }
         types.insert(name.clone(), self.policy);
         state.store_type_storage(name, self.storage);
+        state.tables.qos.cold.extend(self.cold.map(|policy| (name.clone(), policy)));
         state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' was created"));
         Ok(())
     }
@@ -105,6 +112,7 @@ impl Change for DeleteVolumeType {
         deleted.into_iter().for_each(|id| state.store_qos(id, None));
         state.tables.qos.types.remove(name);
         state.tables.qos.storage.remove(name);
+        state.tables.qos.cold.remove(name);
         state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' was deleted"));
         Ok(())
     }
@@ -128,11 +136,22 @@ impl Change for OnVolume<RetypeVolume> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let VolumeType { name, storage, .. } = state.volume_type(&self.request.volume_type)?;
+        let VolumeType { name, storage, cold, .. } = state.volume_type(&self.request.volume_type)?;
         let (id, storage) = (state.user_volume_id(&self.name)?, storage.or(self.request.storage));
-        state.check_own_storage(&state.tables.volumes[&id], storage)?;
+        let volume = &state.tables.volumes[&id];
+        state.check_own_storage(volume, storage)?;
+        let before = state.cold_policy(volume);
+        let after = volume.cold.as_ref().and_then(|own| own.policy).or(cold);
+        if after == before {
+            state.check_cold_class(volume, storage)?;
+        } else if let Some(policy) = after {
+            state.check_cold(&policy, storage.class_or(volume.class))?;
+        }
         state.choose_qos(&self.name, &format!("has type {name} now"), |choice| choice.volume_type = Some(name))?;
         state.set_storage(id, storage);
+        if state.cold_policy(&state.tables.volumes[&id]) != before {
+            state.cold_policy_changed(id);
+        }
         state.volume_info(id)
     }
 }

@@ -41,6 +41,7 @@ impl Change for SetTypeStorage {
         let mut growth = 0_u128;
         for id in &typed {
             growth = growth.saturating_add(state.check_storage(&state.tables.volumes[id], storage)?);
+            state.check_cold_class(&state.tables.volumes[id], storage)?;
         }
         state.check_provision(|| format!("volume type '{name}' cannot have more copies"), growth)?;
         state.store_type_storage(name, storage);
@@ -205,6 +206,8 @@ impl State {
             self.index.provisioned -= volume.promised();
             (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
             self.index.provisioned += volume.promised();
+            // The packs of a detached volume move in its next pass.
+            volume.cold.iter_mut().for_each(|cold| cold.passed = Default::default());
             self.begin_storage_change(id);
             self.give_up_moves(|one| one.volume == id, "its volume's class or copies have changed");
         }

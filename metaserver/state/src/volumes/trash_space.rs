@@ -91,5 +91,5 @@ impl State {
 }
 
 fn copies_on(volume: &Volume, disks: &BTreeSet<DiskId>) -> usize {
-    volume.chunks.values().flat_map(|chunk| &chunk.replicas).filter(|place| disks.contains(&place.disk)).count()
+    volume.places().filter(|(_, place)| disks.contains(&place.disk)).count()
 }

@@ -1,9 +1,10 @@
 //! Volumes that nobody uses are opened by the cluster itself to make their copies whole.
 
 use crate::machine::{Change, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
-use levee_proto::api::{DiskState, Problem, VolumeInfo};
+use levee_proto::api::{DiskState, PackInfo, Problem, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
@@ -106,10 +107,21 @@ impl State {
         // Few volumes are opened at a time, so a change of copies must not delay the replacement of lost ones.
         let has_lost_copies = || self.index.evacuate.values().any(|state| *state == DiskState::Dead);
         let must_wait = volume.storage_change.as_ref().is_some_and(|it| it.paused.is_some() || has_lost_copies());
-        volume.chunks.values().any(|chunk| {
-            (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
-                || chunk.replicas.iter().any(|place| self.index.evacuate.contains_key(&place.disk))
-        })
+        let is_leaving = |disk| self.index.evacuate.contains_key(&disk);
+        // Nor must fragments for which there are too few nodes.
+        let serving = || self.disks().filter(|(_, disk)| disk.state() == DiskState::InService);
+        let nodes = LazyCell::new(|| serving().map(|(_, disk)| disk.node).collect::<BTreeSet<_>>().len());
+        let can_be_repaired = |pack: &PackInfo| {
+            let width = usize::from(pack.code.width());
+            (pack.fragments.len() < width || pack.fragments.iter().any(|one| is_leaving(one.disk))) && *nodes >= width
+        };
+        // Only a gateway drops a reservation.
+        volume.cold.as_ref().is_some_and(|cold| cold.reserved.is_some())
+            || volume.chunks.values().any(|chunk| {
+                (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
+                    || chunk.replicas.iter().any(|place| is_leaving(place.disk))
+                    || chunk.pack.as_deref().is_some_and(can_be_repaired)
+            })
     }
 
     /// The node to repair the next volume on: the one of these that serves the fewest.

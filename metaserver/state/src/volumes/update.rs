@@ -41,6 +41,7 @@ impl Change for OnVolume<UpdateVolume> {
         let storage = self.request.storage();
         state.check_against_type(&state.tables.volumes[&id], storage)?;
         state.check_own_storage(&state.tables.volumes[&id], storage)?;
+        state.check_cold_class(&state.tables.volumes[&id], storage)?;
         if let Some(volume) = state.tables.volumes.get_mut(&id) {
             volume.labels = changed_labels(&volume.labels, &self.request.labels)?;
             if let Some(text) = protect(&mut volume.protected, self.request.protected) {

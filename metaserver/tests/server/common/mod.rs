@@ -367,6 +367,7 @@ pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         front_end: FrontEndReport::default(),
         stall: None,
         evicted_disks: Vec::new(),
+        packs: None,
     }
 }
 

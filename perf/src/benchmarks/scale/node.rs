@@ -239,5 +239,6 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         },
         stall: None,
         evicted_disks: Vec::new(),
+        packs: None,
     }
 }

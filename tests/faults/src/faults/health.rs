@@ -102,6 +102,9 @@ fn missing_copies(name: &str, volume: &Value) -> Option<String> {
     if degraded > 0 {
         return Some(format!("volume {name} has {degraded} degraded chunks: {}", report["degraded"]));
     }
+    if report["packs"]["degraded"].as_u64().is_some_and(|packs| packs > 0) {
+        return Some(format!("volume {name} has degraded packs: {}", report["packs"]));
+    }
     let leaving = report["leaving_replicas"].as_u64().unwrap_or(0);
     (leaving > 0).then(|| format!("volume {name} has {leaving} copies to be moved to other disks"))
 }
@@ -135,5 +138,8 @@ mod tests {
         assert!(missing_copies("v", &volume("serving", 2)).unwrap().contains("2 degraded"));
         assert!(missing_copies("v", &volume("opening", 0)).unwrap().contains("not served"));
         assert!(missing_copies("v", &json!({ "attachment": null })).is_some());
+        let mut packed = volume("serving", 0);
+        packed["attachment"]["report"]["packs"] = json!({ "degraded": 1 });
+        assert!(missing_copies("v", &packed).unwrap().contains("degraded packs"));
     }
 }

@@ -5,8 +5,9 @@
 //! the cluster must become whole by itself, all copies must be equal, and every block must hold what the
 //! model says. The first violation ends the run.
 
+mod cold;
 mod devices;
-mod disk;
+pub mod disk;
 mod fill;
 mod health;
 mod inject;
@@ -39,6 +40,7 @@ pub use kind::Kind;
 pub use report::FaultReport;
 
 use crate::limits::{MAX_FAULT_NODES, MAX_FAULT_VOLUMES};
+use cold::ColdVolumes;
 use disk::FaultDisk;
 use inject::{Done, Injector, SWAPPED};
 use kind::Need;
@@ -52,6 +54,8 @@ const DISK_SIZE: u64 = 16 << 30;
 const SMALL_DISK_SIZE: u64 = 3 << 29;
 /// One round in so many has a saturating stream of writes beside the verified loads.
 const SATURATED_EVERY: u32 = 3;
+/// With a smaller area under load, chunks have too little data to be packed.
+const MIN_COLD_AREA: u64 = 48 << 20;
 /// How long the cluster may take to become whole after a round.
 const WHOLE_LIMIT: Duration = Duration::from_secs(90);
 /// How long a started gateway may take to serve its volume again.
@@ -131,6 +135,11 @@ impl FaultOptions {
         let mut kinds = if self.kinds.is_empty() { kind::all() } else { self.kinds.iter().copied().collect() };
         kinds.retain(|kind| !self.loop_devices || !(kind.is_of_disks() || *kind == Kind::DiskNames));
         kinds
+    }
+
+    /// Whether the volume with this index has a cold policy. Every third volume stays plain.
+    fn is_cold(&self, index: usize) -> bool {
+        index % 3 != 2 && self.size_limit.min(self.volume_size) >= MIN_COLD_AREA
     }
 
     /// Where names of disks are exchanged, each node has two that no file system lies over.
@@ -260,6 +269,7 @@ impl Run<'_> {
 
     fn rounds(&mut self, loads: &Loads) -> Result<()> {
         loads.wait_for_progress()?;
+        let mut cold = ColdVolumes::start(self.options, self.cluster, loads)?;
         let mut schedule = Schedule::new(self.options.seed, &self.options.kinds(), self.options.nodes);
         let mut known = self.cluster.daemons()?;
         let mut doubts = Doubts::default();
@@ -269,13 +279,22 @@ impl Run<'_> {
                 *self.report.skipped.entry(plan.kind).or_default() += 1;
                 continue;
             }
+            // A pack with one parity fragment cannot lose blocks on one disk while another is out of service.
+            if doubts.disk && matches!(plan.kind, Kind::Corrupt | Kind::BadSectors) {
+                self.settle(loads, &mut doubts)?;
+                known = self.cluster.daemons()?;
+            }
+            self.report.packs = cold.count();
+            cold.begin_round(number, loads);
             let round = self.round(number, &plan, loads, &mut known, &mut doubts).with_context(|| {
                 format!("round {number} of seed {} ({}: {:?})", self.options.seed, plan.kind, plan.faults)
             });
             self.report.count(round?);
         }
         // Whatever the last rounds left must mend, too.
-        self.settle(loads, &mut doubts).map(drop)
+        self.settle(loads, &mut doubts)?;
+        self.report.packs = cold.count();
+        self.report.packs.check()
     }
 
     fn is_possible(&self, fault: &Fault) -> bool {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use levee_harness::torture::{Report, Window, millis};
 use serde::Serialize;
 
+use super::cold::PackCounts;
 use super::inject::Done;
 use super::kind::Kind;
 use super::schedule::Plan;
@@ -111,6 +112,7 @@ pub struct FaultReport {
     /// A gateway's restart without load: from its start to its volume's socket, milliseconds.
     pub restart_ms: Vec<f64>,
     pub table: BTreeMap<String, Row>,
+    pub packs: PackCounts,
     /// Figures that were asked for, each with what was measured.
     pub asked: Vec<String>,
     pub loads: Vec<Report>,
@@ -131,6 +133,7 @@ impl FaultReport {
             skipped: BTreeMap::new(),
             restart_ms: Vec::new(),
             table: BTreeMap::new(),
+            packs: PackCounts::default(),
             asked: Vec::new(),
             loads: Vec::new(),
             after_restart: Vec::new(),
@@ -219,6 +222,7 @@ impl FaultReport {
         }
         let restarts: Vec<_> = self.restart_ms.iter().map(|ms| show_ms(Some(*ms))).collect();
         let _ = writeln!(out, "restart of a gateway, measured by itself: {}", restarts.join(", "));
+        let _ = writeln!(out, "{}", self.packs);
         let told =
             self.loads.iter().flat_map(|load| load.stuck.iter().chain(&load.protocol_error).chain(&load.findings));
         for line in self.asked.iter().chain(&self.failures).chain(told) {

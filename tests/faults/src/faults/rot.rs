@@ -53,9 +53,10 @@ fn find_stamped(file: &File, stretches: &[(u64, u64)], rng: &mut Rng) -> Result<
     let total: u64 = stretches.iter().map(|(start, end)| (end - start) / BLOCK).sum();
     for _ in 0..if total == 0 { 0 } else { ATTEMPTS } {
         let block = nth_block(stretches, rng.below(total));
-        let mut word = [0; 8];
-        file.read_exact_at(&mut word, block)?;
-        if pattern::is_stamped(&word) {
+        let mut bytes = [0; BLOCK as usize];
+        file.read_exact_at(&mut bytes, block)?;
+        // In a pack's fragments, the data is not aligned.
+        if bytes.windows(8).any(|word| word.try_into().is_ok_and(pattern::is_stamped)) {
             return Ok(Some(block));
         }
     }
@@ -115,6 +116,15 @@ mod tests {
         for at in changed {
             assert!([3, 40].contains(&(at / BLOCK as usize)) && at % BLOCK as usize >= pattern::STAMP);
         }
+    }
+
+    #[test]
+    fn blocks_of_fragments_are_found() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut content = vec![0; 8 * BLOCK as usize];
+        pattern::fill(&mut content[5 * BLOCK as usize + 13..][..512], 1, 0, 5);
+        std::fs::write(file.path(), &content).unwrap();
+        assert_eq!(some_blocks(file.path(), 1, &mut Rng::new(1)).unwrap(), [5 * BLOCK]);
     }
 
     #[test]

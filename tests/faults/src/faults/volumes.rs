@@ -42,7 +42,7 @@ impl Loads {
             let name = name_of(index);
             cluster.create_volume(&name, options.volume_size)?;
             let attached = cluster.attach_at(&name, &format!("node-{}", index % options.nodes + 1))?;
-            let control = Arc::new(Control::default());
+            let control = Arc::new(if options.is_cold(index) { Control::dense() } else { Control::default() });
             let (theirs, mine) = (control.clone(), torture_options(options, index, &attached));
             let thread = std::thread::spawn(move || torture::run(&mine, &theirs));
             loads.push(Load { name, attached, control, thread });
@@ -56,6 +56,10 @@ impl Loads {
 
     pub fn stream_socket(&self) -> PathBuf {
         self.stream.socket.clone()
+    }
+
+    pub fn set_quiet(&self, index: usize, is_quiet: bool) {
+        self.verified[index].control.set_quiet(is_quiet);
     }
 
     /// Of all volumes.
@@ -88,6 +92,13 @@ impl Loads {
     pub fn wait_for_progress(&self) -> Result<()> {
         let before: Vec<u64> = self.verified.iter().map(|load| load.control.completions()).collect();
         self.wait_until(|| self.verified.iter().zip(&before).all(|(load, count)| load.control.completions() > *count))
+    }
+
+    /// Waits until so many more requests have completed on each of these volumes.
+    pub fn wait_for_requests(&self, indexes: &[usize], count: u64) -> Result<()> {
+        let completed = |index: &usize| self.verified[*index].control.completions();
+        let goals: Vec<u64> = indexes.iter().map(|index| completed(index) + count).collect();
+        self.wait_until(|| indexes.iter().zip(&goals).all(|(index, goal)| completed(index) >= *goal))
     }
 
     /// Has every unit of every volume read back and compared.

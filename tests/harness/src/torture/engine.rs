@@ -18,6 +18,9 @@ use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Ta
 const TICK: Duration = Duration::from_millis(100);
 /// Attempts to find a place that is not too busy.
 const PLAN_ATTEMPTS: usize = 16;
+const QUIET_WRITE_INTERVAL: Duration = Duration::from_millis(100);
+/// The share of its discards and writes of zeros that a dense load keeps.
+const DENSE_DISCARD_PERCENT: u64 = 10;
 
 struct Pending {
     id: OperationId,
@@ -37,6 +40,7 @@ pub struct Engine<'o> {
     next_id: OperationId,
     pending: HashMap<Tag, Pending>,
     last_progress: Instant,
+    last_write: Instant,
     buffer: Vec<u8>,
     report: Report,
 }
@@ -77,6 +81,7 @@ impl<'o> Engine<'o> {
             next_id: 0,
             pending: HashMap::new(),
             last_progress: Instant::now(),
+            last_write: Instant::now(),
             buffer: vec![0; MAX_DATA],
             report,
         })
@@ -105,6 +110,7 @@ impl<'o> Engine<'o> {
             while self.pending.len() < self.options.depth {
                 let Some(step) = self.plan() else { break };
                 let Some(tag) = self.free_slot() else { break };
+                let step = self.restrict(step, control);
                 self.submit(tag, step, false);
             }
             if !self.turn(control) || !self.check_if_asked(control) || !self.pause_if_paced(control) {
@@ -215,6 +221,19 @@ impl<'o> Engine<'o> {
             }
         }
         None
+    }
+
+    /// Replaces a step that a dense or a quiet load leaves out by a read.
+    fn restrict(&mut self, step: Step, control: &Control) -> Step {
+        if matches!(step.kind, Kind::Read | Kind::Flush) {
+            return step;
+        }
+        let is_early = control.is_quiet() && self.last_write.elapsed() < QUIET_WRITE_INTERVAL;
+        if is_early || (control.is_dense && step.kind != Kind::Write && !self.rng.chance(DENSE_DISCARD_PERCENT)) {
+            return Step { kind: Kind::Read, units: step.units.min((MAX_DATA / self.ground.unit) as u32), ..step };
+        }
+        self.last_write = Instant::now();
+        step
     }
 
     fn free_slot(&mut self) -> Option<Tag> {

@@ -66,6 +66,8 @@ pub struct Options {
 #[derive(Debug, Default)]
 pub struct Control {
     pause: Option<Duration>,
+    is_dense: bool,
+    is_quiet: AtomicBool,
     stop: AtomicBool,
     abandon: AtomicBool,
     completions: AtomicU64,
@@ -94,6 +96,16 @@ impl Control {
     /// For a light load, which pauses for so long after each batch of requests.
     pub fn paced(pause: Duration) -> Control {
         Control { pause: Some(pause), ..Control::default() }
+    }
+
+    /// For a load that rarely discards, so that most of its area holds data instead of a fifth.
+    pub fn dense() -> Control {
+        Control { is_dense: true, ..Control::default() }
+    }
+
+    /// A quiet load reads at its full rate, and writes only a few times per second.
+    pub fn set_quiet(&self, is_quiet: bool) {
+        self.is_quiet.store(is_quiet, Ordering::Relaxed);
     }
 
     /// Ends the load phase; the read-back follows.
@@ -138,6 +150,10 @@ impl Control {
 
     fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.is_quiet.load(Ordering::Relaxed)
     }
 
     fn is_abandoned(&self) -> bool {

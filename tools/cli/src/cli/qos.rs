@@ -1,6 +1,7 @@
 //! The grammar of `levee type` and `levee qos`.
 
 use super::Listing;
+use super::cold::{ColdOptions, TypeCold};
 use super::storage::{SetType, Storage};
 use crate::values;
 use clap::{Args, Subcommand};
@@ -13,7 +14,8 @@ pub enum Type {
     #[command(after_help = "Examples:
   levee type create gold --iops-per-gib 50 --iops 20000 --bandwidth 500M --weight 200
   levee type create basic --iops 500 --burst-percent 600 --burst-time 30m
-  levee type create archive --class hdd --copies 2")]
+  levee type create archive --class hdd --copies 2
+  levee type create tiered --class ssd --code 4+2 --cold-class hdd")]
     Create {
         /// Name of the type
         #[arg(value_parser = values::name)]
@@ -22,7 +24,11 @@ pub enum Type {
         policy: Policy,
         #[command(flatten)]
         storage: Storage,
+        #[command(flatten)]
+        cold: ColdOptions,
     },
+    /// Show or set how the cold data of a type's volumes is compressed and erasure-coded
+    Cold(TypeCold),
     /// Change the disk class or the copies of a type and its volumes
     Set(SetType),
     /// Replace all I/O limits of a type; its volumes follow at once

@@ -30,7 +30,7 @@ Space is counted in blocks of 4 KiB; the counts are exact while nothing is writt
   exclusive   written blocks that no snapshot of the volume and no ancestor shares
   shared      the other written blocks
   stored      blocks with data in the volume's own chunks, including those that only its snapshots use
-  on disks    stored, times copies
+  on disks    stored, times copies; packed data counts with the size of its fragments
 
 --latency also shows the mean latency of the guest's requests over the last seconds, broken down into:
   ring        taking the request from the guest's queue
@@ -60,6 +60,10 @@ Examples:
     },
     /// Change the disk class or the copies of a volume, also while it is in use
     Set(super::storage::SetVolume),
+    /// Show or set how a volume's cold data is compressed and erasure-coded
+    Cold(super::cold::VolumeCold),
+    /// Pack all chunks of a volume now, without waiting until they are cold
+    Pack(super::cold::PackVolume),
     /// Change the type of a volume, also while it is in use
     #[command(after_help = "\
 The volume gets the limits of the type, and its class and copies if it sets them.

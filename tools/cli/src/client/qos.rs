@@ -9,6 +9,10 @@ impl MetaClient {
         Ok(self.call::<(), Page<VolumeType>>(Method::GET, "/v1/volume-types", None).await?.items)
     }
 
+    pub async fn volume_type(&self, name: &str) -> Result<VolumeType> {
+        self.call(Method::GET, &format!("/v1/volume-types/{name}"), None::<&()>).await
+    }
+
     pub async fn create_volume_type(&self, request: &VolumeType) -> Result<VolumeType> {
         self.call(Method::POST, "/v1/volume-types", Some(request)).await
     }

@@ -92,7 +92,7 @@ pub fn node(node: &NodeInfo, disks: &[DiskInfo]) -> String {
     format!("This removes node {} from the cluster; {held}", node.name)
 }
 
-/// Refuses to take disks away if there are then fewer nodes than a volume has copies.
+/// Refuses to take disks away if there are then fewer nodes than a volume has copies, or its packs have fragments.
 pub async fn check_places(meta: &MetaClient, leaving: impl Fn(&DiskInfo) -> bool) -> anyhow::Result<()> {
     let disks = meta.disks().await?;
     let nodes = |stays: &dyn Fn(&DiskInfo) -> bool| {
@@ -112,6 +112,17 @@ pub async fn check_places(meta: &MetaClient, leaving: impl Fn(&DiskInfo) -> bool
             counted(then as u64, "node", "nodes"),
             neediest.name,
             neediest.copies
+        ))
+    );
+    let codes = volumes.iter().filter_map(|volume| Some((&volume.name, volume.cold.as_ref()?.policy?.code)));
+    let Some((name, code)) = codes.max_by_key(|(_, code)| code.width()) else { return Ok(()) };
+    ensure!(
+        then >= usize::from(code.width()),
+        Usage(format!(
+            "{} would be left with disks in service, and packs of volume '{name}' have {} fragments: add a node first, \
+             or use --force",
+            counted(then as u64, "node", "nodes"),
+            code.width()
         ))
     );
     Ok(())

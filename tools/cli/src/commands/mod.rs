@@ -5,6 +5,7 @@ pub mod audit;
 pub mod backup;
 pub mod capacity;
 pub mod clones;
+pub mod cold;
 pub mod data_map;
 pub mod deprecated;
 pub mod diff;

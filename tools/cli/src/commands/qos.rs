@@ -1,7 +1,7 @@
 //! `levee type`, `levee qos` and `levee volume retype`.
 
 use super::lists::shown;
-use super::storage;
+use super::{cold, storage};
 use crate::cli::{Qos, Type};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -11,21 +11,29 @@ use levee_proto::api::*;
 use levee_proto::units::{counted, show_size, show_time};
 use serde_json::json;
 
-const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS", "STORAGE"], wide: &[] };
+const COLUMNS: Columns<'_> = Columns { always: &["TYPE", "LIMITS", "STORAGE", "COLD"], wide: &[] };
 const NONE: &str = "No volume types. `levee type create` creates one.";
 
 pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let changed = match command {
-        Type::Create { name, policy, storage } => {
-            let request = VolumeType { name: name.clone(), policy: policy.request(), storage: storage.settings() };
+        Type::Create { name, policy, storage, cold } => {
+            let cold = cold::policy(cold, None)?;
+            let request =
+                VolumeType { name: name.clone(), policy: policy.request(), storage: storage.settings(), cold };
             meta.create_volume_type(&request).await?
         }
+        Type::Cold(args) => return cold::volume_type(meta, args, out).await,
         Type::Set(args) => storage::set_type(meta, args).await?,
         Type::Update { name, policy } => meta.update_volume_type(name, &policy.request()).await?,
         Type::List(how) => {
             let row = |one: &VolumeType| {
                 let storage = if one.storage.is_empty() { "-".into() } else { one.storage.to_string() };
-                vec![one.name.clone(), describe(&one.policy), storage]
+                vec![
+                    one.name.clone(),
+                    describe(&one.policy),
+                    storage,
+                    one.cold.as_ref().map_or("-".into(), cold::describe),
+                ]
             };
             return shown(how, async || out.list(how, &meta.volume_types().await?, &COLUMNS, row, NONE)).await;
         }
@@ -35,7 +43,9 @@ pub async fn types(command: &Type, meta: &MetaClient, out: &Output) -> anyhow::R
         }
     };
     let storage = if changed.storage.is_empty() { String::new() } else { format!("; {}", changed.storage) };
-    out.result(&changed, || format!("Volumes of type {} have {}{storage}.", changed.name, describe(&changed.policy)))
+    let cold = changed.cold.map_or(String::new(), |policy| format!("; packs of {}", cold::describe(&policy)));
+    let limits = describe(&changed.policy);
+    out.result(&changed, || format!("Volumes of type {} have {limits}{storage}{cold}.", changed.name))
 }
 
 pub async fn run(command: &Qos, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {

@@ -65,7 +65,9 @@ impl Range {
         let waits = if self.served { "" } else { ", unavailable until more are reachable" };
         let place = format!("{} to {}, stripe {stripe} of {of}", show_size(self.from), show_size(self.to));
         let mut behind: String = self.behind.iter().map(|b| format!("; {b}")).collect();
-        if behind.is_empty() {
+        if behind.is_empty() && copies >= wanted {
+            behind = "; its pack lacks fragments".into();
+        } else if behind.is_empty() {
             behind = "; no other node has a disk with free space for the rest".into();
         }
         format!("chunk {chunk} ({place}): {copies} of {wanted} copies{waits}{behind}")
@@ -97,6 +99,9 @@ pub fn summary(volume: &VolumeInfo, report: &VolumeReport) -> String {
     let mut text = format!("{} with all copies", report.healthy_chunks);
     if report.degraded_chunks > 0 {
         text.push_str(&format!(", {} below {} copies", report.degraded_chunks, volume.copies));
+        if report.packs.as_ref().is_some_and(|packs| packs.degraded > 0) {
+            text.push_str(" or lacking fragments");
+        }
     }
     if report.waiting_chunks > 0 {
         text.push_str(&format!(", {} of them without a quorum: writes to them wait", report.waiting_chunks));

@@ -1,5 +1,6 @@
 //! `levee status`: the cluster at a glance.
 
+use super::cold::PackTotals;
 use super::lists::node_table;
 use super::redundancy;
 use super::security::OPEN;
@@ -29,6 +30,7 @@ struct Status<'a> {
     disks: DiskTotals,
     volumes: VolumeTotals,
     repair: RepairTotals,
+    packs: PackTotals,
     /// Absent if the meta servers do not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<CapacityInfo>,
@@ -101,6 +103,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         disks: disk_totals(&disks),
         volumes: volume_totals(&volumes),
         repair: repair_totals(&disks, &volumes),
+        packs: PackTotals::of(&volumes),
         capacity: capacity::look(meta).await?,
         health: group::told(meta, &survey).await?,
         waiting: volumes.iter().filter_map(waiting).collect(),
@@ -210,6 +213,7 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
     );
     let classes = status.capacity.iter().flat_map(capacity::classes);
     text.extend(classes.map(|(class, usage)| format!("{class:<14}{usage}\n")));
+    text.extend(status.packs.line());
     text.extend((!status.secured).then(|| format!("Security      {OPEN}\n")));
     text.extend(repair_line(&status.repair));
     let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());

@@ -1,7 +1,7 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
 use super::snapshot_mount::is_hidden;
-use super::{latency, loss, marks, qos, redundancy, storage, usage};
+use super::{cold, latency, loss, marks, qos, redundancy, storage, usage};
 use crate::cli::{Create, Listing};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -204,6 +204,7 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     lines.extend(volume.protected.then(|| "Protection  cannot be deleted".into()));
     lines.extend(volume.encryption.map(|_| "Encryption  AES-256-XTS".into()));
     lines.extend(storage::lines(volume));
+    lines.extend(cold::lines(volume));
     lines.extend(qos::lines(volume));
     lines.extend(volume.migration.iter().map(|it| format!("Migration   from {} to {}", it.source, it.target)));
     lines.extend(volume.failover.iter().map(|policy| format!("Failover    {policy}")));

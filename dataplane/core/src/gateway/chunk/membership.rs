@@ -37,6 +37,7 @@ impl Chunk {
 
     /// The disk is lost: its member is sent no writes, and misses what it owes.
     pub fn lose_member_on(&self, disk: DiskId) {
+        self.pack.iter().for_each(|pack| pack.lose_disk(disk));
         let Some(slot) = self.member_on(disk) else { return };
         {
             let mut state = self.state_mut();

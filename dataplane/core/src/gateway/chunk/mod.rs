@@ -16,6 +16,7 @@ mod locks;
 mod member;
 mod membership;
 mod missing;
+mod pack;
 mod presence;
 mod progress;
 mod prune;
@@ -37,6 +38,7 @@ pub use leaving::Leaving;
 pub use locks::{Held, Mode};
 pub use member::{Found, Member};
 pub use missing::Step;
+pub use pack::{Pack, Swap, are_seen};
 pub use replica_set::Plan;
 pub use round_trip::RoundTrip;
 pub use slots::{Slot, Slots};
@@ -84,13 +86,16 @@ pub struct Chunk {
     pub zeroed: Cell<bool>,
     /// When the meta server refused the last change of its replica set, if it did.
     pub refused_at: Cell<Option<Duration>>,
-    /// It is being freed: its members are not changed, and writes wait.
+    /// It is being freed or replaced: its members are not changed, and writes wait.
     pub closing: Cell<bool>,
+    pub swap: Cell<Swap>,
+    /// Has the blocks of which the chunk has no entry.
+    pub pack: Option<Rc<Pack>>,
     commit: CommitPoint,
     pruned: PruneState,
     /// The order of requests at its position.
     pub locks: Rc<RangeLocks>,
-    /// Of a clone: which blocks the volume has itself.
+    /// Of a clone or a successor: which blocks the chunk has itself.
     pub presence: Presence,
     pub traffic: Traffic,
     /// A member or the stage changed.
@@ -106,6 +111,7 @@ impl Chunk {
         let members = info.replicas.iter().map(|place| Member::new(*place, missing())).collect();
         let stage = if is_new { Stage::Adopting } else { Stage::InDoubt };
         attention.insert(info.index);
+        let pack = info.pack.as_deref().map(|pack| Rc::new(Pack::own(pack, is_new, attention.clone(), info.index)));
         Rc::new(Chunk {
             id: info.chunk,
             index: info.index,
@@ -119,6 +125,8 @@ impl Chunk {
             zeroed: Cell::new(false),
             refused_at: Cell::new(None),
             closing: Cell::new(false),
+            swap: Cell::default(),
+            pack,
             commit: CommitPoint::default(),
             pruned: PruneState::default(),
             locks,
@@ -207,6 +215,7 @@ impl Chunk {
             && state.attested.is_empty()
             && state.present().all(|(_, m)| is_quiet(m))
             && state.present().count() == copies
+            && !self.has_degraded_pack()
             && self.commit_point(epoch).is_none()
     }
 
@@ -220,6 +229,15 @@ impl Chunk {
 
     pub fn is_freed(&self) -> bool {
         self.stage() == Stage::Freed
+    }
+
+    /// Whether it has ended because its data was packed. Unlike other freed chunks, it does not read as zeros.
+    pub fn is_replaced(&self) -> bool {
+        self.swap.get() == Swap::Done && !crate::mutant!("a packed chunk counts as freed")
+    }
+
+    pub fn has_degraded_pack(&self) -> bool {
+        self.pack.as_ref().is_some_and(|pack| !pack.is_whole())
     }
 
     /// Whether it was just allocated: no replica has been created, and nothing written.

@@ -63,9 +63,12 @@ impl Chunk {
         ReplicaChange { index: self.index, config: self.config(), remove, add: 0 }
     }
 
-    /// Number of members that are to be put elsewhere.
+    /// Number of members and fragments that are to be put elsewhere.
     pub fn leaving(&self, leaving: &Leaving) -> usize {
+        let fragments =
+            |pack: &Rc<super::Pack>| pack.info().fragments.iter().filter(|f| leaving.contains(&f.place())).count();
         self.state.borrow().present().filter(|(_, m)| leaving.contains(&m.place)).count()
+            + self.pack.as_ref().map_or(0, fragments)
     }
 
     /// From now on a write is answered only when each of these members has it.
@@ -182,7 +185,7 @@ mod tests {
 
     fn chunk() -> Rc<Chunk> {
         let replicas = (0..3).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas };
+        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
         Chunk::new(&info, true, Rc::default(), Rc::default())
     }
 

@@ -1,6 +1,6 @@
 //! Which members are sealed: known to hold everything that was ever written at versions up to one.
 
-use super::{Chunk, Slot, Stage};
+use super::{Chunk, Slot, Stage, Swap};
 use levee_proto::api::ReplicaPlace;
 use levee_proto::{ReplicaId, Version};
 
@@ -35,6 +35,10 @@ impl Chunk {
 
     /// Number of members that are sealed at a version.
     pub fn sealed_members(&self, version: Version) -> usize {
+        // Its successor may have to be sealed instead.
+        if self.swap.get() == Swap::Pending && !crate::mutant!("a chunk is sealed while it is replaced") {
+            return 0;
+        }
         self.state.borrow().present().filter(|(_, m)| m.sealed >= version).count()
     }
 }

@@ -23,6 +23,8 @@ pub struct ChunkTable {
     pub allocated: Event,
     /// A chunk may hold no data any more.
     pub emptied: Event,
+    /// The disks of the fragments that are being written.
+    pub reserved: RefCell<Vec<DiskId>>,
 }
 
 impl ChunkTable {
@@ -112,9 +114,11 @@ impl ChunkTable {
         }
     }
 
-    /// Whether a chunk has a member on the disk.
+    /// Whether a chunk has a member or a fragment on the disk, or is about to.
     pub fn are_on(&self, disk: DiskId) -> bool {
-        self.by_index.borrow().iter().flatten().any(|c| c.member_on(disk).is_some())
+        let has_fragment = |c: &Chunk| c.pack.as_ref().is_some_and(|pack| pack.fragment_on(disk).is_some());
+        self.by_index.borrow().iter().flatten().any(|c| c.member_on(disk).is_some() || has_fragment(c))
+            || self.reserved.borrow().contains(&disk)
     }
 
     /// The gateway stopped: nobody will be answered any more.

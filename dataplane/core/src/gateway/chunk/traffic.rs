@@ -24,6 +24,10 @@ impl Traffic {
         self.totals.set(totals);
     }
 
+    pub fn written_bytes(&self) -> u64 {
+        self.totals.get().write_bytes
+    }
+
     /// The rates now, `passed` after the last call.
     pub fn sample(&self, passed: Duration) -> Load {
         let mut rates = self.rates.get();

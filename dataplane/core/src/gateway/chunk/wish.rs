@@ -82,7 +82,7 @@ mod tests {
     fn wish_for(copies: usize, letters: &str) -> Option<(String, u8, String)> {
         let place = |n: u32| ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) };
         let replicas = (0..letters.len() as u32).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas };
+        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
         let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
         let mut state = chunk.state_mut();
         let all = |of: &'static str| (0..).zip(letters.chars()).filter(move |(_, c)| of.contains(*c)).map(|(n, _)| n);

@@ -13,6 +13,7 @@ use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use crate::sync::{Receiver, oneshot, timeout};
 use levee_buffer::{Bytes, List};
+use levee_proto::ChunkId;
 use levee_proto::wire::{Reply, Request};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -57,6 +58,8 @@ pub enum Asked<T> {
     Answer(T),
     /// There is no such chunk any more, or the volume was flattened.
     Gone,
+    /// The chunk has been packed: its replicas are of no use any more.
+    Replaced,
     /// In one round nobody gave a good answer, and some said that there is something that they cannot read: all, or
     /// not.
     Bad {
@@ -87,12 +90,20 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     pub(super) async fn ask<Q: Question>(
         self: &Rc<Self>,
         layer: &Layer,
-        index: u32,
+        (index, id): (u32, ChunkId),
         question: &Q,
     ) -> Result<Asked<Q::Answer>, Stopped> {
         let (mut open, mut has_warned) = (List::new(), false);
         while !self.is_empty() {
             let Some(chunk) = self.shared_chunk(layer, index) else { break };
+            if chunk.id != id {
+                crate::reached!("ancestor's chunk was replaced");
+                return Ok(if crate::mutant!("a packed ancestor reads as zeros") {
+                    Asked::Gone
+                } else {
+                    Asked::Replaced
+                });
+            }
             let mut replicas = chunk.in_order(self.volume.node);
             replicas.retain(|r| question.suits(r));
             let all = replicas.len();
@@ -158,7 +169,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     }
 
     /// A chunk of an ancestor, with its replicas as they are known now: they may have moved.
-    fn shared_chunk(&self, layer: &Layer, index: u32) -> Option<Rc<SharedChunk>> {
+    pub(super) fn shared_chunk(&self, layer: &Layer, index: u32) -> Option<Rc<SharedChunk>> {
         let layers = self.layers();
         let now = layers.iter().find(|l| l.volume == layer.volume && l.view == layer.view);
         now.unwrap_or(layer).chunk(index).cloned()

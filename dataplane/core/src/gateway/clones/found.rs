@@ -68,6 +68,16 @@ impl Found {
         }
     }
 
+    /// The shortest range that covers the missing blocks.
+    pub fn missing_span(&self) -> Option<Range<u32>> {
+        let missing = || self.blocks.clone().filter(|block| self.missing.contains(*block));
+        Some(missing().next()?..missing().next_back()? + 1)
+    }
+
+    pub fn is_missing(&self, block: u32) -> bool {
+        self.missing.contains(block)
+    }
+
     /// Whether an entry of each block was found.
     pub fn is_complete(&self) -> bool {
         self.missing.is_empty()

@@ -1,7 +1,8 @@
 //! The ancestors of a clone, and where their replicas are.
 
 use crate::bitmap::BlockSet;
-use crate::gateway::volume::Invalid;
+use crate::gateway::chunk::Pack;
+use crate::gateway::volume::{Invalid, check_packs};
 use crate::shared::Source;
 use levee_buffer::List;
 use levee_proto::api::{ChunkInfo, OpenedVolume, ParentInfo, ReplicaPlace};
@@ -38,6 +39,8 @@ pub struct SharedChunk {
     first: Cell<usize>,
     /// The blocks that the ancestor has; `None`: not known yet.
     pub presence: RefCell<Option<Arc<BlockSet>>>,
+    /// Has the blocks of which the replicas have no entry.
+    pub pack: Option<Pack>,
 }
 
 /// One that can be asked.
@@ -70,7 +73,8 @@ pub fn layers(parent: Option<&ParentInfo>, reader: VolumeId, known: &[Layer]) ->
             let replicas = replicas(p, c);
             // Clones of one parent begin with different copies of it.
             let first = Cell::new((reader.0 as usize + c.chunk.0 as usize) % replicas.len().max(1));
-            (c.index, Rc::new(SharedChunk { id: c.chunk, replicas, first, presence: RefCell::new(presence) }))
+            let pack = c.pack.as_deref().map(Pack::of_ancestor);
+            (c.index, Rc::new(SharedChunk { id: c.chunk, replicas, first, presence: RefCell::new(presence), pack }))
         };
         let chunks = p.chunks.iter().map(chunk).collect();
         Layer { volume: p.volume, view: p.view.clone(), size: p.size, chunks, whole: at_gateway(p) }
@@ -90,7 +94,8 @@ fn at_gateway(of: &ParentInfo) -> Option<(u32, Rc<SharedChunk>)> {
     };
     let gateway = of.restoring?.gateway;
     let replicas = gateway.map(|node| Rc::new(replica(node))).into_iter().collect();
-    let chunk = SharedChunk { id: ChunkId(0), replicas, first: Cell::default(), presence: RefCell::default() };
+    let chunk =
+        SharedChunk { id: ChunkId(0), replicas, first: Cell::default(), presence: RefCell::default(), pack: None };
     Some((of.geometry.chunk_count(of.size), Rc::new(chunk)))
 }
 
@@ -119,6 +124,9 @@ fn chain(parent: Option<&ParentInfo>) -> impl Iterator<Item = &ParentInfo> {
 
 /// Whether the description of the ancestors is complete: what is missing would read as zeros.
 pub fn check_complete(parent: Option<&ParentInfo>) -> Result<(), Invalid> {
+    chain(parent).try_for_each(|p| check_packs(&p.chunks))?;
+    let mut mirrored = chain(parent).flat_map(|p| &p.mirrors).flat_map(|mirror| &mirror.chunks);
+    Invalid::unless(mirrored.all(|chunk| chunk.pack.is_none()), "a mirror has a pack")?;
     Invalid::unless(!chain(parent).any(|p| p.more), "an ancestor's map is not complete")
 }
 
@@ -167,6 +175,11 @@ impl SharedChunk {
         all.rotate_left(first);
         all.sort_by_key(|r| r.place.node != node);
         all
+    }
+
+    /// Whether the view is older than the chunk's pack. The successor has no entry for it, and need not be sealed.
+    pub fn is_only_packed(&self, view: &View) -> bool {
+        self.pack.as_ref().is_some_and(|pack| view.version < pack.version)
     }
 
     /// The one that was to be asked first does not answer.

@@ -9,6 +9,7 @@ mod ask;
 mod backup;
 mod found;
 mod layers;
+mod packed;
 mod read;
 mod remembered;
 mod replicas;
@@ -19,6 +20,7 @@ pub use found::Found;
 pub use layers::check_ancestors;
 
 use super::cluster::Cluster;
+use super::packs::Packs;
 use super::peers::Peers;
 use super::volume::Volume;
 use crate::ports::Runtime;
@@ -37,6 +39,7 @@ const LOOK_PAUSE: Duration = Duration::from_secs(30);
 pub struct Ancestors<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
+    packs: Rc<Packs<R, C>>,
     /// Nearest first.
     layers: RefCell<Rc<Vec<Layer>>>,
     /// What the volume is restored from; it has no other ancestors then.
@@ -48,12 +51,12 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
 }
 
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
-    pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>) -> Rc<Ancestors<R, C>> {
+    pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, packs: Rc<Packs<R, C>>) -> Rc<Ancestors<R, C>> {
         let layers = layers(volume.opened.parent.as_ref(), volume.id(), &[]);
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
         let (is_asking, asked) = Default::default();
-        Rc::new(Ancestors { volume, peers, layers, backup, is_asking, asked })
+        Rc::new(Ancestors { volume, peers, packs, layers, backup, is_asking, asked })
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.

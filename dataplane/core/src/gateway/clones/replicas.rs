@@ -9,10 +9,10 @@ use crate::gateway::peers::{Blocks, is_answer};
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
 use levee_buffer::Bytes;
+use levee_proto::ChunkId;
 use levee_proto::wire::{BlockKind, Reply, Request, Status};
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// To read consecutive blocks of the chunk at a position.
 struct Read<'a>(u32, &'a Range<u32>);
@@ -84,23 +84,32 @@ impl Question for Which {
     }
 }
 
+/// What an ancestor's chunk has, without its pack.
+pub(super) enum Own<T> {
+    Found(T),
+    /// The ancestor has nothing of the chunk any more, which held no data.
+    Gone,
+    /// The chunk has been packed since it was looked up.
+    Replaced,
+}
+
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
-    /// Reads consecutive blocks of one chunk of an ancestor; `None`: it has nothing of the chunk any more, which held
-    /// no data. Asks one replica after the other for as long as it takes, and block by block where no replica can read
-    /// all of them: each may be good somewhere else. A block is lost when all replicas fail to read it twice,
-    /// and the meta server has named no others in between.
-    pub(super) async fn read_blocks(
+    /// Reads consecutive blocks from the replicas of an ancestor's chunk. Asks one replica after the other for as long
+    /// as it takes, and block by block where no replica can read all of them: each may be good somewhere else. A block
+    /// is lost when all replicas fail to read it twice, and the meta server has named no others in between.
+    pub(super) async fn read_replicas(
         self: &Rc<Self>,
         layer: &Layer,
-        index: u32,
+        chunk: (u32, ChunkId),
         blocks: &Range<u32>,
-    ) -> Result<Option<Blocks>, Unread> {
+    ) -> Result<Own<Blocks>, Unread> {
         let mut is_last_try = false;
         loop {
-            match self.ask(layer, index, &Read(index, blocks)).await? {
-                Asked::Answer(read) => return Ok(Some(read)),
-                Asked::Gone => return Ok(None),
-                Asked::Bad { .. } if blocks.len() > 1 => return self.read_singly(layer, index, blocks).await,
+            match self.ask(layer, chunk, &Read(chunk.0, blocks)).await? {
+                Asked::Answer(read) => return Ok(Own::Found(read)),
+                Asked::Gone => return Ok(Own::Gone),
+                Asked::Replaced => return Ok(Own::Replaced),
+                Asked::Bad { .. } if blocks.len() > 1 => return self.read_singly(layer, chunk, blocks).await,
                 Asked::Bad { everywhere: true } if is_last_try => return Err(Unread::Lost),
                 // There may be others by now.
                 Asked::Bad { everywhere } => {
@@ -117,44 +126,33 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     async fn read_singly(
         self: &Rc<Self>,
         layer: &Layer,
-        index: u32,
+        chunk: (u32, ChunkId),
         blocks: &Range<u32>,
-    ) -> Result<Option<Blocks>, Unread> {
+    ) -> Result<Own<Blocks>, Unread> {
         let (mut entries, mut data) = (Vec::with_capacity(blocks.len()), Vec::new());
         for block in blocks.clone() {
-            let Some((entry, bytes)) = Box::pin(self.read_blocks(layer, index, &(block..block + 1))).await? else {
-                return Ok(None);
+            let (entry, bytes) = match Box::pin(self.read_replicas(layer, chunk, &(block..block + 1))).await? {
+                Own::Found(read) => read,
+                other => return Ok(other),
             };
             entries.extend_from_slice(&entry);
             data.extend_from_slice(&bytes);
         }
-        Ok(Some((entries.into(), data.into())))
+        Ok(Own::Found((entries.into(), data.into())))
     }
 
-    /// The blocks that an ancestor has of a chunk; `None`: it has nothing of the chunk any more.
-    pub(super) async fn ask_presence(
+    /// The blocks of which the replicas have an entry, or only those with data.
+    pub(super) async fn ask_which(
         self: &Rc<Self>,
         layer: &Layer,
-        index: u32,
-    ) -> Result<Option<Arc<BlockSet>>, Stopped> {
-        Ok(self.ask_which(layer, index, false).await?.map(Arc::new))
-    }
-
-    /// The blocks in which an ancestor shows data. Not remembered: reads do not need it.
-    pub(super) async fn ask_data(self: &Rc<Self>, layer: &Layer, index: u32) -> Result<BlockSet, Stopped> {
-        Ok(self.ask_which(layer, index, true).await?.unwrap_or_default())
-    }
-
-    async fn ask_which(
-        self: &Rc<Self>,
-        layer: &Layer,
-        index: u32,
+        chunk: (u32, ChunkId),
         only_data: bool,
-    ) -> Result<Option<BlockSet>, Stopped> {
-        match self.ask(layer, index, &Which { only_data }).await? {
-            Asked::Answer(blocks) => Ok(Some(blocks)),
+    ) -> Result<Own<BlockSet>, Stopped> {
+        Ok(match self.ask(layer, chunk, &Which { only_data }).await? {
+            Asked::Answer(blocks) => Own::Found(blocks),
+            Asked::Replaced => Own::Replaced,
             // Nothing is read for it, so nothing can be bad.
-            Asked::Gone | Asked::Bad { .. } => Ok(None),
-        }
+            Asked::Gone | Asked::Bad { .. } => Own::Gone,
+        })
     }
 }

@@ -46,7 +46,7 @@ impl<R: Runtime, C: Cluster> Confirmations<R, C> {
     }
 
     async fn ask(&self) {
-        self.peers.change(&[], "zeroing what was never written waits for it", |_| Ok::<_, Invalid>(())).await;
+        self.peers.change(&[], "a request waits for the confirmation of the epoch", |_| Ok::<_, Invalid>(())).await;
         self.answered.set(self.asked.get());
         self.changed.notify();
     }

@@ -1,7 +1,7 @@
 //! Reading what the volume itself has, from one of its copies.
 
 use super::Reader;
-use crate::gateway::chunk::{Chunk, Member, RoundTrip, Slot, Slots};
+use crate::gateway::chunk::{Chunk, Member, RoundTrip, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
@@ -38,11 +38,15 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         loop {
             let changed = chunk.changed.listen();
             self.volume.check_stopped()?;
+            if chunk.is_replaced() {
+                crate::reached!("read of a chunk that was packed");
+                return Err(Unread::GaveWay);
+            }
             if chunk.is_freed() {
                 return Ok((blocks.map(BlockEntry::absent).collect(), Bytes::new()));
             }
             let Some(first) = self.choose(chunk, &blocks, &tried) else {
-                let is_lost = self.is_lost(chunk, &blocks).await;
+                let is_lost = self.is_lost(chunk, &blocks).await && chunk.swap.get() == Swap::None;
                 return Err(if is_lost { Unread::Lost } else { Unread::NotNow(changed) });
             };
             if let Some((read, trip)) = self.read_soon(chunk, first, &blocks, &tried).await {

@@ -91,8 +91,8 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         queue: &Completions<Completed>,
         tag: usize,
     ) -> Option<()> {
-        let (blocks, is_clone) = (blocks_of(extent), !self.ancestors.is_empty());
-        if !chunk.is_served() || (is_clone && !chunk.presence.has_all(blocks.clone())) {
+        let (blocks, is_layered) = (blocks_of(extent), self.is_layered(&chunk));
+        if !chunk.is_served() || (is_layered && !chunk.presence.has_all(blocks.clone())) {
             return None;
         }
         let slot = self.readable(&chunk, &blocks, Slots::NONE)?;
@@ -103,14 +103,14 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         }
         let held = chunk.locks.try_acquire(blocks.clone(), Mode::Shared)?;
         let (sent, waiter) = (self.volume.rt.recently(), Some((held, queue.completer(tag))));
-        self.peers.start_read(SentRead { chunk, slot, blocks, is_clone, session, sent, waiter }, self.clone());
+        self.peers.start_read(SentRead { chunk, slot, blocks, is_layered, session, sent, waiter }, self.clone());
         Some(())
     }
 }
 
 impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
     fn take(&self, read: SentRead, response: Answer) {
-        let SentRead { chunk, slot, blocks, is_clone, session, sent, waiter } = read;
+        let SentRead { chunk, slot, blocks, is_layered, session, sent, waiter } = read;
         let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
         if let Err(PeerError::Refused(_, detail)) = &checked {
             warn!(chunk = %chunk.id, node = %session.node, "bad copy: {detail}");
@@ -123,8 +123,8 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
             crate::reached!("fast path: read repeated");
             return;
         };
-        // Such a block is an ancestor's.
-        if is_clone && found.0.iter().any(|entry| entry.kind == BlockKind::Absent) {
+        // Such a block is in the pack, or an ancestor's.
+        if is_layered && found.0.iter().any(|entry| entry.kind == BlockKind::Absent) {
             return;
         }
         crate::reached!("fast path: read");

@@ -1,24 +1,24 @@
-//! Reading a clone: each block from the first of the volume and its ancestors that has an entry of it.
+//! Reading a clone or a packed chunk: each block from the first of chunk, pack and ancestors that has an entry of it.
 //!
 //! Which blocks the volume itself has is listed once per chunk; what is written since is noted. So a read goes to the
 //! right layer at once. As long as that is not known, the volume is asked first, and what it does not have is asked of
 //! the ancestors.
 
-use super::{BLOCK, Reader};
+use super::Reader;
 use crate::bitmap::BlockSet;
-use crate::gateway::chunk::{Chunk, Mode};
+use crate::gateway::chunk::Chunk;
 use crate::gateway::clones::Found;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Trace, Unread};
 use crate::ports::Runtime;
-use levee_buffer::{Buffer, Bytes};
+use levee_buffer::Bytes;
 use levee_proto::Seq;
 use std::ops::Range;
 use std::rc::Rc;
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
-    /// Reads blocks of a clone, from wherever they are. They lie in one stripe unit; if the volume has the chunk, the
-    /// caller holds them.
+    /// Reads blocks from wherever they are. They lie in one stripe unit; if the volume has the chunk, the caller holds
+    /// them.
     pub(super) async fn read_layered(
         &self,
         chunk: Option<&Rc<Chunk>>,
@@ -26,7 +26,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         blocks: Range<u32>,
         trace: &Trace,
     ) -> Result<Bytes, Unread> {
-        let mut found = Found::nothing(blocks.clone());
+        let (mut found, is_clone) = (Found::nothing(blocks.clone()), !self.ancestors.is_empty());
         if let Some(chunk) = chunk {
             self.volume.until_served(chunk).await?;
             self.list_presence(chunk).await;
@@ -35,32 +35,16 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
                 let (entries, data) = self.read_entries(chunk, own, trace).await?;
                 found.take(&entries, &data, self.volume.ciphers.own(index));
             }
+            if let Some(pack) = &chunk.pack {
+                Box::pin(self.read_pack(chunk, pack, &mut found)).await?;
+            }
         }
         self.ancestors.read(index, &mut found).await?;
-        if self.ancestors.is_empty() {
-            return self.read_flattened(chunk, index, blocks, trace).await;
+        if is_clone && self.ancestors.is_empty() {
+            // The volume was flattened meanwhile: ancestors may be gone, and what they had is its own now.
+            return Err(Unread::GaveWay);
         }
         Ok(found.into_bytes())
-    }
-
-    /// The volume was flattened while we read: ancestors may be gone, and what they had is the volume's own now.
-    async fn read_flattened(
-        &self,
-        chunk: Option<&Rc<Chunk>>,
-        index: u32,
-        blocks: Range<u32>,
-        trace: &Trace,
-    ) -> Result<Bytes, Unread> {
-        if let Some(chunk) = chunk {
-            return self.read_own(chunk, blocks, trace).await;
-        }
-        let (chunk, held) = self.volume.hold(index, &blocks, Mode::Shared).await;
-        self.volume.check_stopped()?;
-        let Some(chunk) = chunk else {
-            self.volume.let_go(index, held);
-            return Ok(Buffer::zeroed(blocks.len() * BLOCK as usize).into());
-        };
-        self.read_own(&chunk, blocks, trace).await
     }
 
     /// Finds out which blocks the volume itself has of a chunk, if a member can tell and nobody else is finding out.

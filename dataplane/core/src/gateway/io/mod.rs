@@ -9,6 +9,7 @@ mod for_clones;
 mod layered;
 mod lost;
 mod merge;
+mod packed;
 mod read;
 mod rejoin;
 mod retry;
@@ -16,9 +17,10 @@ mod submit;
 mod write;
 mod zero;
 
-use super::chunk::WriteOp;
+use super::chunk::{Chunk, WriteOp};
 use super::clones::Ancestors;
 use super::cluster::Cluster;
+use super::packs::Packs;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
 use super::volume::Volume;
@@ -38,12 +40,26 @@ const BLOCK: u32 = BLOCK_SIZE as u32;
 pub struct Reader<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
+    packs: Rc<Packs<R, C>>,
     ancestors: Rc<Ancestors<R, C>>,
+    confirmations: Rc<Confirmations<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
-    pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, ancestors: Rc<Ancestors<R, C>>) -> Rc<Reader<R, C>> {
-        Rc::new(Reader { volume, peers, ancestors })
+    pub fn new(
+        volume: Rc<Volume<R>>,
+        peers: Rc<Peers<R, C>>,
+        packs: Rc<Packs<R, C>>,
+        ancestors: Rc<Ancestors<R, C>>,
+    ) -> Rc<Reader<R, C>> {
+        let confirmations = Confirmations::new(volume.clone(), peers.clone());
+        Rc::new(Reader { volume, peers, packs, ancestors, confirmations })
+    }
+
+    /// Whether something lies below the chunk, so that blocks without an entry are not zeros.
+    #[inline]
+    fn is_layered(&self, chunk: &Chunk) -> bool {
+        chunk.pack.is_some() || !self.ancestors.is_empty()
     }
 }
 
@@ -56,7 +72,6 @@ pub struct Writer<R: Runtime, C: Cluster> {
     snapshots: Rc<Snapshots<R, C>>,
     /// Groups of chunks that are being allocated, by the first of each.
     allocating: RefCell<BTreeMap<u32, Event>>,
-    confirmations: Rc<Confirmations<R, C>>,
     spare_ops: Spares<WriteOp>,
 }
 
@@ -67,7 +82,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             volume: reader.volume.clone(),
             peers: reader.peers.clone(),
             ancestors: reader.ancestors.clone(),
-            confirmations: Confirmations::new(reader.volume.clone(), reader.peers.clone()),
+
             reader,
             snapshots,
             allocating: RefCell::default(),

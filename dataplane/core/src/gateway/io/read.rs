@@ -56,7 +56,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         blocks: Range<u32>,
         trace: &Trace,
     ) -> Result<Bytes, Unread> {
-        if self.ancestors.is_empty() {
+        if !self.is_layered(chunk) {
             return self.read_own(chunk, blocks, trace).await;
         }
         self.read_layered(Some(chunk), chunk.index, blocks, trace).await

@@ -72,7 +72,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         waiter: Waiter,
         bypassed: Slots,
     ) {
-        if !self.ancestors.is_empty() {
+        if self.reader.is_layered(chunk) {
             chunk.presence.write(blocks.clone());
         }
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());

@@ -35,7 +35,8 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         if chunk.is_none() && !self.ancestors.have(index) {
             self.volume.let_go(index, held);
             // There was no chunk whose blocks could be zeroed.
-            let done = if is_promised { self.confirmations.confirm_epoch().await } else { self.volume.check_stopped() };
+            let done =
+                if is_promised { self.reader.confirmations.confirm_epoch().await } else { self.volume.check_stopped() };
             return Ok(done?);
         }
         if mode == Mode::Merge {
@@ -50,9 +51,9 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         Ok(())
     }
 
-    /// Blocks of the chunk were zeroed. A clone keeps it: it hides what ancestors have there.
+    /// Blocks of the chunk were zeroed. It is kept if its tombstones hide a pack or ancestors.
     fn may_be_empty(&self, chunk: &Chunk) {
-        if self.ancestors.is_empty() {
+        if !self.reader.is_layered(chunk) {
             chunk.zeroed.set(true);
             self.volume.chunks.emptied.notify();
         }

@@ -119,10 +119,11 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         NotFenced(detail)
     }
 
-    /// The replicas that the volume has on the disk, as far as we know.
+    /// The replicas and fragments that the volume has on the disk, as far as we know.
     fn replicas_on(&self, session: &Session) -> BTreeSet<ReplicaId> {
         let on_disk = |c: &Rc<Chunk>| Some(c.place(c.member_on(session.disk)?).replica);
-        self.volume.chunks.borrow().iter().flatten().filter_map(on_disk).collect()
+        let fragment = |c: &Rc<Chunk>| Some(c.pack.as_ref()?.fragment_on(session.disk)?.replica);
+        self.volume.chunks.borrow().iter().flatten().flat_map(|c| [on_disk(c), fragment(c)]).flatten().collect()
     }
 
     /// What a core's part of the disk holds, page by page. Of others than the volume's members nothing is kept: that

@@ -21,6 +21,12 @@ use std::time::Duration;
 /// Entries of blocks, and the data of those that have any, in order.
 pub type Blocks = (ReadEntries, Bytes);
 
+/// Each entry, with its data or with no bytes.
+pub fn with_data((entries, data): &Blocks) -> impl Iterator<Item = (BlockEntry, &[u8])> {
+    let mut blocks = data.chunks_exact(BLOCK_SIZE);
+    entries.iter().map(move |e| (*e, if e.kind == BlockKind::Data { blocks.next().unwrap_or_default() } else { &[] }))
+}
+
 /// What a member found by reading its blocks back.
 pub struct Scanned {
     /// Of all its entries.

@@ -3,7 +3,7 @@
 use super::Peers;
 use crate::gateway::cluster::{Accomplished, Cluster, NotDone};
 use crate::ports::Runtime;
-use levee_proto::api::{ChangedReplicas, ChunkInfo, ParentInfo, ReplicaChange, VolumeVersions};
+use levee_proto::api::{ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, VolumeVersions};
 use std::fmt::Display;
 use std::time::Duration;
 use tracing::{debug, warn};
@@ -32,6 +32,16 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         check: impl Fn(&ChangedReplicas) -> Result<(), E>,
     ) -> Option<ChangedReplicas> {
         self.insist(waiting, RETRY_CHANGE, || self.cluster.change(changes.to_vec()), check).await
+    }
+
+    /// Repeats the step until its outcome is known. `None`: the gateway stopped.
+    pub async fn change_pack<E: Display>(
+        &self,
+        step: PackStep,
+        check: impl Fn(&ChangedPack) -> Result<(), E>,
+    ) -> Option<ChangedPack> {
+        let request = || self.cluster.change_pack(step.clone());
+        self.insist("a pack waits for the meta server", RETRY_CHANGE, request, check).await
     }
 
     /// Tells what was done about the volume's versions; answers them as they are then. `None`: the gateway stopped.

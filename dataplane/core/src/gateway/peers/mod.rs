@@ -8,6 +8,7 @@ mod backup;
 mod disks;
 mod evictions;
 mod fence;
+mod fragments;
 mod hedge;
 mod history;
 mod members;
@@ -16,18 +17,19 @@ mod session;
 pub mod window;
 
 pub use disks::{ByCore, Named};
+pub use fragments::OpenFragment;
 pub use hedge::hedged;
-pub use members::{Blocks, Scanned, Tally, is_answer, waits_for};
+pub use members::{Blocks, Scanned, Tally, is_answer, waits_for, with_data};
 pub use session::{ReadResponses, SentRead, SentWrite, Session, Waits, WriteAnswers};
 pub use window::Permit;
 
-use super::chunk::{Chunk, Slot};
+use super::chunk::{Chunk, Slot, Swap};
 use super::cluster::{Answer, Cluster, LinkDown};
 use super::volume::{Volume, count};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, oneshot};
 use levee_buffer::Bytes;
-use levee_proto::api::ReplicaPlace;
+use levee_proto::api::{FragmentInfo, ReplicaPlace};
 use levee_proto::wire::{ReplicaSummary, Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, NodeId, Seq, VolumeId};
 use session::{Call, Recipient};
@@ -90,6 +92,8 @@ pub struct Peers<R: Runtime, C: Cluster> {
     woken: Event,
     /// Why the backup that the volume is restored from cannot be read right now.
     backup_problem: RefCell<Option<String>>,
+    /// The counter of the last seq that was written to any fragment.
+    fragment_writes: Cell<u64>,
 }
 
 impl<R: Runtime, C: Cluster> Peers<R, C> {
@@ -103,6 +107,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             is_idle: Cell::new(false),
             woken: Event::new(),
             backup_problem: RefCell::default(),
+            fragment_writes: Cell::new(0),
         })
     }
 
@@ -122,9 +127,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         self.session(chunk.place(slot))
     }
 
-    /// Begins sessions with the disks that a chunk's members are on, where there are none; returns all of them.
+    /// Begins sessions with the disks of a chunk's members and fragments, where there are none; returns all of them.
     pub fn sessions_of(&self, chunk: &Chunk) -> Vec<Rc<Session>> {
-        chunk.members().into_iter().map(|(_, place)| self.session(place)).collect()
+        let mut places: Vec<_> = chunk.members().into_iter().map(|(_, place)| place).collect();
+        if let Some(pack) = &chunk.pack {
+            places.extend(pack.info().fragments.iter().map(FragmentInfo::place));
+        }
+        places.into_iter().map(|place| self.session(place)).collect()
     }
 
     pub fn sessions(&self) -> Vec<Rc<Session>> {
@@ -307,7 +316,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             self.depose(&format!("a newer gateway exists: {detail}"));
         } else if harmless.includes(status) {
             return Err(PeerError::Refused(status, detail));
-        } else if member.is_none_or(|(chunk, slot)| !chunk.look(slot, |m| m.is_gone())) {
+        } else if member.is_none_or(|(chunk, slot)| !may_be_deleted(chunk, slot, status)) {
             self.distrust(session, &format!("{what} was refused: {detail}"));
         }
         Err(PeerError::Lost)
@@ -317,4 +326,9 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     fn wrong(&self, session: &Session, what: &str) -> PeerError {
         self.distrust(session, &format!("{what} got a wrong answer"))
     }
+}
+
+/// The replicas of a packed chunk may be deleted before the response to the commit arrives.
+fn may_be_deleted(chunk: &Chunk, slot: Slot, status: Status) -> bool {
+    chunk.look(slot, |member| member.is_gone()) || (status == Status::UnknownReplica && chunk.swap.get() != Swap::None)
 }

@@ -52,8 +52,8 @@ pub struct SentRead {
     pub chunk: Rc<Chunk>,
     pub slot: Slot,
     pub blocks: Range<u32>,
-    /// The volume had ancestors when the read was sent.
-    pub is_clone: bool,
+    /// The chunk had a pack, or the volume ancestors, when the read was sent.
+    pub is_layered: bool,
     pub session: Rc<Session>,
     pub sent: Duration,
     /// Dropping it makes the caller repeat the read.

@@ -4,6 +4,7 @@
 
 use super::Snapshots;
 use super::diff::{RETRY, addresses, joined};
+use super::packed::Holding;
 use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Stopped;
@@ -45,17 +46,12 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             true => whole_chunk(),
             false => self.ancestors.data_among(index, whole_chunk()).await?,
         };
-        let Some(chunk) = self.volume.chunks.get(index) else { return Ok(data) };
         let mut turn = 0;
-        loop {
-            self.volume.until_served(&chunk).await?;
-            if chunk.is_freed() {
-                return Ok(data);
-            }
+        while let Some(chunk) = self.volume.served_chunk(index).await? {
             if let Some(member) = chunk.some_complete(turn).or_else(|| chunk.some_current()) {
                 let (doubtful, head) = (chunk.doubtful(member), [self.volume.versions.head_view()]);
                 // What an earlier head has shown may be pruned by now.
-                if let Ok(own) = self.peers.tally(&chunk, member, &head).await
+                if let Some(Holding { tally: own, .. }) = self.holding(&chunk, member, &head).await
                     && head == [self.volume.versions.head_view()]
                 {
                     data.subtract(&own.entries);
@@ -67,6 +63,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             turn += 1;
             self.volume.pause(RETRY).await;
         }
+        Ok(data)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::Snapshots;
 use crate::bitmap::BlockSet;
-use crate::gateway::chunk::Chunk;
+
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
@@ -14,7 +14,7 @@ use levee_proto::wire::{BlockEntry, BlockKind};
 use levee_proto::{BLOCKS_PER_CHUNK, Geometry, Seq, Version, View};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::rc::Rc;
+
 use std::time::Duration;
 
 /// Before entries that could not be listed are asked for again.
@@ -52,23 +52,17 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         let geometry = self.volume.opened.geometry;
         let mut pieces = vec![];
         for index in geometry.group_of(group * u32::from(geometry.group_chunks)) {
-            let Some(chunk) = self.volume.chunks.get(index) else { continue };
-            pieces.extend(addresses(geometry, index, &self.changed_blocks(&chunk, from, to).await?));
+            pieces.extend(addresses(geometry, index, &self.changed_blocks(index, from, to).await?));
         }
         Ok(joined(pieces))
     }
 
-    async fn changed_blocks(&self, chunk: &Rc<Chunk>, from: &View, to: &View) -> Result<BlockSet, Stopped> {
-        loop {
-            self.volume.until_served(chunk).await?;
-            if chunk.is_freed() {
-                // It held no data, at any version.
-                return Ok(BlockSet::default());
-            }
+    async fn changed_blocks(&self, index: u32, from: &View, to: &View) -> Result<BlockSet, Stopped> {
+        while let Some(chunk) = self.volume.served_chunk(index).await? {
             if let Some(member) = chunk.some_current() {
                 // Looked at first: what has arrived when it lists its entries may be on its way now.
                 let doubtful = chunk.doubtful(member);
-                if let Ok(entries) = self.peers.list(chunk, member, Seq::ZERO).await {
+                if let Some(entries) = self.list_all(&chunk, member).await {
                     let mut changed = differing(&entries, from, to, !self.ancestors.is_empty());
                     changed.extend(&doubtful.blocks(|version| from.sees(version) != to.sees(version)));
                     return Ok(changed);
@@ -77,6 +71,8 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             self.volume.check_stopped()?;
             self.volume.pause(RETRY).await;
         }
+        // It holds no data, at any version.
+        Ok(BlockSet::default())
     }
 }
 

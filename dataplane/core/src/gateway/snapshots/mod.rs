@@ -5,6 +5,7 @@
 mod data_map;
 mod diff;
 mod hold;
+mod packed;
 mod report_hold;
 mod seal;
 mod usage;
@@ -13,8 +14,9 @@ pub use usage::NotCounted;
 
 use super::clones::Ancestors;
 use super::cluster::{Accomplished, Cluster};
+use super::packs::Packs;
 use super::peers::Peers;
-use super::volume::{Invalid, Volume, check_versions, has_deletions};
+use super::volume::{Invalid, Volume, check_copies, check_versions, has_deletions};
 use crate::ports::Runtime;
 use hold::Hold;
 use levee_proto::api::VolumeVersions;
@@ -24,18 +26,25 @@ use tracing::{info, warn};
 pub struct Snapshots<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
+    packs: Rc<Packs<R, C>>,
     ancestors: Rc<Ancestors<R, C>>,
     pub hold: Hold,
 }
 
 impl<R: Runtime, C: Cluster> Snapshots<R, C> {
-    pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, ancestors: Rc<Ancestors<R, C>>) -> Rc<Snapshots<R, C>> {
-        Rc::new(Snapshots { volume, peers, ancestors, hold: Hold::default() })
+    pub fn new(
+        volume: Rc<Volume<R>>,
+        peers: Rc<Peers<R, C>>,
+        packs: Rc<Packs<R, C>>,
+        ancestors: Rc<Ancestors<R, C>>,
+    ) -> Rc<Snapshots<R, C>> {
+        Rc::new(Snapshots { volume, peers, packs, ancestors, hold: Hold::default() })
     }
 
     /// See [`crate::gateway::Gateway::set_versions`].
     pub fn follow(self: &Rc<Self>, versions: VolumeVersions) -> Result<(), Invalid> {
         check_versions(&versions)?;
+        check_copies(&self.volume.opened, &versions)?;
         let known = &self.volume.versions;
         if versions.number <= known.told().number {
             return Ok(());
@@ -55,7 +64,12 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             info!(volume = %self.volume.name(), "writes at version {} from now on", versions.version);
         }
         let (hold, is_deletion) = (versions.hold, has_deletions(&known.told(), &versions));
+        let copies = self.volume.copies();
         known.follow(versions);
+        if self.volume.copies() != copies {
+            crate::reached!("gateway followed a change of copies");
+            self.volume.chunks.recheck_all();
+        }
         if is_deletion {
             self.peers.broadcast_history();
         }

@@ -7,10 +7,11 @@
 //! after a while.
 
 use super::Snapshots;
+use super::packed::Holding;
 use crate::bitmap::BlockSet;
-use crate::gateway::chunk::Chunk;
+
 use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::Tally;
+
 use crate::gateway::volume::{Stopped, live_views};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
@@ -19,7 +20,7 @@ use levee_proto::units::BLOCK_SIZE;
 use levee_proto::{BLOCKS_PER_CHUNK, View};
 use std::collections::BTreeSet;
 use std::fmt;
-use std::rc::Rc;
+
 use std::time::Duration;
 
 /// Chunks that are counted at a time.
@@ -50,6 +51,9 @@ impl std::error::Error for NotCounted {}
 #[derive(Default)]
 struct Count {
     stored: u64,
+    /// In each replica, and in all fragments.
+    replicated: u64,
+    coded: u64,
     written: u64,
     /// By view, the head's first.
     alone: Vec<u64>,
@@ -82,7 +86,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             exclusive,
             shared: written.saturating_sub(exclusive),
             stored,
-            on_disks: stored * u64::from(self.volume.copies()),
+            on_disks: bytes(count.coded) + bytes(count.replicated) * u64::from(self.volume.copies()),
             snapshots: told.snapshots.iter().enumerate().map(snapshot).collect(),
         }
     }
@@ -99,6 +103,8 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             for count in counts {
                 let count = count?;
                 sum.stored += count.stored;
+                sum.replicated += count.replicated;
+                sum.coded += count.coded;
                 sum.written += count.written;
                 sum.alone.iter_mut().zip(&count.alone).for_each(|(sum, n)| *sum += n);
             }
@@ -116,14 +122,12 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     }
 
     async fn count_chunk(&self, index: u32, views: &[View]) -> Result<Count, Stopped> {
-        let told = match self.volume.chunks.get(index) {
-            Some(chunk) => self.tally(&chunk, views).await?,
-            None => None,
-        };
+        let holding = self.tally(index, views).await?;
         let mut missing = BlockSet::default();
         missing.insert_range(0..BLOCKS_PER_CHUNK);
         let mut count = Count::default();
-        if let Some(told) = told {
+        if let Some(Holding { tally: told, replicated, coded }) = holding {
+            (count.replicated, count.coded) = (replicated, coded);
             count.alone = told.alone.into_iter().map(u64::from).collect();
             count.stored = u64::from(told.stored);
             count.written = u64::from(told.data.len());
@@ -133,17 +137,13 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         Ok(count)
     }
 
-    /// Asks a member of a chunk until one tells. `None`: the chunk was freed, so it held no data at any version.
-    async fn tally(&self, chunk: &Rc<Chunk>, views: &[View]) -> Result<Option<Tally>, Stopped> {
+    /// Asks a member of a chunk until one tells. `None`: there is no chunk at this position.
+    async fn tally(&self, index: u32, views: &[View]) -> Result<Option<Holding>, Stopped> {
         let mut looks = 0;
-        loop {
-            self.volume.until_served(chunk).await?;
-            if chunk.is_freed() {
-                return Ok(None);
-            }
+        while let Some(chunk) = self.volume.served_chunk(index).await? {
             let any = || chunk.some_current().filter(|_| looks >= LOOKS);
             if let Some(member) = chunk.some_complete(looks).or_else(any)
-                && let Ok(told) = self.peers.tally(chunk, member, views).await
+                && let Some(told) = self.holding(&chunk, member, views).await
             {
                 return Ok(Some(told));
             }
@@ -151,5 +151,6 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             looks += 1;
             self.volume.pause(RETRY).await;
         }
+        Ok(None)
     }
 }

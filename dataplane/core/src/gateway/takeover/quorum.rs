@@ -71,13 +71,11 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
 /// Whether enough is known of a chunk's members to tell what was acknowledged before its present replica set came into
 /// being. `adopted`: of those that have a replica; in the first set it takes none, for there was nothing before.
 pub(super) fn has_elder(config: ConfigNo, mut adopted: impl Iterator<Item = Epoch>) -> bool {
-    config == ConfigNo::FIRST
-        || adopted.any(|epoch| is_elder(config, epoch))
-        || crate::mutant!("newcomers alone decide")
+    config.is_first() || adopted.any(|epoch| is_elder(config, epoch)) || crate::mutant!("newcomers alone decide")
 }
 
 /// Whether a member that has adopted this epoch would have what it acknowledged before the present replica set came
 /// into being: a newcomer holds only what it was given since. The first set has no newcomers.
 pub(super) fn is_elder(config: ConfigNo, adopted: Epoch) -> bool {
-    config == ConfigNo::FIRST || adopted > Epoch(0)
+    config.is_first() || adopted > Epoch(0)
 }

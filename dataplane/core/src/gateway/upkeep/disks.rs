@@ -3,7 +3,7 @@
 
 use super::resync::Resync;
 use super::slow_disks::SlowDisks;
-use crate::gateway::chunk::{Chunk, Stage};
+use crate::gateway::chunk::{Chunk, Pack, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::{Peers, Session};
@@ -61,6 +61,11 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
         debug!(volume = %self.volume.name(), node = %session.node, disk = %session.disk, "fenced");
         let chunks = self.volume.chunks.all();
         chunks.iter().filter(|c| c.stage() != Stage::InDoubt).for_each(|c| self.writer.rejoin(c, session));
+        for pack in chunks.iter().flat_map(|chunk| &chunk.pack) {
+            if let Some(fragment) = pack.fragment_on(session.disk) {
+                pack.found(&fragment, session.replicas.borrow().get(&fragment.replica));
+            }
+        }
         self.volume.changed.notify();
     }
 
@@ -92,7 +97,12 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
         let live_member = |c: &Rc<Chunk>| c.member_on(session.disk).filter(|slot| c.look(*slot, |m| m.is_live()));
         let found = self.volume.chunks.all().into_iter().find_map(|c| Some((live_member(&c)?, c)));
         if let Some((slot, chunk)) = found {
-            self.peers.probe(&chunk, slot).await;
+            return self.peers.probe(&chunk, slot).await;
+        }
+        let sound = |pack: &Pack| pack.fragment_on(session.disk).filter(|fragment| pack.is_sound(fragment.number));
+        let mut packs = self.volume.chunks.all().into_iter().filter_map(|c| c.pack.clone());
+        if let Some((fragment, pack)) = packs.find_map(|pack| Some((sound(&pack)?, pack))) {
+            self.peers.probe_fragment((pack.id, pack.code), &fragment).await;
         }
     }
 

@@ -9,6 +9,7 @@ use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::clones::{Ancestors, Found, Priority};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::io::{Reader, Writer};
+use crate::gateway::packs::Packs;
 use crate::gateway::snapshots::Snapshots;
 use crate::gateway::volume::{Failure, Stopped, Unread, Volume};
 use crate::ports::Runtime;
@@ -27,6 +28,7 @@ const GUEST_BLOCKS: u32 = 128;
 
 pub struct Flattening<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
+    pub packs: Rc<Packs<R, C>>,
     pub ancestors: Rc<Ancestors<R, C>>,
     pub snapshots: Rc<Snapshots<R, C>>,
     pub reader: Rc<Reader<R, C>>,
@@ -119,13 +121,12 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
         if wanted.is_empty() {
             return Ok(0);
         }
-        let chunk = match self.volume.chunks.get(index) {
-            Some(chunk) => chunk,
-            None => self.writer.allocated(index).await?,
-        };
+        if self.volume.chunks.get(index).is_none() {
+            self.writer.allocated(index).await?;
+        }
         let mut copied = 0;
         while let Some(run) = wanted.next_run(0, blocks.len() as u32) {
-            let Some(held) = self.hold_lacking(&chunk, &mut wanted, &run).await? else { continue };
+            let Some((chunk, held)) = self.hold_lacking(index, &mut wanted, &run).await? else { continue };
             let at = (run.start - blocks.start) as usize * BLOCK_SIZE;
             let data = bytes.slice(at..at + run.len() * BLOCK_SIZE);
             self.writer.write_held(&chunk, run.clone(), self.writer.payload(index, run.start, data), held).await?;
@@ -137,30 +138,40 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
 
     /// The blocks of a range that the volume does not have itself; `None`: it has nothing of the chunk.
     async fn lacking(&self, index: u32, blocks: &Range<u32>) -> Result<Option<BlockSet>, Stopped> {
-        let Some(chunk) = self.volume.chunks.get(index) else { return Ok(None) };
-        loop {
-            self.volume.until_served(&chunk).await?;
+        while let Some(chunk) = self.volume.served_chunk(index).await? {
             self.reader.list_presence(&chunk).await;
-            if let Some(missing) = chunk.presence.missing(blocks) {
+            if let Some(packed) = self.packed_blocks(&chunk).await
+                && let Some(mut missing) = chunk.presence.missing(blocks)
+            {
+                missing.subtract(&packed);
                 return Ok(Some(missing));
             }
             self.volume.pause(RETRY).await;
-            self.volume.check_stopped()?;
         }
+        Ok(None)
+    }
+
+    /// The blocks that the head finds in the chunk's pack; `None`: that cannot be read now.
+    async fn packed_blocks(&self, chunk: &Chunk) -> Option<BlockSet> {
+        let Some(pack) = chunk.pack.as_ref().filter(|_| !crate::mutant!("flattening overwrites a pack")) else {
+            return Some(BlockSet::default());
+        };
+        let index = self.packs.index(self.packs.own(pack)).await.ok()?;
+        Some(index.presence(&self.volume.versions.head_view()).0)
     }
 
     /// Locks a run if the volume still lacks all of it; else takes what it has out of what is wanted.
     async fn hold_lacking(
         &self,
-        chunk: &Rc<Chunk>,
+        index: u32,
         wanted: &mut BlockSet,
         run: &Range<u32>,
-    ) -> Result<Option<Held>, Stopped> {
-        let held = chunk.locks.acquire(run.clone(), Mode::Exclusive).held().await;
-        self.volume.until_served(chunk).await?;
-        let Some(lacks) = self.lacking(chunk.index, run).await? else { return Ok(Some(held)) };
+    ) -> Result<Option<(Rc<Chunk>, Held)>, Stopped> {
+        let (chunk, held) = self.volume.hold(index, run, Mode::Exclusive).await;
+        let chunk = chunk.expect("the chunks of a clone are not freed");
+        let lacks = self.lacking(index, run).await?.unwrap_or_default();
         let had: Vec<u32> = run.clone().filter(|b| !lacks.contains(*b)).collect();
         had.iter().for_each(|b| wanted.remove(*b));
-        Ok(had.is_empty().then_some(held))
+        Ok(had.is_empty().then_some((chunk, held)))
     }
 }

@@ -7,6 +7,7 @@ mod compare;
 mod disks;
 mod flatten;
 mod free;
+mod packing;
 mod prune;
 mod quarantine;
 mod reclaim;
@@ -22,21 +23,25 @@ pub use scrub::Scrubbed;
 use super::clones::Ancestors;
 use super::cluster::Cluster;
 use super::io::{Reader, Writer};
+use super::packs::Packs;
 use super::peers::{Peers, Session};
 use super::snapshots::Snapshots;
 use super::takeover::Takeover;
 use super::volume::Volume;
 use crate::ports::Runtime;
+use crate::sync::join_all;
 use commit::Commits;
 use disks::Disks;
 use flatten::Flattening;
 use free::Freeing;
+use packing::Packing;
 use prune::Pruning;
 use reclaim::Reclaiming;
 use replica_sets::ReplicaSets;
 use resync::Resync;
 use scrub::Scrub;
 use slow_disks::SlowDisks;
+use std::pin::Pin;
 use std::rc::Rc;
 use verify::Verify;
 
@@ -44,6 +49,7 @@ use verify::Verify;
 pub struct Parts<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
+    pub packs: Rc<Packs<R, C>>,
     pub ancestors: Rc<Ancestors<R, C>>,
     pub snapshots: Rc<Snapshots<R, C>>,
     pub reader: Rc<Reader<R, C>>,
@@ -61,13 +67,14 @@ pub struct Upkeep<R: Runtime, C: Cluster> {
     replica_sets: Rc<ReplicaSets<R, C>>,
     flattening: Rc<Flattening<R, C>>,
     freeing: Rc<Freeing<R, C>>,
+    packing: Rc<Packing<R, C>>,
     pub scrub: Rc<Scrub<R, C>>,
     pub verify: Verify<R, C>,
 }
 
 impl<R: Runtime, C: Cluster> Upkeep<R, C> {
     pub fn new(parts: Parts<R, C>) -> Upkeep<R, C> {
-        let Parts { volume, peers, ancestors, snapshots, reader, writer, takeover } = parts;
+        let Parts { volume, peers, packs, ancestors, snapshots, reader, writer, takeover } = parts;
         let (v, p, r, w) = (|| volume.clone(), || peers.clone(), || reader.clone(), || writer.clone());
         let slow = Rc::new(SlowDisks { volume: v(), peers: p(), writer: w(), takeover });
         let resync = Resync { volume: v(), peers: p(), reader: r(), writer: w() };
@@ -81,10 +88,18 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             pruning: Rc::new(Pruning { volume: v(), peers: p(), snapshots: snapshots.clone(), commits: of_pruning }),
             reclaiming: Rc::new(Reclaiming { volume: v(), peers: p() }),
             replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w() }),
-            flattening: Rc::new(Flattening { volume: v(), ancestors, snapshots, reader: r(), writer: w() }),
+            flattening: Rc::new(Flattening {
+                volume: v(),
+                packs: packs.clone(),
+                ancestors,
+                snapshots,
+                reader: r(),
+                writer: w(),
+            }),
             freeing: Rc::new(Freeing { volume: v(), peers: p() }),
-            scrub: Rc::new(Scrub { volume: v(), peers: p(), reader: r() }),
-            verify: Verify { volume: v(), peers: p(), reader: r() },
+            packing: Rc::new(Packing::new(v(), p(), packs.clone(), r())),
+            scrub: Rc::new(Scrub { volume: v(), peers: p(), reader: r(), packs: packs.clone() }),
+            verify: Verify { volume: v(), peers: p(), reader: r(), packs },
         }
     }
 
@@ -94,11 +109,14 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             (self.slow.clone(), self.disks.clone(), self.commits.clone(), self.pruning.clone());
         let (sets, flattening, freeing, scrub) =
             (self.replica_sets.clone(), self.flattening.clone(), self.freeing.clone(), self.scrub.clone());
-        let (rt, reclaiming) = (&self.volume.rt, self.reclaiming.clone());
+        let (rt, reclaiming, packing) = (&self.volume.rt, self.reclaiming.clone(), self.packing.clone());
         rt.spawn(async move { slow.watch().await });
         rt.spawn(async move { disks.create_replicas().await });
         rt.spawn(async move { commits.run().await });
-        rt.spawn(async move { pruning.run().await });
+        // Both wait for the same event, so a volume without packs has no further task to wake.
+        let jobs: [Pin<Box<dyn Future<Output = ()>>>; 2] =
+            [Box::pin(async move { pruning.run().await }), Box::pin(async move { packing.run().await })];
+        rt.spawn(async move { drop(join_all(jobs).await) });
         rt.spawn(async move { reclaiming.run().await });
         rt.spawn(async move { sets.run().await });
         rt.spawn(async move { flattening.run().await });

@@ -8,7 +8,7 @@
 //! space is freed by `reclaim.rs`.
 
 use super::commit::Commits;
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Swap};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::peers::{ByCore, PeerError, Peers};
 use crate::gateway::snapshots::Snapshots;
@@ -54,13 +54,23 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
                 self.until_due(&told).await;
                 continue;
             }
-            if left == 0 && versions.told().number == told.number {
+            if left == 0 && versions.told().number == told.number && self.are_packs_pruned(&told) {
                 self.snapshots.accomplished(Accomplished::Pruned(told.number)).await;
             }
             if versions.told().number == told.number {
                 volume.pause(POLL).await;
             }
         }
+    }
+
+    /// Packs lose the entries of hidden ranges by merging. One that is being committed may have such entries.
+    fn are_packs_pruned(&self, told: &VolumeVersions) -> bool {
+        let views = live_views(told);
+        let is_pruned = |chunk: &Rc<Chunk>| {
+            chunk.swap.get() == Swap::None
+                && chunk.pack.as_ref().is_none_or(|pack| pack.is_pruned(&views) == Some(true))
+        };
+        self.volume.chunks.borrow().iter().flatten().all(is_pruned) || crate::mutant!("pruning ignores packs")
     }
 
     /// Waits until the meta server wants something pruned, or it is time to look again.

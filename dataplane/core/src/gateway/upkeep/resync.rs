@@ -7,7 +7,7 @@
 //! replaces older ones.
 
 use super::compare::Settled;
-use crate::gateway::chunk::{Chunk, Slot, Step, ToCopy};
+use crate::gateway::chunk::{Chunk, Slot, Step, Swap, ToCopy};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried, Writer};
 use crate::gateway::peers::{Blocks, Peers, Session};
@@ -89,7 +89,8 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
 
     /// Takes one step, unless one is under way; whether it succeeded.
     async fn advance(&self, chunk: &Rc<Chunk>, session: &Rc<Session>, generation: u64) -> bool {
-        let Some(slot) = chunk.member_on(session.disk) else { return false };
+        // The replicas of a chunk that is being replaced may have been deleted, and must not be created again.
+        let Some(slot) = chunk.member_on(session.disk).filter(|_| chunk.swap.get() == Swap::None) else { return false };
         let Some(step) = chunk.next_step(slot).filter(|_| chunk.begin_step(slot)) else { return false };
         let member = Behind { chunk, slot, session, generation };
         let done = match step {

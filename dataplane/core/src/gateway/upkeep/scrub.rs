@@ -2,9 +2,10 @@
 //! go on. What is found bad is copied from another member.
 
 use super::compare::{Settled, are_alike};
-use crate::gateway::chunk::{Chunk, Slot};
+use crate::gateway::chunk::{Chunk, Pack, Slot, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
+use crate::gateway::packs::{Flaw, Packs};
 use crate::gateway::peers::{Peers, Waits};
 use crate::gateway::volume::{Stopped, Volume, count};
 use crate::ports::Runtime;
@@ -43,6 +44,7 @@ pub struct Scrub<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
     pub reader: Rc<Reader<R, C>>,
+    pub packs: Rc<Packs<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> Scrub<R, C> {
@@ -99,6 +101,11 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
 
     async fn scrub_chunk(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) -> Result<(), Stopped> {
         self.volume.check_stopped()?;
+        // It may have been packed since the pass began.
+        let Some(chunk) = &self.volume.chunks.get(chunk.index) else { return Ok(()) };
+        if let Some(pack) = &chunk.pack {
+            self.scrub_pack(chunk, pack, found).await;
+        }
         if !chunk.is_served() {
             found.skipped += chunk.copies() as u64;
             return Ok(());
@@ -109,6 +116,19 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
             }
         }
         self.compare_digests(chunk, found).await
+    }
+
+    async fn scrub_pack(&self, chunk: &Chunk, pack: &Pack, found: &mut Scrubbed) {
+        let scrubbed = self.packs.scrub(pack).await;
+        found.blocks += scrubbed.blocks;
+        // The fragments of a pack that was merged meanwhile are deleted.
+        for (_, flaw) in scrubbed.flaws.values().filter(|_| chunk.swap.get() == Swap::None) {
+            *match flaw {
+                Flaw::Unreachable => &mut found.skipped,
+                Flaw::Bad => &mut found.bad,
+                Flaw::Different => &mut found.different,
+            } += 1;
+        }
     }
 
     /// Reads a copy back; whether all of it could be looked at.

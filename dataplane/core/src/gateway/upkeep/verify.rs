@@ -1,9 +1,10 @@
 //! Comparing all copies of a volume, by digest and by content.
 
 use super::compare::are_alike;
-use crate::gateway::chunk::{Chunk, Held, Mode, Slot};
+use crate::gateway::chunk::{Chunk, Held, Mode, Slot, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
+use crate::gateway::packs::Packs;
 use crate::gateway::peers::{PeerError, Peers, Scanned, Waits};
 use crate::gateway::volume::{Stopped, Volume};
 use crate::ports::Runtime;
@@ -25,6 +26,7 @@ pub struct Verify<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
     pub reader: Rc<Reader<R, C>>,
+    pub packs: Rc<Packs<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> Verify<R, C> {
@@ -46,6 +48,7 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         for (done, chunk) in chunks.iter().enumerate() {
             tell(VerifyEvent::Progress { done: done as u32, total: chunks.len() as u32 });
             self.verify_chunk(chunk, end, &mut report).await?;
+            self.verify_pack(chunk.index, &mut report).await;
         }
         Ok(report)
     }
@@ -129,6 +132,27 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         }
         report.blocks += scans.iter().flatten().map(|s| u64::from(s.blocks)).max().unwrap_or(0);
         Ok(())
+    }
+
+    /// Starts over if the pack is merged, or a fragment moved, meanwhile.
+    async fn verify_pack(&self, chunk_index: u32, report: &mut VerifyReport) {
+        while let Some(chunk) = self.volume.chunks.get(chunk_index)
+            && let Some(pack) = &chunk.pack
+        {
+            let before = pack.info().clone();
+            let scrubbed = self.packs.scrub(pack).await;
+            let has_changed = chunk.swap.get() != Swap::None || pack.is_moving.get() || *pack.info() != before;
+            if has_changed && !scrubbed.flaws.is_empty() && !self.volume.is_stopped() {
+                self.volume.pause(POLL).await;
+                continue;
+            }
+            report.blocks += u64::from(before.data_blocks);
+            for (number, (fragment, flaw)) in scrubbed.flaws {
+                let problem = format!("fragment {number} of its pack {flaw}");
+                note(report, VerifyMismatch { chunk_index, node: fragment.node, disk: fragment.disk, problem });
+            }
+            return;
+        }
     }
 
     /// No write is under way, and all copies that were scanned are current: what they hold is decided.

@@ -52,5 +52,9 @@ pub fn check_chunks(volume: &OpenedVolume, size: u64, chunks: &[ChunkInfo]) -> R
             return Err(Invalid(format!("chunk {} has two copies on one disk", c.chunk)));
         }
     }
-    Ok(())
+    check_packs(chunks)
+}
+
+pub fn check_packs(chunks: &[ChunkInfo]) -> Result<(), Invalid> {
+    Invalid::unless(chunks.iter().flat_map(|c| &c.pack).all(|pack| pack.is_valid()), "a pack is malformed")
 }

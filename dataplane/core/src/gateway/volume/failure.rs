@@ -17,7 +17,7 @@ pub enum Unread {
     Stopped(Stopped),
     /// No copy can be read at this moment; what may change that.
     NotNow(Listener),
-    /// Somebody waits for what is held meanwhile.
+    /// To be repeated at once: it yielded its blocks to a write, its chunk was packed, or its volume flattened.
     GaveWay,
     Lost,
 }

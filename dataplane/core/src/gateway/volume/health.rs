@@ -53,7 +53,7 @@ impl<R: Runtime> Volume<R> {
             if !chunk.is_served() {
                 health.waiting += 1;
                 health.new += u32::from(chunk.is_just_allocated());
-            } else if chunk.is_healthy() && chunk.copies() >= usize::from(self.copies()) {
+            } else if chunk.is_healthy() && !chunk.has_degraded_pack() && chunk.copies() >= usize::from(self.copies()) {
                 health.healthy += 1;
             } else {
                 health.degraded += 1;
@@ -73,8 +73,8 @@ impl<R: Runtime> Volume<R> {
         self.chunks.all().iter().map(|c| c.leaving(&leaving)).sum()
     }
 
-    /// Whether a chunk has fewer copies that are up to date than it should.
+    /// Whether a chunk has fewer copies that are up to date, or fewer sound fragments, than it should.
     pub fn is_short(&self, chunk: &Chunk) -> bool {
-        chunk.current_members() < usize::from(self.copies())
+        chunk.has_degraded_pack() || chunk.current_members() < usize::from(self.copies())
     }
 }

@@ -10,7 +10,7 @@ mod pace;
 mod versions;
 
 pub use super::chunk::Trace;
-pub use check::{Invalid, check_chunks, check_copies, check_size};
+pub use check::{Invalid, check_chunks, check_copies, check_packs, check_size};
 pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
@@ -26,6 +26,7 @@ use levee_proto::wire::MAX_SUMMARIES;
 use levee_proto::{Epoch, NodeId, Seq, VolumeId};
 use pace::Pace;
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::Duration;
 use tracing::info;
 
@@ -52,6 +53,10 @@ pub struct Options {
     pub takeover_grace: Duration,
     /// Replicas of which a fenced disk tells in one message.
     pub replicas_per_page: u32,
+    /// A chunk with fewer blocks of data is not packed.
+    pub min_pack_blocks: u32,
+    /// Reads of packs are counted in windows of this length.
+    pub heat_window: Duration,
 }
 
 impl Default for Options {
@@ -65,6 +70,8 @@ impl Default for Options {
             commit_period: Duration::from_secs(2),
             takeover_grace: Duration::from_millis(300),
             replicas_per_page: MAX_SUMMARIES as u32,
+            min_pack_blocks: 1024,
+            heat_window: Duration::from_secs(10),
         }
     }
 }
@@ -80,6 +87,12 @@ pub struct Counters {
     pub bad_blocks: Cell<u64>,
     /// Writes that wait for space right now.
     pub without_space: Cell<u64>,
+    pub committed_packs: Cell<u64>,
+    pub degraded_reads: Cell<u64>,
+    /// Packs that are kept on SSDs right now.
+    pub hot_packs: Cell<u32>,
+    /// Why some chunk cannot be packed, or some fragment not be rebuilt.
+    pub pack_problem: RefCell<Option<String>>,
 }
 
 /// Adds to a counter.
@@ -242,6 +255,18 @@ impl<R: Runtime> Volume<R> {
         if !self.is_stopped() {
             timeout(&self.rt, time, ended).await;
         }
+    }
+
+    /// Waits until the chunk that is at this position now is served. It may be another one than at the last call: a
+    /// chunk that has ended may have been packed.
+    pub async fn served_chunk(&self, index: u32) -> Result<Option<Rc<Chunk>>, Stopped> {
+        while let Some(chunk) = self.chunks.get(index) {
+            self.until_served(&chunk).await?;
+            if chunk.is_served() {
+                return Ok(Some(chunk));
+            }
+        }
+        Ok(None)
     }
 
     /// Waits until the chunk is served, or was given back.

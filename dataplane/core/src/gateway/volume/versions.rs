@@ -54,7 +54,8 @@ impl Versions {
     /// do.
     pub fn progress(&self) -> u64 {
         let told = self.told.borrow();
-        let is_busy = told.pending.is_some() || told.prune || told.flatten;
+        let is_busy =
+            told.pending.is_some() || told.prune || told.flatten || told.cold.as_ref().is_some_and(|cold| cold.pass);
         if is_busy { self.progress.get() } else { 0 }
     }
 

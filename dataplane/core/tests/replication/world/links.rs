@@ -7,7 +7,8 @@ use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
 use levee_proto::api::{
-    ByteRange, ChangedReplicas, ChunkInfo, ParentInfo, ReplicaChange, RestoreSource, VolumeVersions,
+    ByteRange, ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, RestoreSource,
+    VolumeVersions,
 };
 use levee_proto::wire::{Reply, Request};
 use levee_proto::{BLOCK_SIZE, ChunkId, DiskId, Epoch, NodeId, VolumeId};
@@ -129,6 +130,16 @@ impl Cluster for TestLinks {
         async move {
             world.0.rt.sleep(Duration::from_millis(1)).await;
             world.allocate(id, epoch, indexes)
+        }
+    }
+
+    fn change_pack(&self, step: PackStep) -> impl Future<Output = Result<ChangedPack, NotDone>> + 'static {
+        let (world, id, epoch) = (self.world.clone(), self.volume, self.epoch);
+        async move {
+            world.0.rt.sleep(Duration::from_millis(1)).await;
+            let response = world.change_pack(id, epoch, step);
+            world.0.rt.sleep(Duration::from_millis(1)).await;
+            response
         }
     }
 

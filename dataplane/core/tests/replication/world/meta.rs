@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    fn change_versions(&self, id: VolumeId, change: impl FnOnce(&mut VolumeVersions)) -> VolumeVersions {
+    pub fn change_versions(&self, id: VolumeId, change: impl FnOnce(&mut VolumeVersions)) -> VolumeVersions {
         let mut volumes = self.0.volumes.borrow_mut();
         let volume = volumes.get_mut(&id).unwrap();
         let versions = &mut volume.versions;
@@ -292,7 +292,7 @@ impl World {
         }))
     }
 
-    fn check_epoch(&self, id: VolumeId, epoch: Epoch) -> Result<(), NotDone> {
+    pub(super) fn check_epoch(&self, id: VolumeId, epoch: Epoch) -> Result<(), NotDone> {
         match epoch.0 == self.0.volumes.borrow()[&id].epoch {
             true => Ok(()),
             false => Err(NotDone::Fenced("a newer epoch exists".into())),
@@ -411,8 +411,13 @@ impl World {
                 let node = nodes[((id + k) % nodes.len() as u64) as usize];
                 ReplicaPlace { replica: ReplicaId(id * 10 + k), node, disk: DiskId(node.0) }
             };
-            let info =
-                ChunkInfo { index, chunk: ChunkId(id), config: ConfigNo::FIRST, replicas: (0..3).map(place).collect() };
+            let info = ChunkInfo {
+                index,
+                chunk: ChunkId(id),
+                config: ConfigNo::FIRST,
+                replicas: (0..3).map(place).collect(),
+                pack: None,
+            };
             chunks.entry(index).or_insert(info).clone()
         });
         Ok(made.collect())

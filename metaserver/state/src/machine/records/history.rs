@@ -26,6 +26,9 @@ pub struct History {
     pub prune: Option<u64>,
     /// What ancestors have, or the backup, is being copied into the volume.
     pub flatten: bool,
+    /// The number from which on all chunks are to be packed; none once the gateway has done so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pack: Option<u64>,
     /// The backup that it holds, or will: see [`crate::volumes::restore`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restore: Option<Box<RestoreSource>>,
@@ -56,6 +59,7 @@ pub(crate) static NO_HISTORY: History = History {
     sealed: Version(0),
     prune: None,
     flatten: false,
+    pack: None,
     restore: None,
     deleted: false,
     mirror: None,
@@ -125,7 +129,7 @@ impl History {
 
     /// Whether a gateway has something to do that nobody waits for in front of a screen.
     pub fn has_chores(&self) -> bool {
-        self.prune.is_some() || self.flatten || self.pending().is_some()
+        self.prune.is_some() || self.flatten || self.pack.is_some() || self.pending().is_some()
     }
 
     pub fn named(&self, name: &str) -> Option<(Version, &Snapshot)> {

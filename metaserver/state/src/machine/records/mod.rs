@@ -7,6 +7,7 @@ pub(super) mod history;
 pub(super) mod keys;
 pub(super) mod maintenance;
 pub(super) mod nodes;
+pub(super) mod packs;
 pub(super) mod projects;
 pub(super) mod qos;
 pub(super) mod rebalance;
@@ -16,5 +17,5 @@ pub(super) mod security;
 pub(super) mod tables;
 pub(super) mod volumes;
 
-pub use {encryption::*, events::*, history::*, keys::*, nodes::*, qos::*, schedules::*, volumes::*};
+pub use {encryption::*, events::*, history::*, keys::*, nodes::*, packs::*, qos::*, schedules::*, volumes::*};
 pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, security::*, tables::*};

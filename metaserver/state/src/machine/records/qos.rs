@@ -1,7 +1,7 @@
 //! Volume types, and the I/O settings of projects and volumes.
 
 use crate::limits::{BANDWIDTH_RANGE, IOPS_RANGE};
-use levee_proto::api::{IoPolicy, IoRates, ProjectQos, StorageSettings, VolumeQos};
+use levee_proto::api::{ColdPolicy, IoPolicy, IoRates, ProjectQos, StorageSettings, VolumeQos};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -11,6 +11,9 @@ pub(crate) struct QosTables {
     /// Of the types that set a class or copies.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub storage: BTreeMap<String, StorageSettings>,
+    /// Of the types that have a cold policy.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cold: BTreeMap<String, ColdPolicy>,
     /// Only projects that have a setting are listed.
     pub projects: BTreeMap<String, ProjectQos>,
 }

@@ -2,7 +2,7 @@
 
 use crate::limits::MAX_NOTED_REPLICAS;
 use crate::machine::records::volumes::Chunk;
-use levee_proto::api::{HeldPosition, HeldReplica, HoldReason, ReplicaPlace};
+use levee_proto::api::{HeldPosition, HeldReplica, HoldReason, PackInfo, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +57,9 @@ pub(crate) struct Recovery {
     /// The replicas of chunks of the lost part, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub found: BTreeMap<VolumeId, BTreeMap<ChunkId, Vec<FoundReplica>>>,
+    /// Fragments that the state does not know, until all have reported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub packs: BTreeMap<VolumeId, BTreeMap<ChunkId, FoundPack>>,
     /// The disks that were not dead when the generation began, until all have reported.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub expected: BTreeSet<DiskId>,
@@ -97,6 +100,14 @@ pub(crate) struct FoundReplica {
     pub place: ReplicaPlace,
     pub config: ConfigNo,
     pub position: Option<HeldPosition>,
+}
+
+/// See [`crate::cluster::found_packs`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FoundPack {
+    pub index: Option<u32>,
+    /// With only the fragments that the state does not know.
+    pub pack: PackInfo,
 }
 
 /// The extent of the losses of a volume that an operator has accepted.
@@ -153,6 +164,7 @@ impl Recovery {
     pub fn forget_reports(&mut self) {
         self.newer.clear();
         self.unverified.clear();
+        self.packs.clear();
         // The chunks stay, so that one which is not reported again counts as lost.
         self.found.values_mut().flat_map(BTreeMap::values_mut).for_each(Vec::clear);
         self.held.clear();
@@ -194,6 +206,7 @@ impl Recovery {
     /// The volume no longer exists.
     pub fn forget(&mut self, volume: VolumeId) {
         self.found.remove(&volume);
+        self.packs.remove(&volume);
         self.unverified.remove(&volume);
         self.lost.remove(&volume);
         self.written.remove(&volume);

@@ -2,11 +2,12 @@
 
 use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
+use crate::machine::records::packs::Cold;
 use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
-    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, Problem, ReplicaPlace, SnapshotState,
-    TemporaryUse, Tenure, Writer,
+    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, PackInfo, Problem, ReplicaPlace,
+    SnapshotState, TemporaryUse, Tenure, Writer,
 };
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
@@ -87,6 +88,9 @@ pub struct Volume {
     pub temporary: Option<Box<(u64, TemporaryUse)>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_pass: Option<LocalPass>,
+    /// Present once it has had a cold policy of its own, or a pack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cold: Option<Box<Cold>>,
     /// Present while chunks may lack its `class` or `copies`: see [`crate::placement::storage_changes`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_change: Option<Box<StorageChange>>,
@@ -183,6 +187,7 @@ impl Volume {
             last_backup: None,
             temporary: None,
             local_pass: None,
+            cold: None,
             storage_change: None,
         }
     }
@@ -207,6 +212,12 @@ impl Volume {
     /// What the head sees.
     pub fn view(&self) -> View {
         View { version: self.version, hidden: self.history().hidden.clone().into() }
+    }
+
+    /// The replicas of its chunks, and the fragments of its packs, reserved ones included.
+    pub fn places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
+        let reserved = self.cold.iter().flat_map(|cold| &cold.reserved).flat_map(|one| fragment_places(&one.pack));
+        self.chunks.values().flat_map(Chunk::places).chain(reserved)
     }
 
     /// How many chunks a volume of this size has.
@@ -364,17 +375,35 @@ pub struct Chunk {
     pub id: ChunkId,
     pub config: ConfigNo,
     pub replicas: Vec<ReplicaPlace>,
+    /// See [`crate::placement::packs`].
+    #[serde(default)]
+    pub pack: Option<Box<PackInfo>>,
 }
 
 impl Chunk {
-    pub(crate) fn info(&self, index: u32) -> ChunkInfo {
-        ChunkInfo { index, chunk: self.id, config: self.config, replicas: self.replicas.clone() }
+    pub fn info(&self, index: u32) -> ChunkInfo {
+        let (replicas, pack) = (self.replicas.clone(), self.pack.clone());
+        ChunkInfo { index, chunk: self.id, config: self.config, replicas, pack }
     }
+
+    /// Its replicas, and the fragments of its pack.
+    pub fn places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
+        let fragments = self.pack.iter().flat_map(|pack| fragment_places(pack));
+        self.replicas.iter().map(|place| (self.id, *place)).chain(fragments)
+    }
+}
+
+pub(crate) fn fragment_places(pack: &PackInfo) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
+    pack.fragments.iter().map(|fragment| (pack.id, fragment.place()))
 }
 
 impl Serialize for Chunk {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let replicas: Vec<_> = self.replicas.iter().map(|r| (r.replica, r.node, r.disk)).collect();
-        (self.id, self.config, replicas).serialize(serializer)
+        let Some(pack) = &self.pack else { return (self.id, self.config, replicas).serialize(serializer) };
+        let fragments: Vec<_> = pack.fragments.iter().map(|f| (f.number, f.replica, f.node, f.disk, f.class)).collect();
+        let code = (pack.code.data, pack.code.parity);
+        let pack = (pack.id, code, pack.version, pack.data_blocks, pack.fragment_blocks, fragments);
+        (self.id, self.config, replicas, pack).serialize(serializer)
     }
 }

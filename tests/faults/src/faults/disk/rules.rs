@@ -37,6 +37,10 @@ pub enum Trouble {
     Slow {
         each: Duration,
     },
+    /// Each access takes so long.
+    Delay {
+        each: Duration,
+    },
 }
 
 /// The trouble of one disk, shared by its file system and whoever does faults.
@@ -86,6 +90,7 @@ impl Rules {
             let until = match state.trouble {
                 Trouble::Stall { until } => until,
                 Trouble::Slow { each } if access == Access::Write => begun + each,
+                Trouble::Delay { each } => begun + each,
                 _ => break,
             };
             let left = until.saturating_duration_since(Instant::now());
@@ -97,7 +102,7 @@ impl Rules {
             state = self.wait(state, left);
         }
         let fails = match &mut state.trouble {
-            Trouble::None | Trouble::Stall { .. } | Trouble::Slow { .. } => false,
+            Trouble::None | Trouble::Stall { .. } | Trouble::Slow { .. } | Trouble::Delay { .. } => false,
             Trouble::FailAll => true,
             Trouble::FailReads => access == Access::Read,
             Trouble::FailSome { access: kind, left } => {

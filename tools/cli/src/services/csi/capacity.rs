@@ -67,8 +67,11 @@ async fn in_cluster(meta: &MetaClient, class: Option<DiskClass>, copies: u8) -> 
     if cluster.level == CapacityLevel::Full || nodes.len() < copies.into() {
         return Ok(NO_ROOM);
     }
-    // A chunk reserves its whole size, however little of it is written.
-    let taken = |disk: &DiskInfo| disk.replicas.saturating_mul(CHUNK_SIZE).max(disk.used.unwrap_or(0));
+    // A chunk reserves its whole size, however little of it is written. Fragments and successors are much smaller, and
+    // a disk's count does not tell them apart.
+    let has_packs = meta.volumes().await?.iter().any(|volume| volume.cold.as_ref().is_some_and(|cold| cold.packs > 0));
+    let reserved = if has_packs { 0 } else { CHUNK_SIZE };
+    let taken = |disk: &DiskInfo| disk.replicas.saturating_mul(reserved).max(disk.used.unwrap_or(0));
     Ok(Room {
         free: Some(disks.iter().map(|disk| disk.capacity.saturating_sub(taken(disk))).sum()),
         provisionable: cluster.provisionable.map(|limit| limit.saturating_sub(cluster.provisioned)),

@@ -1,0 +1,139 @@
+//! Building the pack of a chunk.
+//!
+//! Most of it is copied without locks. Writes are held back for its end, but only briefly: if that takes longer, they
+//! go on, and the pack is of use only if none arrives.
+
+use super::copy::{Job, live_entries};
+use super::swap::Built;
+use super::{Packing, Skipped};
+use crate::gateway::chunk::{Chunk, Held, Mode};
+use crate::gateway::cluster::Cluster;
+use crate::pack::Writer;
+use crate::ports::Runtime;
+use crate::sync::{join_all, timeout};
+use levee_proto::api::{DiskClass, PackCode, PackInfo, PackStep};
+use levee_proto::wire::BlockEntry;
+use levee_proto::{BLOCKS_PER_CHUNK, Seq};
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long writes under way are waited for. Later writes wait meanwhile.
+const MAX_LOCK_WAIT: Duration = Duration::from_millis(10);
+/// How long writes wait for the end of the pack. They also wait for its commit.
+const MAX_PAUSE: Duration = Duration::from_millis(30);
+/// How often a moment without open writes is looked for, and the time in between.
+const QUIET_LOOKS: u32 = 50;
+const QUIET_PAUSE: Duration = Duration::from_millis(2);
+/// A chunk that receives more entries while it is copied is not cold.
+const MAX_LATE_ENTRIES: usize = 1024;
+
+impl<R: Runtime, C: Cluster> Packing<R, C> {
+    /// Replaces the chunk, and its older pack, by a new pack and an empty successor.
+    pub(super) async fn pack(
+        &self,
+        chunk: &Rc<Chunk>,
+        code: PackCode,
+        class: Option<DiskClass>,
+    ) -> Result<(), Skipped> {
+        let covered = self.until_quiet(chunk).await?;
+        let older = match &chunk.pack {
+            Some(pack) if !crate::mutant!("a merge omits the older pack") => {
+                Some(self.packs.index(self.packs.own(pack)).await?)
+            }
+            _ => None,
+        };
+        let live = |own| {
+            let all = match &older {
+                Some(index) => index.merged_with(own),
+                None => own,
+            };
+            live_entries(all, &self.volume.versions.keep())
+        };
+        let entries = self.agreed_entries(chunk, Seq::ZERO, live).await?;
+        let begin = PackStep::Begin { index: chunk.index, chunk: chunk.id, code, class };
+        let is_expected = |pack: &PackInfo| pack.code == code && pack.fragments.len() == usize::from(code.width());
+        self.with_reservation(begin, is_expected, async |pack| self.build(chunk, pack, covered, entries).await).await
+    }
+
+    async fn build(
+        &self,
+        chunk: &Rc<Chunk>,
+        pack: &PackInfo,
+        covered: u64,
+        entries: Vec<BlockEntry>,
+    ) -> Result<(), Skipped> {
+        let open = |fragment| self.peers.open_fragment(chunk.index, (pack.id, pack.code), fragment);
+        let fragments = join_all(pack.fragments.iter().map(open)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // Ciphertext does not compress.
+        let writer = Writer::new(pack.id, pack.code, self.volume.opened.encryption.is_none());
+        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new() };
+        self.copy(&mut job, entries).await?;
+        self.catch_up(&mut job).await?;
+        let mut held = self.hold_writes(chunk).await;
+        let mut finishing = pin!(self.finish(job));
+        let built = match timeout(&self.volume.rt, MAX_PAUSE, &mut finishing).await {
+            Some(built) => built?,
+            None => {
+                crate::reached!("writes went on while a pack was finished");
+                held = None;
+                finishing.await?
+            }
+        };
+        if held.is_none() {
+            held = self.hold_writes(chunk).await;
+        }
+        self.swap(chunk, pack.id, built, held.ok_or(Skipped::Busy)?).await
+    }
+
+    /// Waits until all members hold every write. Returns the counter of the next one.
+    async fn until_quiet(&self, chunk: &Chunk) -> Result<u64, Skipped> {
+        for _ in 0..QUIET_LOOKS {
+            match chunk.quiet() {
+                Some((next, _)) => return Ok(next),
+                None if chunk.is_served() && chunk.is_healthy() => self.volume.pause(QUIET_PAUSE).await,
+                None => break,
+            }
+        }
+        Err(Skipped::Busy)
+    }
+
+    /// Copies what was written since the last listing.
+    async fn catch_up(&self, job: &mut Job<'_>) -> Result<(), Skipped> {
+        let next = self.until_quiet(job.chunk).await?;
+        let since = Seq::new(self.volume.epoch(), std::mem::replace(&mut job.covered, next) - 1);
+        if next == since.counter() + 1 || crate::mutant!("a pack omits late writes") {
+            return Ok(());
+        }
+        let entries = self.agreed_entries(job.chunk, since, |all| all).await?;
+        if entries.len() > MAX_LATE_ENTRIES {
+            return Err(Skipped::Busy);
+        }
+        crate::reached!("late writes appended to a pack");
+        self.copy(job, entries).await
+    }
+
+    /// Reads go on.
+    async fn hold_writes(&self, chunk: &Chunk) -> Option<Held> {
+        let lock = chunk.locks.acquire(0..BLOCKS_PER_CHUNK, Mode::Shared).held();
+        timeout(&self.volume.rt, MAX_LOCK_WAIT, lock).await.filter(|held| !held.has_passed_merges())
+    }
+
+    /// Writes the rest of the pack, and seals its fragments.
+    async fn finish(&self, mut job: Job<'_>) -> Result<Built, Skipped> {
+        self.catch_up(&mut job).await?;
+        let Job { fragments, writer, covered, versions, .. } = job;
+        let (data_blocks, version) = (writer.data_blocks(), self.volume.versions.head());
+        let (header, stripes) = writer.finish();
+        let written = join_all(stripes.into_iter().map(|stripe| self.write_stripe(fragments, stripe))).await;
+        written.into_iter().collect::<Result<(), _>>()?;
+        let seal = async |fragment| {
+            self.peers.date_fragment(fragment, version).await?;
+            self.peers.seal_fragment(fragment).await
+        };
+        let sealed = join_all(fragments.iter().filter(|_| !crate::mutant!("a pack is not sealed")).map(seal)).await;
+        sealed.into_iter().collect::<Result<(), _>>()?;
+        Ok(Built { covered, version, versions, data_blocks, fragment_blocks: header.layout().fragment_blocks() })
+    }
+}

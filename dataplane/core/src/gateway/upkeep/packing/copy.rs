@@ -1,0 +1,155 @@
+//! Copying a chunk's entries, and those of its older pack, into a new pack while guests go on.
+//!
+//! Invariant: once the entries that were listed are copied, the pack has every write whose counter is below `covered`,
+//! unless a write from `covered` on has replaced it or no live view reads it.
+
+use super::{Packing, Skipped, YIELD};
+use crate::gateway::chunk::Chunk;
+use crate::gateway::cluster::Cluster;
+use crate::gateway::peers::{Blocks, OpenFragment, with_data};
+use crate::pack::{FRAME_BLOCKS, Stripe, Writer};
+use crate::ports::Runtime;
+use crate::sync::join_all;
+use levee_proto::view::Keep;
+use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::{BLOCK_SIZE, Seq, Version, View};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+/// A pack that is being written.
+pub(super) struct Job<'a> {
+    pub chunk: &'a Rc<Chunk>,
+    pub fragments: &'a [OpenFragment],
+    pub writer: Writer,
+    /// The counter of the chunk's first write that is not known to be in the pack.
+    pub covered: u64,
+    pub versions: BTreeSet<Version>,
+}
+
+/// Of a list, the entries that some view reads.
+pub(super) fn live_entries(all: Vec<BlockEntry>, keep: &Keep) -> Vec<BlockEntry> {
+    let (mut live, mut versions) = (Vec::with_capacity(all.len()), vec![]);
+    for chain in all.chunk_by(|a, b| a.block == b.block) {
+        versions.clear();
+        versions.extend(chain.iter().map(|entry| entry.version));
+        let is_read =
+            |at: &usize| keep.reads(&versions, *at) && (*at == 0 || !crate::mutant!("a pack omits snapshots"));
+        live.extend((0..chain.len()).filter(is_read).map(|at| chain[at]));
+    }
+    live
+}
+
+impl<R: Runtime, C: Cluster> Packing<R, C> {
+    /// The entries above a seq. Packing deletes every replica, so all members must list the same; `filter` removes
+    /// what they may have pruned at different times.
+    pub(super) async fn agreed_entries(
+        &self,
+        chunk: &Chunk,
+        above: Seq,
+        filter: impl Fn(Vec<BlockEntry>) -> Vec<BlockEntry>,
+    ) -> Result<Vec<BlockEntry>, Skipped> {
+        let lists = join_all(chunk.members().into_iter().map(|(slot, _)| self.peers.list(chunk, slot, above))).await;
+        let mut lists = lists.into_iter().map(|list| list.ok().map(&filter));
+        let first = lists.next().flatten().filter(|_| chunk.is_healthy()).ok_or(Skipped::Busy)?;
+        if lists.all(|other| other.as_ref() == Some(&first)) { Ok(first) } else { Err(Skipped::Busy) }
+    }
+
+    /// Entries without a seq are those of the older pack.
+    pub(super) async fn copy(&self, job: &mut Job<'_>, mut entries: Vec<BlockEntry>) -> Result<(), Skipped> {
+        entries.sort_unstable_by_key(|entry| (entry.version, entry.block));
+        let mut rest = &entries[..];
+        while let Some(first) = rest.first() {
+            let paced = self.volume.pace.begin().await;
+            let end = first.block + paced.blocks;
+            let window;
+            (window, rest) = rest.split_at(rest.partition_point(|e| e.version == first.version && e.block < end));
+            let data = || window.iter().filter(|entry| entry.kind == BlockKind::Data);
+            let (packed, own): (Vec<BlockEntry>, Vec<BlockEntry>) = data().partition(|entry| entry.seq == Seq::ZERO);
+            let (own, packed) = (self.read_own(job.chunk, &own).await?, self.read_packed(job.chunk, &packed).await?);
+            self.append(job, window, own.as_ref(), packed.as_ref()).await?;
+            job.versions.insert(first.version);
+            self.volume.versions.advance(1);
+            paced.end((data().count() * BLOCK_SIZE) as u64).await;
+        }
+        Ok(())
+    }
+
+    async fn read_own(&self, chunk: &Rc<Chunk>, wanted: &[BlockEntry]) -> Result<Option<Blocks>, Skipped> {
+        let Some((span, version)) = span(wanted) else { return Ok(None) };
+        let mut members = chunk.members();
+        members.sort_by_key(|(_, place)| place.node != self.volume.node);
+        for (slot, _) in members {
+            if chunk.look(slot, |member| member.is_good())
+                && let Ok(read) = self.reader.read_version(chunk, slot, span.clone(), version, false).await
+            {
+                return Ok(Some(read));
+            }
+        }
+        Err(Skipped::Busy)
+    }
+
+    async fn read_packed(&self, chunk: &Chunk, wanted: &[BlockEntry]) -> Result<Option<Blocks>, Skipped> {
+        let Some((pack, (span, version))) = chunk.pack.as_ref().zip(span(wanted)) else { return Ok(None) };
+        let is_wanted = |block| wanted.binary_search_by_key(&block, |entry| entry.block).is_ok();
+        Ok(Some(self.packs.read(self.packs.own(pack), &View::only(version), span, is_wanted).await?))
+    }
+
+    async fn append<'a>(
+        &self,
+        job: &mut Job<'_>,
+        window: &[BlockEntry],
+        own: Option<&'a Blocks>,
+        packed: Option<&'a Blocks>,
+    ) -> Result<(), Skipped> {
+        let by_block = |(entry, data): (BlockEntry, &'a [u8])| (entry.block, (entry, data));
+        let own: BTreeMap<_, _> = own.into_iter().flat_map(with_data).map(by_block).collect();
+        let packed: BTreeMap<_, _> = packed.into_iter().flat_map(with_data).map(by_block).collect();
+        let (rewritten, mut blocks) = (Seq::new(self.volume.epoch(), job.covered), vec![]);
+        for listed in window {
+            let is_packed = listed.seq == Seq::ZERO;
+            match if is_packed { &packed } else { &own }.get(&listed.block) {
+                _ if listed.kind != BlockKind::Data => blocks.push((*listed, &[][..])),
+                Some((read, data)) if read == listed || (is_packed && read.kind == BlockKind::Data) => {
+                    blocks.push((*read, *data))
+                }
+                // The next listing has it.
+                Some((read, _)) if read.seq >= rewritten => {}
+                _ => return Err(Skipped::Busy),
+            }
+        }
+        let runs = blocks.chunk_by(|(a, _), (b, _)| a.block + 1 == b.block && a.kind == b.kind);
+        for frame in runs.flat_map(|run| run.chunks(FRAME_BLOCKS as usize)) {
+            self.append_frame(job, frame).await?;
+        }
+        Ok(())
+    }
+
+    async fn append_frame(&self, job: &mut Job<'_>, frame: &[(BlockEntry, &[u8])]) -> Result<(), Skipped> {
+        let first = frame[0].0;
+        if first.kind != BlockKind::Data {
+            let mut tombstones = frame.iter().filter(|_| !crate::mutant!("a pack omits tombstones"));
+            return Ok(tombstones.try_for_each(|(entry, _)| job.writer.add_tombstone(entry.block, entry.version))?);
+        }
+        let (crcs, data): (Vec<u32>, Vec<&[u8]>) = frame.iter().map(|(entry, data)| (entry.crc, *data)).unzip();
+        job.writer.add_frame(first.block, first.version, &data.concat(), &crcs)?;
+        match job.writer.take_stripe() {
+            Some(stripe) => self.write_stripe(job.fragments, stripe).await?,
+            // Guests' requests wait for the compression of at most one frame.
+            None => self.volume.rt.sleep(YIELD).await,
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write_stripe(&self, fragments: &[OpenFragment], stripe: Stripe) -> Result<(), Skipped> {
+        let cells = fragments.iter().zip(stripe.cells);
+        let written = join_all(cells.map(|(to, cell)| self.peers.write_fragment(to, stripe.block, cell))).await;
+        Ok(written.into_iter().collect::<Result<(), _>>()?)
+    }
+}
+
+/// The blocks from the first to the last of these entries, and their version.
+fn span(entries: &[BlockEntry]) -> Option<(Range<u32>, Version)> {
+    let (first, last) = entries.first().zip(entries.last())?;
+    Some((first.block..last.block + 1, first.version))
+}

@@ -1,0 +1,83 @@
+//! Which packs are read so often that their fragments belong on SSDs.
+//!
+//! Only guests' reads of the head count. A pack must be busy in several windows in a row, so one pass over the whole
+//! volume heats nothing.
+
+use super::Packing;
+use super::watch::Heat;
+use crate::gateway::chunk::{Chunk, Pack};
+use crate::gateway::cluster::Cluster;
+use crate::ports::Runtime;
+use levee_proto::BLOCK_SIZE;
+use levee_proto::api::{ColdOrders, DiskClass};
+use std::time::Duration;
+
+/// Reads that make a window busy, and busy windows in a row that make a pack hot.
+const BUSY_READS: u64 = 16;
+const HOT_WINDOWS: u32 = 3;
+/// A pack is cold again after so many windows without a busy one: a day.
+const QUIET_WINDOWS: u32 = 8640;
+
+impl Heat {
+    fn sample(&mut self, pack: &Pack, now: Duration, window: Duration) {
+        let Some(since) = self.since else {
+            // An earlier gateway has moved it.
+            self.is_hot = pack.info().fragments.iter().any(|fragment| fragment.class == DiskClass::Ssd);
+            (self.since, self.until) = (Some(now), if self.is_hot { now + window * QUIET_WINDOWS } else { now });
+            return;
+        };
+        if now < since + window {
+            return;
+        }
+        self.since = Some(now);
+        self.busy_windows = if pack.reads.take() >= BUSY_READS { self.busy_windows.saturating_add(1) } else { 0 };
+        if self.busy_windows >= if self.is_hot { 1 } else { HOT_WINDOWS } {
+            self.until = now + window * QUIET_WINDOWS;
+        }
+    }
+}
+
+impl<R: Runtime, C: Cluster> Packing<R, C> {
+    /// Packs that are hot keep their place in the budget, and others get what is left.
+    pub(super) fn sample_heat(&self, orders: &ColdOrders) {
+        let (budget, now) = (orders.policy.map_or(0, |policy| policy.hot_bytes), self.volume.rt.now());
+        if budget == 0 {
+            return self.volume.counters.hot_packs.set(0);
+        }
+        let (watches, mut candidates) = (&mut *self.watches.borrow_mut(), vec![]);
+        for chunk in self.volume.chunks.borrow().iter().flatten() {
+            let Some(pack) = &chunk.pack else { continue };
+            let heat = &mut watches.of(chunk.index).heat;
+            heat.sample(pack, now, self.volume.options.heat_window);
+            if now < heat.until {
+                candidates.push((!heat.is_hot, chunk.index, disk_bytes(pack)));
+            }
+            heat.is_hot = false;
+        }
+        candidates.sort_unstable();
+        let (mut left, mut count) = (budget, 0);
+        for (_, index, bytes) in candidates {
+            if let Some(rest) = left.checked_sub(bytes) {
+                (left, count) = (rest, count + 1);
+                watches.of(index).heat.is_hot = true;
+            }
+        }
+        self.volume.counters.hot_packs.set(count);
+    }
+
+    /// The class of disks for the chunk's fragments; `None`: any.
+    pub(super) fn class_of(&self, chunk: &Chunk, orders: &ColdOrders) -> Option<DiskClass> {
+        let is_tiered = orders.policy.is_some_and(|policy| policy.hot_bytes > 0);
+        if is_tiered && self.watches.borrow_mut().of(chunk.index).heat.is_hot {
+            return Some(DiskClass::Ssd);
+        }
+        orders.policy.and_then(|policy| policy.class).or(orders.class)
+    }
+}
+
+/// A pack that a recovery has found counts as a whole chunk.
+fn disk_bytes(pack: &Pack) -> u64 {
+    let blocks = Some(pack.info().fragment_blocks).filter(|blocks| *blocks > 0);
+    let blocks = blocks.unwrap_or(levee_proto::BLOCKS_PER_CHUNK / u32::from(pack.code.data));
+    u64::from(blocks) * u64::from(pack.code.width()) * BLOCK_SIZE as u64
+}

@@ -1,0 +1,108 @@
+//! Packs that lack fragments, chunks that cannot be packed, and cold policies that no longer fit.
+//!
+//! A gateway's report counts if there is one, since it also knows of damage. Otherwise the leader's survey does.
+
+use super::condition::{Doing, condition};
+use super::view::View;
+use crate::observed::packs::{Affected, Degraded};
+use crate::observed::reports::one_line;
+use levee_proto::VolumeId;
+use levee_proto::api::*;
+use levee_proto::units::counted;
+use std::collections::BTreeMap;
+
+/// The subject of the conditions that cover all volumes.
+pub const PACKS: &str = "packs";
+
+pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
+    all.extend(without_gateway(view));
+    all.extend(unsatisfied(view).or_else(|| failed(view)));
+}
+
+/// The degraded packs of every volume that has some.
+pub fn degraded(view: &View<'_>) -> BTreeMap<VolumeId, Degraded> {
+    let surveyed = &view.observed.packs.degraded;
+    let mut all: BTreeMap<_, _> = unreported(view).collect();
+    for (id, report) in reports(view, |report| report.degraded > 0) {
+        let known = surveyed.get(&id).copied().unwrap_or_default();
+        let (packs, unreadable) = (report.degraded, report.unreadable);
+        all.insert(id, Degraded { packs, unreadable, lost: known.lost.min(unreadable), ..known });
+    }
+    all
+}
+
+/// Reports of nodes that are down are outdated.
+fn is_reported(view: &View<'_>, id: VolumeId) -> bool {
+    let node = view.state.volume(id).and_then(|volume| Some(volume.attachment.as_ref()?.node));
+    let report = view.observed.report(view.state, id).filter(|report| report.state == ServeState::Serving);
+    report.is_some_and(|report| report.packs.is_some()) && node.is_some_and(|node| !view.is_down(node))
+}
+
+fn reports<'a>(view: &'a View<'_>, which: fn(&PackReport) -> bool) -> impl Iterator<Item = (VolumeId, &'a PackReport)> {
+    let notable = view.observed.notable(view.state, move |report| report.packs.as_deref().is_some_and(which));
+    notable.filter(|(id, _)| is_reported(view, *id)).filter_map(|(id, report)| Some((id, report.packs.as_deref()?)))
+}
+
+fn unreported<'a>(view: &'a View<'_>) -> impl Iterator<Item = (VolumeId, Degraded)> + 'a {
+    let surveyed = view.observed.packs.degraded.iter();
+    surveyed.filter(|(id, _)| !is_reported(view, **id)).map(|(id, degraded)| (*id, *degraded))
+}
+
+/// The degraded packs of served volumes are part of the condition about degraded chunks.
+fn without_gateway(view: &View<'_>) -> Option<Condition> {
+    let (mut packs, mut volumes, mut severity) = (0, 0, Severity::Info);
+    for (_, degraded) in unreported(view) {
+        (packs, volumes) = (packs + u64::from(degraded.packs), volumes + 1);
+        if degraded.is_unexpected {
+            severity = Severity::Warning;
+        }
+    }
+    let what = format!(
+        "{} of {} {} fragments on unreachable or dead disks",
+        counted(packs, "pack", "packs"),
+        counted(volumes, "unserved volume", "unserved volumes"),
+        if packs == 1 { "has" } else { "have" }
+    );
+    let todo = "start the nodes that are down; fragments are rebuilt elsewhere once their disks are declared dead";
+    (packs > 0).then(|| condition(EventKind::Repair, PACKS, ConditionWord::Degraded, severity, what).doing(todo))
+}
+
+fn unsatisfied(view: &View<'_>) -> Option<Condition> {
+    let Affected { volumes, first } = &view.observed.packs.unsatisfied;
+    let ((name, reason), volumes) = (first.as_ref()?, counted(*volumes, "volume", "volumes"));
+    let what = format!("the cold policy of {volumes} cannot be satisfied; volume {name}: {reason}");
+    let todo = format!("add nodes or disks, or choose a smaller code or another class with `levee volume cold {name}`");
+    Some(condition(EventKind::Repair, PACKS, ConditionWord::NoPlace, Severity::Warning, what).doing(todo))
+}
+
+/// What gateways report now, or else what the last passes have found.
+fn failed(view: &View<'_>) -> Option<Condition> {
+    let mut reported = Affected::default();
+    for (id, report) in reports(view, |report| report.problem.is_some()) {
+        if let Some((volume, problem)) = view.state.volume(id).zip(report.problem.as_deref()) {
+            reported.add(&volume.name, &one_line(problem));
+        }
+    }
+    let Affected { volumes, first } = if reported.volumes > 0 { &reported } else { &view.observed.packs.failed };
+    let ((name, reason), volumes) = (first.as_ref()?, counted(*volumes, "volume", "volumes"));
+    let what = format!("chunks of {volumes} cannot be packed or repaired; volume {name}: {reason}");
+    let todo = format!("it is retried in the background; `levee volume pack {name} --wait` retries now");
+    Some(condition(EventKind::Repair, PACKS, ConditionWord::Failed, Severity::Warning, what).doing(todo))
+}
+
+/// Adds an error for a volume with unreadable packs, or extends the one that says that the volume is blocked.
+pub fn add_unreadable(name: &str, degraded: Degraded, found: &mut Vec<Condition>) {
+    let packs = counted(degraded.unreadable.into(), "pack has", "packs have");
+    let reason = format!("{packs} too few reachable, undamaged fragments to be read");
+    let mut blocked = match found.iter().position(|c| c.subject == name && c.word == ConditionWord::Waiting) {
+        Some(at) => found.swap_remove(at).doing(reason),
+        None => {
+            let what = format!("volume {name} is partly unreadable: {reason}");
+            condition(EventKind::Volume, name, ConditionWord::Waiting, Severity::Error, what)
+        }
+    };
+    if degraded.lost < degraded.unreadable {
+        blocked = blocked.doing("start the nodes that are down, and bring back missing disks: reads wait for them");
+    }
+    found.push(blocked);
+}

@@ -1,0 +1,43 @@
+//! Which cold policy applies to a volume, and its packs in the API's terms.
+
+use crate::machine::records::volumes::Volume;
+use crate::machine::state::State;
+use levee_proto::BLOCK_SIZE;
+use levee_proto::api::{ColdInfo, ColdOrders, ColdPolicy};
+
+impl State {
+    /// The volume's own, else that of its type. Mirrors and backups are never packed: they exist to be read quickly.
+    pub fn cold_policy(&self, volume: &Volume) -> Option<ColdPolicy> {
+        let history = volume.history();
+        if volume.read_only || history.mirror.is_some() || history.restore.is_some() {
+            return None;
+        }
+        own_policy(volume).or_else(|| self.tables.qos.cold.get(volume.volume_type()?).copied())
+    }
+
+    pub(crate) fn cold_orders(&self, volume: &Volume) -> Option<Box<ColdOrders>> {
+        let policy = self.cold_policy(volume);
+        (policy.is_some() || volume.cold.is_some()).then(|| {
+            let reserved = volume.cold.as_ref().and_then(|cold| cold.reserved.as_ref()).map(|one| one.index);
+            Box::new(ColdOrders { policy, class: volume.class, pass: volume.history().pack.is_some(), reserved })
+        })
+    }
+
+    pub fn cold_info(&self, volume: &Volume) -> Option<Box<ColdInfo>> {
+        let policy = self.cold_policy(volume);
+        let from_type = policy.is_some() && own_policy(volume).is_none();
+        let mut info = ColdInfo { policy, from_type, packing: volume.history().pack.is_some(), ..ColdInfo::default() };
+        info.problem = volume.cold.as_ref().and_then(|cold| cold.problem.clone());
+        let chunks = volume.cold.iter().flat_map(|_| volume.chunks.values());
+        for pack in chunks.filter_map(|chunk| chunk.pack.as_deref()) {
+            info.packs += 1;
+            info.data_bytes += u64::from(pack.data_blocks) * BLOCK_SIZE as u64;
+            info.disk_bytes += u64::from(pack.fragment_blocks) * (pack.fragments.len() * BLOCK_SIZE) as u64;
+        }
+        (policy.is_some() || info.packs > 0).then(|| Box::new(info))
+    }
+}
+
+fn own_policy(volume: &Volume) -> Option<ColdPolicy> {
+    volume.cold.as_ref()?.policy
+}

@@ -1,0 +1,197 @@
+//! Cold policies, and passes that pack a whole volume at once.
+//!
+//! The gateway of a volume in use decides which chunks are cold. A detached volume is opened for a pass, as for other
+//! chores.
+
+use crate::machine::{Change, OnVolume, PACKS, State, Volume, conflict, invalid, validate_name};
+use levee_proto::VolumeId;
+use levee_proto::api::{
+    ColdPolicy, DiskClass, EventKind, FEATURE_DISK_2, FEATURE_PACK_1, MAX_COLD_AFTER_S, Problem, SetColdPolicy,
+    StorageSettings, VolumeInfo,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+impl Change for OnVolume<SetColdPolicy> {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = PACKS;
+
+    fn validate(&self) -> Result<(), Problem> {
+        self.request.policy.as_ref().map_or(Ok(()), validate_cold)
+    }
+
+    fn volume(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let (id, policy) = (state.user_volume_id(&self.name)?, self.request.policy);
+        let volume = &state.tables.volumes[&id];
+        if let Some(policy) = &policy {
+            state.check_cold(policy, volume.class)?;
+        }
+        if volume.cold.as_ref().and_then(|cold| cold.policy) == policy {
+            return state.volume_info(id);
+        }
+        if let Some(volume) = state.tables.volumes.get_mut(&id) {
+            volume.cold.get_or_insert_default().policy = policy;
+        }
+        state.cold_policy_changed(id);
+        let text = policy.map_or("has no cold policy of its own".into(), |p| format!("is packed with {}", p.code));
+        state.tell(EventKind::Volume, &self.name, text + " from now on");
+        state.volume_info(id)
+    }
+}
+
+/// Sets or removes the cold policy of a type, for all of its volumes that have none of their own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetTypeCold {
+    pub name: String,
+    pub policy: Option<ColdPolicy>,
+}
+
+impl Change for SetTypeCold {
+    type Answer = ();
+    const LEVEL: u32 = PACKS;
+
+    fn validate(&self) -> Result<(), Problem> {
+        validate_name("volume type", &self.name)?;
+        self.policy.iter().try_for_each(validate_cold)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        let (name, known) = (&self.name, state.volume_type(&self.name)?);
+        if known.cold == self.policy {
+            return Ok(());
+        }
+        let typed = || state.tables.volumes.iter().filter(|(_, volume)| volume.volume_type() == Some(name));
+        let classes: BTreeSet<_> =
+            typed().map(|(_, volume)| volume.class).chain([known.storage.class_or(None)]).collect();
+        for (policy, class) in self.policy.iter().flat_map(|policy| classes.iter().map(move |class| (policy, *class))) {
+            state.check_cold(policy, class)?;
+        }
+        let typed: Vec<VolumeId> = typed().map(|(id, _)| *id).collect();
+        state.tables.qos.cold.remove(name);
+        state.tables.qos.cold.extend(self.policy.map(|policy| (name.clone(), policy)));
+        typed.into_iter().for_each(|id| state.cold_policy_changed(id));
+        let text = self.policy.map_or("no cold policy".into(), |policy| format!("a cold policy with {}", policy.code));
+        state.tell(EventKind::Cluster, "cluster", format!("volume type '{name}' has {text} now"));
+        Ok(())
+    }
+}
+
+/// Has all chunks of a volume packed, however recently they were written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackVolume {
+    pub name: String,
+}
+
+impl Change for PackVolume {
+    type Answer = VolumeInfo;
+    const LEVEL: u32 = PACKS;
+
+    fn volume(&self) -> Option<&str> {
+        Some(&self.name)
+    }
+
+    fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+        let id = state.user_volume_id(&self.name)?;
+        if state.cold_info(&state.tables.volumes[&id]).is_none() {
+            return Err(conflict(format!(
+                "volume '{0}' has no cold policy: set one with `levee volume cold {0} --code 4+2`",
+                self.name
+            )));
+        }
+        state.begin_pack_pass(id);
+        state.volume_info(id)
+    }
+}
+
+/// The leader's request for a pass over a volume that nobody has used for its policy's time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PackUnused {
+    pub volume: VolumeId,
+}
+
+impl Change for PackUnused {
+    type Answer = ();
+    const LEVEL: u32 = PACKS;
+    const TAKES_KEY: bool = false;
+
+    fn apply(&self, state: &mut State) -> Result<(), Problem> {
+        if state.volume(self.volume).is_some_and(|volume| state.awaits_pack_pass(volume)) {
+            state.begin_pack_pass(self.volume);
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn validate_cold(policy: &ColdPolicy) -> Result<(), Problem> {
+    let code = policy.code;
+    let why = if !code.is_valid() {
+        format!("{code} is not a valid code: 2 to 8 data and 1 to 3 parity fragments are allowed")
+    } else if code.parity == 1 && !policy.single_parity {
+        format!(
+            "{code} survives the loss of only one disk or node: use 2 or 3 parity fragments, or accept that with \
+             `--single-parity`"
+        )
+    } else if !(1..=MAX_COLD_AFTER_S).contains(&policy.after_s) {
+        "chunks can become cold after a second to a year".into()
+    } else if policy.hot_bytes > 0 && policy.class != Some(DiskClass::Hdd) {
+        "often-read packs can move to SSDs only if the cold class is hdd".into()
+    } else {
+        return Ok(());
+    };
+    Err(invalid(why))
+}
+
+impl State {
+    /// Refuses a policy that the cluster cannot satisfy, for a volume of this class.
+    pub fn check_cold(&self, policy: &ColdPolicy, class: Option<DiskClass>) -> Result<(), Problem> {
+        // A recovery finds packs by the positions that disks of format 2 record.
+        if let Some(feature) = [FEATURE_PACK_1, FEATURE_DISK_2].into_iter().find(|f| !self.features().contains(*f)) {
+            let has_it = |software: &levee_proto::api::Software| software.features.contains(feature);
+            let older = self.tables.nodes.values().find(|node| !node.software.as_ref().is_some_and(has_it));
+            return Err(conflict(match older {
+                Some(node) => format!(
+                    "packs need Levee 0.3.0 on every node, and node '{}' runs an earlier release: upgrade it first",
+                    node.name
+                ),
+                None => format!("packs need the feature {feature}, which is not enabled yet: try again"),
+            }));
+        }
+        let hot = (policy.hot_bytes > 0).then_some(Some(DiskClass::Ssd));
+        let mut classes = [policy.class.or(class)].into_iter().chain(hot);
+        classes.try_for_each(|class| self.check_pack_fits(policy.code, class)).map_err(|why| conflict(why.to_string()))
+    }
+
+    /// Refuses a new class of the volume that the packs of its policy could not follow.
+    pub(crate) fn check_cold_class(&self, volume: &Volume, wanted: StorageSettings) -> Result<(), Problem> {
+        let class = wanted.class_or(volume.class);
+        let policy = self.cold_policy(volume).filter(|policy| policy.class.is_none() && class != volume.class);
+        policy.map_or(Ok(()), |policy| self.check_cold(&policy, class))
+    }
+
+    /// The gateway follows the new policy. A detached volume needs another pass.
+    pub(crate) fn cold_policy_changed(&mut self, id: VolumeId) {
+        if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
+            (cold.passed, cold.problem) = Default::default();
+        }
+        self.versions_moved(id);
+    }
+
+    fn begin_pack_pass(&mut self, id: VolumeId) {
+        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+            let history = volume.history_mut();
+            history.pack = Some(history.number + 1);
+        }
+        self.versions_moved(id);
+    }
+
+    /// Whether the volume has no user, and may have chunks to pack or merge.
+    pub fn awaits_pack_pass(&self, volume: &Volume) -> bool {
+        let has_passed = volume.cold.as_ref().is_some_and(|cold| cold.passed == volume.epoch);
+        let is_idle = volume.user().is_none() && volume.trashed.is_none() && volume.history().pack.is_none();
+        is_idle && !has_passed && !volume.chunks.is_empty() && self.cold_info(volume).is_some()
+    }
+}
