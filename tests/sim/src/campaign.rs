@@ -1,7 +1,7 @@
 //! Many seeds, over all cores.
 
 use crate::run::{Outcome, run};
-use crate::setup::Setup;
+use crate::setup::{Fault, Setup};
 use crate::world::Failure;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -20,8 +20,8 @@ pub struct Plan {
     pub limit: Option<Duration>,
     /// A failure does not end it.
     pub keep_going: bool,
-    /// Seeds without packs are left out.
-    pub only_packs: bool,
+    /// Seeds without this fault are left out.
+    pub only: Option<Fault>,
 }
 
 /// What came of them.
@@ -72,7 +72,7 @@ pub fn campaign(plan: Plan, prepare: impl Fn() + Sync, mut tell: impl FnMut(u64,
                     if n >= plan.seeds {
                         break;
                     }
-                    if plan.only_packs && Setup::of(plan.from + n).cold.is_none() {
+                    if plan.only.is_some_and(|fault| !Setup::of(plan.from + n).has(fault)) {
                         continue;
                     }
                     let outcome = run_caught(plan.from + n, false);

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Parser;
 use levee_sim::campaign::{Plan, campaign, run_caught};
+use levee_sim::setup::Fault;
 use levee_sim::{coverage, mutants};
 use std::num::NonZero;
 use std::path::PathBuf;
@@ -48,9 +49,9 @@ enum Command {
         /// Seeds for each in the first round; twice as many in the next
         #[arg(long, default_value_t = 100)]
         seeds: u64,
-        /// Seconds after which what is left is left to the tests
-        #[arg(long, default_value_t = 900)]
-        limit: u64,
+        /// Seconds after which what is left is left to the tests [default: no limit]
+        #[arg(long)]
+        limit: Option<u64>,
         /// Only those whose names contain this
         #[arg(long, default_value = "")]
         only: String,
@@ -72,10 +73,11 @@ fn main() -> ExitCode {
 
 fn run(args: &Args) -> Result<bool> {
     let jobs = args.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+    let fault = args.only_packs.then_some(Fault::Pack);
     if let Some(Command::Mutants { seeds, limit, only, tests }) = &args.command {
-        let limit = Some(Duration::from_secs(*limit));
+        let limit = limit.map(Duration::from_secs);
         return mutants::hunt_all(
-            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only_packs: args.only_packs },
+            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only: fault },
             only,
             tests,
         );
@@ -85,14 +87,9 @@ fn run(args: &Args) -> Result<bool> {
     }
     match (args.seed, args.seeds) {
         (Some(seed), None) => Ok(one(seed, args.verbose)),
-        (None, Some(seeds)) => Ok(many(Plan {
-            from: args.from,
-            seeds,
-            jobs,
-            limit: None,
-            keep_going: args.keep_going,
-            only_packs: args.only_packs,
-        })),
+        (None, Some(seeds)) => {
+            Ok(many(Plan { from: args.from, seeds, jobs, limit: None, keep_going: args.keep_going, only: fault }))
+        }
         _ => bail!("say what to run: --seed N, or --seeds COUNT"),
     }
 }

@@ -3,6 +3,7 @@
 //! They exist only in builds with the feature `mutants` (`make mutants`); see [`levee_core::probe`].
 
 use crate::campaign::{Plan, campaign};
+use crate::setup::Fault;
 use anyhow::{Result, bail, ensure};
 use levee_core::probe;
 use std::path::PathBuf;
@@ -281,6 +282,18 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
         "store::tests::pages::a_restart_finds_the_entries_that_its_checkpoint_names",
     ),
     ("what a copy lost is not compared", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
+    ("a backlog evicts its copy", "overload::a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy"),
+    (
+        "a repair clears later damage",
+        "store::tests::pages::a_page_that_is_lost_in_a_replay_flags_its_replica_whatever_follows",
+    ),
+    ("a replica hides that it lost entries", "lost_pages::a_chunk_is_not_freed_because_one_copy_lost_its_entries"),
+    (
+        "fence answered before it is durable",
+        "replica::a_fence_is_answered_behind_every_earlier_write_and_outlives_a_crash",
+    ),
+    ("lost batches go unnoticed", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
+    ("write below the fence accepted", "replica::a_fence_is_answered_behind_every_earlier_write_and_outlives_a_crash"),
     ("a chunk is sealed while it is replaced", "packs::a_snapshot_waits_for_the_successor"),
     ("a chunk is written while it is replaced", "packs::no_write_is_acknowledged_in_a_replaced_chunk"),
     ("a clone gives a pack up unconfirmed", "pack_repair::a_clone_finds_fragments_that_have_moved"),
@@ -303,6 +316,24 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("scrubbing ignores parity", "pack_repair::wrong_parity_is_found_by_a_scrub"),
     ("what a fragment lacks reads as zeros", "pack_repair::blocks_that_a_fragment_lacks_are_decoded_and_rewritten"),
 ];
+
+/// Those that only one kind of fault reveals. Seeds without it are skipped.
+const FOUND_BY_FAULT: &[(&str, Fault)] = &[
+    ("a new gateway forgets the writer", Fault::Users),
+    ("a new writer does not wait for its record", Fault::Users),
+    ("an unreadable sector is the whole disk's", Fault::BadSectors),
+    ("epochs are given out again", Fault::OldMeta),
+    ("disks do not record rollbacks", Fault::OldMeta),
+    ("failback from under a new user", Fault::Unattended),
+    ("failover by a leader that was deaf", Fault::Unattended),
+    ("failover during maintenance", Fault::Unattended),
+    ("failover ignores the policy", Fault::Unattended),
+    ("failover of a node that others reach", Fault::Unattended),
+    ("failovers are not limited", Fault::Unattended),
+    ("gateways are known by name", Fault::Recreate),
+];
+/// For these, so many times more seeds are considered. The rarest of the faults is in one seed of eight.
+const SKIPPED_FACTOR: u64 = 8;
 
 /// One more than the index of the one that is switched on in all threads.
 static SWITCHED: AtomicUsize = AtomicUsize::new(0);
@@ -406,9 +437,13 @@ fn found_by(name: &str, tests: &[PathBuf], which: &[&str]) -> Result<Option<Stri
 /// Whether it is found.
 fn hunt(name: &str, plan: Plan) -> Result<bool> {
     switch_on(name)?;
-    let plan =
-        Plan { only_packs: plan.only_packs || ["pack", "fragment"].iter().any(|word| name.contains(word)), ..plan };
-    let report = campaign(plan, prepare, |_, _: Duration| {});
+    let directed = FOUND_BY_FAULT.iter().find(|(of, _)| *of == name).map(|(_, fault)| Plan {
+        from: plan.from * SKIPPED_FACTOR,
+        seeds: plan.seeds * SKIPPED_FACTOR,
+        only: Some(*fault),
+        ..plan
+    });
+    let report = campaign(directed.unwrap_or(plan), prepare, |_, _: Duration| {});
     let Some((seed, failure)) = report.failures.first_key_value() else { return Ok(false) };
     println!("{name:<46} {:>5} seeds  {} (seed {seed})", plan.from + report.seeds, failure.check);
     Ok(true)
