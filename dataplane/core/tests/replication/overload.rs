@@ -51,14 +51,14 @@ fn a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy() {
 
 #[test]
 fn a_copy_is_not_abnormally_slow_if_most_others_are_nearly_as_slow() {
-    for paces in [[110, 130, 250], [1, 150, 300]] {
-        scenario(2, move |world| async move {
+    for (seed, paces) in (0..8).flat_map(|seed| [(seed, [110, 130, 250]), (seed, [1, 150, 300])]) {
+        crate::cases::told(seed, 3, 2, move |world| async move {
             let gateway = gateway_with_paces(&world, 1).await;
             for (node, ms) in (1..).zip(paces) {
                 world.disk(NodeId(node)).set_pace(world.rt(), Duration::from_millis(ms), Duration::from_millis(ms));
             }
             stream(&world, &gateway, 400).await;
-            assert_eq!((gateway.report().evictions, gateway.health().degraded), (0, 0), "{paces:?}");
+            assert_eq!((gateway.report().evictions, gateway.health().degraded), (0, 0), "seed {seed}, {paces:?}");
         });
     }
 }

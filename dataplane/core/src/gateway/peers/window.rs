@@ -20,6 +20,8 @@ const REQUEST_COST: u64 = 4096;
 const NORMAL_LATENCY: Duration = Duration::from_millis(100);
 /// Or at most so many times as long as the median of the volume's other disks.
 const NORMAL_SPREAD: u32 = 3;
+/// Durable writes between two responses: before a batch, a store may write both copies of its segment list.
+const WRITES_PER_GAP: u32 = 3;
 /// For so long a disk's slowest operation stands for its latency.
 const PEAK_LIFETIME: Duration = Duration::from_secs(2);
 /// The longest gap between two responses that a queue at the disk can explain.
@@ -123,7 +125,7 @@ impl Window {
             // Behind the writes of other volumes, responses to this one are far apart.
             let in_link = now.saturating_sub(sent + spent.waiting() + spent.disk());
             let queues = (spent.waiting() * 2).min(MAX_QUEUE_TIME) + (in_link * 2).min(MAX_LINK_TIME);
-            self.working_until.set(now + normal_latency + queues);
+            self.working_until.set(now + normal_latency.max(spent.disk() * WRITES_PER_GAP) + queues);
             // Guests get half of the disk's rate while a backlog is worked off.
             let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
             self.limit.set(shrunk.max(self.normal));
