@@ -163,6 +163,30 @@ fn the_policy_of_a_type_must_fit_the_classes_of_its_volumes() {
     assert_eq!(kind(state.apply(&SetTypeCold { name: "other".into(), policy: None })), ProblemKind::NotFound);
 }
 
+#[test]
+fn a_new_volume_or_clone_needs_a_class_that_fits_the_policy_of_its_type() {
+    let mut state = two_classes();
+    assert!(create_type(&mut state, "t", None, Some(POLICY)));
+    let options = VolumeOptions { volume_type: Some("t".into()), ..VolumeOptions::default() };
+    let new = |class| CreateVolume {
+        name: "w".into(),
+        size: 1 << 30,
+        copies: 3,
+        min_copies: 2,
+        class,
+        options: options.clone(),
+    };
+    assert!(state.apply(&new(Some(DiskClass::Hdd))).unwrap_err().detail.contains("needs 6 live nodes"));
+    state.apply(&new(Some(DiskClass::Ssd))).unwrap();
+
+    set_class(&mut state, ClassChoice::Hdd).unwrap();
+    reopen(&mut state, "v");
+    crate::pack_operations::take_snapshot(&mut state);
+    let (from, names) = (at("v@s"), Family::single("c"));
+    let clone = CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options };
+    assert!(state.apply(&clone).unwrap_err().detail.contains("needs 6 live nodes"));
+}
+
 fn is_packing(state: &State) -> bool {
     state.volume_versions("v").unwrap().cold.unwrap().pass
 }

@@ -282,3 +282,29 @@ fn a_change_of_class_needs_room_for_the_packs() {
     };
     assert_eq!([1 << 20, 8 << 20].map(fits), [false, true]);
 }
+
+#[test]
+fn a_change_of_class_ends_when_the_packs_have_moved() {
+    use crate::storage::{finish, set, step as plan};
+    use levee_meta_state::{Obstacle, StorageStatus};
+    let mut state = cold_cluster(6);
+    let pack = pack(&mut state, "v", 0).id;
+    set_policy(&mut state, "v", None).unwrap();
+    let move_to_hdd = |state: &mut State, fragment| {
+        let begin = PackStep::BeginMove { index: 0, pack, fragment, class: Some(DiskClass::Hdd) };
+        let new = step(state, "v", begin).reserved.unwrap().fragments[0];
+        assert_eq!(commit_move(state, "v", 0, new), None);
+    };
+    (7..=11).for_each(|number| join(&mut state, number, None, &[DiskClass::Hdd]));
+    set(&mut state, Some(ClassChoice::Hdd), None).unwrap();
+    (0..5).for_each(|fragment| move_to_hdd(&mut state, fragment));
+    assert_eq!(finish(&mut state), StorageStatus::Paused(Obstacle::NoRoom));
+
+    join(&mut state, 12, None, &[DiskClass::Hdd]);
+    assert_eq!(plan(&mut state), (0, StorageStatus::Running));
+    detach(&mut state, "v");
+    assert!(needs_gateway(&state));
+    reopen(&mut state, "v");
+    move_to_hdd(&mut state, 5);
+    assert_eq!(plan(&mut state), (0, StorageStatus::Done));
+}

@@ -55,12 +55,12 @@ fn step_with(state: &mut State, full: &BTreeSet<DiskId>, may_move: bool) -> (usi
     (step.moves.len(), step.status)
 }
 
-fn step(state: &mut State) -> (usize, StorageStatus) {
+pub fn step(state: &mut State) -> (usize, StorageStatus) {
     step_with(state, &BTreeSet::new(), true)
 }
 
 /// Steps until the change is done or paused.
-fn finish(state: &mut State) -> StorageStatus {
+pub fn finish(state: &mut State) -> StorageStatus {
     for _ in 0..100 {
         match step(state) {
             (moves, StorageStatus::Running) => assert_eq!(obey(state), moves),

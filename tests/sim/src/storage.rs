@@ -81,9 +81,20 @@ fn are_all_in_service(world: &World) -> bool {
     world.meta().state().disks().all(|(_, disk)| disk.state() == DiskState::InService)
 }
 
-/// When faults have stopped: a class that has lost disks may be too small, so volumes may use all disks again.
+/// Whether a pack of the volume has more fragments than there are nodes with a disk of its class.
+fn is_class_too_narrow(world: &World, volume: VolumeId) -> bool {
+    let state = world.meta().state();
+    let Some(volume) = state.volume(volume) else { return false };
+    let of_class = state.disks().filter(|(_, disk)| Some(disk.class) == volume.class);
+    let nodes = of_class.map(|(_, disk)| disk.node).collect::<BTreeSet<_>>().len();
+    volume.chunks.values().filter_map(|chunk| chunk.pack.as_ref()).any(|pack| usize::from(pack.code.width()) > nodes)
+}
+
+/// When faults have stopped: volumes whose class has lost disks, or is too small for their packs, may use all disks.
 pub fn lift_classes(world: &World) {
-    for guest in world.guests().iter().filter(|_| !are_all_in_service(world)) {
+    for guest in
+        world.guests().iter().filter(|guest| !are_all_in_service(world) || is_class_too_narrow(world, guest.volume()))
+    {
         if world.meta().state().volume(guest.volume()).is_some_and(|volume| volume.class.is_some()) {
             set(world, guest.name(), UpdateVolume { class: Some(ClassChoice::Any), ..UpdateVolume::default() });
         }

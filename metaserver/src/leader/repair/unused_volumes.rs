@@ -135,7 +135,8 @@ impl Repairs {
         let new = Watched { attachment: attachment.id, last: None, moved: view.now, done: None };
         let watched = self.watched.entry(id).or_insert(new);
         // The gateway's report may predate the newest moves.
-        let has_moves = view.state.local_moves().any(|one| one.volume == id);
+        let has_moves = view.state.local_moves().any(|one| one.volume == id)
+            || view.state.volume(id).is_some_and(|volume| view.state.awaits_fragment_moves(volume));
         let has_chores = has_other_chores(view, id) || self.passes.contains(&id);
         let has_work = |p: &Progress| has_moves || has_chores || (self.scrubs.is_running(id) && !p.is_scrubbed);
         watched.look(view.observed.report(view.state, id), has_work, view.now);

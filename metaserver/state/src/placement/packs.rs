@@ -173,8 +173,7 @@ impl State {
         let found = pack_at(&self.tables.volumes[&id], index).filter(|found| found.id == pack);
         let pack = found.filter(|found| number < found.code.width()).ok_or_else(no_chunk)?.clone();
         let old = pack.fragment(number);
-        let mut taken = taken_by(pack.id, &pack.fragments);
-        taken.nodes.retain(|node| pack.fragments.iter().any(|other| other.node == *node && other.number != number));
+        let taken = taken_beside(&pack, number);
         let is_lost = old.is_none_or(|old| self.disk(old.disk).is_none_or(|disk| disk.state() == DiskState::Dead));
         let planned = old.and_then(|old| self.moves_under_way().find(|one| one.replica == old.replica));
         let planned = planned.and_then(|one| Some((self.disk(one.to)?.node, one.to)));
@@ -357,6 +356,13 @@ fn pack_at(volume: &Volume, index: u32) -> Option<&PackInfo> {
 pub(crate) fn taken_by(pack: ChunkId, fragments: &[FragmentInfo]) -> Taken {
     let (nodes, disks) = fragments.iter().map(|fragment| (fragment.node, fragment.disk)).unzip();
     Taken { nodes, last_resort: BTreeSet::new(), disks, chunk: pack }
+}
+
+/// Where a new fragment with this number may not go. It may share a node with the one that it replaces.
+pub(crate) fn taken_beside(pack: &PackInfo, number: u8) -> Taken {
+    let mut taken = taken_by(pack.id, &pack.fragments);
+    taken.nodes.retain(|node| pack.fragments.iter().any(|other| other.node == *node && other.number != number));
+    taken
 }
 
 fn no_chunk() -> Error {

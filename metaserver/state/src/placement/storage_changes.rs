@@ -4,12 +4,14 @@
 //! misplaced ones, in repeated passes over the chunks. Only the moves under way are stored, so a skipped move is
 //! planned again, and a new leader simply starts a pass.
 //!
-//! Invariant: a change ends only when every chunk has `copies` members, of the right class and on distinct nodes.
+//! Invariant: a change ends only when every chunk has `copies` members, of the right class and on distinct nodes, and
+//! the gateway has moved the fragments that follow the volume's class.
 
 use crate::limits::{MAX_MOVES_PER_DISK, MAX_MOVES_UNDER_WAY};
 use crate::machine::{Chunk, FreeSpace, State, Volume, may_begin};
 use crate::placement::choose_disks::{Room, Scope, Taken};
-use levee_proto::api::{DiskState, PlannedMove, ReplicaPlace};
+use crate::placement::packs::taken_beside;
+use levee_proto::api::{DiskState, PackInfo, PlannedMove, ReplicaPlace};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +71,22 @@ impl State {
     }
 
     fn is_settled(&self, volume: &Volume, chunk: &Chunk) -> bool {
-        chunk.replicas.len() == usize::from(volume.copies) && self.misplaced(volume, chunk).next().is_none()
+        chunk.replicas.len() == usize::from(volume.copies)
+            && self.misplaced(volume, chunk).next().is_none()
+            && self.misplaced_fragment(volume, chunk).is_none()
+    }
+
+    /// Whether a running change waits for the gateway to move fragments.
+    pub fn awaits_fragment_moves(&self, volume: &Volume) -> bool {
+        volume.storage_change.as_ref().is_some_and(|change| change.paused.is_none())
+            && volume.chunks.values().any(|chunk| self.misplaced_fragment(volume, chunk).is_some())
+    }
+
+    /// The chunk's pack and a fragment in the wrong class. Packs follow the volume unless their policy names a class.
+    fn misplaced_fragment<'a>(&self, volume: &Volume, chunk: &'a Chunk) -> Option<(&'a PackInfo, u8)> {
+        let (pack, class) = chunk.pack.as_deref().zip(volume.class)?;
+        let number = pack.fragments.iter().find(|fragment| fragment.class != class)?.number;
+        self.cold_policy(volume).is_none_or(|policy| policy.class.is_none()).then_some((pack, number))
     }
 
     /// Members of the wrong class, and those that share a node with an older one. The latter remain if copies are
@@ -177,6 +194,9 @@ impl Planner<'_> {
                 }
                 self.probe(index, chunk, Some(place));
             }
+            if let Some((pack, number)) = state.misplaced_fragment(volume, chunk) {
+                self.probe_fragment(pack, number);
+            }
         }
     }
 
@@ -210,6 +230,20 @@ impl Planner<'_> {
             self.pass.can_progress = true;
         } else {
             self.pass.obstacle.get_or_insert(Obstacle::Spread);
+        }
+    }
+
+    /// Records whether the gateway can find a disk for the fragment.
+    fn probe_fragment(&mut self, pack: &PackInfo, number: u8) {
+        if self.pass.can_progress {
+            return;
+        }
+        self.searches += 1;
+        let taken = taken_beside(pack, number);
+        match self.room.pick(&taken).map(|(node, _)| self.state.check_zone(node, &taken.nodes, pack.code)) {
+            Some(Ok(())) => self.pass.can_progress = true,
+            Some(Err(_)) => _ = self.pass.obstacle.get_or_insert(Obstacle::Spread),
+            None => self.pass.obstacle = Some(Obstacle::NoRoom),
         }
     }
 

@@ -204,8 +204,11 @@ impl State {
         let qos = self.qos_of_new(&name, &request.options, Some(volume))?;
         let geometry = volume.geometry;
         let parent = Parent { volume: id, version };
-        let pattern = Volume::new(name, size, copies, min_copies);
-        Ok((Volume { geometry, class, key, qos, ..pattern }, Some(parent)))
+        let pattern = Volume { geometry, class, key, qos, ..Volume::new(name, size, copies, min_copies) };
+        if pattern.volume_type() != volume.volume_type() {
+            self.check_cold_of_new(&pattern)?;
+        }
+        Ok((pattern, Some(parent)))
     }
 }
 

@@ -172,6 +172,13 @@ impl State {
         policy.map_or(Ok(()), |policy| self.check_cold(&policy, class))
     }
 
+    /// Refuses a new volume whose class the policy of its type has not been checked with, if the packs would not fit.
+    pub(crate) fn check_cold_of_new(&self, volume: &Volume) -> Result<(), Problem> {
+        let is_checked = self.tables.qos.storage_of(volume.volume_type()).class_or(None) == volume.class;
+        let policy = self.cold_policy(volume).filter(|policy| policy.class.is_none() && !is_checked);
+        policy.map_or(Ok(()), |policy| self.check_cold(&policy, volume.class))
+    }
+
     /// The gateway follows the new policy. A detached volume needs another pass.
     pub(crate) fn cold_policy_changed(&mut self, id: VolumeId) {
         if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {

@@ -144,7 +144,10 @@ impl State {
         let key = self.new_key(name, request.options.encrypt)?;
         let qos = self.qos_of_new(name, &request.options, None)?;
         let failover = self.new_failover(request.options.failover.as_deref())?;
-        Ok(Volume { class: *class, qos, key, failover, ..Volume::new(name.clone(), *size, *copies, *min_copies) })
+        let volume =
+            Volume { class: *class, qos, key, failover, ..Volume::new(name.clone(), *size, *copies, *min_copies) };
+        self.check_cold_of_new(&volume)?;
+        Ok(volume)
     }
 
     fn add_volume(&mut self, request: &CreateVolume) -> Result<VolumeInfo, Problem> {

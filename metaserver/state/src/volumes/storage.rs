@@ -206,8 +206,7 @@ impl State {
             self.index.provisioned -= volume.promised();
             (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
             self.index.provisioned += volume.promised();
-            // The packs of a detached volume move in its next pass.
-            volume.cold.iter_mut().for_each(|cold| cold.passed = Default::default());
+
             self.begin_storage_change(id);
             self.give_up_moves(|one| one.volume == id, "its volume's class or copies have changed");
         }
