@@ -54,7 +54,7 @@ fn policies_are_checked_and_a_pass_without_enough_nodes_fails_with_the_reason() 
     cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
     with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
     assert!(cluster.refused(&["node", "drain", "node-3"], 2).contains("packs of volume 'vol' have 3 fragments"));
-    cluster.ok(&["node", "drain", "node-3", "--force"]);
+    cluster.ok(&["node", "drain", "node-3", "--force", "--wait", "--timeout", "2m"]);
     let failed = cluster.run(&["volume", "pack", "vol", "--wait"]).expect(1);
     assert!(
         failed.stderr.contains("is not fully packed") && failed.stderr.contains("3 live nodes"),

@@ -151,6 +151,21 @@ fn a_lost_block_that_was_overwritten_does_not_fail_its_neighbours() {
     });
 }
 
+#[test]
+fn a_difference_does_not_wait_for_a_lost_index() {
+    scenario(|world, gateway| async move {
+        let before = snapshot(&world, &gateway).await;
+        let (_, pack) = packed_noise(&world, &gateway).await;
+        for fragment in 0..4 {
+            world.tamper(&pack, fragment, pack.fragment_blocks - 1, None).await;
+        }
+        let (next, _) = world.attach();
+        let changed = within(&world, "the difference", next.changed(0, &before, &next.head_view())).await.unwrap();
+        assert_eq!(changed.iter().map(|range| range.end - range.start).sum::<u64>(), levee_proto::CHUNK_SIZE);
+        assert_eq!(within(&world, "a read", next.read(0, 4096)).await.unwrap_err(), Failure::Lost);
+    });
+}
+
 async fn lose_nodes(world: &World, gateway: &TestGateway, nodes: &[u32]) {
     for node in nodes {
         world.kill(NodeId(*node));

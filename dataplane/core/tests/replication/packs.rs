@@ -6,9 +6,9 @@ use crate::snapshots::{shown, snapshot, snapshot_of, until};
 use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
-use levee_proto::api::{ColdPolicy, PackCode};
+use levee_proto::api::{ColdPolicy, DiskState, PackCode};
 use levee_proto::wire::{Request, mix};
-use levee_proto::{BLOCK_SIZE, Version, VolumeId};
+use levee_proto::{BLOCK_SIZE, NodeId, Version, VolumeId};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -204,6 +204,58 @@ fn writes_during_packing_are_in_the_pack_and_hardly_wait() {
 }
 
 #[test]
+fn a_chunk_with_steady_writes_is_packed_at_the_first_attempt() {
+    scenario(|world, gateway| async move {
+        let mut expected = write_noise(&world, &gateway).await;
+        // One member lists its entries later than the others, so it has seen more writes.
+        world.rule(|_, node, request| match request {
+            Request::List { .. } if node.0 == 3 => Fate::Slow(15),
+            _ => Fate::Deliver,
+        });
+        world.set_cold(VOLUME, &gateway, POLICY, true);
+        for stamp in 1..=40 {
+            let block = world.below(256);
+            put(&world, &gateway, block, stamp).await;
+            expected[(block * BLOCK) as usize..][..BLOCK_SIZE].copy_from_slice(&content(stamp));
+            pass(&world, 8).await;
+        }
+        assert!(world.pack_of(VOLUME).is_some());
+        assert_reads(&world, &world.attach().0, &expected).await;
+    });
+}
+
+#[test]
+fn a_pass_reports_a_chunk_that_it_gives_up() {
+    scenario(|world, gateway| async move {
+        put(&world, &gateway, 0, 1).await;
+        // Every pack is finished too late, and meets a write.
+        world.rule(
+            |_, _, request| if matches!(request, Request::Seal { .. }) { Fate::Slow(100) } else { Fate::Deliver },
+        );
+        world.set_cold(VOLUME, &gateway, POLICY, true);
+        while world.versions(VOLUME).cold.is_some_and(|cold| cold.pass) {
+            put(&world, &gateway, 0, 2).await;
+            pass(&world, 20).await;
+        }
+        assert!(gateway.report().packs.unwrap().problem.unwrap().contains("was being written"));
+    });
+}
+
+#[test]
+fn a_pass_right_after_a_refused_one_tries_again() {
+    scenario(|world, gateway| async move {
+        put(&world, &gateway, 0, 1).await;
+        let set_disks = |state| [1, 5, 6, 7].map(|node| world.set_disk(NodeId(node), state));
+        set_disks(DiskState::Draining);
+        world.set_cold(VOLUME, &gateway, POLICY, true);
+        until(&world, "the first pass", || world.versions(VOLUME).cold.is_some_and(|cold| !cold.pass)).await;
+        assert_eq!(world.pack_of(VOLUME), None);
+        set_disks(DiskState::InService);
+        pack(&world, VOLUME, &gateway).await;
+    });
+}
+
+#[test]
 fn a_slow_fragment_holds_no_write_and_its_pack_misses_none() {
     scenario(|world, gateway| async move {
         put(&world, &gateway, 0, 1).await;
@@ -223,13 +275,18 @@ fn a_slow_fragment_holds_no_write_and_its_pack_misses_none() {
     });
 }
 
+/// The pack is committed, and the gateway does not learn of it.
+async fn commit_in_doubt(world: &World, gateway: &TestGateway) {
+    put(world, gateway, 0, 1).await;
+    world.mute_changes(true);
+    world.set_cold(VOLUME, gateway, POLICY, true);
+    until(world, "the commit", || world.pack_of(VOLUME).is_some()).await;
+}
+
 #[test]
 fn while_the_commit_is_in_doubt_nothing_is_written_or_taken_for_empty() {
     scenario(|world, gateway| async move {
-        put(&world, &gateway, 0, 1).await;
-        world.mute_changes(true);
-        world.set_cold(VOLUME, &gateway, POLICY, true);
-        until(&world, "the commit", || world.pack_of(VOLUME).is_some()).await;
+        commit_in_doubt(&world, &gateway).await;
         let (reader, read) = (gateway.clone(), Rc::new(Cell::new(None)));
         let (result, inner) = (read.clone(), world.clone());
         world.rt().spawn(async move { result.set(Some(get(&inner, &reader, 0).await)) });
@@ -245,10 +302,7 @@ fn while_the_commit_is_in_doubt_nothing_is_written_or_taken_for_empty() {
 #[test]
 fn a_read_during_the_commit_ends_no_session() {
     scenario(|world, gateway| async move {
-        put(&world, &gateway, 0, 1).await;
-        world.mute_changes(true);
-        world.set_cold(VOLUME, &gateway, POLICY, true);
-        until(&world, "the commit", || world.pack_of(VOLUME).is_some()).await;
+        commit_in_doubt(&world, &gateway).await;
         pass(&world, 50).await;
         world.rule(|_, _, request| {
             assert!(!matches!(request, Request::Fence { .. }));
@@ -264,10 +318,7 @@ fn a_read_during_the_commit_ends_no_session() {
 #[test]
 fn a_read_that_outlasts_its_chunk_starts_over() {
     scenario(|world, gateway| async move {
-        put(&world, &gateway, 0, 1).await;
-        world.mute_changes(true);
-        world.set_cold(VOLUME, &gateway, POLICY, true);
-        until(&world, "the commit", || world.pack_of(VOLUME).is_some()).await;
+        commit_in_doubt(&world, &gateway).await;
         pass(&world, 50).await;
         world.rule(
             |_, _, request| if matches!(request, Request::Read { .. }) { Fate::Slow(800) } else { Fate::Deliver },
@@ -281,18 +332,11 @@ fn a_read_that_outlasts_its_chunk_starts_over() {
     });
 }
 
-/// Deletions never arrive here, so the old replicas could still be written and sealed.
-async fn commit_in_doubt(world: &World, gateway: &TestGateway) {
-    put(world, gateway, 0, 1).await;
-    world.keep_deleted();
-    world.mute_changes(true);
-    world.set_cold(VOLUME, gateway, POLICY, true);
-    until(world, "the commit", || world.pack_of(VOLUME).is_some()).await;
-}
-
+/// Deletions never arrive here, so the old replicas could still be written.
 #[test]
 fn no_write_is_acknowledged_in_a_replaced_chunk() {
     scenario(|world, gateway| async move {
+        world.keep_deleted();
         commit_in_doubt(&world, &gateway).await;
         let written = put_later(&world, &gateway, 0, content(2));
         pass(&world, 1000).await;
@@ -303,6 +347,7 @@ fn no_write_is_acknowledged_in_a_replaced_chunk() {
 #[test]
 fn a_snapshot_waits_for_the_successor() {
     scenario(|world, gateway| async move {
+        world.keep_deleted();
         commit_in_doubt(&world, &gateway).await;
         let (versions, view) = world.begin_snapshot(VOLUME);
         gateway.set_versions(versions).unwrap();

@@ -8,7 +8,7 @@ use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::is_answer;
 use crate::gateway::volume::count;
 use crate::ports::Runtime;
-use crate::sync::{Receiver, oneshot, timeout};
+use crate::sync::{Receiver, join_all, oneshot, timeout};
 use levee_buffer::{Buffer, Bytes};
 use levee_proto::api::{DiskClass, FragmentInfo};
 use levee_proto::wire::{Reply, Request, Status};
@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
-use tracing::warn;
+use tracing::{debug, warn};
 
 /// After this, other fragments are read as well. That costs k requests, so a busy hard disk gets more time.
 const LATE_ON_SSD: Duration = Duration::from_millis(50);
@@ -45,6 +45,13 @@ impl InFlight {
         let late = if self.fragment.class == DiskClass::Hdd { LATE_ON_HDD } else { LATE_ON_SSD };
         self.sent + if self.is_late { TIMEOUT } else { late }
     }
+}
+
+/// The fragments that have returned some blocks, by number, and those that have not.
+#[derive(Default)]
+pub(super) struct Responses {
+    pub known: Vec<(u8, Bytes)>,
+    pub failed: Vec<(FragmentInfo, Failed)>,
 }
 
 /// Why one attempt has failed.
@@ -147,6 +154,25 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
         self.check(of, fragment, blocks, response.flatten())
     }
 
+    /// Asks each of these fragments.
+    pub(super) async fn read_each(
+        &self,
+        of: PackOf<'_>,
+        fragments: &[FragmentInfo],
+        blocks: &Range<u32>,
+        limit: Duration,
+    ) -> Responses {
+        let results = join_all(fragments.iter().map(|fragment| self.read_directly(of, fragment, blocks, limit))).await;
+        let mut responses = Responses::default();
+        for (fragment, result) in fragments.iter().zip(results) {
+            match result {
+                Ok(data) => responses.known.push((fragment.number, data)),
+                Err(failed) => responses.failed.push((*fragment, failed)),
+            }
+        }
+        responses
+    }
+
     fn send(&self, of: PackOf<'_>, fragment: FragmentInfo, blocks: &Range<u32>) -> InFlight {
         let (volume, chunk, FragmentInfo { replica, disk, .. }) = (of.volume, of.pack.id, fragment);
         let (view, block, count) = (View::default(), blocks.start, blocks.end - blocks.start);
@@ -226,7 +252,12 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     fn mark_bad(&self, of: PackOf<'_>, fragment: &FragmentInfo, why: &str) {
         if of.pack.mark_bad(fragment) {
             let (volume, pack, node, disk) = (self.volume.name(), of.pack.id, fragment.node, fragment.disk);
-            warn!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
+            if of.volume == self.volume.id() {
+                warn!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
+            } else {
+                // An ancestor's pack has usually just been merged or moved.
+                debug!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
+            }
             self.volume.changed.notify();
         }
     }

@@ -7,13 +7,13 @@
 //! - A readable block is replaced only if its fragment is known to be the wrong one.
 //! - A block is left out only if the old fragment is gone or has twice failed to return it.
 
-use super::fragments::Failed;
+use super::fragments::{Failed, Responses};
 use super::parity::{are_consistent, decode, odd_one};
 use super::{Packs, Unreadable};
 use crate::gateway::chunk::Pack;
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
-use crate::sync::join_all;
+
 use levee_buffer::Bytes;
 use std::ops::Range;
 use std::time::Duration;
@@ -62,7 +62,11 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
         blocks: &Range<u32>,
         is_retry: bool,
     ) -> Result<Bytes, Failure> {
-        let (code, Responses { mut known, bad }) = (pack.code, self.read_all(pack, blocks, is_retry).await);
+        // A retry also asks disks that are not fenced: a dead one may still respond.
+        let (code, mut asked) = (pack.code, pack.info().fragments.clone());
+        asked.retain(|fragment| is_retry || !pack.is_away(fragment.number));
+        let Responses { mut known, failed } = self.read_each(self.own(pack), &asked, blocks, PATIENCE).await;
+        let bad: Vec<u8> = failed.iter().filter(|(_, why)| *why == Failed::Bad).map(|(one, _)| one.number).collect();
         let has = |known: &[(u8, Bytes)], number| known.iter().find(|one| one.0 == number).map(|one| one.1.clone());
         let is_erased =
             |other: &u8| bad.contains(other) || (has(&known, *other).is_none() && self.is_gone(self.own(pack), *other));
@@ -93,26 +97,4 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
             None => Ok(decode(code, &known[..needed], number)),
         }
     }
-
-    /// A retry also asks disks that are not fenced: a dead one may still respond.
-    async fn read_all(&self, pack: &Pack, blocks: &Range<u32>, is_retry: bool) -> Responses {
-        let mut fragments = pack.info().fragments.clone();
-        fragments.retain(|fragment| is_retry || !pack.is_away(fragment.number));
-        let read = |fragment| self.read_directly(self.own(pack), fragment, blocks, PATIENCE);
-        let mut responses = Responses::default();
-        for (fragment, result) in fragments.iter().zip(join_all(fragments.iter().map(read)).await) {
-            match result {
-                Ok(data) => responses.known.push((fragment.number, data)),
-                Err(failed) => responses.bad.extend((failed == Failed::Bad).then_some(fragment.number)),
-            }
-        }
-        responses
-    }
-}
-
-/// The fragments that have returned the blocks, and those that have responded that they cannot.
-#[derive(Default)]
-struct Responses {
-    known: Vec<(u8, Bytes)>,
-    bad: Vec<u8>,
 }

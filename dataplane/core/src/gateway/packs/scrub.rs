@@ -1,6 +1,6 @@
 //! Reading all fragments of a pack back, and checking their parity. What is bad is marked, and so gets rewritten.
 
-use super::fragments::{Failed, TIMEOUT};
+use super::fragments::{Failed, Responses, TIMEOUT};
 use super::parity::{are_consistent, odd_one};
 use super::{Packs, Unreadable};
 use crate::gateway::chunk::Pack;
@@ -8,7 +8,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::count;
 use crate::pack::CELL_BLOCKS;
 use crate::ports::Runtime;
-use crate::sync::join_all;
+
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::FragmentInfo;
 use std::collections::BTreeMap;
@@ -68,16 +68,10 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     async fn scrub_blocks(&self, pack: &Pack, blocks: Range<u32>, found: &mut ScrubbedPack) -> u64 {
         let (of, mut fragments) = (self.own(pack), pack.info().fragments.clone());
         fragments.retain(|fragment| !found.flaws.contains_key(&fragment.number));
-        let read = |fragment| self.read_directly(of, fragment, &blocks, TIMEOUT);
-        let mut known = vec![];
-        for (fragment, result) in fragments.iter().zip(join_all(fragments.iter().map(read)).await) {
-            match result {
-                Ok(data) => known.push((fragment.number, data)),
-                Err(failed) => {
-                    let flaw = if failed == Failed::Bad { Flaw::Bad } else { Flaw::Unreachable };
-                    found.flaws.insert(fragment.number, (*fragment, flaw));
-                }
-            }
+        let Responses { known, failed } = self.read_each(of, &fragments, &blocks, TIMEOUT).await;
+        for (fragment, why) in failed {
+            let flaw = if why == Failed::Bad { Flaw::Bad } else { Flaw::Unreachable };
+            found.flaws.insert(fragment.number, (fragment, flaw));
         }
         if !are_consistent(pack.code, &known) && !crate::mutant!("scrubbing ignores parity") {
             let wrong = odd_one(pack.code, &known);

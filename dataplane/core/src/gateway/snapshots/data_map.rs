@@ -3,14 +3,14 @@
 //! Tools that copy a volume skip the other blocks. So a block that is in doubt counts as data.
 
 use super::Snapshots;
-use super::diff::{RETRY, addresses, joined};
+use super::diff::{RETRY, addresses, joined, whole_chunk};
 use super::packed::Holding;
 use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
-use levee_proto::BLOCKS_PER_CHUNK;
+
 use levee_proto::api::{ByteRange, DataMap};
 use std::time::Duration;
 
@@ -65,10 +65,4 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         }
         Ok(data)
     }
-}
-
-fn whole_chunk() -> BlockSet {
-    let mut all = BlockSet::default();
-    all.insert_range(0..BLOCKS_PER_CHUNK);
-    all
 }

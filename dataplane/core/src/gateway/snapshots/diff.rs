@@ -6,7 +6,9 @@
 use super::Snapshots;
 use crate::bitmap::BlockSet;
 
+use crate::gateway::chunk::Swap;
 use crate::gateway::cluster::Cluster;
+use crate::gateway::packs::Unreadable;
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use levee_proto::units::BLOCK_SIZE;
@@ -62,10 +64,15 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             if let Some(member) = chunk.some_current() {
                 // Looked at first: what has arrived when it lists its entries may be on its way now.
                 let doubtful = chunk.doubtful(member);
-                if let Some(entries) = self.list_all(&chunk, member).await {
-                    let mut changed = differing(&entries, from, to, !self.ancestors.is_empty());
-                    changed.extend(&doubtful.blocks(|version| from.sees(version) != to.sees(version)));
-                    return Ok(changed);
+                match self.list_all(&chunk, member).await {
+                    Ok(entries) => {
+                        let mut changed = differing(&entries, from, to, !self.ancestors.is_empty());
+                        changed.extend(&doubtful.blocks(|version| from.sees(version) != to.sees(version)));
+                        return Ok(changed);
+                    }
+                    // Whoever reads these blocks gets the error. A pack that a merge has just deleted also looks lost.
+                    Err(Unreadable::Lost) if chunk.swap.get() == Swap::None => return Ok(whole_chunk()),
+                    Err(_) => {}
                 }
             }
             self.volume.check_stopped()?;
@@ -74,6 +81,12 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         // It holds no data, at any version.
         Ok(BlockSet::default())
     }
+}
+
+pub(super) fn whole_chunk() -> BlockSet {
+    let mut all = BlockSet::default();
+    all.insert_range(0..BLOCKS_PER_CHUNK);
+    all
 }
 
 /// What tells apart how a block reads.

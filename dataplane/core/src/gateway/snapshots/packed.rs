@@ -4,6 +4,7 @@ use super::Snapshots;
 use crate::bitmap::BlockSet;
 use crate::gateway::chunk::{Chunk, Slot};
 use crate::gateway::cluster::Cluster;
+use crate::gateway::packs::Unreadable;
 use crate::gateway::peers::Tally;
 use crate::ports::Runtime;
 use levee_proto::readers::{Reader, Readers};
@@ -19,13 +20,13 @@ pub(super) struct Holding {
 }
 
 impl<R: Runtime, C: Cluster> Snapshots<R, C> {
-    /// A member's entries, and those of the pack. `None`: they cannot be read now.
-    pub(super) async fn list_all(&self, chunk: &Chunk, member: Slot) -> Option<Vec<BlockEntry>> {
-        let own = self.peers.list(chunk, member, Seq::ZERO).await.ok()?;
+    /// A member's entries, and those of the pack.
+    pub(super) async fn list_all(&self, chunk: &Chunk, member: Slot) -> Result<Vec<BlockEntry>, Unreadable> {
+        let own = self.peers.list(chunk, member, Seq::ZERO).await.map_err(|_| Unreadable::Unavailable)?;
         let Some(pack) = chunk.pack.as_ref().filter(|_| !crate::mutant!("a difference omits the pack")) else {
-            return Some(own);
+            return Ok(own);
         };
-        Some(self.packs.index(self.packs.own(pack)).await.ok()?.merged_with(own))
+        Ok(self.packs.index(self.packs.own(pack)).await?.merged_with(own))
     }
 
     /// Counts what `views` read, the head's first. `None`: that is not possible now.

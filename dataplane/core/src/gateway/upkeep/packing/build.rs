@@ -26,8 +26,13 @@ const MAX_PAUSE: Duration = Duration::from_millis(30);
 /// How often a moment without open writes is looked for, and the time in between.
 const QUIET_LOOKS: u32 = 50;
 const QUIET_PAUSE: Duration = Duration::from_millis(2);
-/// A chunk that receives more entries while it is copied is not cold.
-const MAX_LATE_ENTRIES: usize = 1024;
+/// A chunk that receives more entries while it is copied is not cold: the pack would be due for a merge at once.
+const MAX_LATE_ENTRIES: usize = BLOCKS_PER_CHUNK as usize / 4;
+/// Rounds of copying late writes end when one finds at most so many entries, or after so many rounds.
+const FEW_ENTRIES: usize = 4;
+const MAX_ROUNDS: u32 = 12;
+/// More entries than this are copied within the repair rate, even at the end.
+const MAX_UNPACED_ENTRIES: usize = 32;
 
 impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Replaces the chunk, and its older pack, by a new pack and an empty successor.
@@ -51,7 +56,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             };
             live_entries(all, &self.volume.versions.keep())
         };
-        let entries = self.agreed_entries(chunk, Seq::ZERO, live).await?;
+        let entries = self.agreed_entries(chunk, Seq::ZERO, covered, live).await?;
         let begin = PackStep::Begin { index: chunk.index, chunk: chunk.id, code, class };
         let is_expected = |pack: &PackInfo| pack.code == code && pack.fragments.len() == usize::from(code.width());
         self.with_reservation(begin, is_expected, async |pack| self.build(chunk, pack, covered, entries).await).await
@@ -68,9 +73,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let fragments = join_all(pack.fragments.iter().map(open)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         // Ciphertext does not compress.
         let writer = Writer::new(pack.id, pack.code, self.volume.opened.encryption.is_none());
-        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new() };
+        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new(), is_paced: true };
         self.copy(&mut job, entries).await?;
-        self.catch_up(&mut job).await?;
+        self.converge(&mut job).await?;
         let mut held = self.hold_writes(chunk).await;
         let mut finishing = pin!(self.finish(job));
         let built = match timeout(&self.volume.rt, MAX_PAUSE, &mut finishing).await {
@@ -99,19 +104,30 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         Err(Skipped::Busy)
     }
 
-    /// Copies what was written since the last listing.
-    async fn catch_up(&self, job: &mut Job<'_>) -> Result<(), Skipped> {
+    /// Copies late writes in rounds. Each is shorter than the last, unless the guest is faster than the copy.
+    async fn converge(&self, job: &mut Job<'_>) -> Result<(), Skipped> {
+        let mut budget = MAX_LATE_ENTRIES;
+        for _ in 0..MAX_ROUNDS {
+            let entries = self.late_entries(job).await?;
+            let count = entries.len();
+            budget = budget.checked_sub(count).ok_or(Skipped::Busy)?;
+            self.copy(job, entries).await?;
+            if count <= FEW_ENTRIES {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// What was written since the last listing. The caller must copy it.
+    async fn late_entries(&self, job: &mut Job<'_>) -> Result<Vec<BlockEntry>, Skipped> {
         let next = self.until_quiet(job.chunk).await?;
         let since = Seq::new(self.volume.epoch(), std::mem::replace(&mut job.covered, next) - 1);
         if next == since.counter() + 1 || crate::mutant!("a pack omits late writes") {
-            return Ok(());
-        }
-        let entries = self.agreed_entries(job.chunk, since, |all| all).await?;
-        if entries.len() > MAX_LATE_ENTRIES {
-            return Err(Skipped::Busy);
+            return Ok(vec![]);
         }
         crate::reached!("late writes appended to a pack");
-        self.copy(job, entries).await
+        self.agreed_entries(job.chunk, since, next, |all| all).await
     }
 
     /// Reads go on.
@@ -122,7 +138,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
 
     /// Writes the rest of the pack, and seals its fragments.
     async fn finish(&self, mut job: Job<'_>) -> Result<Built, Skipped> {
-        self.catch_up(&mut job).await?;
+        let entries = self.late_entries(&mut job).await?;
+        if entries.len() > MAX_LATE_ENTRIES {
+            return Err(Skipped::Busy);
+        }
+        job.is_paced = entries.len() > MAX_UNPACED_ENTRIES;
+        self.copy(&mut job, entries).await?;
         let Job { fragments, writer, covered, versions, .. } = job;
         let (data_blocks, version) = (writer.data_blocks(), self.volume.versions.head());
         let (header, stripes) = writer.finish();

@@ -54,8 +54,13 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let (watches, now) = (&mut *self.watches.borrow_mut(), self.volume.rt.now());
         let watch = watches.of(chunk.index);
         watch.packing.note(outcome, now);
-        if outcome.is_err() && watch.packing.are_used_up() && !chunk.is_healthy() {
-            watch.packing.problem.get_or_insert_with(|| "some of its copies are not up to date".into());
+        if outcome.is_err() && watch.packing.are_used_up() {
+            let why = if chunk.is_healthy() {
+                "it was being written or moved at each attempt"
+            } else {
+                "some of its copies are not up to date"
+            };
+            watch.packing.problem.get_or_insert_with(|| why.into());
         }
         match outcome {
             Ok(()) if was_cold || chunk.is_freed() => watch.begin_period(),

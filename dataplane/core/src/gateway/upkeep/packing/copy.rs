@@ -25,6 +25,8 @@ pub(super) struct Job<'a> {
     /// The counter of the chunk's first write that is not known to be in the pack.
     pub covered: u64,
     pub versions: BTreeSet<Version>,
+    /// False for the last few entries, for which writes wait.
+    pub is_paced: bool,
 }
 
 /// Of a list, the entries that some view reads.
@@ -41,18 +43,26 @@ pub(super) fn live_entries(all: Vec<BlockEntry>, keep: &Keep) -> Vec<BlockEntry>
 }
 
 impl<R: Runtime, C: Cluster> Packing<R, C> {
-    /// The entries above a seq. Packing deletes every replica, so all members must list the same; `filter` removes
-    /// what they may have pruned at different times.
+    /// The entries of the writes after `above` whose counters are below `next`. Packing deletes every replica, so all
+    /// members must list the same; `filter` removes what they may have pruned at different times.
     pub(super) async fn agreed_entries(
         &self,
         chunk: &Chunk,
         above: Seq,
+        next: u64,
         filter: impl Fn(Vec<BlockEntry>) -> Vec<BlockEntry>,
     ) -> Result<Vec<BlockEntry>, Skipped> {
         let lists = join_all(chunk.members().into_iter().map(|(slot, _)| self.peers.list(chunk, slot, above))).await;
-        let mut lists = lists.into_iter().map(|list| list.ok().map(&filter));
-        let first = lists.next().flatten().filter(|_| chunk.is_healthy()).ok_or(Skipped::Busy)?;
-        if lists.all(|other| other.as_ref() == Some(&first)) { Ok(first) } else { Err(Skipped::Busy) }
+        let lists = lists.into_iter().collect::<Result<Vec<_>, _>>().map_err(|_| Skipped::Busy)?;
+        // A later write may have reached only some members. The next listing has it.
+        let (next, key) = (Seq::new(self.volume.epoch(), next), |entry: &BlockEntry| (entry.block, entry.version));
+        let later: BTreeSet<_> = lists.iter().flatten().filter(|entry| entry.seq >= next).map(key).collect();
+        let mut lists = lists.into_iter().map(|mut list| {
+            list.retain(|entry| !later.contains(&key(entry)));
+            filter(list)
+        });
+        let first = lists.next().filter(|_| chunk.is_healthy()).ok_or(Skipped::Busy)?;
+        if lists.all(|other| other == first) { Ok(first) } else { Err(Skipped::Busy) }
     }
 
     /// Entries without a seq are those of the older pack.
@@ -60,8 +70,8 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         entries.sort_unstable_by_key(|entry| (entry.version, entry.block));
         let mut rest = &entries[..];
         while let Some(first) = rest.first() {
-            let paced = self.volume.pace.begin().await;
-            let end = first.block + paced.blocks;
+            let paced = if job.is_paced { Some(self.volume.pace.begin().await) } else { None };
+            let end = first.block + paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks);
             let window;
             (window, rest) = rest.split_at(rest.partition_point(|e| e.version == first.version && e.block < end));
             let data = || window.iter().filter(|entry| entry.kind == BlockKind::Data);
@@ -70,7 +80,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             self.append(job, window, own.as_ref(), packed.as_ref()).await?;
             job.versions.insert(first.version);
             self.volume.versions.advance(1);
-            paced.end((data().count() * BLOCK_SIZE) as u64).await;
+            if let Some(step) = paced {
+                step.end((data().count() * BLOCK_SIZE) as u64).await;
+            }
         }
         Ok(())
     }

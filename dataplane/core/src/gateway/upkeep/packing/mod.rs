@@ -99,6 +99,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 let failed = problem.map(|problem| PackStep::FailPass { number, problem });
                 self.request(failed.unwrap_or(PackStep::EndPass { number })).await;
                 passed = Some(number);
+                self.watches.borrow_mut().end_pass();
             }
             volume.pause(MIN_PAUSE).await;
             let idle = cold_after(orders).min(volume.options.heat_window);

@@ -100,6 +100,11 @@ impl Watches {
         is_new_pass
     }
 
+    /// The next pass may be requested before there has been a round without one.
+    pub fn end_pass(&mut self) {
+        self.is_in_pass = false;
+    }
+
     /// The first problem, those of repairs before others, and whether any job waits for a retry.
     pub fn problems(&self) -> (Option<String>, bool) {
         let first = |what: &str, of: fn(&Watch) -> &Attempts| {
