@@ -53,6 +53,19 @@ fn with_too_many_fragments_away_a_read_waits() {
 }
 
 #[test]
+fn a_read_waits_for_disks_that_were_declared_dead() {
+    scenario(|world, gateway| async move {
+        let (noise, _) = packed_noise(&world, &gateway).await;
+        [7, 6, 5].into_iter().for_each(|node| world.kill(NodeId(node)));
+        [7, 6, 5].into_iter().for_each(|node| gateway.evacuate(world.set_disk(NodeId(node), DiskState::Dead)));
+        assert!(levee_core::sync::timeout(world.rt(), LONG, gateway.read(0, 4096)).await.is_none());
+        world.start(NodeId(5)).await;
+        gateway.evacuate(world.set_disk(NodeId(5), DiskState::InService));
+        assert_reads(&world, &gateway, &noise).await;
+    });
+}
+
+#[test]
 fn a_hanging_fragment_delays_one_read() {
     scenario(|world, gateway| async move {
         let (noise, _) = packed_noise(&world, &gateway).await;
@@ -266,5 +279,29 @@ fn often_read_packs_move_to_ssds_within_the_budget_and_back() {
         assert!(is_on(DiskClass::Ssd));
         until(&world, "the way back", || is_on(DiskClass::Hdd)).await;
         assert_heals(&world, &gateway).await;
+    });
+}
+
+#[test]
+fn a_hot_pack_leaves_a_draining_ssd_even_if_no_other_has_room() {
+    told(11, 11, 2, async |world| {
+        let (gateway, _) = world.attach_for_packs(VOLUME);
+        put(&world, &gateway, 0, 1).await;
+        let policy = ColdPolicy { class: Some(DiskClass::Hdd), hot_bytes: 1 << 20, ..POLICY };
+        world.set_cold(VOLUME, &gateway, policy, true);
+        while gateway.report().packs.is_none_or(|packs| packs.hot == 0) {
+            assert_eq!(get(&world, &gateway, 0).await, 1);
+            pass(&world, 5).await;
+        }
+        assert_eq!(nodes_of(&world.pack_of(VOLUME).unwrap()), [7, 6, 5, 4]);
+        // Only the last of these is announced to the gateway.
+        let undisclosed = [1, 2, 3].map(|node| world.set_disk(NodeId(node), DiskState::Draining));
+        let mut leaving = world.set_disk(NodeId(7), DiskState::Draining);
+        leaving.retain(|disk, _| !undisclosed[2].contains_key(disk));
+        gateway.evacuate(leaving);
+        until(&world, "the drain", || !nodes_of(&world.pack_of(VOLUME).unwrap()).contains(&7)).await;
+        pass(&world, 5000).await;
+        let report = gateway.report().packs.unwrap();
+        assert_eq!((report.hot, report.problem), (0, None));
     });
 }

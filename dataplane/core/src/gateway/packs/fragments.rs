@@ -116,8 +116,11 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
             }
         }
         let has_responded = |number: u8| known.iter().any(|(other, _)| *other == number) || Some(number) == distrusted;
-        let is_erased = |number: &u8| bad.contains(number) || (!has_responded(*number) && self.is_gone(of, *number));
+        let is_absent = |number: &u8| !has_responded(*number) && self.is_gone(of, *number);
+        let is_erased = |number: &u8| bad.contains(number) || is_absent(number);
+        // Disks that were declared dead may return. Only a salvage gives up a pack that cannot do without them.
         let is_lost = !self.volume.is_stopped()
+            && (0..code.width()).filter(is_absent).count() <= code.parity.into()
             && is_erased(&wanted)
             && (0..code.width()).filter(is_erased).count() > code.parity.into();
         let outcome = if is_lost { Unreadable::Lost } else { Unreadable::Unavailable };

@@ -37,7 +37,7 @@ pub struct PackOf<'a> {
 pub enum Unreadable {
     /// Too few fragments have responded, or the gateway has stopped.
     Unavailable,
-    /// More fragments than there is parity are on dead disks, or have responded that they cannot return the blocks.
+    /// Some fragments have responded that they cannot return the blocks. With those on dead disks, they are too many.
     Lost,
 }
 

@@ -71,7 +71,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             self.packs_refused.set(now + REFUSED_PAUSE);
         }
         if chunk.is_freed() {
-            watch.examined = None;
+            (watch.examined, watch.repair) = Default::default();
         }
         self.volume.versions.advance(outcome.is_ok().into());
         outcome != &Err(Skipped::Busy) || watch.packing.are_used_up()

@@ -17,13 +17,15 @@ const BUSY_READS: u64 = 16;
 const HOT_WINDOWS: u32 = 3;
 /// A pack is cold again after so many windows without a busy one: a day.
 const QUIET_WINDOWS: u32 = 8640;
+/// The same for a pack that is found on SSDs: an hour.
+const INHERITED_WINDOWS: u32 = 360;
 
 impl Heat {
     fn sample(&mut self, pack: &Pack, now: Duration, window: Duration) {
         let Some(since) = self.since else {
-            // An earlier gateway has moved it.
+            // An earlier gateway may have moved it.
             self.is_hot = pack.info().fragments.iter().any(|fragment| fragment.class == DiskClass::Ssd);
-            (self.since, self.until) = (Some(now), if self.is_hot { now + window * QUIET_WINDOWS } else { now });
+            (self.since, self.until) = (Some(now), if self.is_hot { now + window * INHERITED_WINDOWS } else { now });
             return;
         };
         if now < since + window {
@@ -32,7 +34,7 @@ impl Heat {
         self.since = Some(now);
         self.busy_windows = if pack.reads.take() >= BUSY_READS { self.busy_windows.saturating_add(1) } else { 0 };
         if self.busy_windows >= if self.is_hot { 1 } else { HOT_WINDOWS } {
-            self.until = now + window * QUIET_WINDOWS;
+            (self.until, self.is_measured) = (now + window * QUIET_WINDOWS, true);
         }
     }
 }
@@ -50,15 +52,16 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             let heat = &mut watches.of(chunk.index).heat;
             heat.sample(pack, now, self.volume.options.heat_window);
             if now < heat.until {
-                candidates.push((!heat.is_hot, chunk.index, disk_bytes(pack)));
+                let has_moved = pack.info().fragments.iter().all(|fragment| fragment.class == DiskClass::Ssd);
+                candidates.push(((!heat.is_measured, !heat.is_hot), chunk.index, disk_bytes(pack), has_moved));
             }
             heat.is_hot = false;
         }
         candidates.sort_unstable();
         let (mut left, mut count) = (budget, 0);
-        for (_, index, bytes) in candidates {
+        for (_, index, bytes, has_moved) in candidates {
             if let Some(rest) = left.checked_sub(bytes) {
-                (left, count) = (rest, count + 1);
+                (left, count) = (rest, count + u32::from(has_moved));
                 watches.of(index).heat.is_hot = true;
             }
         }
@@ -71,8 +74,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if is_tiered && self.watches.borrow_mut().of(chunk.index).heat.is_hot {
             return Some(DiskClass::Ssd);
         }
-        orders.policy.and_then(|policy| policy.class).or(orders.class)
+        cold_class(orders)
     }
+}
+
+pub(super) fn cold_class(orders: &ColdOrders) -> Option<DiskClass> {
+    orders.policy.and_then(|policy| policy.class).or(orders.class)
 }
 
 /// A pack that a recovery has found counts as a whole chunk.

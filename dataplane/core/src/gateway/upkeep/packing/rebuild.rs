@@ -3,6 +3,7 @@
 //! A fragment is copied from its own disk if possible, and otherwise decoded from the others. Its content is always the
 //! same, so readers may use it meanwhile.
 
+use super::heat::cold_class;
 use super::{Packing, REFUSED_PAUSE, Skipped};
 use crate::gateway::chunk::{Chunk, Pack};
 use crate::gateway::cluster::Cluster;
@@ -95,7 +96,14 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                     self.abandon_leftover();
                     self.relocate(chunk, pack, number, class).await
                 }
-                None if may_move => self.relocate(chunk, pack, number, class).await,
+                None if may_move => match self.relocate(chunk, pack, number, class).await {
+                    // The SSDs have no room for an often-read pack, which can do without them.
+                    Err(Skipped::Refused(_)) if class != cold_class(orders) && need == Need::Leave => {
+                        self.relocate(chunk, pack, number, cold_class(orders)).await
+                    }
+                    Err(Skipped::Refused(_)) if class != cold_class(orders) => Err(Skipped::Busy),
+                    outcome => outcome,
+                },
                 None => continue,
             };
             if let Err(why) = &outcome {

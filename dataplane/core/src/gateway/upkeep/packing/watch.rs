@@ -38,6 +38,8 @@ pub struct Heat {
     pub busy_windows: u32,
     /// Until when it counts as often read.
     pub until: Duration,
+    /// This gateway has seen it being read often.
+    pub is_measured: bool,
     /// It also has a place in the budget.
     pub is_hot: bool,
 }
