@@ -127,3 +127,14 @@ fn a_new_disk_gets_its_share_without_a_command_if_that_is_enabled() {
     guest.check(0, 224 * MIB);
     guest.close();
 }
+
+#[test]
+fn a_change_of_copies_ends_only_when_a_detached_volume_has_them() {
+    let cluster = mixed();
+    cluster.ok(&["volume", "set", "vol", "--copies", "4"]);
+    cluster.until("the new members", |c| (copies(c) == [16, 0]).then_some(()));
+    cluster.ok(&["volume", "detach", "vol"]);
+    until_changed(&cluster, [16, 0]);
+    let is_filled = |disk: &Value| disk["class"] != "ssd" || disk["used"].as_u64() >= Some(16 * MIB);
+    assert!(disks(&cluster).iter().all(is_filled), "{:?}", disks(&cluster));
+}

@@ -62,7 +62,8 @@ fn away(view: &View<'_>, id: NodeId, name: &str) -> Condition {
     let found = of(Severity::Warning, format!("node {name} {state}"));
     if given_up {
         let left = copies_of(held);
-        return found.doing(format!("{left} left to re-replicate to other nodes; starting the node again is optional"));
+        let again = "starting the node again is optional, unless a volume waits for it";
+        return found.doing(format!("{left} left to re-replicate to other nodes; {again}"));
     }
     match view.held {
         Some(held) => {

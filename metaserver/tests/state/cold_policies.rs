@@ -187,6 +187,28 @@ fn a_new_volume_or_clone_needs_a_class_that_fits_the_policy_of_its_type() {
     assert!(state.apply(&clone).unwrap_err().detail.contains("needs 6 live nodes"));
 }
 
+#[test]
+fn packs_keep_their_class_without_a_policy_until_that_of_the_volume_changes() {
+    let mut state = two_classes();
+    let class = |state: &State| state.volume_versions("v").unwrap().cold.unwrap().class;
+    set_class(&mut state, ClassChoice::Ssd).unwrap();
+    set_policy(&mut state, "v", Some(ColdPolicy { class: Some(DiskClass::Hdd), ..NARROW })).unwrap();
+    set_policy(&mut state, "v", None).unwrap();
+    assert_eq!(class(&state), Some(DiskClass::Hdd));
+    set_class(&mut state, ClassChoice::Any).unwrap();
+    assert_eq!(class(&state), None);
+}
+
+#[test]
+fn a_pass_reaches_the_gateway_after_the_type_has_lost_its_policy() {
+    let mut state = two_classes();
+    assert!(create_type(&mut state, "t", None, Some(POLICY)));
+    retype(&mut state, "t").unwrap();
+    state.apply(&PackVolume { name: "v".into() }).unwrap();
+    state.apply(&SetTypeCold { name: "t".into(), policy: None }).unwrap();
+    assert!(state.volume_versions("v").unwrap().cold.is_some_and(|orders| orders.pass));
+}
+
 fn is_packing(state: &State) -> bool {
     state.volume_versions("v").unwrap().cold.unwrap().pass
 }

@@ -296,15 +296,16 @@ fn a_change_of_class_ends_when_the_packs_have_moved() {
         assert_eq!(commit_move(state, "v", 0, new), None);
     };
     (7..=11).for_each(|number| join(&mut state, number, None, &[DiskClass::Hdd]));
+    assert!(set(&mut state, Some(ClassChoice::Hdd), None).unwrap_err().detail.contains("needs 6 live nodes"));
+    join(&mut state, 12, None, &[DiskClass::Hdd]);
     set(&mut state, Some(ClassChoice::Hdd), None).unwrap();
+    fail(&mut state, DiskId(12));
     (0..5).for_each(|fragment| move_to_hdd(&mut state, fragment));
     assert_eq!(finish(&mut state), StorageStatus::Paused(Obstacle::NoRoom));
 
-    join(&mut state, 12, None, &[DiskClass::Hdd]);
+    join(&mut state, 13, None, &[DiskClass::Hdd]);
     assert_eq!(plan(&mut state), (0, StorageStatus::Running));
-    detach(&mut state, "v");
-    assert!(needs_gateway(&state));
-    reopen(&mut state, "v");
+    assert!(state.awaits_gateway(volume(&state, "v")));
     move_to_hdd(&mut state, 5);
     assert_eq!(plan(&mut state), (0, StorageStatus::Done));
 }

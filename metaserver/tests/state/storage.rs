@@ -225,6 +225,16 @@ fn a_detached_volume_is_opened_for_more_copies_unless_they_are_paused_or_repairs
 }
 
 #[test]
+fn a_volume_that_is_detached_before_its_new_copies_are_filled_is_opened_again() {
+    let mut state = five_nodes();
+    set(&mut state, None, Some(4)).unwrap();
+    let indexes: Vec<u32> = state.volume(VOLUME).unwrap().chunks.keys().copied().collect();
+    indexes.into_iter().for_each(|index| assert_eq!(resize_set(&mut state, index, 0, 1), None));
+    state.apply(&Detach { name: "v".into() }).unwrap();
+    assert_eq!(state.scan_for_repair(VolumeId(0), 1000).volumes, [VOLUME]);
+}
+
+#[test]
 fn two_copies_on_one_node_are_separated_after_copies_were_raised_during_a_move() {
     let mut state = five_nodes();
     set(&mut state, HDD, None).unwrap();

@@ -8,7 +8,9 @@ use crate::world::World;
 use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_meta_state::{EnableFeature, OnVolume, PackVolume, State, Volume};
-use levee_proto::api::{ColdPolicy, DiskClass, DiskState, FEATURE_DISK_2, FEATURE_PACK_1, PackInfo, SetColdPolicy};
+use levee_proto::api::{
+    ColdPolicy, DiskClass, DiskState, FEATURE_DISK_2, FEATURE_PACK_1, PackCode, PackInfo, SetColdPolicy,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -114,6 +116,19 @@ fn is_in_place(state: &State, pack: &PackInfo) -> bool {
 /// Stops packing, so that the final comparison sees chunks that stay.
 pub fn remove_policies(world: &World) {
     for guest in world.guests().iter().filter(|_| world.setup().cold.is_some()) {
-        drop(world.meta().apply(&OnVolume { name: guest.name().into(), request: SetColdPolicy::default() }));
+        let set = |policy| {
+            drop(world.meta().apply(&OnVolume { name: guest.name().into(), request: SetColdPolicy { policy } }))
+        };
+        // Packs would stay in their cold class, which may have lost too many disks.
+        if world
+            .meta()
+            .state()
+            .volume(guest.volume())
+            .is_some_and(|v| v.cold.as_ref().is_some_and(|cold| cold.class.is_some()))
+        {
+            let code = PackCode { data: 2, parity: 1 };
+            set(Some(ColdPolicy { code, after_s: 3600, class: None, hot_bytes: 0, single_parity: true }));
+        }
+        set(None);
     }
 }

@@ -26,6 +26,8 @@ pub struct Sweep {
     waiting_before: BTreeMap<VolumeId, Instant>,
     /// Why a placement is impossible, if it is.
     refusals: BTreeMap<Placement, Option<String>>,
+    /// What the data in the packs would take as copies.
+    replicated_bytes: u64,
     survey: PackSurvey,
 }
 
@@ -82,7 +84,8 @@ impl Sweep {
         survey.packs += u64::from(cold.packs);
         survey.data_bytes += cold.data_bytes;
         survey.disk_bytes += cold.disk_bytes;
-        survey.saved_bytes += cold.saved_bytes(volume.copies);
+        self.replicated_bytes += cold.data_bytes * u64::from(volume.copies);
+        survey.saved_bytes = self.replicated_bytes.saturating_sub(survey.disk_bytes);
         if let Some(reason) = cold.problem.as_ref().filter(|_| !volume.is_hidden()) {
             survey.failed.add(&volume.name, reason);
         }

@@ -60,13 +60,20 @@ impl Changes {
             let Some(change) = change_of(id) else { continue };
             let has_gateway = !is_detached(id) || detached.contains(&id) || detached.len() < MAX_DETACHED;
             let is_whole = is_whole(view, id);
-            let may_move = !must_wait && is_whole && has_gateway;
+            let may_move = !must_wait && (is_whole || !state.is_attached(id)) && has_gateway;
             let targets = Targets { alive: &alive, full: &full, space: space.as_ref(), planned: &planned, may_move };
             let new = || Watched { started_ms: change.started_ms, ..Watched::default() };
             let watched = self.watched.entry(id).or_insert_with(new);
             let (moves, Some(status)) = state.plan_storage_step(id, &mut watched.pass, targets) else { continue };
             // The last newcomers are members before they are filled.
-            let status = if status == StorageStatus::Done && !is_whole { StorageStatus::Running } else { status };
+            let status = if status == StorageStatus::Done
+                && !is_whole
+                && !state.volume(id).is_some_and(|volume| volume.chunks.is_empty())
+            {
+                StorageStatus::Running
+            } else {
+                status
+            };
             let is_news = watched.is_news(status, change.paused.is_some(), now);
             if !moves.is_empty() && is_detached(id) {
                 detached.insert(id);
@@ -93,9 +100,8 @@ impl Watched {
     }
 }
 
-/// Whether all copies are up to date, as far as a gateway reports.
+/// Whether a gateway reports that all copies are up to date. A volume may be detached while some are being filled.
 fn is_whole(view: &View<'_>, id: VolumeId) -> bool {
     let report = view.observed.report(view.state, id);
-    !view.state.is_attached(id)
-        || report.is_some_and(|report| report.state == ServeState::Serving && report.degraded_chunks == 0)
+    report.is_some_and(|report| report.state == ServeState::Serving && report.degraded_chunks == 0)
 }

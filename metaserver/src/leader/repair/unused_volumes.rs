@@ -136,7 +136,7 @@ impl Repairs {
         let watched = self.watched.entry(id).or_insert(new);
         // The gateway's report may predate the newest moves.
         let has_moves = view.state.local_moves().any(|one| one.volume == id)
-            || view.state.volume(id).is_some_and(|volume| view.state.awaits_fragment_moves(volume));
+            || view.state.volume(id).is_some_and(|volume| view.state.awaits_gateway(volume));
         let has_chores = has_other_chores(view, id) || self.passes.contains(&id);
         let has_work = |p: &Progress| has_moves || has_chores || (self.scrubs.is_running(id) && !p.is_scrubbed);
         watched.look(view.observed.report(view.state, id), has_work, view.now);

@@ -3,7 +3,7 @@
 use crate::machine::records::volumes::Volume;
 use crate::machine::state::State;
 use levee_proto::BLOCK_SIZE;
-use levee_proto::api::{ColdInfo, ColdOrders, ColdPolicy};
+use levee_proto::api::{ColdInfo, ColdOrders, ColdPolicy, DiskClass};
 
 impl State {
     /// The volume's own, else that of its type. Mirrors and backups are never packed: they exist to be read quickly.
@@ -17,10 +17,17 @@ impl State {
 
     pub(crate) fn cold_orders(&self, volume: &Volume) -> Option<Box<ColdOrders>> {
         let policy = self.cold_policy(volume);
-        (policy.is_some() || volume.cold.is_some()).then(|| {
+        let pass = volume.history().pack.is_some();
+        // Without a policy, the gateway still has to end a pending pass.
+        (policy.is_some() || volume.cold.is_some() || pass).then(|| {
             let reserved = volume.cold.as_ref().and_then(|cold| cold.reserved.as_ref()).map(|one| one.index);
-            Box::new(ColdOrders { policy, class: volume.class, pass: volume.history().pack.is_some(), reserved })
+            Box::new(ColdOrders { policy, class: self.cold_class(volume).or(volume.class), pass, reserved })
         })
+    }
+
+    /// The class of the volume's packs; `None`: they follow the volume.
+    pub(crate) fn cold_class(&self, volume: &Volume) -> Option<DiskClass> {
+        self.cold_policy(volume).map_or_else(|| volume.cold.as_ref()?.class, |policy| policy.class)
     }
 
     pub fn cold_info(&self, volume: &Volume) -> Option<Box<ColdInfo>> {

@@ -243,10 +243,12 @@ impl State {
             }
         };
         let pack = PackInfo { version: volume.version, data_blocks, fragment_blocks, ..reserved.pack };
+        let class = self.cold_class(volume);
         let successor = self.empty_successor(pack, places.into_iter());
         self.count_placed(successor.replicas.iter().map(|place| (successor.id, *place)));
         let old = self.tables.volumes.get_mut(&id).and_then(|volume| {
-            volume.cold.get_or_insert_default().problem = None;
+            let cold = volume.cold.get_or_insert_default();
+            (cold.class, cold.problem) = (class, None);
             volume.chunks.insert(reserved.index, successor)
         });
         self.release(old.iter());
@@ -291,6 +293,12 @@ impl State {
             return Err(no_chunk());
         };
         let old = put_fragment(found, new);
+        self.tables
+            .volumes
+            .get_mut(&id)
+            .and_then(|volume| volume.cold.as_mut())
+            .into_iter()
+            .for_each(|cold| cold.problem = None);
         self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
         Ok(())
     }

@@ -71,22 +71,24 @@ impl State {
     }
 
     fn is_settled(&self, volume: &Volume, chunk: &Chunk) -> bool {
-        chunk.replicas.len() == usize::from(volume.copies)
-            && self.misplaced(volume, chunk).next().is_none()
-            && self.misplaced_fragment(volume, chunk).is_none()
+        self.are_copies_placed(volume, chunk) && self.misplaced_fragment(volume, chunk).is_none()
     }
 
-    /// Whether a running change waits for the gateway to move fragments.
-    pub fn awaits_fragment_moves(&self, volume: &Volume) -> bool {
+    fn are_copies_placed(&self, volume: &Volume, chunk: &Chunk) -> bool {
+        chunk.replicas.len() == usize::from(volume.copies) && self.misplaced(volume, chunk).next().is_none()
+    }
+
+    /// Whether a running change is left to the gateway: to move fragments, and to report that all copies are filled.
+    pub fn awaits_gateway(&self, volume: &Volume) -> bool {
         volume.storage_change.as_ref().is_some_and(|change| change.paused.is_none())
-            && volume.chunks.values().any(|chunk| self.misplaced_fragment(volume, chunk).is_some())
+            && volume.chunks.values().all(|chunk| self.are_copies_placed(volume, chunk))
     }
 
-    /// The chunk's pack and a fragment in the wrong class. Packs follow the volume unless their policy names a class.
+    /// The chunk's pack and a fragment in the wrong class. Packs follow the volume unless they have a cold class.
     fn misplaced_fragment<'a>(&self, volume: &Volume, chunk: &'a Chunk) -> Option<(&'a PackInfo, u8)> {
         let (pack, class) = chunk.pack.as_deref().zip(volume.class)?;
         let number = pack.fragments.iter().find(|fragment| fragment.class != class)?.number;
-        self.cold_policy(volume).is_none_or(|policy| policy.class.is_none()).then_some((pack, number))
+        self.cold_class(volume).is_none().then_some((pack, number))
     }
 
     /// Members of the wrong class, and those that share a node with an older one. The latter remain if copies are

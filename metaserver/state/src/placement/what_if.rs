@@ -72,7 +72,7 @@ impl State {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, scope));
                 self.place_chunk(volume, chunk, leaving, around, room, (zones, racks), &mut count);
             }
-            let class = self.cold_policy(volume).and_then(|policy| policy.class).or(class);
+            let class = self.cold_class(volume).or(class);
             let is_affected = |pack: &&PackInfo| pack.fragments.iter().any(|fragment| leaving.contains(&fragment.disk));
             for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()).filter(is_affected) {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, Scope { class, ..scope }));

@@ -165,11 +165,19 @@ impl State {
         classes.try_for_each(|class| self.check_pack_fits(policy.code, class)).map_err(|why| conflict(why.to_string()))
     }
 
-    /// Refuses a new class of the volume that the packs of its policy could not follow.
+    /// Refuses a new class of the volume that its packs, or those of its policy, could not follow.
     pub(crate) fn check_cold_class(&self, volume: &Volume, wanted: StorageSettings) -> Result<(), Problem> {
         let class = wanted.class_or(volume.class);
-        let policy = self.cold_policy(volume).filter(|policy| policy.class.is_none() && class != volume.class);
-        policy.map_or(Ok(()), |policy| self.check_cold(&policy, class))
+        let policy = self.cold_policy(volume);
+        if class == volume.class || policy.is_some_and(|policy| policy.class.is_some()) {
+            return Ok(());
+        }
+        if let Some(policy) = policy {
+            return self.check_cold(&policy, class);
+        }
+        let codes = volume.chunks.values().filter_map(|chunk| Some(chunk.pack.as_ref()?.code));
+        let widest = codes.max_by_key(|code| code.width()).filter(|_| class.is_some());
+        widest.map_or(Ok(()), |code| self.check_pack_fits(code, class)).map_err(|why| conflict(why.to_string()))
     }
 
     /// Refuses a new volume whose class the policy of its type has not been checked with, if the packs would not fit.
@@ -181,8 +189,10 @@ impl State {
 
     /// The gateway follows the new policy. A detached volume needs another pass.
     pub(crate) fn cold_policy_changed(&mut self, id: VolumeId) {
+        let class = self.volume(id).and_then(|volume| self.cold_class(volume));
         if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
             (cold.passed, cold.problem) = Default::default();
+            cold.class = class;
         }
         self.versions_moved(id);
     }

@@ -204,6 +204,9 @@ impl State {
         for id in followers.chain([id]).collect::<Vec<_>>() {
             let Some(volume) = self.tables.volumes.get_mut(&id) else { continue };
             self.index.provisioned -= volume.promised();
+            if wanted.class_or(volume.class) != volume.class {
+                volume.cold.iter_mut().for_each(|cold| cold.class = None);
+            }
             (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
             self.index.provisioned += volume.promised();
 

@@ -117,7 +117,7 @@ impl State {
         };
         // Only a gateway drops a reservation.
         volume.cold.as_ref().is_some_and(|cold| cold.reserved.is_some())
-            || (!must_wait && self.awaits_fragment_moves(volume))
+            || (!must_wait && self.awaits_gateway(volume))
             || volume.chunks.values().any(|chunk| {
                 (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
                     || chunk.replicas.iter().any(|place| is_leaving(place.disk))

@@ -52,7 +52,7 @@ pub struct PackOptions {
     #[arg(long, value_name = "FILE")]
     pub image: Option<PathBuf>,
     /// Size of each disk in the part `capacity`
-    #[arg(long, default_value = "768M", value_parser = parse_size, value_name = "SIZE")]
+    #[arg(long, default_value = "2G", value_parser = parse_size, value_name = "SIZE")]
     pub small_disk: u64,
     /// Writes per second in the part `pause`
     #[arg(long, default_value_t = 500.0, value_name = "IOPS")]

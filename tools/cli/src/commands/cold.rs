@@ -116,9 +116,12 @@ pub fn describe(policy: &ColdPolicy) -> String {
 
 fn packs(cold: &ColdInfo, copies: u8) -> String {
     let (data, on_disks) = (show_size(cold.data_bytes), show_size(cold.disk_bytes));
-    let saved = show_size(cold.saved_bytes(copies));
+    let effect = match cold.disk_bytes.saturating_sub(cold.data_bytes.saturating_mul(copies.into())) {
+        0 => format!("saves {} against", show_size(cold.saved_bytes(copies))),
+        more => format!("is {} more than", show_size(more)),
+    };
     let (packs, copies) = (counted(cold.packs.into(), "pack", "packs"), counted(copies.into(), "copy", "copies"));
-    format!("{packs} with {data} of data in {on_disks} on disks, which saves {saved} against {copies}")
+    format!("{packs} with {data} of data in {on_disks} on disks, which {effect} {copies}")
 }
 
 /// The lines of `levee volume show`.
@@ -156,11 +159,15 @@ pub struct PackTotals {
 impl PackTotals {
     pub fn of(volumes: &[VolumeInfo]) -> PackTotals {
         let all = volumes.iter().filter_map(|volume| Some((volume.cold.as_ref()?, volume.copies)));
-        all.fold(PackTotals::default(), |sum, (cold, copies)| PackTotals {
+        let as_copies = all
+            .clone()
+            .map(|(cold, copies)| cold.data_bytes.saturating_mul(copies.into()))
+            .fold(0, u64::saturating_add);
+        all.fold(PackTotals::default(), |sum, (cold, _)| PackTotals {
             count: sum.count + u64::from(cold.packs),
             data: sum.data.saturating_add(cold.data_bytes),
             on_disks: sum.on_disks.saturating_add(cold.disk_bytes),
-            saved: sum.saved.saturating_add(cold.saved_bytes(copies)),
+            saved: as_copies.saturating_sub(sum.on_disks.saturating_add(cold.disk_bytes)),
             packing: sum.packing + u64::from(cold.packing),
         })
     }

@@ -40,6 +40,8 @@ pub fn describe(volume: &VolumeInfo) -> String {
     }
     if volume.copies == volume.min_copies {
         text += "\nWrites need all of its copies, so they wait while one is unreachable.";
+    } else if volume.min_copies == 1 {
+        text += "\nIts min-copies stays 1, so it can be opened only while all of its copies are reachable.";
     }
     text
 }

@@ -1,6 +1,6 @@
 //! A volume's cold policy, and the fragments that are reserved for it. A committed pack is part of its chunk.
 
-use levee_proto::api::{ColdPolicy, PackInfo};
+use levee_proto::api::{ColdPolicy, DiskClass, PackInfo};
 use levee_proto::{ChunkId, Epoch};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,9 @@ pub struct Cold {
     pub reserved: Option<Reservation>,
     /// The epoch of the last pass during which nobody used the volume. Nothing was written since, if it is the newest.
     pub passed: Epoch,
+    /// The cold class of the last policy. Without a policy, packs stay there until the volume's class changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub class: Option<DiskClass>,
     /// Why the last pass has left a chunk unpacked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
