@@ -204,6 +204,8 @@ fn a_pass_reaches_the_gateway_after_the_type_has_lost_its_policy() {
     let mut state = two_classes();
     assert!(create_type(&mut state, "t", None, Some(POLICY)));
     retype(&mut state, "t").unwrap();
+    let epoch = reopen(&mut state, "v");
+    allocate(&mut state, "v", epoch, &[0]).unwrap();
     state.apply(&PackVolume { name: "v".into() }).unwrap();
     state.apply(&SetTypeCold { name: "t".into(), policy: None }).unwrap();
     assert!(state.volume_versions("v").unwrap().cold.is_some_and(|orders| orders.pass));
