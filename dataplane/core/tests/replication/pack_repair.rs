@@ -283,6 +283,27 @@ fn often_read_packs_move_to_ssds_within_the_budget_and_back() {
 }
 
 #[test]
+fn a_pack_that_an_earlier_gateway_put_on_ssds_stays_there_for_a_while() {
+    told(11, 11, 2, async |world| {
+        let (first, _) = world.attach_for_packs(VOLUME);
+        put(&world, &first, 0, 1).await;
+        let policy = ColdPolicy { class: Some(DiskClass::Hdd), hot_bytes: 1 << 20, ..POLICY };
+        world.set_cold(VOLUME, &first, policy, true);
+        while first.report().packs.is_none_or(|packs| packs.hot == 0) {
+            assert_eq!(get(&world, &first, 0).await, 1);
+            pass(&world, 5).await;
+        }
+        let is_on = |class| world.pack_of(VOLUME).unwrap().fragments.iter().all(|f| f.class == class);
+        let (second, _) = world.attach_for_packs(VOLUME);
+        pass(&world, 3000).await;
+        assert!(is_on(DiskClass::Ssd));
+        pass(&world, 10_000).await;
+        assert!(is_on(DiskClass::Hdd));
+        assert_eq!(get(&world, &second, 0).await, 1);
+    });
+}
+
+#[test]
 fn a_hot_pack_leaves_a_draining_ssd_even_if_no_other_has_room() {
     told(11, 11, 2, async |world| {
         let (gateway, _) = world.attach_for_packs(VOLUME);

@@ -17,7 +17,7 @@ use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
-use tracing::{debug, warn};
+use tracing::warn;
 
 /// After this, other fragments are read as well. That costs k requests, so a busy hard disk gets more time.
 const LATE_ON_SSD: Duration = Duration::from_millis(50);
@@ -234,6 +234,11 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
                 }
                 "it lacks blocks".into()
             }
+            // An ancestor's pack has usually just been merged or moved, which is no reason for a warning.
+            Some(Ok((Reply::Error { status: Status::UnknownReplica, .. }, _))) if of.volume != self.volume.id() => {
+                of.pack.mark_bad(fragment);
+                return Err(Failed::Bad);
+            }
             Some(Ok((
                 Reply::Error { status: Status::Corrupt | Status::NotSealed | Status::UnknownReplica, detail },
                 _,
@@ -255,12 +260,7 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     fn mark_bad(&self, of: PackOf<'_>, fragment: &FragmentInfo, why: &str) {
         if of.pack.mark_bad(fragment) {
             let (volume, pack, node, disk) = (self.volume.name(), of.pack.id, fragment.node, fragment.disk);
-            if of.volume == self.volume.id() {
-                warn!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
-            } else {
-                // An ancestor's pack has usually just been merged or moved.
-                debug!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
-            }
+            warn!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);
             self.volume.changed.notify();
         }
     }

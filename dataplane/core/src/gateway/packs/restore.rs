@@ -13,7 +13,6 @@ use super::{Packs, Unreadable};
 use crate::gateway::chunk::Pack;
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
-
 use levee_buffer::Bytes;
 use std::ops::Range;
 use std::time::Duration;

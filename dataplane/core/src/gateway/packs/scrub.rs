@@ -8,7 +8,6 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::count;
 use crate::pack::CELL_BLOCKS;
 use crate::ports::Runtime;
-
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::FragmentInfo;
 use std::collections::BTreeMap;

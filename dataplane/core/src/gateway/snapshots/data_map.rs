@@ -10,7 +10,6 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
-
 use levee_proto::api::{ByteRange, DataMap};
 use std::time::Duration;
 

@@ -73,11 +73,11 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let fragments = join_all(pack.fragments.iter().map(open)).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         // Ciphertext does not compress.
         let writer = Writer::new(pack.id, pack.code, self.volume.opened.encryption.is_none());
-        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new(), is_paced: true };
-        self.copy(&mut job, entries).await?;
-        self.converge(&mut job).await?;
+        let mut job = Job { chunk, fragments: &fragments, writer, covered, versions: BTreeSet::new() };
+        self.copy(&mut job, entries, true).await?;
+        let budget = self.converge(&mut job).await?;
         let mut held = self.hold_writes(chunk).await;
-        let mut finishing = pin!(self.finish(job));
+        let mut finishing = pin!(self.finish(job, budget));
         let built = match timeout(&self.volume.rt, MAX_PAUSE, &mut finishing).await {
             Some(built) => built?,
             None => {
@@ -105,18 +105,19 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     }
 
     /// Copies late writes in rounds. Each is shorter than the last, unless the guest is faster than the copy.
-    async fn converge(&self, job: &mut Job<'_>) -> Result<(), Skipped> {
+    /// Returns how many more late entries are allowed.
+    async fn converge(&self, job: &mut Job<'_>) -> Result<usize, Skipped> {
         let mut budget = MAX_LATE_ENTRIES;
         for _ in 0..MAX_ROUNDS {
             let entries = self.late_entries(job).await?;
             let count = entries.len();
             budget = budget.checked_sub(count).ok_or(Skipped::Busy)?;
-            self.copy(job, entries).await?;
+            self.copy(job, entries, true).await?;
             if count <= FEW_ENTRIES {
                 break;
             }
         }
-        Ok(())
+        Ok(budget)
     }
 
     /// What was written since the last listing. The caller must copy it.
@@ -137,13 +138,13 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     }
 
     /// Writes the rest of the pack, and seals its fragments.
-    async fn finish(&self, mut job: Job<'_>) -> Result<Built, Skipped> {
+    async fn finish(&self, mut job: Job<'_>, budget: usize) -> Result<Built, Skipped> {
         let entries = self.late_entries(&mut job).await?;
-        if entries.len() > MAX_LATE_ENTRIES {
+        if entries.len() > budget {
             return Err(Skipped::Busy);
         }
-        job.is_paced = entries.len() > MAX_UNPACED_ENTRIES;
-        self.copy(&mut job, entries).await?;
+        let is_paced = entries.len() > MAX_UNPACED_ENTRIES;
+        self.copy(&mut job, entries, is_paced).await?;
         let Job { fragments, writer, covered, versions, .. } = job;
         let (data_blocks, version) = (writer.data_blocks(), self.volume.versions.head());
         let (header, stripes) = writer.finish();

@@ -25,8 +25,6 @@ pub(super) struct Job<'a> {
     /// The counter of the chunk's first write that is not known to be in the pack.
     pub covered: u64,
     pub versions: BTreeSet<Version>,
-    /// False for the last few entries, for which writes wait.
-    pub is_paced: bool,
 }
 
 /// Of a list, the entries that some view reads.
@@ -65,12 +63,17 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if lists.all(|other| other == first) { Ok(first) } else { Err(Skipped::Busy) }
     }
 
-    /// Entries without a seq are those of the older pack.
-    pub(super) async fn copy(&self, job: &mut Job<'_>, mut entries: Vec<BlockEntry>) -> Result<(), Skipped> {
+    /// Entries without a seq are those of the older pack. `is_paced`: within the repair rate.
+    pub(super) async fn copy(
+        &self,
+        job: &mut Job<'_>,
+        mut entries: Vec<BlockEntry>,
+        is_paced: bool,
+    ) -> Result<(), Skipped> {
         entries.sort_unstable_by_key(|entry| (entry.version, entry.block));
         let mut rest = &entries[..];
         while let Some(first) = rest.first() {
-            let paced = if job.is_paced { Some(self.volume.pace.begin().await) } else { None };
+            let paced = if is_paced { Some(self.volume.pace.begin().await) } else { None };
             let end = first.block + paced.as_ref().map_or(FRAME_BLOCKS, |step| step.blocks);
             let window;
             (window, rest) = rest.split_at(rest.partition_point(|e| e.version == first.version && e.block < end));

@@ -74,12 +74,8 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if is_tiered && self.watches.borrow_mut().of(chunk.index).heat.is_hot {
             return Some(DiskClass::Ssd);
         }
-        cold_class(orders)
+        orders.class
     }
-}
-
-pub(super) fn cold_class(orders: &ColdOrders) -> Option<DiskClass> {
-    orders.policy.and_then(|policy| policy.class).or(orders.class)
 }
 
 /// A pack that a recovery has found counts as a whole chunk.

@@ -40,6 +40,14 @@ const CHUNKS_PER_TURN: usize = 256;
 /// How long the rebuild of a lost fragment waits for an earlier gateway's reservation to be dropped.
 const LEFTOVER_WAIT: Duration = Duration::from_secs(10);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    None,
+    Running,
+    /// With the number of the versions that asked for it.
+    Ended(u64),
+}
+
 pub struct Packing<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
@@ -82,14 +90,19 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
 
     /// Runs for as long as the gateway does.
     pub async fn run(&self) {
-        let (volume, mut passed) = (&self.volume, None);
+        let (volume, mut pass) = (&self.volume, Pass::None);
         while !volume.is_stopped() {
             let (changed, told) = (volume.changed.listen(), volume.versions.told());
             let Some(orders) = told.cold.as_deref() else {
                 changed.await;
                 continue;
             };
-            let is_pass = orders.pass && passed != Some(told.number);
+            let is_pass = orders.pass && pass != Pass::Ended(told.number);
+            match (is_pass, pass) {
+                (true, Pass::None | Pass::Ended(_)) => pass = self.begin_pass(),
+                (false, Pass::Running) => pass = Pass::None,
+                _ => {}
+            }
             let is_complete = self.round(orders, is_pass).await;
             let (problem, is_retrying) = self.watches.borrow().problems();
             volume.counters.pack_problem.replace(problem.clone());
@@ -98,8 +111,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 let number = told.number;
                 let failed = problem.map(|problem| PackStep::FailPass { number, problem });
                 self.request(failed.unwrap_or(PackStep::EndPass { number })).await;
-                passed = Some(number);
-                self.watches.borrow_mut().end_pass();
+                pass = Pass::Ended(number);
             }
             volume.pause(MIN_PAUSE).await;
             let idle = cold_after(orders).min(volume.options.heat_window);
@@ -109,12 +121,16 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         }
     }
 
+    /// A pass tries everything at once, even right after a refusal.
+    fn begin_pass(&self) -> Pass {
+        self.watches.borrow_mut().forget_attempts();
+        self.packs_refused.take();
+        Pass::Running
+    }
+
     /// Looks at every chunk once. Returns whether a pass has nothing left to try.
     async fn round(&self, orders: &ColdOrders, is_pass: bool) -> bool {
-        if self.watches.borrow_mut().begin_round(is_pass, |index| self.volume.chunks.get(index).is_some()) {
-            // Otherwise a pass right after a refusal would skip every chunk, and end without a problem.
-            self.packs_refused.take();
-        }
+        self.watches.borrow_mut().retain(|index| self.volume.chunks.get(index).is_some());
         self.drop_leftover().await;
         self.sample_heat(orders);
         self.repair_all(orders).await;

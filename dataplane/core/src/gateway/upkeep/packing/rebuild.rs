@@ -3,7 +3,6 @@
 //! A fragment is copied from its own disk if possible, and otherwise decoded from the others. Its content is always the
 //! same, so readers may use it meanwhile.
 
-use super::heat::cold_class;
 use super::{Packing, REFUSED_PAUSE, Skipped};
 use crate::gateway::chunk::{Chunk, Pack};
 use crate::gateway::cluster::Cluster;
@@ -98,10 +97,10 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 }
                 None if may_move => match self.relocate(chunk, pack, number, class).await {
                     // The SSDs have no room for an often-read pack, which can do without them.
-                    Err(Skipped::Refused(_)) if class != cold_class(orders) && need == Need::Leave => {
-                        self.relocate(chunk, pack, number, cold_class(orders)).await
+                    Err(Skipped::Refused(_)) if class != orders.class && need == Need::Leave => {
+                        self.relocate(chunk, pack, number, orders.class).await
                     }
-                    Err(Skipped::Refused(_)) if class != cold_class(orders) => Err(Skipped::Busy),
+                    Err(Skipped::Refused(_)) if class != orders.class => Err(Skipped::Busy),
                     outcome => outcome,
                 },
                 None => continue,

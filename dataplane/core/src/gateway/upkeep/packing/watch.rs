@@ -17,7 +17,6 @@ const WARM_WRITES: u64 = 256;
 #[derive(Default)]
 pub struct Watches {
     by_index: BTreeMap<u32, Watch>,
-    is_in_pass: bool,
 }
 
 #[derive(Default)]
@@ -92,19 +91,12 @@ impl Watches {
         self.by_index.entry(index).or_default()
     }
 
-    /// A new pass tries everything again at once. Returns whether one begins.
-    pub fn begin_round(&mut self, is_pass: bool, exists: impl Fn(u32) -> bool) -> bool {
+    pub fn retain(&mut self, exists: impl Fn(u32) -> bool) {
         self.by_index.retain(|index, _| exists(*index));
-        let is_new_pass = !std::mem::replace(&mut self.is_in_pass, is_pass) && is_pass;
-        if is_new_pass {
-            self.by_index.values_mut().for_each(|watch| (watch.packing, watch.repair) = Default::default());
-        }
-        is_new_pass
     }
 
-    /// The next pass may be requested before there has been a round without one.
-    pub fn end_pass(&mut self) {
-        self.is_in_pass = false;
+    pub fn forget_attempts(&mut self) {
+        self.by_index.values_mut().for_each(|watch| (watch.packing, watch.repair) = Default::default());
     }
 
     /// The first problem, those of repairs before others, and whether any job waits for a retry.
