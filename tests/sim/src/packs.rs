@@ -3,6 +3,7 @@
 use crate::check;
 use crate::faults;
 use crate::guest::Guest;
+use crate::restore;
 use crate::setup::Fault;
 use crate::world::World;
 use levee_core::ports::Runtime;
@@ -67,6 +68,15 @@ pub async fn strike(world: &World) {
         }
     };
     timeout(world.rt(), MAX_WAIT, until(true)).await;
+    if world.setup().has(Fault::OldMeta) && world.one_in(3) {
+        // The commit is lost with the meta servers, after nodes may have deleted the chunk and before it has a successor.
+        world.meta().keep();
+        timeout(world.rt(), MAX_WAIT, until(false)).await;
+        let withheld = world.some_time(3000);
+        world.meta().withhold_pack_responses(withheld);
+        world.rt().sleep(withheld).await;
+        return restore::restore_kept(world).await;
+    }
     if world.one_in(3) {
         world.rt().sleep(world.some_time(40)).await;
     } else {

@@ -55,6 +55,12 @@ pub async fn strike(world: &World) {
         meta.keep();
         change_snapshots(world).await;
     }
+    restore_kept(world).await;
+}
+
+/// Goes back to the state that was kept. If that is not possible, keeps the present one instead.
+pub async fn restore_kept(world: &World) {
+    let meta = world.meta();
     let Some(old) = meta.kept().filter(|old| is_possible(world, old)) else { return meta.keep() };
     let lost = lost_history(&meta.state(), &old);
     if lost.rollback {
