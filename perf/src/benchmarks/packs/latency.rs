@@ -8,9 +8,10 @@ use levee_harness::load::{self, LoadOptions, Pattern, Stop, Until};
 
 use super::PackOptions;
 use super::report::{Pair, Reads};
-use super::rig::{DISK_SIZE, GATEWAY, PACKED, Rig, interleaved, random};
+use super::rig::{DISK_SIZE, GATEWAY, NODES, PACKED, Rig, interleaved, random};
 
-const VICTIM: &str = "node-4";
+/// So many bytes at the start of a packed volume are in one fragment.
+const ONE_FRAGMENT: u64 = 128 << 10;
 /// Most paced writes in flight. The others wait, and that counts as their latency.
 const PACED_DEPTH: usize = 64;
 
@@ -19,29 +20,54 @@ pub fn reads(options: &PackOptions) -> Result<Reads> {
     // Every read is remote, and each of the other nodes has a fragment of each pack.
     rig.drain(&rig.cluster.disk_of(GATEWAY)?)?;
     let sockets = rig.create_pair(options.size, &[], &[])?;
-    read_round(options, 0, &sockets)?;
-    let (healthy_us, _) = read_rounds(options, &sockets)?;
-    let victim = rig.cluster.daemons()?.into_iter().find(|daemon| daemon.name == VICTIM);
-    victim.with_context(|| format!("{VICTIM} is not running"))?.kill_and_wait()?;
-    read_round(options, 0, &sockets)?;
+    read_round(options, 0, &sockets, None)?;
+    let (healthy_us, _) = read_rounds(options, &sockets, None)?;
+    let holder = node_read_by(&rig, || read(options, &sockets.packed, Some(ONE_FRAGMENT)).map(drop))?;
+    let victim = rig.cluster.daemons()?.into_iter().find(|daemon| daemon.name == holder);
+    victim.with_context(|| format!("{holder} is not running"))?.kill_and_wait()?;
+    read_round(options, 0, &sockets, None)?;
+    let (one_down_us, _) = read_rounds(options, &sockets, None)?;
     let before = rig.counter("degraded_reads")?;
-    let (one_down_us, requests) = read_rounds(options, &sockets)?;
+    let (degraded_us, requests) = read_rounds(options, &sockets, Some(ONE_FRAGMENT))?;
     let decoded = rig.counter("degraded_reads")?.saturating_sub(before);
-    ensure!(decoded > 0, "no read was decoded: {VICTIM} has only parity fragments");
+    ensure!(decoded >= requests, "only {decoded} of {requests} reads were decoded without {holder}");
     rig.cluster.destroy()?;
-    Ok(Reads { healthy_us, one_down_us, decoded_share: (decoded as f64 / requests as f64).min(1.0) })
+    Ok(Reads { healthy_us, one_down_us, degraded_us })
+}
+
+/// The node whose disk does the most operations during `load`.
+fn node_read_by(rig: &Rig, load: impl FnOnce() -> Result<()>) -> Result<String> {
+    let nodes: Vec<String> = (1..=NODES).map(|number| format!("node-{number}")).collect();
+    let operations = || -> Result<Vec<f64>> {
+        nodes.iter().map(|node| rig.cluster.metric_sum(node, "levee_disk_operations_total")).collect()
+    };
+    let before = operations()?;
+    load()?;
+    let done = operations()?.into_iter().zip(before).map(|(after, before)| after - before);
+    Ok(done.zip(&nodes).max_by(|a, b| a.0.total_cmp(&b.0)).context("there are no nodes")?.1.clone())
 }
 
 /// The mean latencies in each round, and the number of reads from the packed volume.
-fn read_rounds(options: &PackOptions, sockets: &Pair<PathBuf>) -> Result<(Vec<Pair<f64>>, u64)> {
-    let rounds = (0..options.rounds).map(|round| read_round(options, round, sockets)).collect::<Result<Vec<_>>>()?;
+fn read_rounds(options: &PackOptions, sockets: &Pair<PathBuf>, area: Option<u64>) -> Result<(Vec<Pair<f64>>, u64)> {
+    let rounds = (0..options.rounds).map(|round| read_round(options, round, sockets, area));
+    let rounds = rounds.collect::<Result<Vec<_>>>()?;
     Ok((rounds.iter().map(|(means, _)| *means).collect(), rounds.iter().map(|(_, requests)| requests).sum()))
 }
 
-fn read_round(options: &PackOptions, round: u32, sockets: &Pair<PathBuf>) -> Result<(Pair<f64>, u64)> {
-    let read = |socket: &Path| load::run(&random(socket, Pattern::Randread, 1, Until::Elapsed(options.time)));
-    let Pair { plain, packed } = interleaved(round, sockets, read)?;
-    Ok((Pair { plain: plain.latency_us.mean, packed: packed.latency_us.mean }, packed.ios))
+fn read_round(
+    options: &PackOptions,
+    round: u32,
+    sockets: &Pair<PathBuf>,
+    area: Option<u64>,
+) -> Result<(Pair<f64>, u64)> {
+    let Pair { plain, packed } = interleaved(round, sockets, |socket| read(options, socket, area))?;
+    Ok((Pair { plain: plain.0, packed: packed.0 }, packed.1))
+}
+
+/// The mean latency, and the number of reads.
+fn read(options: &PackOptions, socket: &Path, area: Option<u64>) -> Result<(f64, u64)> {
+    let done = load::run(&LoadOptions { area, ..random(socket, Pattern::Randread, 1, Until::Elapsed(options.time)) })?;
+    Ok((done.latency_us.mean, done.ios))
 }
 
 /// Milliseconds in each round: while all chunks are rewritten as packs, and on the plain volume for the same time.

@@ -23,8 +23,8 @@ pub struct Stored {
 pub struct Reads {
     pub healthy_us: Vec<Pair<f64>>,
     pub one_down_us: Vec<Pair<f64>>,
-    /// The share of the reads with one daemon down that had to be decoded.
-    pub decoded_share: f64,
+    /// Only blocks that have to be decoded.
+    pub degraded_us: Vec<Pair<f64>>,
 }
 
 /// Lists have an entry for each round. Parts that were not run are empty.
@@ -42,14 +42,6 @@ pub struct Figures {
 
 fn ratios(rounds: &[Pair<f64>]) -> impl Iterator<Item = f64> {
     rounds.iter().map(|pair| pair.packed / pair.plain)
-}
-
-impl Reads {
-    /// The ratio of the decoded reads alone, given that the others are as fast as in a healthy cluster.
-    fn decoded_ratios(&self) -> Option<Spread> {
-        let (healthy, share) = (Spread::of(ratios(&self.healthy_us))?.median, self.decoded_share);
-        Spread::of(ratios(&self.one_down_us).map(|mixed| (mixed - (1.0 - share) * healthy) / share))
-    }
 }
 
 fn line(name: &str, result: &str, target: &str, detail: &str) -> String {
@@ -90,9 +82,7 @@ impl Figures {
         if let Some(reads) = &self.reads {
             out.extend(ratio_line("read latency / remote replica", &reads.healthy_us, "at most 1.5", "us"));
             out.extend(ratio_line("the same with one daemon down", &reads.one_down_us, "", "us"));
-            let detail = format!("derived from their share of {:.0} %", reads.decoded_share * 100.0);
-            let decoded = reads.decoded_ratios();
-            out.extend(decoded.map(|it| line("the same for the decoded reads alone", &show(it), "at most 3", &detail)));
+            out.extend(ratio_line("the same for degraded reads alone", &reads.degraded_us, "at most 3", "us"));
         }
         let longest = |of: fn(&Pair<f64>) -> f64| Spread::of(self.longest_write_ms.iter().map(of));
         out.extend(longest(|pair| pair.packed).zip(longest(|pair| pair.plain)).map(|(packed, plain)| {
@@ -106,17 +96,5 @@ impl Figures {
             "IOPS",
         ));
         out
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_latency_of_decoded_reads_follows_from_their_share() {
-        let round = |plain, packed| vec![Pair { plain, packed }];
-        let reads = Reads { healthy_us: round(100.0, 100.0), one_down_us: round(200.0, 300.0), decoded_share: 0.25 };
-        assert_eq!(reads.decoded_ratios().unwrap().median, 3.0);
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use levee_harness::cluster::{Cluster, Shape};
 use levee_harness::load::{self, LoadOptions, Pattern, Until};
-use levee_proto::api::{FEATURE_DISK_2, FEATURE_PACK_1};
+
 use serde_json::Value;
 
 use super::PackOptions;
@@ -31,15 +31,7 @@ pub struct Rig {
 impl Rig {
     pub fn start(options: &PackOptions, disk_size: u64) -> Result<Rig> {
         let shape = Shape::new(options.place.base_port, NODES, disk_size);
-        let cluster = Cluster::create_shaped(&options.place.dir.join("cluster"), &shape)?;
-        // The leader enables them a moment after the last node has registered.
-        let begun = Instant::now();
-        let has_features = |members: String| [FEATURE_PACK_1, FEATURE_DISK_2].iter().all(|it| members.contains(it));
-        while !has_features(cluster.levee(&["meta", "list"])?.to_string()) {
-            ensure!(begun.elapsed() < STABLE_LIMIT, "the cluster does not enable packs");
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(Rig { cluster })
+        Ok(Rig { cluster: Cluster::create_shaped(&options.place.dir.join("cluster"), &shape)? })
     }
 
     /// Creates and attaches a volume. `extra` are options of `levee volume create`.
