@@ -9,14 +9,10 @@ const MIB: u64 = 1 << 20;
 /// Four chunks with 5 MiB each; a chunk with less than 4 MiB is not packed.
 const LEN: u64 = 20 * MIB;
 
-/// A cluster with an empty volume `vol`, and with the feature for packs enabled.
+/// A cluster with an empty volume `vol`.
 fn start(nodes: &str) -> Cluster {
     let cluster = Cluster::start(&["--nodes", nodes, "--disk-size", "1G", "--repair-after", "5"]);
     cluster.create("vol", &["--size", "20M"]);
-    cluster.until("the features", |c| {
-        let members = c.run(&["meta", "list"]).stdout;
-        (members.contains("pack-1") && members.contains("disk-2")).then_some(())
-    });
     cluster
 }
 
@@ -65,6 +61,9 @@ fn policies_are_checked_and_a_pass_without_enough_nodes_fails_with_the_reason() 
     cluster.ok(&["node", "undrain", "node-3"]);
     let packed = cluster.ok(&["volume", "pack", "vol", "--wait"])["cold"].clone();
     assert_eq!((&packed["packs"], &packed["problem"]), (&json!(4), &Value::Null), "{packed}");
+
+    cluster.ok(&["type", "cold", "small", "--off"]);
+    assert!(cluster.refused(&["node", "drain", "node-3"], 2).contains("packs of volume 'vol' have 3 fragments"));
 }
 
 #[test]

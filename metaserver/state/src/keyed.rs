@@ -8,8 +8,8 @@
 //! many.
 
 use crate::limits::{KEY_LIFE_MS, MAX_KEY, MAX_KEYS, MAX_KEYS_WEIGHT};
-use crate::machine::{Answer, Change, Key, Outcome, Remembered, State, Thing, conflict, invalid, weight};
-use levee_proto::api::Problem;
+use crate::machine::{Answer, Change, Key, Outcome, RETRIED_KEYS, Remembered, State, Thing, conflict, invalid, weight};
+use levee_proto::api::{Problem, ProblemKind};
 use serde::{Deserialize, Serialize};
 
 /// A command that is answered as before if its key is known.
@@ -58,7 +58,11 @@ impl<C: Change<Answer = Answer>> Change for Keyed<C> {
             return if known.fingerprint == key.fingerprint { known.outcome.clone() } else { Err(reused(&key.key)) };
         }
         let outcome = state.apply(&**command);
-        state.remember(key, outcome.clone());
+        // The client retries such a request with the same key, and must not get the same refusal for ever.
+        let is_temporary = outcome.as_ref().is_err_and(|problem| problem.kind == ProblemKind::Unavailable);
+        if !is_temporary || state.level() < RETRIED_KEYS {
+            state.remember(key, outcome.clone());
+        }
         outcome
     }
 

@@ -3,7 +3,7 @@
 use crate::common::*;
 use crate::packs::*;
 use levee_meta_state::{
-    AttachRepair, DeleteVolumeType, DetachRepair, OnVolume, PackUnused, PackVolume, SetTypeCold, State,
+    AttachRepair, DeleteVolumeType, DetachRepair, EnableFeature, OnVolume, PackUnused, PackVolume, SetTypeCold, State,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -115,6 +115,31 @@ fn a_daemon_of_an_earlier_release_prevents_policies_and_packs() {
     assert_eq!(kind(state.apply(&request(&state, "v", begin_step(&state, "v", 0)))), ProblemKind::Conflict);
 
     assert!(register(&mut cold_cluster(7), &node_named("old", 9, &[(9, 100)])).is_err());
+}
+
+#[test]
+fn a_request_that_precedes_the_features_succeeds_when_it_is_retried_with_its_key() {
+    let mut state = cluster(&[]);
+    (1..=6).for_each(|number| join(&mut state, number, None, &[DiskClass::Ssd]));
+    let mut state = with_plain_volume(state);
+    let command = OnVolume { name: "v".into(), request: SetColdPolicy { policy: Some(POLICY) } };
+    let request = crate::keys::keyed("k", 0, "f", command.into());
+    assert_eq!(kind(state.apply(&request)), ProblemKind::Unavailable);
+    Software::current().features.into_iter().for_each(|feature| state.apply(&EnableFeature { feature }).unwrap());
+    state.apply(&request).unwrap();
+    assert_eq!(ordered(&state), Some(POLICY));
+}
+
+#[test]
+fn the_packs_of_a_volume_stay_on_hard_disks_if_its_type_says_so() {
+    let mut state = two_classes();
+    assert!(create_type(&mut state, "cheap", Some(ClassChoice::Hdd), None));
+    retype(&mut state, "cheap").unwrap();
+    let on_hdds = ColdPolicy { class: Some(DiskClass::Hdd), ..NARROW };
+    for policy in [ColdPolicy { class: Some(DiskClass::Ssd), ..NARROW }, ColdPolicy { hot_bytes: 1, ..on_hdds }] {
+        assert!(refusal(&mut state, policy).detail.contains("keeps it on hdd"));
+    }
+    set_policy(&mut state, "v", Some(on_hdds)).unwrap();
 }
 
 #[test]

@@ -5,7 +5,7 @@ use levee_meta_state::limits::{KEY_LIFE_MS, MAX_KEYS};
 use levee_meta_state::{Answer, Command, DeleteVolume, Key, Keyed, State};
 use levee_proto::api::*;
 
-fn keyed(key: &str, part: u32, fingerprint: &str, command: Command) -> Command {
+pub fn keyed(key: &str, part: u32, fingerprint: &str, command: Command) -> Command {
     let key = Key { key: key.into(), part, fingerprint: fingerprint.into() };
     Command::Keyed(Keyed { key, command: Box::new(command) })
 }

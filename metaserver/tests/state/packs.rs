@@ -187,6 +187,7 @@ fn a_commit_installs_the_pack_and_deletes_only_the_old_replicas() {
     assert_eq!((new.pack.as_deref(), deletes(&state)), (Some(&expected), replica_ids(&old)));
     let cold = state.volume_named("v").unwrap().cold.unwrap();
     assert_eq!((cold.packs, cold.data_bytes, cold.disk_bytes), (1, 4000 * 4096, 6 * 1002 * 4096));
+    assert_eq!(cold.max_fragments, 6);
     let epoch = volume(&state, "v").epoch;
     assert!(allocate(&mut state, "v", epoch, &[2]).unwrap()[0].chunk > new.chunk);
 }

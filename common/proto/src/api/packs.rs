@@ -95,6 +95,9 @@ pub struct ColdInfo {
     #[serde(default)]
     pub packing: bool,
     pub packs: u32,
+    /// The most fragments that one of them has.
+    #[serde(default)]
+    pub max_fragments: u8,
     /// The data in the packs, before compression.
     pub data_bytes: u64,
     /// What all their fragments take on the disks.
@@ -105,9 +108,9 @@ pub struct ColdInfo {
 }
 
 impl ColdInfo {
-    /// How much less the packs take than so many copies of their data.
-    pub fn saved_bytes(&self, copies: u8) -> u64 {
-        self.data_bytes.saturating_mul(copies.into()).saturating_sub(self.disk_bytes)
+    /// What so many copies of the packs' data would take.
+    pub fn replicated_bytes(&self, copies: u8) -> u64 {
+        self.data_bytes.saturating_mul(copies.into())
     }
 }
 
@@ -117,7 +120,7 @@ pub struct ColdOrders {
     /// Absent: no further chunks are packed, and existing packs are maintained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<ColdPolicy>,
-    /// The volume's class.
+    /// The class of disks for packs that are not hot; absent: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<DiskClass>,
     /// All chunks count as cold until [`PackStep::EndPass`].

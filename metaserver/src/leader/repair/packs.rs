@@ -84,7 +84,7 @@ impl Sweep {
         survey.packs += u64::from(cold.packs);
         survey.data_bytes += cold.data_bytes;
         survey.disk_bytes += cold.disk_bytes;
-        self.replicated_bytes += cold.data_bytes * u64::from(volume.copies);
+        self.replicated_bytes += cold.replicated_bytes(volume.copies);
         survey.saved_bytes = self.replicated_bytes.saturating_sub(survey.disk_bytes);
         if let Some(reason) = cold.problem.as_ref().filter(|_| !volume.is_hidden()) {
             survey.failed.add(&volume.name, reason);

@@ -38,6 +38,7 @@ impl State {
         let chunks = volume.cold.iter().flat_map(|_| volume.chunks.values());
         for pack in chunks.filter_map(|chunk| chunk.pack.as_deref()) {
             info.packs += 1;
+            info.max_fragments = info.max_fragments.max(pack.code.width());
             info.data_bytes += u64::from(pack.data_blocks) * BLOCK_SIZE as u64;
             info.disk_bytes += u64::from(pack.fragment_blocks) * (pack.fragments.len() * BLOCK_SIZE) as u64;
         }

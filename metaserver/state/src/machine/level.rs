@@ -95,6 +95,9 @@ pub const STORAGE_CHANGES: u32 = 13;
 /// From this one on the leader can rebalance without a command.
 pub const AUTO_REBALANCE: u32 = 13;
 
+/// From this one on an idempotency key does not keep a refusal that asks for a retry.
+pub const RETRIED_KEYS: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

@@ -35,3 +35,8 @@ pub(crate) fn no_disk(id: DiskId) -> Problem {
 pub(crate) fn no_node(id: NodeId) -> Problem {
     not_found(format!("there is no node {id}: `levee node list` shows them"))
 }
+
+/// All nodes have the feature, so the leader is about to enable it. Clients retry by themselves.
+pub(crate) fn not_enabled_yet(feature: &str) -> Problem {
+    unavailable(format!("the feature {feature} is not enabled yet: try again"))
+}

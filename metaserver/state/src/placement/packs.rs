@@ -293,12 +293,9 @@ impl State {
             return Err(no_chunk());
         };
         let old = put_fragment(found, new);
-        self.tables
-            .volumes
-            .get_mut(&id)
-            .and_then(|volume| volume.cold.as_mut())
-            .into_iter()
-            .for_each(|cold| cold.problem = None);
+        if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
+            cold.problem = None;
+        }
         self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The gateway of a volume in use decides which chunks are cold. A detached volume is opened for a pass, as for other
 //! chores.
 
-use crate::machine::{Change, OnVolume, PACKS, State, Volume, conflict, invalid, validate_name};
+use crate::machine::{Change, OnVolume, PACKS, State, Volume, conflict, invalid, not_enabled_yet, validate_name};
 use levee_proto::VolumeId;
 use levee_proto::api::{
     ColdPolicy, DiskClass, EventKind, FEATURE_DISK_2, FEATURE_PACK_1, MAX_COLD_AFTER_S, Problem, SetColdPolicy,
@@ -28,6 +28,7 @@ impl Change for OnVolume<SetColdPolicy> {
         let (id, policy) = (state.user_volume_id(&self.name)?, self.request.policy);
         let volume = &state.tables.volumes[&id];
         if let Some(policy) = &policy {
+            state.check_cold_against_type(volume, policy)?;
             state.check_cold(policy, volume.class)?;
         }
         if volume.cold.as_ref().and_then(|cold| cold.policy) == policy {
@@ -152,17 +153,31 @@ impl State {
         if let Some(feature) = [FEATURE_PACK_1, FEATURE_DISK_2].into_iter().find(|f| !self.features().contains(*f)) {
             let has_it = |software: &levee_proto::api::Software| software.features.contains(feature);
             let older = self.tables.nodes.values().find(|node| !node.software.as_ref().is_some_and(has_it));
-            return Err(conflict(match older {
-                Some(node) => format!(
+            return Err(match older {
+                Some(node) => conflict(format!(
                     "packs need Levee 0.3.0 on every node, and node '{}' runs an earlier release: upgrade it first",
                     node.name
-                ),
-                None => format!("packs need the feature {feature}, which is not enabled yet: try again"),
-            }));
+                )),
+                None => not_enabled_yet(feature),
+            });
         }
         let hot = (policy.hot_bytes > 0).then_some(Some(DiskClass::Ssd));
         let mut classes = [policy.class.or(class)].into_iter().chain(hot);
         classes.try_for_each(|class| self.check_pack_fits(policy.code, class)).map_err(|why| conflict(why.to_string()))
+    }
+
+    /// A type that keeps its volumes on hard disks also keeps their packs there.
+    fn check_cold_against_type(&self, volume: &Volume, policy: &ColdPolicy) -> Result<(), Problem> {
+        let needs_ssds = policy.class == Some(DiskClass::Ssd) || policy.hot_bytes > 0;
+        let is_on_hdds = self.tables.qos.storage_of(volume.volume_type()).class_or(None) == Some(DiskClass::Hdd);
+        match volume.volume_type().filter(|_| needs_ssds && is_on_hdds) {
+            None => Ok(()),
+            Some(volume_type) => Err(conflict(format!(
+                "volume '{}' has the type '{volume_type}', which keeps it on hdd: use `levee volume retype`, or give \
+                 the type this policy",
+                volume.name
+            ))),
+        }
     }
 
     /// Refuses a new class of the volume that its packs, or those of its policy, could not follow.

@@ -7,8 +7,8 @@
 
 use crate::limits::{MAX_COPIES, MAX_MOVES_UNDER_WAY};
 use crate::machine::{
-    Change, Claim, STORAGE_CHANGES, State, StorageChange, Volume, conflict, invalid, may_begin, promised, unavailable,
-    validate_name,
+    Change, Claim, STORAGE_CHANGES, State, StorageChange, Volume, conflict, invalid, may_begin, not_enabled_yet,
+    promised, unavailable, validate_name,
 };
 use crate::placement::storage_changes::{Obstacle, StorageStatus};
 use levee_proto::VolumeId;
@@ -173,6 +173,9 @@ impl State {
             )));
         }
         if copies != volume.copies && !self.features().contains(FEATURE_SET_COPIES) {
+            if self.all_nodes_have(FEATURE_SET_COPIES) {
+                return Err(not_enabled_yet(FEATURE_SET_COPIES));
+            }
             return Err(conflict(format!(
                 "the copies of volume '{name}' cannot change until all storage daemons have the feature \
                  {FEATURE_SET_COPIES}: upgrade them; `levee version` lists them"

@@ -116,9 +116,10 @@ pub fn describe(policy: &ColdPolicy) -> String {
 
 fn packs(cold: &ColdInfo, copies: u8) -> String {
     let (data, on_disks) = (show_size(cold.data_bytes), show_size(cold.disk_bytes));
-    let effect = match cold.disk_bytes.saturating_sub(cold.data_bytes.saturating_mul(copies.into())) {
-        0 => format!("saves {} against", show_size(cold.saved_bytes(copies))),
-        more => format!("is {} more than", show_size(more)),
+    let replicated = cold.replicated_bytes(copies);
+    let effect = match replicated.checked_sub(cold.disk_bytes) {
+        Some(saved) => format!("saves {} against", show_size(saved)),
+        None => format!("is {} more than", show_size(cold.disk_bytes - replicated)),
     };
     let (packs, copies) = (counted(cold.packs.into(), "pack", "packs"), counted(copies.into(), "copy", "copies"));
     format!("{packs} with {data} of data in {on_disks} on disks, which {effect} {copies}")
@@ -158,18 +159,20 @@ pub struct PackTotals {
 
 impl PackTotals {
     pub fn of(volumes: &[VolumeInfo]) -> PackTotals {
-        let all = volumes.iter().filter_map(|volume| Some((volume.cold.as_ref()?, volume.copies)));
-        let as_copies = all
-            .clone()
-            .map(|(cold, copies)| cold.data_bytes.saturating_mul(copies.into()))
-            .fold(0, u64::saturating_add);
-        all.fold(PackTotals::default(), |sum, (cold, _)| PackTotals {
-            count: sum.count + u64::from(cold.packs),
-            data: sum.data.saturating_add(cold.data_bytes),
-            on_disks: sum.on_disks.saturating_add(cold.disk_bytes),
-            saved: as_copies.saturating_sub(sum.on_disks.saturating_add(cold.disk_bytes)),
-            packing: sum.packing + u64::from(cold.packing),
-        })
+        PackTotals::sum(volumes.iter().filter_map(|volume| Some((volume.cold.as_deref()?, volume.copies))))
+    }
+
+    /// Each item has the copies of its volume. Packs that take more than copies would reduce the savings.
+    fn sum<'a>(all: impl Iterator<Item = (&'a ColdInfo, u8)>) -> PackTotals {
+        let (mut totals, mut replicated) = (PackTotals::default(), 0_u64);
+        for (cold, copies) in all {
+            totals.count += u64::from(cold.packs);
+            totals.data = totals.data.saturating_add(cold.data_bytes);
+            totals.on_disks = totals.on_disks.saturating_add(cold.disk_bytes);
+            totals.packing += u64::from(cold.packing);
+            replicated = replicated.saturating_add(cold.replicated_bytes(copies));
+        }
+        PackTotals { saved: replicated.saturating_sub(totals.on_disks), ..totals }
     }
 
     pub fn line(&self) -> Option<String> {
@@ -177,5 +180,19 @@ impl PackTotals {
         let mut text = format!("Packs         {}, {data} of data in {on_disks} on disks, {saved} saved", self.count);
         text.extend((self.packing > 0).then(|| format!("; packing {}", counted(self.packing, "volume", "volumes"))));
         (self.count + self.packing > 0).then(|| text + "\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packs_that_take_more_than_copies_reduce_the_savings() {
+        let cold = ColdInfo { packs: 1, data_bytes: 4 << 20, disk_bytes: 6 << 20, ..ColdInfo::default() };
+        assert!(packs(&cold, 3).ends_with("saves 6 MiB against 3 copies"));
+        assert!(packs(&cold, 1).ends_with("is 2 MiB more than 1 copy"));
+        assert_eq!(PackTotals::sum([(&cold, 1), (&cold, 3)].into_iter()).saved, 4 << 20);
+        assert_eq!(PackTotals::sum([(&cold, 1)].into_iter()).saved, 0);
     }
 }

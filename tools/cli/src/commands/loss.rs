@@ -4,7 +4,7 @@ use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::local;
 use anyhow::ensure;
-use levee_proto::api::{DiskInfo, DiskState, Family, JobKind, NodeInfo, SnapshotName, VolumeInfo};
+use levee_proto::api::{ColdInfo, DiskInfo, DiskState, Family, JobKind, NodeInfo, SnapshotName, VolumeInfo};
 use levee_proto::units::{counted, show_size, show_time};
 use std::collections::BTreeSet;
 
@@ -114,15 +114,15 @@ pub async fn check_places(meta: &MetaClient, leaving: impl Fn(&DiskInfo) -> bool
             neediest.copies
         ))
     );
-    let codes = volumes.iter().filter_map(|volume| Some((&volume.name, volume.cold.as_ref()?.policy?.code)));
-    let Some((name, code)) = codes.max_by_key(|(_, code)| code.width()) else { return Ok(()) };
+    let width = |cold: &ColdInfo| cold.policy.map_or(0, |policy| policy.code.width()).max(cold.max_fragments);
+    let widths = volumes.iter().filter_map(|volume| Some((width(volume.cold.as_ref()?), &volume.name)));
+    let Some((width, name)) = widths.max() else { return Ok(()) };
     ensure!(
-        then >= usize::from(code.width()),
+        then >= usize::from(width),
         Usage(format!(
-            "{} would be left with disks in service, and packs of volume '{name}' have {} fragments: add a node first, \
-             or use --force",
+            "{} would be left with disks in service, and packs of volume '{name}' have {width} fragments: add a node \
+             first, or use --force",
             counted(then as u64, "node", "nodes"),
-            code.width()
         ))
     );
     Ok(())
