@@ -265,8 +265,12 @@ impl Controller {
         self.actual.deleted.extend(gone);
     }
 
-    /// Replicas that are gone and that the meta servers have to hear of, as many as fit a request.
+    /// Replicas that are gone and that the meta servers have to hear of, as many as fit a request. None while
+    /// an inventory is due: it may still list them, and they would then look like lost chunks.
     pub fn deletes_to_confirm(&self) -> Vec<ReplicaRef> {
+        if !self.has_reported() {
+            return vec![];
+        }
         self.actual.deleted.iter().take(MAX_PAGE).copied().collect()
     }
 

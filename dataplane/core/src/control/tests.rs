@@ -230,6 +230,20 @@ fn replicas_that_are_gone_are_reported_until_that_is_heard() {
 }
 
 #[test]
+fn the_confirmation_of_a_deletion_does_not_overtake_an_inventory() {
+    let replica = ReplicaRef { disk: DiskId(1), chunk: ChunkId(1), replica: ReplicaId(1) };
+    let mut controller = Controller::default();
+    controller.follow(Intent { state: StateMark { generation: 5, applied: 1 }, ..intent(1, vec![]) });
+    // This deletion began before the generation did.
+    controller.deleted([replica]);
+    controller.done(Action::Register, Outcome::Done);
+    assert_eq!(controller.plan(), [Action::ReportInventory { generation: 5 }]);
+    assert_eq!(controller.deletes_to_confirm(), []);
+    controller.done(Action::ReportInventory { generation: 5 }, Outcome::Done);
+    assert_eq!(controller.deletes_to_confirm(), [replica]);
+}
+
+#[test]
 fn the_background_rate_is_divided_and_never_stops_repair() {
     let mut controller = Controller::default();
     assert_eq!(controller.background_rate(3), None);
