@@ -52,6 +52,7 @@ impl State {
         recovery.expected.clear();
         recovery.expected_nodes = None;
         recovery.fenced.clear();
+        recovery.adopted.clear();
         for id in std::mem::take(&mut recovery.unknown_volumes) {
             let text = format!(
                 "the volume with id {id} is newer than the recovered state and cannot return: its copies are kept"
@@ -83,12 +84,19 @@ impl State {
                 self.supersede(chunk, replicas.iter().map(|found| found.place));
                 continue;
             }
-            let mut candidate = index.zip(self.candidate(id, chunk, &replicas));
+            let is_current = self.is_current(id, &replicas);
+            // The takeover after an earlier recovery may have been interrupted. Without this successor, the volume
+            // would get an empty one, or the chunk that was packed.
+            let is_needed =
+                |(index, new): &(u32, Chunk)| new.pack.is_some() && !self.is_used_since(id, *index, &replicas);
+            let mut candidate =
+                index.zip(self.candidate(id, chunk, &replicas)).filter(|it| is_current || is_needed(it));
             let has_dead_members =
                 candidate.as_mut().is_some_and(|(index, new)| self.add_dead_members(id, *index, new));
             match candidate.filter(|(index, new)| self.fits(id, *index, new)) {
                 Some((index, new))
                     if all_reported
+                        && is_current
                         && !has_dead_members
                         && !is_trashed
                         && is_complete(&self.tables.volumes[&id], &new, has_freed_chunks) =>
@@ -144,15 +152,24 @@ impl State {
         }
     }
 
-    /// The chunk with these replicas, unless none was ever filled, or the volume was used without it.
-    fn candidate(&self, id: VolumeId, chunk: ChunkId, replicas: &[FoundReplica]) -> Option<Chunk> {
-        let adopted = replicas.iter().filter_map(|found| found.position).map(|position| position.adopted.0).max()?;
-        // A takeover adopts all of a volume's chunks, so one that is far behind was given up in an earlier recovery.
+    /// A takeover adopts all of a volume's chunks, so one that is far behind was given up in an earlier recovery.
+    fn is_current(&self, id: VolumeId, replicas: &[FoundReplica]) -> bool {
         let fence = self.tables.recovery.fenced.get(&id).map_or(0, |epoch| epoch.0);
-        let is_current = adopted > 0 && fence <= adopted.saturating_add(MAX_EPOCH_LAG);
+        fence <= last_adopted(replicas).saturating_add(MAX_EPOCH_LAG)
+    }
+
+    /// Whether a later gateway than that of these replicas has served the chunk that the state has at their index.
+    fn is_used_since(&self, id: VolumeId, index: u32, replicas: &[FoundReplica]) -> bool {
+        let known = self.volume(id).and_then(|volume| volume.chunks.get(&index));
+        let adopted = known.and_then(|chunk| self.tables.recovery.adopted.get(&chunk.id));
+        adopted.is_some_and(|epoch| epoch.0 > last_adopted(replicas))
+    }
+
+    /// The chunk with these replicas, unless none was ever filled.
+    fn candidate(&self, id: VolumeId, chunk: ChunkId, replicas: &[FoundReplica]) -> Option<Chunk> {
         let config = replicas.iter().map(|found| found.config).max()?.next()?;
         let pack = self.found_pack_of(id, chunk).filter(|_| config.is_of_successor());
-        is_current.then(|| Chunk {
+        (last_adopted(replicas) > 0).then(|| Chunk {
             id: chunk,
             config,
             replicas: replicas.iter().map(|found| found.place).collect(),
@@ -228,6 +245,10 @@ fn agreed_index(replicas: &[FoundReplica]) -> Option<u32> {
     let mut indexes = replicas.iter().filter_map(|found| found.position).map(|position| position.index);
     let first = indexes.next()?;
     indexes.all(|index| index == first).then_some(first)
+}
+
+fn last_adopted(replicas: &[FoundReplica]) -> u32 {
+    replicas.iter().filter_map(|found| found.position).map(|position| position.adopted.0).max().unwrap_or(0)
 }
 
 fn count_nodes(chunk: &Chunk) -> usize {

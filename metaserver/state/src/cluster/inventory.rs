@@ -173,6 +173,10 @@ impl State {
             let this = ReplicaRef { disk: r.disk, chunk: r.chunk, replica: r.replica };
             let is_given_up = r.config.is_of_successor() && tables.disks[&r.disk].deletes.contains(&this);
             let may_be_newer = recovery.waiting && !is_given_up;
+            if let Some(position) = r.position.filter(|_| is_collecting && indexes.contains_key(&r.chunk)) {
+                let highest = recovery.adopted.entry(r.chunk).or_default();
+                *highest = position.adopted.max(*highest);
+            }
             match (volume, indexes.get(&r.chunk)) {
                 // Later, the chunk may have been served without it.
                 (Some(volume), Some(index)) if may_be_newer && r.config > volume.chunks[index].config => {

@@ -66,6 +66,9 @@ pub(crate) struct Recovery {
     /// The highest epoch that each volume's disks are fenced at, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fenced: BTreeMap<VolumeId, Epoch>,
+    /// The highest epoch that each of the state's chunks has adopted, until all have reported.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub adopted: BTreeMap<ChunkId, Epoch>,
     /// Volumes of the lost part that have replicas, until all have reported.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unknown_volumes: BTreeSet<VolumeId>,
