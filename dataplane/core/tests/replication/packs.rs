@@ -256,6 +256,21 @@ fn a_pass_right_after_a_refused_one_tries_again() {
 }
 
 #[test]
+fn each_pass_reports_a_fragment_that_has_no_place() {
+    scenario(|world, gateway| async move {
+        put(&world, &gateway, 0, 1).await;
+        pack(&world, VOLUME, &gateway).await;
+        let [.., leaving] = [1, 5, 6, 7].map(|node| world.set_disk(NodeId(node), DiskState::Draining));
+        gateway.evacuate(leaving);
+        for _ in 0..3 {
+            world.set_cold(VOLUME, &gateway, POLICY, true);
+            until(&world, "the pass", || world.versions(VOLUME).cold.is_some_and(|cold| !cold.pass)).await;
+            assert!(gateway.report().packs.unwrap().problem.is_some());
+        }
+    });
+}
+
+#[test]
 fn a_slow_fragment_holds_no_write_and_its_pack_misses_none() {
     scenario(|world, gateway| async move {
         put(&world, &gateway, 0, 1).await;

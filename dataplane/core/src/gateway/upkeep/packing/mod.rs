@@ -125,6 +125,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     fn begin_pass(&self) -> Pass {
         self.watches.borrow_mut().forget_attempts();
         self.packs_refused.take();
+        self.moves_refused.take();
         Pass::Running
     }
 
