@@ -212,15 +212,17 @@ fn with_an_absent_disk_a_chunk_returns_only_with_consent_or_in_another_recovery(
 }
 
 #[test]
-fn a_chunk_that_guests_have_done_without_does_not_return() {
+fn a_chunk_that_has_missed_a_takeover_returns_only_with_consent() {
     let mut scene = Scene::new();
     let new = scene.write(5);
     // An earlier recovery has opened the volume, and the chunk was not taken over.
     let epoch = open(&mut recovered(&scene.backup, &with_volume().1), "v", 101).unwrap().epoch;
     let fence = HeldFence { volume: scene.opened.id, era: Era(0), epoch };
     scene.world.fences.insert(scene.known.replicas[0].node, vec![fence]);
-    let state = scene.recovered();
+    let mut state = scene.recovered();
     assert_eq!((scene.chunk(&state, 5), lost_chunks(&state)), (None, vec![1]));
+    accept(&mut state);
+    assert_eq!(scene.chunk(&state, 5), Some((new.chunk, new.replicas.clone())));
     scene.held(&new.replicas[0]).position.as_mut().unwrap().adopted = epoch;
     assert!(scene.chunk(&scene.recovered(), 5).is_some());
 }

@@ -265,9 +265,11 @@ fn a_pack_without_a_successor_returns_with_consent_if_its_chunk_is_gone() {
 
 #[test]
 fn a_successor_that_missed_the_takeover_after_a_recovery_returns_with_consent_unless_its_chunk_was_served() {
-    for (is_deleted, is_served) in [(true, false), (false, false), (false, true)] {
+    // The state knows the chunk at 0, and not that at 5.
+    let cases = [0, 5].map(|index| [(index, true, false), (index, false, false), (index, false, true)]);
+    for (index, is_deleted, is_served) in cases.concat() {
         let mut scene = Scene::new();
-        let (old, successor) = (chunk(&scene.lost, "v", 0), scene.commit(0));
+        let (old, successor) = (scene.write(index), scene.commit(index));
         scene.world.hold(V, &successor, 1);
         if is_deleted {
             scene.run_deletes();
@@ -276,10 +278,10 @@ fn a_successor_that_missed_the_takeover_after_a_recovery_returns_with_consent_un
         let epoch = open(&mut scene.recovered(), "v", 101).unwrap().epoch;
         scene.world.fences.insert(old.replicas[0].node, vec![HeldFence { volume: V, era: Era(0), epoch }]);
         let served = scene.world.replicas.values_mut().flatten().filter(|held| is_served && held.chunk == old.chunk);
-        served.for_each(|held| held.position = Some(HeldPosition { index: 0, adopted: epoch }));
+        served.for_each(|held| held.position = Some(HeldPosition { index, adopted: epoch }));
         let mut state = scene.assert_blocked();
         accept(&mut state);
-        assert!(scene.has(&state, if is_served { &old } else { &successor }), "{is_deleted} {is_served}");
+        assert!(scene.has(&state, if is_served { &old } else { &successor }), "{index} {is_deleted} {is_served}");
     }
 }
 

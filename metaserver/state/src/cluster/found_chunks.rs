@@ -76,21 +76,23 @@ impl State {
         let has_freed_chunks = self.tables.recovery.freed.contains(&id);
         // A volume with new chunks was undeleted in the lost part. Holding it keeps it from expiring.
         let is_trashed = self.tables.volumes.get(&id).is_some_and(|volume| volume.trashed.is_some());
+        let last_served = self.last_served(id, &chunks);
         // Newest first. Ids only grow, and an index is allocated again only after its chunk was dropped.
         for (chunk, replicas) in chunks.into_iter().rev() {
-            let index = agreed_index(&replicas);
+            let (index, is_current) = (agreed_index(&replicas), self.is_current(id, &replicas));
+            // An earlier recovery has gone on with an older chunk, whose writes since then must not be dropped.
+            let is_given_up =
+                |index: u32| !is_current && !indexes.contains(&index) && last_served[&index] > last_adopted(&replicas);
+            if index.is_some_and(is_given_up) {
+                self.tables.recovery.note_lost(id, chunk);
+                continue;
+            }
             if index.is_some_and(|index| !indexes.insert(index)) {
                 self.tables.recovery.forget_lost(id, chunk);
                 self.supersede(chunk, replicas.iter().map(|found| found.place));
                 continue;
             }
-            let is_current = self.is_current(id, &replicas);
-            // The takeover after an earlier recovery may have been interrupted. Without this successor, the volume
-            // would get an empty one, or the chunk that was packed.
-            let is_needed =
-                |(index, new): &(u32, Chunk)| new.pack.is_some() && !self.is_used_since(id, *index, &replicas);
-            let mut candidate =
-                index.zip(self.candidate(id, chunk, &replicas)).filter(|it| is_current || is_needed(it));
+            let mut candidate = index.zip(self.candidate(id, chunk, &replicas));
             let has_dead_members =
                 candidate.as_mut().is_some_and(|(index, new)| self.add_dead_members(id, *index, new));
             match candidate.filter(|(index, new)| self.fits(id, *index, new)) {
@@ -152,17 +154,22 @@ impl State {
         }
     }
 
-    /// A takeover adopts all of a volume's chunks, so one that is far behind was given up in an earlier recovery.
+    /// A takeover adopts all of a volume's chunks. One that is far behind was given up in an earlier recovery, or the
+    /// takeover after that recovery was interrupted.
     fn is_current(&self, id: VolumeId, replicas: &[FoundReplica]) -> bool {
         let fence = self.tables.recovery.fenced.get(&id).map_or(0, |epoch| epoch.0);
         fence <= last_adopted(replicas).saturating_add(MAX_EPOCH_LAG)
     }
 
-    /// Whether a later gateway than that of these replicas has served the chunk that the state has at their index.
-    fn is_used_since(&self, id: VolumeId, index: u32, replicas: &[FoundReplica]) -> bool {
-        let known = self.volume(id).and_then(|volume| volume.chunks.get(&index));
-        let adopted = known.and_then(|chunk| self.tables.recovery.adopted.get(&chunk.id));
-        adopted.is_some_and(|epoch| epoch.0 > last_adopted(replicas))
+    /// The highest epoch that any chunk at each of these chunks' indexes has adopted, the state's own included.
+    fn last_served(&self, id: VolumeId, chunks: &BTreeMap<ChunkId, Vec<FoundReplica>>) -> BTreeMap<u32, u32> {
+        let known = |index: u32| self.tables.recovery.adopted.get(&self.volume(id)?.chunks.get(&index)?.id);
+        let mut served = BTreeMap::new();
+        for (index, replicas) in chunks.values().filter_map(|replicas| Some((agreed_index(replicas)?, replicas))) {
+            let highest = served.entry(index).or_insert_with(|| known(index).map_or(0, |epoch| epoch.0));
+            *highest = last_adopted(replicas).max(*highest);
+        }
+        served
     }
 
     /// The chunk with these replicas, unless none was ever filled.
