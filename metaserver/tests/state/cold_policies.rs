@@ -3,7 +3,8 @@
 use crate::common::*;
 use crate::packs::*;
 use levee_meta_state::{
-    AttachRepair, DeleteVolumeType, DetachRepair, EnableFeature, OnVolume, PackUnused, PackVolume, SetTypeCold, State,
+    AttachRepair, DeleteVolumeType, DetachRepair, EnableFeature, OnVolume, PackUnused, PackVolume, SetTypeCold,
+    SetTypeStorage, State,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -120,6 +121,7 @@ fn a_daemon_of_an_earlier_release_prevents_policies_and_packs() {
 #[test]
 fn a_request_that_precedes_the_features_succeeds_when_it_is_retried_with_its_key() {
     let mut state = cluster(&[]);
+    assert_eq!(kind(state.check_cold(&POLICY, None)), ProblemKind::Conflict);
     (1..=6).for_each(|number| join(&mut state, number, None, &[DiskClass::Ssd]));
     let mut state = with_plain_volume(state);
     let command = OnVolume { name: "v".into(), request: SetColdPolicy { policy: Some(POLICY) } };
@@ -140,6 +142,18 @@ fn the_packs_of_a_volume_stay_on_hard_disks_if_its_type_says_so() {
         assert!(refusal(&mut state, policy).detail.contains("keeps it on hdd"));
     }
     set_policy(&mut state, "v", Some(on_hdds)).unwrap();
+
+    let tiered = ColdPolicy { hot_bytes: 1 << 20, ..on_hdds };
+    assert!(create_type(&mut state, "tiered", Some(ClassChoice::Hdd), Some(tiered)));
+    retype(&mut state, "tiered").unwrap();
+    set_policy(&mut state, "v", Some(ColdPolicy { after_s: 5, ..tiered })).unwrap();
+    assert!(retype(&mut state, "cheap").unwrap_err().detail.contains("keeps it on hdd"));
+    assert!(create_type(&mut state, "any", None, None));
+    retype(&mut state, "any").unwrap();
+    let storage = StorageSettings { class: Some(ClassChoice::Hdd), copies: None };
+    assert!(
+        state.apply(&SetTypeStorage { name: "any".into(), storage }).unwrap_err().detail.contains("keeps it on hdd")
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ impl State {
         if volume.read_only || history.mirror.is_some() || history.restore.is_some() {
             return None;
         }
-        own_policy(volume).or_else(|| self.tables.qos.cold.get(volume.volume_type()?).copied())
+        volume.own_cold_policy().or_else(|| self.tables.qos.cold.get(volume.volume_type()?).copied())
     }
 
     pub(crate) fn cold_orders(&self, volume: &Volume) -> Option<Box<ColdOrders>> {
@@ -32,7 +32,7 @@ impl State {
 
     pub fn cold_info(&self, volume: &Volume) -> Option<Box<ColdInfo>> {
         let policy = self.cold_policy(volume);
-        let from_type = policy.is_some() && own_policy(volume).is_none();
+        let from_type = policy.is_some() && volume.own_cold_policy().is_none();
         let mut info = ColdInfo { policy, from_type, packing: volume.history().pack.is_some(), ..ColdInfo::default() };
         info.problem = volume.cold.as_ref().and_then(|cold| cold.problem.clone());
         let chunks = volume.cold.iter().flat_map(|_| volume.chunks.values());
@@ -46,6 +46,8 @@ impl State {
     }
 }
 
-fn own_policy(volume: &Volume) -> Option<ColdPolicy> {
-    volume.cold.as_ref()?.policy
+impl Volume {
+    pub(crate) fn own_cold_policy(&self) -> Option<ColdPolicy> {
+        self.cold.as_ref()?.policy
+    }
 }

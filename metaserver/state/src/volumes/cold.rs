@@ -7,7 +7,7 @@ use crate::machine::{Change, OnVolume, PACKS, State, Volume, conflict, invalid, 
 use levee_proto::VolumeId;
 use levee_proto::api::{
     ColdPolicy, DiskClass, EventKind, FEATURE_DISK_2, FEATURE_PACK_1, MAX_COLD_AFTER_S, Problem, SetColdPolicy,
-    StorageSettings, VolumeInfo,
+    StorageSettings, VolumeInfo, VolumeType,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -28,10 +28,12 @@ impl Change for OnVolume<SetColdPolicy> {
         let (id, policy) = (state.user_volume_id(&self.name)?, self.request.policy);
         let volume = &state.tables.volumes[&id];
         if let Some(policy) = &policy {
-            state.check_cold_against_type(volume, policy)?;
+            if let Some(name) = volume.volume_type() {
+                check_cold_against_type(&self.name, Some(*policy), &state.volume_type(name)?)?;
+            }
             state.check_cold(policy, volume.class)?;
         }
-        if volume.cold.as_ref().and_then(|cold| cold.policy) == policy {
+        if volume.own_cold_policy() == policy {
             return state.volume_info(id);
         }
         if let Some(volume) = state.tables.volumes.get_mut(&id) {
@@ -146,6 +148,22 @@ pub(crate) fn validate_cold(policy: &ColdPolicy) -> Result<(), Problem> {
     Err(invalid(why))
 }
 
+/// A type that keeps its volumes on hard disks allows their own policies no more SSDs than its policy takes.
+pub(crate) fn check_cold_against_type(name: &str, own: Option<ColdPolicy>, of: &VolumeType) -> Result<(), Problem> {
+    let ssd_bytes = |policy: Option<ColdPolicy>| match policy {
+        Some(ColdPolicy { class: Some(DiskClass::Ssd), .. }) => u64::MAX,
+        other => other.map_or(0, |policy| policy.hot_bytes),
+    };
+    if of.storage.class_or(None) != Some(DiskClass::Hdd) || ssd_bytes(own) <= ssd_bytes(of.cold) {
+        return Ok(());
+    }
+    Err(conflict(format!(
+        "the cold policy of volume '{name}' would use SSDs, but the type '{}' keeps it on hdd: change the policy with \
+         `levee volume cold`, or give it to the type",
+        of.name
+    )))
+}
+
 impl State {
     /// Refuses a policy that the cluster cannot satisfy, for a volume of this class.
     pub fn check_cold(&self, policy: &ColdPolicy, class: Option<DiskClass>) -> Result<(), Problem> {
@@ -158,26 +176,13 @@ impl State {
                     "packs need Levee 0.3.0 on every node, and node '{}' runs an earlier release: upgrade it first",
                     node.name
                 )),
-                None => not_enabled_yet(feature),
+                None if self.all_nodes_have(feature) => not_enabled_yet(feature),
+                None => conflict("packs need storage nodes, and the cluster has none: add some first"),
             });
         }
         let hot = (policy.hot_bytes > 0).then_some(Some(DiskClass::Ssd));
         let mut classes = [policy.class.or(class)].into_iter().chain(hot);
         classes.try_for_each(|class| self.check_pack_fits(policy.code, class)).map_err(|why| conflict(why.to_string()))
-    }
-
-    /// A type that keeps its volumes on hard disks also keeps their packs there.
-    fn check_cold_against_type(&self, volume: &Volume, policy: &ColdPolicy) -> Result<(), Problem> {
-        let needs_ssds = policy.class == Some(DiskClass::Ssd) || policy.hot_bytes > 0;
-        let is_on_hdds = self.tables.qos.storage_of(volume.volume_type()).class_or(None) == Some(DiskClass::Hdd);
-        match volume.volume_type().filter(|_| needs_ssds && is_on_hdds) {
-            None => Ok(()),
-            Some(volume_type) => Err(conflict(format!(
-                "volume '{}' has the type '{volume_type}', which keeps it on hdd: use `levee volume retype`, or give \
-                 the type this policy",
-                volume.name
-            ))),
-        }
     }
 
     /// Refuses a new class of the volume that its packs, or those of its policy, could not follow.

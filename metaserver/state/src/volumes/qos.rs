@@ -7,7 +7,7 @@ use crate::machine::{
     Change, OnVolume, PACKS, QosChoice, STORAGE_CHANGES, State, TENANTS, Volume, conflict, exists, invalid, no_space,
     validate_name,
 };
-use crate::volumes::cold::validate_cold;
+use crate::volumes::cold::{check_cold_against_type, validate_cold};
 use crate::volumes::storage::validate_storage;
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -136,12 +136,14 @@ impl Change for OnVolume<RetypeVolume> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let VolumeType { name, storage, cold, .. } = state.volume_type(&self.request.volume_type)?;
-        let (id, storage) = (state.user_volume_id(&self.name)?, storage.or(self.request.storage));
+        let new = state.volume_type(&self.request.volume_type)?;
+        let id = state.user_volume_id(&self.name)?;
         let volume = &state.tables.volumes[&id];
+        check_cold_against_type(&self.name, volume.own_cold_policy(), &new)?;
+        let (name, storage, cold) = (new.name, new.storage.or(self.request.storage), new.cold);
         state.check_own_storage(volume, storage)?;
         let before = state.cold_policy(volume);
-        let after = volume.cold.as_ref().and_then(|own| own.policy).or(cold);
+        let after = volume.own_cold_policy().or(cold);
         if after == before {
             state.check_cold_class(volume, storage)?;
         } else if let Some(policy) = after {

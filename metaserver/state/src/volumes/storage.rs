@@ -11,6 +11,7 @@ use crate::machine::{
     promised, unavailable, validate_name,
 };
 use crate::placement::storage_changes::{Obstacle, StorageStatus};
+use crate::volumes::cold::check_cold_against_type;
 use levee_proto::VolumeId;
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};
@@ -33,15 +34,18 @@ impl Change for SetTypeStorage {
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         let SetTypeStorage { ref name, storage } = *self;
-        if state.volume_type(name)?.storage == storage {
+        let old = state.volume_type(name)?;
+        if old.storage == storage {
             return Ok(());
         }
+        let new = VolumeType { storage, ..old };
         let typed = state.tables.volumes.iter().filter(|(_, v)| v.volume_type() == Some(name) && !v.history().deleted);
         let typed: Vec<VolumeId> = typed.map(|(id, _)| *id).collect();
         let mut growth = 0_u128;
-        for id in &typed {
-            growth = growth.saturating_add(state.check_storage(&state.tables.volumes[id], storage)?);
-            state.check_cold_class(&state.tables.volumes[id], storage)?;
+        for volume in typed.iter().map(|id| &state.tables.volumes[id]) {
+            growth = growth.saturating_add(state.check_storage(volume, storage)?);
+            state.check_cold_class(volume, storage)?;
+            check_cold_against_type(&volume.name, volume.own_cold_policy(), &new)?;
         }
         state.check_provision(|| format!("volume type '{name}' cannot have more copies"), growth)?;
         state.store_type_storage(name, storage);
