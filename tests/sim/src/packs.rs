@@ -69,7 +69,7 @@ pub async fn strike(world: &World) {
     };
     timeout(world.rt(), MAX_WAIT, until(true)).await;
     if world.setup().has(Fault::OldMeta) && world.one_in(3) {
-        // The commit is lost with the meta servers, after nodes may have deleted the chunk and before it has a successor.
+        // The commit is lost with the meta servers: the chunk may be deleted already, and has no successor yet.
         world.meta().keep();
         timeout(world.rt(), MAX_WAIT, until(false)).await;
         let withheld = world.some_time(3000);
