@@ -6,6 +6,7 @@ use crate::storage;
 use crate::world::World;
 use levee_core::ports::Runtime;
 use levee_core::store::ReplicaMeta;
+use levee_meta_state::{Chunk, State};
 use levee_proto::api::{ChunkInfo, DiskState, ReplicaPlace};
 use levee_proto::view::Keep;
 use levee_proto::wire::{BlockEntry, BlockKind};
@@ -57,14 +58,20 @@ pub fn nodes_in_service(world: &World) -> usize {
     world.nodes().iter().filter(in_service).count()
 }
 
-/// Chunks that began with fewer copies, and for which there are no nodes.
+/// Chunks with too few copies that cannot get more: there are no nodes, or no copy is left to fill them from.
 fn short_chunks(world: &World, guest: &Guest) -> u32 {
     let nodes = nodes_in_service(world);
     let state = world.meta().state();
     let Some(volume) = state.volume(guest.volume()) else { return 0 };
     let copies = usize::from(volume.copies);
-    let short = volume.chunks.values().filter(|c| c.replicas.len() < copies && nodes < copies).count();
+    let short =
+        volume.chunks.values().filter(|c| c.replicas.len() < copies && (nodes < copies || !is_kept(&state, c))).count();
     short as u32
+}
+
+/// A chunk that is only on dead disks waits for an operator, who revives one of them or salvages the volume.
+fn is_kept(state: &State, chunk: &Chunk) -> bool {
+    chunk.replicas.iter().any(|place| state.disk(place.disk).is_some_and(|disk| disk.state() != DiskState::Dead))
 }
 
 /// Whether members are left on disks that are out of service although there is room elsewhere.
@@ -77,12 +84,10 @@ fn replicas_to_move(world: &World, guest: &Guest) -> Option<String> {
         return None;
     }
     let leaving = |r: &ReplicaPlace| state.disk(r.disk).is_some_and(|d| d.state() != DiskState::InService);
-    // A disk that was given up may be the only one that still has the data.
-    let kept = |r: &ReplicaPlace| state.disk(r.disk).is_some_and(|d| d.state() != DiskState::Dead);
     let late = volume
         .chunks
         .values()
-        .filter(|c| c.replicas.iter().any(kept))
+        .filter(|c| is_kept(&state, c))
         .find(|c| c.replicas.len() != copies || c.replicas.iter().any(leaving))?;
     Some(format!("{}: chunk {} is not moved: {:?}", guest.name(), late.id, late.replicas))
 }
