@@ -21,7 +21,10 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     if let Some((name, Some(why))) = paused.first() {
         let what = format!("the change of class or copies is paused for {}; volume {name}: {why}", count(&paused));
         let found = condition(EventKind::Rebalance, CHANGES, ConditionWord::NoPlace, Severity::Warning, what);
-        all.push(found.doing("add disks, free space or start nodes, and it resumes; `levee volume set` reverts it"));
+        all.push(found.doing(format!(
+            "add disks, free space or start nodes, and it resumes; or run `levee volume set {name} --class any`, or \
+             lower its --copies"
+        )));
     }
     if let Some((name, _)) = running.first() {
         let what = format!("the class or copies of {} are changing", count(&running));
