@@ -282,17 +282,23 @@ fn often_read_packs_move_to_ssds_within_the_budget_and_back() {
     });
 }
 
+/// A gateway that has read its pack until the pack moved to SSDs.
+async fn with_hot_pack(world: &World) -> TestGateway {
+    let (gateway, _) = world.attach_for_packs(VOLUME);
+    put(world, &gateway, 0, 1).await;
+    let policy = ColdPolicy { class: Some(DiskClass::Hdd), hot_bytes: 1 << 20, ..POLICY };
+    world.set_cold(VOLUME, &gateway, policy, true);
+    while gateway.report().packs.is_none_or(|packs| packs.hot == 0) {
+        assert_eq!(get(world, &gateway, 0).await, 1);
+        pass(world, 5).await;
+    }
+    gateway
+}
+
 #[test]
 fn a_pack_that_an_earlier_gateway_put_on_ssds_stays_there_for_a_while() {
     told(11, 11, 2, async |world| {
-        let (first, _) = world.attach_for_packs(VOLUME);
-        put(&world, &first, 0, 1).await;
-        let policy = ColdPolicy { class: Some(DiskClass::Hdd), hot_bytes: 1 << 20, ..POLICY };
-        world.set_cold(VOLUME, &first, policy, true);
-        while first.report().packs.is_none_or(|packs| packs.hot == 0) {
-            assert_eq!(get(&world, &first, 0).await, 1);
-            pass(&world, 5).await;
-        }
+        let _first = with_hot_pack(&world).await;
         let is_on = |class| world.pack_of(VOLUME).unwrap().fragments.iter().all(|f| f.class == class);
         let (second, _) = world.attach_for_packs(VOLUME);
         pass(&world, 3000).await;
@@ -306,14 +312,7 @@ fn a_pack_that_an_earlier_gateway_put_on_ssds_stays_there_for_a_while() {
 #[test]
 fn a_hot_pack_leaves_a_draining_ssd_even_if_no_other_has_room() {
     told(11, 11, 2, async |world| {
-        let (gateway, _) = world.attach_for_packs(VOLUME);
-        put(&world, &gateway, 0, 1).await;
-        let policy = ColdPolicy { class: Some(DiskClass::Hdd), hot_bytes: 1 << 20, ..POLICY };
-        world.set_cold(VOLUME, &gateway, policy, true);
-        while gateway.report().packs.is_none_or(|packs| packs.hot == 0) {
-            assert_eq!(get(&world, &gateway, 0).await, 1);
-            pass(&world, 5).await;
-        }
+        let gateway = with_hot_pack(&world).await;
         assert_eq!(nodes_of(&world.pack_of(VOLUME).unwrap()), [7, 6, 5, 4]);
         // Only the last of these is announced to the gateway.
         let undisclosed = [1, 2, 3].map(|node| world.set_disk(NodeId(node), DiskState::Draining));
