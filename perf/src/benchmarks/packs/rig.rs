@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use levee_harness::cluster::{Cluster, Shape};
 use levee_harness::load::{self, LoadOptions, Pattern, Until};
-
 use serde_json::Value;
 
 use super::PackOptions;
