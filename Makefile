@@ -6,7 +6,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 BIN := $(TARGET)/release
 # With RDMA where its libraries are. Looked at when it is used: `deps` may just have installed them.
 FEATURES = $(shell tools/dev/features)
-# The simulator and the core with what it looks for in the code: see dataplane/core/src/probe.rs. Always both, so that they
+# The simulator and the core with what it looks for in the code: see common/probe/src/lib.rs. Always both, so that they
 # are built once.
 MARKED := -p levee-core -p levee-sim --features levee-core/mutants,levee-sim/mutants
 # Examples are none: `lint` looks at them.

@@ -28,14 +28,16 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-erasure", &[]),
     ("levee-file", &[]),
     ("levee-format", &[]),
+    ("levee-probe", &[]),
+    ("levee-replication", &["levee-probe", "levee-proto"]),
     ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
-    ("levee-core", &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-proto"]),
+    ("levee-core", &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-probe", "levee-proto"]),
     ("levee-testing", &["levee-ports", "levee-proto"]),
     ("levee-trust", &["levee-file", "levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
-    ("levee-meta-state", &["levee-format", "levee-proto"]),
+    ("levee-meta-state", &["levee-format", "levee-probe", "levee-proto"]),
     ("levee-reactor", &["levee-buffer"]),
     ("levee-vhost", &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
@@ -88,6 +90,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-oci",
             "levee-options",
             "levee-proto",
+            "levee-replication",
             "levee-trust",
         ],
     ),
@@ -100,7 +103,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
-    ("levee-sim", &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-testing"]),
+    (
+        "levee-sim",
+        &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-replication", "levee-testing"],
+    ),
     ("levee-test-support", &["levee-proto"]),
     ("levee-harness", &["levee-file", "levee-frontend", "levee-proto", "levee-test-support", "levee-trust"]),
     ("levee-faults", &["levee-buffer", "levee-frontend", "levee-harness", "levee-proto", "levee-trust"]),
@@ -124,8 +130,15 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
 
 /// Crates whose every decision must be repeatable: the simulator and every replica of the meta
 /// server's state run them.
-const PURE: &[&str] =
-    &["levee-format", "levee-proto", "levee-ports", "levee-core", "levee-testing", "levee-meta-state"];
+const PURE: &[&str] = &[
+    "levee-format",
+    "levee-proto",
+    "levee-ports",
+    "levee-core",
+    "levee-testing",
+    "levee-meta-state",
+    "levee-replication",
+];
 
 /// What a pure crate must not depend on.
 const IMPURE_CRATES: &[&str] = &[

@@ -1,6 +1,6 @@
 # Steps of `make test`.
 
-.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups
+.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups sim-sites
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -27,6 +27,9 @@ unit: $(if $(BUILT),,unit-build) ## The crates' own tests
 
 deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
 	@packaging/debian/check
+
+sim-sites: levee-sim ## Simulate SEEDS pairs of clusters that replicate under faults, from seed FROM on
+	$(SIM) --sites --seeds $(SEEDS) --from $(FROM)
 
 sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
 	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --release -p levee-backup --lib -- --nocapture no_complete_backup_is_lost

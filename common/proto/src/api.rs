@@ -62,6 +62,7 @@
 //! | `/v1/volume-types`..., `.../qos`, `.../retype` | | see [`VolumeType`], [`IoPolicy`], [`ProjectQos`] |
 //! | `PUT /v1/volume-types/{name}/storage` | [`StorageSettings`] | [`VolumeType`] |
 //! | `/v1/schedules`... | | see [`Schedule`] |
+//! | `/v1/replication-groups`..., `/v1/replicator`... | | see [`ReplicationGroup`], [`ReplicatorRequest`] |
 //! | `POST /v1/disks/{id}/state` | [`SetDiskState`] | [`DiskInfo`] |
 //! | `PATCH /v1/disks/{id}` | [`SetDiskWeight`] | [`DiskInfo`] |
 //! | `DELETE /v1/disks/{id}?force=` | | [`DiskInfo`] as it was, or as it stays until it is empty |
@@ -154,6 +155,8 @@ mod qos;
 mod rebalance;
 mod recovery;
 mod registration;
+mod replication;
+mod replicator;
 mod report;
 pub mod rfc3339;
 mod salvage;
@@ -202,6 +205,8 @@ pub use qos::*;
 pub use rebalance::*;
 pub use recovery::*;
 pub use registration::*;
+pub use replication::*;
+pub use replicator::*;
 pub use report::*;
 pub use salvage::*;
 pub use schedules::*;

@@ -8,10 +8,10 @@ pub mod control;
 pub mod gateway;
 pub mod load;
 mod pack;
-pub mod probe;
 pub mod replica;
 pub mod shared;
 pub mod store;
 pub mod xts;
 
 pub use levee_ports::{self as ports, sync};
+pub use levee_probe::{self as probe, mutant, reached};

@@ -89,6 +89,7 @@ fn tags() -> Value {
         tag("nodes", "Storage daemons and their disks"),
         tag("volumes", "Virtual disks"),
         tag("snapshots", "Snapshots, schedules and images"),
+        tag("replication", "Volumes that a second cluster follows"),
         tag("repair", "Repair, rebalancing and maintenance"),
         tag("projects", "Owners of volumes, their quotas and their usage"),
         tag("security", "Tokens, certificates, encryption keys and the audit log"),

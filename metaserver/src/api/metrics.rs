@@ -12,8 +12,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state as state;
 use levee_proto::api::{
-    CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, Resource, Scope,
-    VolumeReport,
+    CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,
+    Resource, Scope, VolumeReport,
 };
 use openraft::{BasicNode, RaftMetrics};
 use std::fmt::{Display, Write};
@@ -43,6 +43,7 @@ fn cluster(app: &App) -> String {
             storage_changes(state, &mut text);
             packs(view, &mut text);
             backups(view, &mut text);
+            replication(&state.replication_groups(view.now_ms), &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
             volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
@@ -229,6 +230,23 @@ fn backups(view: &View<'_>, text: &mut String) {
     family(text, "levee_volume_last_backup_timestamp_seconds", "gauge", last);
     let age = state.meta_backup_status(view.now_ms).age_seconds;
     family(text, "levee_meta_backup_age_seconds", "gauge", age.map(|age| (String::new(), age)));
+}
+
+type OfGroup = fn(&ReplicationGroup) -> Option<f64>;
+
+fn replication(groups: &[ReplicationGroup], text: &mut String) {
+    let numbers: [(&str, &str, OfGroup); 6] = [
+        ("levee_replication_lag_seconds", "gauge", |group| group.lag_ms.map(|ms| ms as f64 / 1000.0)),
+        ("levee_replication_interval_seconds", "gauge", |group| Some(group.settings.interval_seconds as f64)),
+        ("levee_replication_behind", "gauge", |group| Some(u8::from(group.is_behind).into())),
+        ("levee_replication_two_primaries", "gauge", |group| Some(u8::from(group.has_two_primaries).into())),
+        ("levee_replication_suspended", "gauge", |group| Some(u8::from(group.suspended.is_some()).into())),
+        ("levee_replication_sent_bytes_total", "counter", |group| Some(group.sent_bytes as f64)),
+    ];
+    for (name, kind, number) in numbers {
+        let labels = |group: &ReplicationGroup| format!("{{group=\"{}\",role=\"{}\"}}", group.name, group.role.name());
+        family(text, name, kind, groups.iter().filter_map(|group| Some((labels(group), number(group)?))));
+    }
 }
 
 type Number = fn(&VolumeReport) -> u64;

@@ -35,6 +35,8 @@ mod rebalance;
 mod recovery;
 mod relay;
 mod repair;
+mod replication;
+mod replicator;
 mod salvage;
 mod schedules;
 mod security;
@@ -76,6 +78,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .merge(security_routes())
         .merge(qos_routes())
         .merge(pack_routes())
+        .merge(replication_routes())
         .merge(trash_routes())
         .merge(project_routes())
         .split_for_parts();
@@ -130,6 +133,19 @@ fn qos_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(qos::retype))
         .routes(routes!(qos::set_volume))
         .routes(routes!(qos::show_project, qos::set_project))
+}
+
+fn replication_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(replication::create, replication::list))
+        .routes(routes!(replication::show, replication::update, replication::delete))
+        .routes(routes!(replication::sync))
+        .routes(routes!(replication::demote))
+        .routes(routes!(replication::promote))
+        .routes(routes!(replication::rejoin))
+        .routes(routes!(replication::test))
+        .routes(routes!(replicator::work))
+        .routes(routes!(replicator::step))
 }
 
 fn pack_routes() -> OpenApiRouter<Arc<App>> {

@@ -16,6 +16,7 @@ mod metadata;
 mod nodes;
 mod operations;
 pub mod packs;
+mod replication;
 pub mod salvage;
 pub mod schedules;
 mod space;
@@ -60,6 +61,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     keys::derive(view, &mut all);
     operations::derive(view, &mut all);
     schedules::derive(view, &mut all);
+    replication::derive(view, &mut all);
     space::derive(view, &mut all);
     storage::derive(view, &mut all);
     for condition in &mut all {

@@ -11,7 +11,9 @@ use crate::observed::reports::one_line;
 use levee_meta_state::limits::{MAX_NOTES, MAX_TOLD};
 use levee_meta_state::{CONDITIONS, Command, ConditionChange, Note};
 use levee_proto::DiskId;
-use levee_proto::api::{Condition, ConditionKey, ConditionWord, EventKind, Members, Severity, VERSIONS};
+use levee_proto::api::{
+    Condition, ConditionKey, ConditionWord, EventKind, Members, REPLICATION_SUBJECT, Severity, VERSIONS,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -95,6 +97,7 @@ fn is_told(kind: EventKind, word: ConditionWord) -> bool {
     use ConditionWord::*;
     match kind {
         EventKind::Maintenance | EventKind::Rebalance => false,
+        EventKind::Cluster if word == Opening => false,
         EventKind::Volume => matches!(word, Down | Unserved | Stalled | Waiting | Full | Lost),
         _ => !matches!(word, Draining | Dead | Doubled | Awaited | Leaving | Learning | Unknown),
     }
@@ -109,6 +112,8 @@ fn began(condition: &Condition) -> Option<Note> {
     let explained = matches!(word, Partitioned | Slow | Flapping | Unfit | Stalled);
     let why = doing.first().filter(|_| explained).map(|why| format!(": {why}")).unwrap_or_default();
     // The event names its subject before its text.
+    let group = subject.strip_prefix(REPLICATION_SUBJECT).map(|name| format!("replication group {name}"));
+    let text = group.and_then(|group| text.strip_prefix(&group)).unwrap_or(text);
     let names = ["node", "volume", "disk", "meta server", "cluster"].map(|what| format!("{what} {subject}"));
     let text = text.strip_prefix("the trash").unwrap_or(text);
     let rest =
@@ -130,7 +135,14 @@ fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
         _ => true,
     };
     let is_of_packs = *kind == EventKind::Repair && subject == PACKS;
-    let text = if is_of_packs { over_for_packs(*word) } else { is_there.then(|| over(*kind, *word)).flatten() }?;
+    let text = match subject.strip_prefix(REPLICATION_SUBJECT) {
+        Some(group) => {
+            let is_current = view.state.replication_group(group, view.now_ms).is_ok_and(|group| !group.is_behind);
+            (*word == ConditionWord::Behind && is_current).then_some("has caught up")
+        }
+        None if is_of_packs => over_for_packs(*word),
+        None => is_there.then(|| over(*kind, *word)).flatten(),
+    }?;
     is_told(*kind, *word).then(|| Note {
         kind: *kind,
         severity: Severity::Info,

@@ -90,6 +90,9 @@ pub fn volume(view: &View<'_>, volume: &VolumeInfo) -> String {
     if volume.read_only {
         status.push_str(", read-only");
     }
+    if let Some(replication) = volume.replication.as_ref().filter(|it| it.role != SiteRole::Primary) {
+        status.push_str(&format!(", {}", replication.role.name()));
+    }
     status
 }
 

@@ -23,6 +23,8 @@ use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
 use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
 use crate::projects::usage::RecordUsage;
+use crate::replication::groups::{DeleteGroup, OnGroup, SyncGroup};
+use crate::replication::roles::{Demote, Rejoin};
 use crate::security::audit::{Audit, Audited};
 use crate::security::authorities::{ChangeTrust, Secure};
 use crate::security::certificates::{Certify, Invite};
@@ -201,6 +203,15 @@ commands! {
     SetTypeCold(SetTypeCold),
     PackVolume(PackVolume),
     PackUnused(PackUnused),
+    CreateReplicationGroup(CreateReplicationGroup),
+    UpdateReplicationGroup(OnGroup<UpdateReplicationGroup>),
+    DeleteReplicationGroup(OnGroup<DeleteGroup>),
+    SyncGroup(OnGroup<SyncGroup>),
+    TestGroup(OnGroup<TestGroup>),
+    Demote(OnGroup<Demote>),
+    Promote(OnGroup<PromoteGroup>),
+    Rejoin(OnGroup<Rejoin>),
+    Replicator(ReplicatorRequest),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -2,7 +2,7 @@
 //!
 //! A [`Command`] goes in, an [`Outcome`] comes out, and the [`State`] has moved. `commands` lists all of them; what
 //! each is and does stands in the file of its subject, as a [`Change`]. From the ground up: `machine`, `placement`,
-//! `snapshots`, `volumes`, `cluster`, `security`, `commands`; nothing uses what stands above it.
+//! `snapshots`, `volumes`, `replication`, `cluster`, `security`, `commands`; nothing uses what stands above it.
 //!
 //! Every member applies the same commands in the same order and must end up with the same bytes, so nothing in here
 //! knows a clock, randomness, threads or the iteration order of a hash map: whatever a decision needs from the outside
@@ -25,6 +25,7 @@
 //! - a volume belongs to a project that exists, and so does its parent, to the same one;
 //! - nothing that is protected is deleted; a volume in the trash has no user, and only deleted snapshots;
 //! - every node has every enabled feature;
+//! - a volume is in at most one replication group, and only a standby differs from its points without a guest;
 //! - a command works on volumes that exist;
 //! - a snapshot that is attached for reading has one reader: a volume without chunks that is named as the snapshot,
 //!   exists while it is attached, and keeps the snapshot from being deleted.
@@ -40,6 +41,7 @@ pub mod limits;
 mod machine;
 mod placement;
 mod projects;
+mod replication;
 mod security;
 mod snapshots;
 mod volumes;
@@ -78,6 +80,8 @@ pub use placement::storage_changes::{Obstacle, StoragePass, StorageStatus, Targe
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};
 pub use projects::usage::{Reading, RecordUsage};
+pub use replication::groups::{DeleteGroup, OnGroup, SyncGroup};
+pub use replication::roles::{Demote, Rejoin};
 pub use security::audit::{Audit, Audited};
 pub use security::authorities::{ChangeTrust, Secure};
 pub use security::certificates::{Certify, Invite, Proof};

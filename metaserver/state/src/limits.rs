@@ -173,3 +173,8 @@ pub const MAX_SOFTWARE_WORD: usize = 64;
 pub const CLOCK_SLACK_MS: u64 = 5 * 60_000;
 /// An unconfirmed advance of the clock by more than this causes a warning event.
 pub const CLOCK_WARNING_MS: u64 = 86_400_000;
+
+/// A replication group is behind if its lag exceeds three intervals and this.
+pub const MIN_LAG_WARNING_MS: u64 = 60_000;
+/// The highest term that is accepted from another site.
+pub const MAX_TERM: u64 = 1 << 48;

@@ -174,11 +174,13 @@ def check_files(cluster, directory):
     token, ca = ((cluster.directory / name).read_text() for name in ("admin.token", "ca.pem"))
     run("levee", "backup", "init", "repository", "--key-file=key", cwd=directory).check_returncode()
     node = "name='a'\nmeta='https://127.0.0.1:1'\ndir='a'\nsockets='/run/a'\nadmin='127.0.0.1:1'\ndata='127.0.0.1:2'\n"
+    fleet = f"[[cluster]]\nname = 'a'\nmeta = ['{url}']\ntoken-file = '{cluster.directory}/admin.token'\n"
     secured = ["levee", "volume", "list", f"--cluster={url}"]
     readers = {
         "--token-file": (token, secured),
         "--ca-file": (ca, [*secured, f"--token-file={cluster.directory}/admin.token"]),
         "--key-file": ((directory / "key").read_text(), ["levee", "backup", "list", "--repository=repository"]),
+        "--file": (fleet, ["levee", "fleet", "status"]),
         "levee-metad --config": ("# é\nid = 1\ndir = 'meta'\n", ["levee-metad", "--check-config"]),
         "levee-stored run --config": (node, ["levee-stored", "run", "--check-config"]),
     }

@@ -22,6 +22,8 @@ pub struct Plan {
     pub keep_going: bool,
     /// Seeds without this fault are left out.
     pub only: Option<Fault>,
+    /// The simulation of two sites, instead of that of one cluster.
+    pub is_sites: bool,
 }
 
 /// What came of them.
@@ -37,6 +39,15 @@ pub struct Report {
 
 /// Runs a seed, and takes a panic for a failure.
 pub fn run_caught(seed: u64, logging: bool) -> Outcome {
+    caught(run, seed, logging)
+}
+
+/// The same for the simulation of two sites.
+pub fn run_sites_caught(seed: u64, logging: bool) -> Outcome {
+    caught(crate::sites::run, seed, logging)
+}
+
+fn caught(run: fn(u64, bool) -> Outcome, seed: u64, logging: bool) -> Outcome {
     let result = catch_unwind(AssertUnwindSafe(|| run(seed, logging)));
     result.unwrap_or_else(|panic| Outcome {
         seed,
@@ -75,7 +86,7 @@ pub fn campaign(plan: Plan, prepare: impl Fn() + Sync, mut tell: impl FnMut(u64,
                     if plan.only.is_some_and(|fault| !Setup::of(plan.from + n).has(fault)) {
                         continue;
                     }
-                    let outcome = run_caught(plan.from + n, false);
+                    let outcome = caught(if plan.is_sites { crate::sites::run } else { run }, plan.from + n, false);
                     let report = &mut *report.lock().unwrap_or_else(PoisonError::into_inner);
                     stop.fetch_or(outcome.failure.is_some() && !plan.keep_going, Ordering::Relaxed);
                     report.take(outcome);

@@ -9,6 +9,7 @@
 //!   links; [`meta`]: the meta servers; [`gateway`]: the cluster as a gateway sees it.
 //! - [`guest`]: requests, and whether their answers are possible. [`check`]: what must hold in the end.
 //! - [`snapshots`]: of guests' volumes, what each may show, and clones of them.
+//! - [`sites`]: another simulation, of two clusters and their replicators.
 //! - [`run`]: one run. [`campaign`]: many, and what they [reached](coverage). [`mutants`]: whether deliberate bugs are
 //!   found.
 //!
@@ -49,6 +50,7 @@ pub mod restore;
 pub mod rollbacks;
 mod run;
 pub mod setup;
+pub mod sites;
 pub mod snapshots;
 mod storage;
 mod trials;

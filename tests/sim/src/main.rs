@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use levee_sim::campaign::{Plan, campaign, run_caught};
+use levee_sim::campaign::{Plan, campaign, run_caught, run_sites_caught};
 use levee_sim::setup::Fault;
 use levee_sim::{coverage, mutants};
 use std::num::NonZero;
@@ -35,6 +35,9 @@ struct Args {
     /// Leave out the seeds that pack no chunks
     #[arg(long)]
     only_packs: bool,
+    /// Simulate two sites and their replicators instead of one cluster
+    #[arg(long, conflicts_with = "only_packs")]
+    sites: bool,
     /// Show what happens (with --seed), and what the code says about it (twice)
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -77,7 +80,7 @@ fn run(args: &Args) -> Result<bool> {
     if let Some(Command::Mutants { seeds, limit, only, tests }) = &args.command {
         let limit = limit.map(Duration::from_secs);
         return mutants::hunt_all(
-            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only: fault },
+            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only: fault, is_sites: false },
             only,
             tests,
         );
@@ -86,21 +89,27 @@ fn run(args: &Args) -> Result<bool> {
         mutants::switch_on(&name)?;
     }
     match (args.seed, args.seeds) {
-        (Some(seed), None) => Ok(one(seed, args.verbose)),
-        (None, Some(seeds)) => {
-            Ok(many(Plan { from: args.from, seeds, jobs, limit: None, keep_going: args.keep_going, only: fault }))
-        }
+        (Some(seed), None) => Ok(one(seed, args.verbose, args.sites)),
+        (None, Some(seeds)) => Ok(many(Plan {
+            from: args.from,
+            seeds,
+            jobs,
+            limit: None,
+            keep_going: args.keep_going,
+            only: fault,
+            is_sites: args.sites,
+        })),
         _ => bail!("say what to run: --seed N, or --seeds COUNT"),
     }
 }
 
-fn one(seed: u64, verbose: u8) -> bool {
+fn one(seed: u64, verbose: u8, is_sites: bool) -> bool {
     if verbose > 0 {
         let level = if verbose > 1 { "debug" } else { "levee_sim=info" };
         let filter = tracing_subscriber::EnvFilter::new(level);
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
     }
-    let outcome = run_caught(seed, true);
+    let outcome = if is_sites { run_sites_caught(seed, true) } else { run_caught(seed, true) };
     if let Some(failure) = &outcome.failure {
         if verbose == 0 {
             outcome.events.iter().for_each(|event| println!("{event}"));
@@ -126,14 +135,19 @@ fn many(plan: Plan) -> bool {
         },
     );
     println!("{} seeds, {} requests, {:.0} seeds a minute", report.seeds, report.answered, report.rate());
-    coverage::print(&report.reached);
-    let missed = coverage::missed(&report);
+    let missed = if plan.is_sites {
+        report.reached.iter().for_each(|(name, count)| println!("{count:>10}  {name}"));
+        Vec::new()
+    } else {
+        coverage::print(&report.reached);
+        coverage::missed(&report)
+    };
     missed.iter().for_each(|name| println!("never reached: {name}"));
     for (seed, failure) in &report.failures {
         println!("seed {seed} failed: {}: {}", failure.check, failure.what);
     }
     if let Some((seed, _)) = report.failures.first_key_value() {
-        println!("to have it again: levee-sim --seed {seed} --verbose");
+        println!("to have it again: levee-sim --seed {seed} --verbose{}", if plan.is_sites { " --sites" } else { "" });
     }
     report.failures.is_empty() && missed.is_empty()
 }

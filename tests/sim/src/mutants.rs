@@ -4,6 +4,7 @@
 
 use crate::campaign::{Plan, campaign};
 use crate::setup::Fault;
+use crate::sites::SITE_MUTANTS;
 use anyhow::{Result, bail, ensure};
 use levee_core::probe;
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
     "a checkpoint releases another one's segment",
     "a checkpoint shifts the index of a chunk",
+    "a chunk forgets its newest version",
     "a chunk is sealed while it is replaced",
     "a chunk is written while it is replaced",
     "a chunk with data is freed",
@@ -107,6 +109,7 @@ pub const MUTANTS: &[&str] = &[
     "overlaps not ordered",
     "overwritten blocks stay live",
     "pruning ignores packs",
+    "pruning skips unwritten chunks",
     "read before adopted",
     "reads do not wait for writes",
     "recovery ignores deleted snapshots",
@@ -169,6 +172,8 @@ const FOUND_BY_TEST: &[(&str, &str)] = &[
         "a checkpoint releases another one's segment",
         "store::tests::full::a_checkpoint_keeps_a_segment_that_the_older_root_names",
     ),
+    ("a chunk forgets its newest version", "unwritten::a_difference_asks_only_for_written_chunks"),
+    ("pruning skips unwritten chunks", "unwritten::an_unwritten_chunk_is_pruned_only_when_one_of_its_readers_goes"),
     ("a fence misses a new core", "cores::a_gateway_waits_until_it_knows_all_cores_of_a_node"),
     (
         "a replay begins before the segment list",
@@ -338,11 +343,15 @@ const SKIPPED_FACTOR: u64 = 8;
 /// One more than the index of the one that is switched on in all threads.
 static SWITCHED: AtomicUsize = AtomicUsize::new(0);
 
+fn all() -> impl Iterator<Item = &'static str> {
+    MUTANTS.iter().chain(SITE_MUTANTS).copied()
+}
+
 /// Switches one on.
 pub fn switch_on(name: &str) -> Result<()> {
     ensure!(probe::MUTABLE, "this build has no mutants to switch on: make mutants builds one that has");
-    let Some(index) = MUTANTS.iter().position(|m| *m == name) else {
-        bail!("there is no mutant '{name}': one of {MUTANTS:?}");
+    let Some(index) = all().position(|m| m == name) else {
+        bail!("there is no mutant '{name}': one of {MUTANTS:?} or {SITE_MUTANTS:?}");
     };
     SWITCHED.store(index + 1, Ordering::Relaxed);
     prepare();
@@ -352,7 +361,7 @@ pub fn switch_on(name: &str) -> Result<()> {
 /// Switches on, in this thread, what is switched on.
 pub fn prepare() {
     let index = SWITCHED.load(Ordering::Relaxed);
-    probe::set_mutant(index.checked_sub(1).and_then(|i| MUTANTS.get(i)).copied());
+    probe::set_mutant(index.checked_sub(1).and_then(|i| all().nth(i)));
 }
 
 /// Rounds of seeds: a budget that is the same on every machine, however fast.
@@ -387,7 +396,7 @@ pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
         }
         plan = Plan { from: plan.from + plan.seeds, seeds: plan.seeds * 2, ..plan };
     }
-    let mut survivors = 0;
+    let (of_sites, mut survivors) = crate::sites::hunt_mutants(Plan { from: 0, ..plan }, only)?;
     for name in &left {
         let campaigns = CAMPAIGNS.iter().flat_map(|campaign| ["--skip", campaign]);
         match found_by(name, tests, &campaigns.collect::<Vec<_>>())? {
@@ -398,7 +407,12 @@ pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
             }
         }
     }
-    println!("{} deliberate bugs, {} not found, {:.0} s", chosen.len(), survivors, begun.elapsed().as_secs_f64());
+    println!(
+        "{} deliberate bugs, {} not found, {:.0} s",
+        chosen.len() + of_sites,
+        survivors,
+        begun.elapsed().as_secs_f64()
+    );
     Ok(survivors == 0)
 }
 
@@ -435,7 +449,7 @@ fn found_by(name: &str, tests: &[PathBuf], which: &[&str]) -> Result<Option<Stri
 }
 
 /// Whether it is found.
-fn hunt(name: &str, plan: Plan) -> Result<bool> {
+pub(crate) fn hunt(name: &str, plan: Plan) -> Result<bool> {
     switch_on(name)?;
     let directed = FOUND_BY_FAULT.iter().find(|(of, _)| *of == name).map(|(_, fault)| Plan {
         from: plan.from * SKIPPED_FACTOR,

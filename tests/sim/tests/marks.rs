@@ -37,3 +37,12 @@ fn every_rare_branch_is_listed() {
     let listed: BTreeSet<String> = PLACES.iter().map(|p| p.to_string()).collect();
     assert_eq!(in_sources("reached!(\""), listed);
 }
+
+#[test]
+fn every_mutant_of_replication_is_listed() {
+    let (here, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), BTreeSet::new());
+    for sources in ["../../metaserver/state/src", "../../tools/replication/src"] {
+        marks(&here.join(sources), "mutant!(\"", &mut found);
+    }
+    assert_eq!(found, levee_sim::sites::SITE_MUTANTS.iter().map(|m| m.to_string()).collect());
+}

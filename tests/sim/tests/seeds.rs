@@ -24,3 +24,10 @@ fn a_seed_repeats_exactly_whether_it_is_watched_or_not() {
     }
     assert_ne!(run_caught(1, false).trace, run_caught(2, false).trace);
 }
+
+#[test]
+fn two_sites_survive_what_happens_to_them() {
+    for seed in 0..200 {
+        assert_eq!(levee_sim::campaign::run_sites_caught(seed, false).failure, None, "seed {seed}");
+    }
+}

@@ -148,6 +148,15 @@ pub const FORMATS: &[Format] = &[
     in_file!("backup-garbage", released: 0, "common/backup/src/clean.rs", ["Garbage"]),
     in_file!("backup-lock", released: 1, "common/backup/src/users.rs", ["Mark"]),
     in_file!("diff-stream", released: 1, "tools/cli/src/transfer/stream.rs", ["MAGIC", "Header", "Record", "RECORD"]),
+    Format {
+        name: "replication",
+        version: Constant("tools/replication/src/messages.rs", "FORMAT"),
+        released: 0,
+        roots: &[
+            Named("tools/replication/src/messages.rs", &["Message"]),
+            Named("tools/cli/src/services/replicator/link.rs", &["MAGIC", "HEADER"]),
+        ],
+    },
     in_file!("cluster-file", released: 1, "tools/cli/src/local/layout.rs", ["ClusterFile", "KIND"]),
     in_file!("pid-file", released: 1, "tools/cli/src/local/process.rs", ["Identity"]),
     in_file!("login", released: 1, "tools/cli/src/login/profile.rs", ["Profile"]),

@@ -5,6 +5,7 @@ mod cluster;
 mod cold;
 mod csi;
 mod failover;
+mod fleet;
 #[cfg(test)]
 mod guide_tests;
 mod image;
@@ -21,6 +22,7 @@ mod node;
 mod operate;
 mod project;
 mod qos;
+mod replication;
 mod schedule;
 mod security;
 mod snapshot;
@@ -34,6 +36,7 @@ pub use backup::{Backup, KeyFile, Preheat, Repository, Restore};
 pub use cluster::Cluster;
 pub use cold::{ColdOptions, PackVolume, TypeCold, VolumeCold};
 pub use csi::{Csi, CsiMode};
+pub use fleet::{Fleet, FleetCommand, Move};
 pub use image::{Image, ImageImport, ImportOci, NewImage};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
 pub use key::{Encrypt, Key};
@@ -50,6 +53,7 @@ pub use node::{Disk, Drain, How, NewDisk, Node, WhichDisk};
 pub use operate::{Events, Maintenance, Rebalance};
 pub use project::Project;
 pub use qos::{Qos, Type};
+pub use replication::{GroupSettings, Replication, Replicator};
 pub use schedule::{Kept, Schedule};
 pub use security::{Ca, Pace, Security, Token};
 pub use snapshot::Snapshot;
@@ -191,6 +195,11 @@ Examples:
     /// Back up snapshots to a directory or an object store, and restore them
     #[command(subcommand)]
     Backup(Backup),
+    /// Replicate volumes to a second cluster, and switch between the sites
+    #[command(subcommand)]
+    Replication(Replication),
+    /// Search, create and move volumes across several clusters
+    Fleet(Fleet),
     /// Manage projects and their quotas, and export their usage
     #[command(subcommand)]
     Project(Project),
@@ -270,6 +279,8 @@ Examples:
     Csi(Csi),
     /// Serve volumes and snapshots to NBD clients
     Nbd(Nbd),
+    /// Send and receive the replication groups of this cluster
+    Replicator(Replicator),
     /// Show the versions of this program and of the cluster's daemons
     #[command(after_help = "Example:
   levee version")]

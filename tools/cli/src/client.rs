@@ -19,6 +19,7 @@ mod operate;
 mod projects;
 mod qos;
 mod renewal;
+mod replication;
 mod security;
 mod trash;
 mod versions;

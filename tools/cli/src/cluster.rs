@@ -70,7 +70,8 @@ pub fn program(global: &Global, node: Option<&str>) -> anyhow::Result<Levee> {
 
 /// The project to work within. Commands about the cluster itself have none: they must see all volumes.
 pub fn project(cli: &Cli) -> Result<Option<String>, Usage> {
-    if matches!(cli.command, Command::Status | Command::Doctor | Command::Node(_) | Command::Disk(_)) {
+    use Command::*;
+    if matches!(cli.command, Status | Doctor | Node(_) | Disk(_) | Replicator(_)) {
         return Ok(None);
     }
     match given::variable(PROJECT_VARIABLE).filter(|_| cli.global.project.is_none()) {

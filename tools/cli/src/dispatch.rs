@@ -5,15 +5,15 @@ use crate::cli::{
 };
 use crate::cluster;
 use crate::commands::{
-    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, freeze, image,
-    image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project, qemu,
-    qos, rebalance, salvage, schedule, security, snapshot, status, storage, test_link, token, top, transfer, trash,
-    verify, version, volume,
+    attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
+    image, image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project,
+    qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage, test_link, token, top,
+    transfer, trash, verify, version, volume,
 };
 use crate::init;
 use crate::local;
 use crate::output::Output;
-use crate::services::{csi, docker, libvirt_hook, map, nbd};
+use crate::services::{csi, docker, libvirt_hook, map, nbd, replicator};
 use clap::CommandFactory;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
 use serde_json::json;
@@ -44,6 +44,9 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Qos(command) => qos::run(command, &cluster::connect(global)?, out).await,
         Command::Image(command) => run_image(command, &cli, out).await,
         Command::Backup(command) => backup::run(command, global, out).await,
+        Command::Replication(command) => replication::run(command, global, out).await,
+        Command::Replicator(args) => replicator::serve(cluster::connect_service(global)?, args, out).await,
+        Command::Fleet(args) => fleet::run(args, global, out).await,
         Command::Cluster(Cluster::Limits(limits)) => {
             capacity::limits(&cluster::connect(global)?, limits.change().as_ref(), out).await
         }

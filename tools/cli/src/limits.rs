@@ -145,3 +145,25 @@ pub const FOLLOW_REST: Duration = Duration::from_secs(2);
 pub const DOCKER_SWEEP_PAUSE: Duration = Duration::from_secs(5);
 /// How long an exclusive mapping may reconnect after it has asked for its tenure; more than [`FOLLOW_PATIENCE`].
 pub const RECONNECT_LEASE: Duration = Duration::from_secs(3);
+
+/// A replicator sends a ping after this much silence, and gives a connection up after that much.
+pub const REPLICATION_PING: Duration = Duration::from_secs(5);
+pub const REPLICATION_SILENCE: Duration = Duration::from_secs(30);
+/// Timeout for connecting to another site's replicator, with the TLS handshake.
+pub const REPLICATION_CONNECT: Duration = Duration::from_secs(10);
+/// How long a connection that is closed may take to deliver its last message.
+pub const REPLICATION_LINGER: Duration = Duration::from_secs(2);
+/// Largest message between replicators before compression, bytes.
+pub const MAX_REPLICATION_MESSAGE: usize = 4 << 20;
+/// Connections that a replicator accepts: one for each group, and as many that are ending.
+pub const MAX_REPLICATION_LINKS: usize = 2 * levee_proto::api::MAX_REPLICATION_GROUPS;
+/// Retry delay after a failed session: at first, and at most.
+pub const REPLICATION_RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// How long a replicator waits for news of its groups with one request; below [`REQUEST_TIMEOUT`].
+pub const REPLICATION_POLL: Duration = Duration::from_secs(10);
+/// How long a replicator that stops may take to end its sessions.
+pub const REPLICATION_STOP: Duration = Duration::from_secs(5);
+/// How long a command of `levee fleet` waits for one cluster's state.
+pub const FLEET_TIMEOUT: Duration = Duration::from_secs(30);
+/// A move asks for the volume to be detached once a cycle takes no longer than this.
+pub const MOVE_CAUGHT_UP: Duration = Duration::from_secs(3);

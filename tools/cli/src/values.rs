@@ -5,7 +5,7 @@ use crate::local::Network;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::{
     IMAGE_SNAPSHOT, Limit, MAX_NAME, MAX_OVER_PROVISION_PERCENT, MAX_PROJECT_NAME, NUMBER_MARK, SnapshotName,
-    is_valid_full_name, is_valid_name, is_valid_project,
+    is_valid_full_name, is_valid_name, is_valid_project, split_peer,
 };
 use levee_proto::ids::DiskId;
 use levee_proto::units::{MAX_VOLUME_SIZE, parse_size, show_size};
@@ -222,6 +222,12 @@ pub fn url(text: &str) -> Result<String, String> {
         return Err(complaint());
     }
     Ok(full.trim_end_matches('/').into())
+}
+
+/// The address of a replicator.
+pub fn peer(text: &str) -> Result<String, String> {
+    let text = text.trim();
+    split_peer(text).map(|_| text.into()).ok_or_else(|| "use HOST:PORT, such as site-b.example:7470".into())
 }
 
 #[cfg(test)]

@@ -26,8 +26,8 @@ pub struct Health {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Condition {
     pub kind: EventKind,
-    /// The name of the volume or node, the number of the disk or meta server, `NODE-NODE` for a link, `versions`, or
-    /// `cluster`.
+    /// The name of the volume or node, the number of the disk or meta server, `NODE-NODE` for a link, `versions`,
+    /// `replication/GROUP` or `cluster`.
     pub subject: String,
     pub word: ConditionWord,
     /// `info` marks work in progress and notes, which are not problems.
@@ -83,7 +83,7 @@ words! {
     Slow,
     /// Node: it became unreachable and returned several times. Volume: it has failed over too often in a row.
     Flapping,
-    /// Node: a second daemon with its name was rejected.
+    /// Node: a second daemon with its name was rejected. Cluster: a replication group has two primaries.
     Doubled,
     /// Node: volumes stay offline until it reports its disks. Cluster: until its nodes are confirmed.
     Awaited,
@@ -113,6 +113,7 @@ words! {
     /// Volume: parts of it are unreadable in all copies.
     Lost,
     /// Volume: parts of its map were lost with meta servers. Repair: unreachable disks are not declared dead.
+    /// Cluster: a replication group is suspended.
     Held,
     /// Volume: an import into it is under way, or was never finished.
     Unfinished,
@@ -130,7 +131,8 @@ words! {
     Leaderless,
     /// Member: it does not answer.
     Silent,
-    /// Member: it lacks much of the log. Snapshot: a schedule is overdue. Cluster: a metadata backup is overdue.
+    /// Member: it lacks much of the log. Snapshot: a schedule is overdue. Cluster: a metadata backup is overdue,
+    /// or a replication group lags.
     Behind,
     /// Member: it has lost its data directory, or is too old. Cluster: its daemons' versions cannot work together.
     /// Snapshot: a schedule has followed a rename, and the volume that took over the name is not covered.

@@ -200,6 +200,9 @@ pub struct VolumeInfo {
     /// Present if the volume has a cold policy or packs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold: Option<Box<super::ColdInfo>>,
+    /// Present if the volume belongs to a replication group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Box<super::VolumeReplication>>,
 }
 
 impl VolumeInfo {

@@ -431,3 +431,4 @@ fn fewer_copies_than_needed_make_writes_wait_and_nothing_fails() {
     });
     rt.abort_all();
 }
+mod unwritten;

@@ -17,7 +17,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state::Audit;
 use levee_meta_state::limits::MAX_AUDIT_TEXT;
-use levee_proto::api::{AuditRecord, AuditResult, AuditedRequest, Page, Role};
+use levee_proto::api::{AuditRecord, AuditResult, AuditedRequest, Page, REPLICATOR_STEPS, Role};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -34,7 +34,9 @@ pub async fn authorize_and_record(
 ) -> Result<Response, Error> {
     let in_scope = if rule.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
     let allowed = in_scope.and_then(|()| need.check(&origin.actor));
-    let is_change = !request.method().is_safe() && need.role() > Some(Role::Viewer);
+    // A replicator takes several steps in each cycle, which would displace all other records.
+    let is_step = allowed.is_ok() && request.uri().path() == REPLICATOR_STEPS;
+    let is_change = !request.method().is_safe() && !is_step && need.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;
         return Ok(next.run(request).await);

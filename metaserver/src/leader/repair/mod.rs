@@ -15,6 +15,7 @@ pub mod local_copies;
 mod lost_disks;
 pub mod packs;
 pub mod planning;
+mod replicators;
 pub mod salvages;
 mod schedules;
 mod scrubs;
@@ -97,6 +98,7 @@ fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
             memory.jobs.tend(&view, &mut commands);
             memory.schedules.run(&view, &mut commands);
             features::tend(&view, &mut commands);
+            replicators::tend(&view, &mut commands);
             memory.passes.tend(&view, &mut commands);
             let is_repairing = memory.passes.is_repairing(&view);
             memory.storage.tend(&view, is_repairing, &mut commands);

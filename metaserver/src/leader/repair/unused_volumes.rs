@@ -82,6 +82,9 @@ impl Repairs {
     pub fn tend(&mut self, view: &View<'_>, commands: &mut Vec<Command>) {
         // `salvages.rs` ends salvages.
         let repairs = view.state.repairs().filter(|(id, _)| !super::salvages::is_running(view, *id));
+        // A replicator's volumes stay open, and take no slots.
+        let works = |node| !view.is_down(node) && view.state.takes_volumes(node);
+        let repairs = repairs.filter(|(id, attachment)| !(view.state.is_kept_open(*id) && works(attachment.node)));
         let running: Vec<(VolumeId, VolumeAttachment)> = repairs.map(|(id, a)| (id, a.clone())).collect();
         self.watched.retain(|id, w| running.iter().any(|(other, a)| other == id && a.id == w.attachment));
         self.resting.retain(|_, rest| rest.until > view.now);

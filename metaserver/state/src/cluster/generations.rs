@@ -146,6 +146,7 @@ impl State {
         let cancelled = CancelRebalance.apply(self);
         debug_assert!(cancelled.is_ok());
         self.cancel_local_moves();
+        self.suspend_replication(None, "the meta servers were recovered from an older state");
         let volumes: Vec<VolumeId> = self.tables.volumes.iter().map(|(id, _)| *id).collect();
         for id in volumes {
             self.forget_reservation(id);

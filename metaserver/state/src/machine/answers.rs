@@ -51,6 +51,8 @@ answers! {
     Created(Vec<CreatedVolume>),
     Claimed(Claimed),
     Packed(ChangedPack),
+    Replication(ReplicationGroup),
+    Progress(GroupProgress),
 }
 
 impl From<()> for Answer {

@@ -11,7 +11,7 @@ use crate::machine::records::nodes::Decider;
 use crate::machine::records::recovery::Recovery;
 use crate::machine::records::volumes::{Chunk, Volume, hidden_name, mirror_name, trash_name};
 use crate::machine::state::State;
-use levee_proto::api::{DiskState, PackInfo, RebalanceState, SnapshotState, is_valid_full_name, project_of};
+use levee_proto::api::{DiskState, PackInfo, RebalanceState, SiteRole, SnapshotState, is_valid_full_name, project_of};
 use levee_proto::{ChunkId, DiskId, Epoch, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,6 +55,7 @@ impl State {
         self.check_rebalance()?;
         self.check_moves()?;
         self.check_qos()?;
+        self.check_replication()?;
         let is_there = |id: &VolumeId| self.tables.volumes.get(id).is_some_and(|volume| !volume.is_hidden());
         ensure!(self.tables.jobs.keys().all(is_there), "a command works on a volume that is not there");
         ensure!(self.tables.conditions.0.len() <= MAX_TOLD, "too many conditions are remembered");
@@ -78,6 +79,22 @@ impl State {
             ensure!(qos.types.contains_key(name), "volume type '{name}' is used, but does not exist");
         }
         ensure!(qos.projects.keys().all(|name| self.check_project(name).is_ok()), "a deleted project has I/O limits");
+        Ok(())
+    }
+
+    fn check_replication(&self) -> Result<(), Error> {
+        let groups = &self.tables.replication.groups;
+        for (id, group) in groups {
+            let is_member = |volume| self.volume(volume).is_some_and(|v| v.replication == Some(*id) && !v.is_hidden());
+            ensure!(group.volumes().into_iter().all(is_member), "group {id} has a volume that does not know it");
+            let mut keys = group.points.iter().flat_map(|point| point.versions.keys());
+            ensure!(keys.all(|key| group.members.contains_key(key)), "a point of group {id} has a foreign volume");
+            ensure!(group.transfer.is_none() || group.is_dirty, "group {id} is receiving, and not dirty");
+            ensure!(!group.is_dirty || group.role == SiteRole::Standby, "group {id} is dirty, and no standby");
+        }
+        let members: usize = groups.values().map(|group| group.members.len()).sum();
+        let marked = self.tables.volumes.values().filter(|volume| volume.replication.is_some()).count();
+        ensure!(members == marked, "{marked} volumes are replicated, but groups have {members}");
         Ok(())
     }
 

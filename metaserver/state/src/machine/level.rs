@@ -98,6 +98,9 @@ pub const AUTO_REBALANCE: u32 = 13;
 /// From this one on an idempotency key does not keep a refusal that asks for a retry.
 pub const RETRIED_KEYS: u32 = 13;
 
+/// From this one on volumes can be replicated to a second cluster.
+pub const REPLICATION: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

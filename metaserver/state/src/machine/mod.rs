@@ -18,6 +18,8 @@ mod qos_infos;
 mod quotas;
 mod records;
 mod refusals;
+mod replicated_volumes;
+mod replication_infos;
 mod snapshot_infos;
 mod state;
 mod state_file;
@@ -28,6 +30,6 @@ mod volume_users;
 
 pub use {answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*};
 pub(crate) use {
-    failover_policy::*, index::*, labels::*, plain_text::*, quotas::*, refusals::*, snapshot_infos::*, tallies::*,
-    volume_users::*,
+    failover_policy::*, index::*, labels::*, plain_text::*, quotas::*, refusals::*, replicated_volumes::*,
+    snapshot_infos::*, tallies::*, volume_users::*,
 };

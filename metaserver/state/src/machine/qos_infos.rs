@@ -59,7 +59,7 @@ impl State {
 
     /// None unless the node serves the volume.
     pub fn io_pools(&self, node: NodeId, id: VolumeId) -> Option<IoPools> {
-        let id = self.serves(node, id).then(|| self.qos_source(id))?;
+        let id = (self.serves(node, id) && !self.is_replicators(id)).then(|| self.qos_source(id))?;
         let source = self.tables.volumes.get(&id)?;
         let own = self.tables.qos.resolve(source.qos.as_deref(), source.size);
         let mut pools = vec![(Pool::Volume(id), PoolLimits { rates: own.limits, burst: own.burst })];

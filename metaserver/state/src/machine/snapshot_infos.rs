@@ -60,7 +60,7 @@ impl State {
         let ids = self.index.snapshotted.range(first..).filter(|id| only.is_none_or(|only| only == **id));
         let volumes = ids.filter_map(|id| Some((*id, self.tables.volumes.get(id)?))).filter(|(_, v)| !v.is_hidden());
         let all = volumes.filter(|(_, v)| scope.covers(&v.name)).flat_map(|(id, v)| {
-            let rest = v.history().snapshots.iter().filter(move |(version, _)| (id, **version) > after);
+            let rest = v.history().snapshots.iter().filter(move |(version, s)| (id, **version) > after && !s.is_point);
             rest.map(move |(version, s)| (id, self.snapshot_info(id, *version, s)))
         });
         Ok(all.take(limit).collect())

@@ -29,7 +29,7 @@ impl Claim {
         let iops = tables.qos.promised_iops(volume.qos.as_deref(), volume.size);
         Claim {
             volumes: 1,
-            snapshots: volume.history().snapshots.len() as u32,
+            snapshots: volume.history().listed_snapshots(),
             provisioned: volume.promised(),
             iops: iops.unwrap_or(0).into(),
             unlimited: iops.is_none().into(),

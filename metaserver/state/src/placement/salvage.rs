@@ -71,6 +71,7 @@ impl Change for Salvage {
         state.forget_ended_salvages(id);
         for (volume, node) in gateways {
             state.begin_salvage(volume, node, &plan.disks);
+            state.suspend_replication(Some(volume), "a volume was salvaged");
         }
         let text = format!(
             "may change, as volume {name} is being salvaged: {} may lack writes, {} lost; damaged copies are merged",

@@ -1,7 +1,7 @@
 //! Snapshots that go away: deleted by users, abandoned with their group, or not needed by clones any more. When one is
 //! really gone the gateway drops what only it saw.
 
-use crate::machine::{Answer, Change, Parent, Snapshot, State, Thing, conflict, snapshot_thing};
+use crate::machine::{Answer, Change, Parent, Snapshot, State, Thing, check_not_point, conflict, snapshot_thing};
 use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotName, SnapshotState};
 use levee_proto::{Version, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,8 @@ impl Change for DeleteSnapshot {
         let DeleteSnapshot(name) = self;
         let id = state.user_volume_id(&name.volume)?;
         let (version, snapshot) = state.snapshot(id, name)?;
+        check_not_point(name, snapshot)?;
+        state.check_not_in_point(id, version, name)?;
         if snapshot.protected {
             return Err(conflict(format!(
                 "snapshot {name} is protected, so it cannot be deleted: run `levee snapshot unprotect {name}` first"

@@ -22,7 +22,7 @@ impl State {
             sealed: history.sealed,
             pending: history.pending(),
             size: volume.size,
-            qos: self.volume_qos(id),
+            qos: self.volume_qos(id).filter(|_| !self.is_replicators(id)),
             prune: history.prune.is_some(),
             flatten: history.flatten,
             cold: self.cold_orders(volume),

@@ -21,13 +21,27 @@ use std::collections::BTreeMap;
 impl State {
     pub(crate) fn check_groups(&self, id: VolumeId, request: &CreateSnapshots) -> Result<(), Problem> {
         let volume = &self.tables.volumes[&id];
-        if request.snapshots.len() > 1 && volume.history().group.is_some() {
+        if request.snapshots.len() > 1 && volume.history().group.is_some() && self.pending_point(id).is_none() {
             return Err(conflict(format!(
                 "snapshots of volume '{}' and others are just being taken together: try again in a moment",
                 volume.name
             )));
         }
         Ok(())
+    }
+
+    /// The group in which a recovery point of the volume is being taken.
+    fn pending_point(&self, id: VolumeId) -> Option<u64> {
+        let history = self.tables.volumes[&id].history();
+        let grouped = history.group?;
+        history.snapshots.get(&grouped.version)?.is_point.then_some(grouped.group)
+    }
+
+    /// A recovery point gives way to a user's group. The replicator takes another.
+    pub(crate) fn give_up_point(&mut self, id: VolumeId) {
+        if let Some(number) = self.pending_point(id) {
+            self.give_up_group(number);
+        }
     }
 
     /// The volumes have just been given their next versions.

@@ -52,6 +52,7 @@ impl State {
 
     fn volume_to_roll_back(&self, name: &SnapshotName) -> Result<VolumeId, Problem> {
         let id = self.user_volume_id(&name.volume)?;
+        self.check_primary(id, "rolled back")?;
         self.check_version_is_known()?;
         self.tables.volumes[&id].check_unprotected("rolled back")?;
         Ok(id)
@@ -67,6 +68,9 @@ impl State {
                 "volume '{}' is being flattened: roll it back when that is done",
                 name.volume
             )));
+        }
+        if size < volume.size {
+            self.check_not_replicated(id, "rolled back to a smaller size")?;
         }
         let view = self.view_after_rollback(volume, name, snapshot.view(version))?;
         self.check_beyond(id, name, volume.geometry.chunk_count(size))?;

@@ -267,7 +267,8 @@ impl State {
             run.problem =
                 Some(format!("it covers {count} volumes, of which only {MAX_SCHEDULED} get a snapshot: split it"));
         }
-        for volume in volumes.into_iter().take(MAX_SCHEDULED) {
+        let is_standby = |name: &String| self.volume_id(name).is_ok_and(|id| self.is_standby(id));
+        for volume in volumes.into_iter().filter(|name| !is_standby(name)).take(MAX_SCHEDULED) {
             run.delete.extend(self.not_kept(schedule, &volume, due_ms));
             run.take.push(SnapshotName { volume, snapshot: snapshot.clone() });
         }

@@ -64,6 +64,9 @@ impl Change for BeginSnapshots {
         let mut planned = Vec::with_capacity(request.snapshots.len());
         for wanted in &request.snapshots {
             let id = state.user_volume_id(&wanted.volume)?;
+            if state.is_standby(id) {
+                state.check_primary(id, "snapshotted")?;
+            }
             if request.content.is_some() {
                 state.check_stream_complete(id)?;
             } else if request.image.is_none() {
@@ -72,6 +75,9 @@ impl Change for BeginSnapshots {
             planned.push((id, state.check_snapshot(id, wanted)?, &wanted.snapshot));
             state.check_groups(id, request)?;
             state.check_part(&mut growth, owner_of(&wanted.volume), Claim { snapshots: 1, ..Claim::default() })?;
+        }
+        if planned.len() > 1 {
+            planned.iter().for_each(|(id, ..)| state.give_up_point(*id));
         }
         let cluster = state.cluster().filter(|_| state.level() >= STREAMS);
         for (id, next, name) in &planned {
@@ -115,7 +121,7 @@ impl State {
     }
 
     /// The version to go on with.
-    fn check_snapshot(&self, id: VolumeId, wanted: &SnapshotName) -> Result<Version, Problem> {
+    pub(crate) fn check_snapshot(&self, id: VolumeId, wanted: &SnapshotName) -> Result<Version, Problem> {
         let volume = &self.tables.volumes[&id];
         let history = volume.history();
         if let Some((version, taken)) = history.named(&wanted.snapshot) {

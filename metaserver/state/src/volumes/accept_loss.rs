@@ -38,6 +38,7 @@ impl Change for AcceptLoss {
 impl State {
     fn accept_loss(&mut self, id: VolumeId, name: &str) {
         let Some(held) = self.held_volume(id) else { return };
+        self.suspend_replication(Some(id), "data was given up after a recovery of the meta servers");
         // While nodes report, there may be more to lose than the operator has seen.
         if self.level() >= HISTORIES && !self.tables.recovery.waiting {
             let (last_chunk, version) = (self.tables.last.chunk, self.tables.volumes[&id].version);

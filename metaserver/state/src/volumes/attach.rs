@@ -31,7 +31,7 @@ impl Change for Attach {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         match state.volume_named(&self.name).ok().and_then(|volume| Some((volume.id, volume.attachment?.temporary?))) {
             Some((id, temporary)) => self.take_over(state, id, temporary),
-            None => self.attach_if_free(state),
+            None => self.attach_if_free(state, true),
         }
     }
 }
@@ -39,6 +39,7 @@ impl Change for Attach {
 impl Attach {
     /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
     fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
+        state.check_primary(id, "attached")?;
         state.check_decryptable(id)?;
         state.check_filled(id)?;
         let wanted = self.node.as_deref().map(|node| state.node_id(node)).transpose()?;
@@ -58,7 +59,8 @@ impl Attach {
         state.volume_named(&self.name)
     }
 
-    pub(super) fn attach_if_free(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
+    /// `uses_socket`: false for a command that only needs the volume's gateway.
+    pub(super) fn attach_if_free(&self, state: &mut State, uses_socket: bool) -> Result<VolumeInfo, Problem> {
         let Attach { name, node, alive } = self;
         let node = node.as_deref();
         if let Some(snapshot) = SnapshotName::parse(name) {
@@ -66,6 +68,9 @@ impl Attach {
         }
         let id = state.user_volume_id(name)?;
         state.check_decryptable(id)?;
+        if uses_socket {
+            state.check_may_continue(id, "attached")?;
+        }
         if let Some(node) = state.free_node(name, Some(id), node, alive)? {
             state.set_attachment(id, node, false);
             state.tell(EventKind::Volume, name, format!("was attached to node '{}'", state.node_name(node)));

@@ -107,22 +107,29 @@ impl State {
     /// The volume of that name, if it may be deleted.
     pub(crate) fn deletable(&self, name: &str) -> Result<VolumeId, Problem> {
         let id = self.user_volume_id(name)?;
-        let volume = &self.tables.volumes[&id];
+        self.check_not_replicated(id, "deleted")?;
+        self.check_deletable(id).map(|()| id)
+    }
+
+    /// The same checks, apart from replication.
+    pub(crate) fn check_deletable(&self, id: VolumeId) -> Result<(), Problem> {
+        let (volume, name) = (&self.tables.volumes[&id], &self.tables.volumes[&id].name);
         volume.check_unprotected("deleted")?;
-        if let Some(user) = volume.user() {
+        let is_received = volume.temporary_use().is_some_and(|used| Some(used.owner) == volume.replication);
+        if let Some(user) = volume.user().filter(|_| !is_received) {
             return Err(conflict(format!(
                 "volume '{name}' is attached to node '{}': detach it first",
                 self.node_name(user.node)
             )));
         }
-        let kept = || volume.history().snapshots.values().filter(|s| s.state != SnapshotState::Deleting);
+        let kept = || volume.history().snapshots.values().filter(|s| s.state != SnapshotState::Deleting && !s.is_point);
         if let (Some(which), Some(last)) = (named(kept()), kept().next_back()) {
             return Err(conflict(format!(
                 "volume '{name}' has {which}: delete that first, with `levee snapshot delete {name}@{}`",
                 last.name
             )));
         }
-        Ok(id)
+        Ok(())
     }
 
     pub(crate) fn destroy(&mut self, id: VolumeId) {

@@ -25,6 +25,7 @@ impl Change for Flatten {
         if volume.parent.is_none() {
             return Err(conflict(format!("volume '{name}' needs no flattening: it depends on no other volume")));
         }
+        state.check_not_replicated(id, "flattened")?;
         if let Some(which) = named(volume.history().snapshots.values()) {
             return Err(conflict(format!(
                 "volume '{name}' has {which}, for which its parent is needed: delete that before the volume is \

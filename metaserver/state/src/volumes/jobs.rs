@@ -38,6 +38,8 @@ impl Change for OnVolume<BeginJob> {
         let id = state.user_volume_id(name)?;
         if request.kind != JobKind::Import {
             state.check_filled(id)?;
+        } else {
+            state.check_primary(id, "overwritten")?;
         }
         let volume = &state.tables.volumes[&id];
         let holds_data = !volume.chunks.is_empty() || volume.parent.is_some();

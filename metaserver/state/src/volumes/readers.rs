@@ -6,7 +6,7 @@
 //! clone like others. The snapshot is not deleted under it: that is refused until it is detached.
 
 use crate::limits::MAX_VOLUMES;
-use crate::machine::{DEEP_READERS, Parent, State, Volume, conflict, no_space};
+use crate::machine::{DEEP_READERS, Parent, State, Volume, check_not_point, conflict, no_space};
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -54,6 +54,7 @@ impl State {
     ) -> Result<VolumeInfo, Problem> {
         let id = self.user_volume_id(&name.volume)?;
         let (version, snapshot) = self.snapshot(id, name)?;
+        check_not_point(name, snapshot)?;
         self.check_usable(name, snapshot)?;
         self.check_decryptable(id)?;
         if let Some(node) = self.free_node(&name.to_string(), snapshot.reader, node, alive)? {
@@ -68,7 +69,7 @@ impl State {
         self.snapshot_as_volume(name)
     }
 
-    fn create_reader(&mut self, name: &SnapshotName, parent: Parent) -> Result<VolumeId, Problem> {
+    pub(crate) fn create_reader(&mut self, name: &SnapshotName, parent: Parent) -> Result<VolumeId, Problem> {
         let of = &self.tables.volumes[&parent.volume];
         // A reader has no clones, so it adds only one level, and gateways of every release accept that.
         if self.level() < DEEP_READERS {

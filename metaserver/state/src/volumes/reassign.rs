@@ -56,6 +56,11 @@ impl Change for Reassign {
         if why != Reassignment::Seize || volume.is_borrowed() {
             state.check_not_migrating(id, "moved")?;
         }
+        match why {
+            Reassignment::Seize | Reassignment::Keep => state.check_primary(id, "attached")?,
+            Reassignment::Resume => state.check_may_continue(id, "resumed")?,
+            Reassignment::Failover | Reassignment::Failback => {}
+        }
         let is_allowed = match why {
             Reassignment::Failover => state.failover_of(volume).is_some_and(|policy| state.may_take_over(to, policy)),
             Reassignment::Failback => old.home == Some(to) && state.node(to).is_some_and(|node| !node.removed),

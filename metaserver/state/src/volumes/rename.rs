@@ -7,7 +7,8 @@
 use crate::limits::{MAX_FORMER_NAMES, MAX_SHORT_SCHEDULE};
 use crate::machine::{
     Answer, BACKUP_STATUS, Change, LONG_SCHEDULES, OnSnapshot, OnVolume, Parent, Scheduled, Snapshot, State, TENANTS,
-    Thing, Volume, conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name, volume_thing,
+    Thing, Volume, check_not_point, conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name,
+    volume_thing,
 };
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -26,6 +27,7 @@ impl Change for OnVolume<Rename> {
         let id = state.user_volume_id(old)?;
         let volume = &state.tables.volumes[&id];
         let new = state.free_name(volume, &self.request.name)?;
+        state.check_not_replicated(id, "renamed")?;
         state.check_detached(id, "renamed")?;
         state.check_filled(id)?;
         if let Some(VolumeJob { by, .. }) = state.job(id) {
@@ -72,6 +74,7 @@ impl Change for OnSnapshot<Rename> {
         let (old, new) = (&self.name, self.new_name());
         let volume = state.user_volume_id(&old.volume)?;
         let (version, snapshot) = state.snapshot(volume, old)?;
+        check_not_point(old, snapshot)?;
         if snapshot.image.is_some() {
             return Err(conflict(format!("{old} is an image: rename it with `levee volume rename {}`", old.volume)));
         }

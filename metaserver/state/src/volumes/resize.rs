@@ -5,6 +5,7 @@
 
 use crate::machine::{Change, OnVolume, State, Volume, conflict, invalid, promised};
 use crate::volumes::create::validate_size;
+use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, ResizeVolume, VolumeInfo};
 
 impl Change for OnVolume<ResizeVolume> {
@@ -27,6 +28,7 @@ impl Change for OnVolume<ResizeVolume> {
         let OnVolume { name, request } = self;
         let id = state.user_volume_id(name)?;
         state.check_not_migrating(id, "resized")?;
+        state.check_may_continue(id, "resized")?;
         let volume = &state.tables.volumes[&id];
         if request.size < volume.size {
             if !request.allow_shrink {
@@ -36,21 +38,30 @@ impl Change for OnVolume<ResizeVolume> {
                 )));
             }
             volume.check_unprotected("made smaller")?;
+            state.check_not_replicated(id, "made smaller")?;
             state.check_detached(id, "made smaller")?;
             check_shrink(volume, request.size)?;
         }
-        let (before, after) = (volume.promised(), promised(request.size, volume.copies));
-        state.check_provision(|| format!("volume '{name}' cannot grow"), after.saturating_sub(before))?;
-        if request.size != volume.size {
-            state.check_quota(&Volume { size: request.size, ..volume.clone() }, Some(id))?;
-            state.index.provisioned = state.index.provisioned - before + after;
-            if let Some(volume) = state.tables.volumes.get_mut(&id) {
-                volume.size = request.size;
-            }
-            state.versions_moved(id);
-            state.tell(EventKind::Volume, name, format!("has {} bytes now", request.size));
-        }
+        state.set_size(id, request.size)?;
         state.volume_info(id)
+    }
+}
+
+impl State {
+    pub(crate) fn set_size(&mut self, id: VolumeId, size: u64) -> Result<(), Problem> {
+        let volume = &self.tables.volumes[&id];
+        let (name, before, after) = (volume.name.clone(), volume.promised(), promised(size, volume.copies));
+        self.check_provision(|| format!("volume '{name}' cannot grow"), after.saturating_sub(before))?;
+        if size != volume.size {
+            self.check_quota(&Volume { size, ..volume.clone() }, Some(id))?;
+            self.index.provisioned = self.index.provisioned - before + after;
+            if let Some(volume) = self.tables.volumes.get_mut(&id) {
+                volume.size = size;
+            }
+            self.versions_moved(id);
+            self.tell(EventKind::Volume, name, format!("has {size} bytes now"));
+        }
+        Ok(())
     }
 }
 

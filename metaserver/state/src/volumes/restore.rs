@@ -148,6 +148,7 @@ impl State {
             labels: BTreeMap::new(),
             protected: false,
             content: None,
+            is_point: false,
             image: None,
         };
         let snapshots = BTreeMap::from([(Version::FIRST, snapshot)]);

@@ -32,7 +32,7 @@ impl Change for AttachTemporarily {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let before = state.volume_named(&self.attach.name)?.attachment;
         let is_taken = before.is_some_and(|found| !found.repair);
-        let id = self.attach.attach_if_free(state)?.id;
+        let id = self.attach.attach_if_free(state, !self.temporary.movable)?.id;
         if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_taken) {
             volume.temporary = volume.user().map(|user| Box::new((user.tenure(), self.temporary)));
         }

@@ -235,7 +235,7 @@ impl State {
         found.ok_or_else(|| not_found(format!("the trash has no volume with id {id}: see `levee trash list`")))
     }
 
-    fn trash_one(&mut self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn trash_one(&mut self, name: &str) -> Result<(), Problem> {
         let id = self.deletable(name)?;
         // Nobody wants an incomplete import or a temporary clone back.
         let may_be_complete = self.has_doubtful_import(id);

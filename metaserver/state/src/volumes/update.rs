@@ -2,7 +2,7 @@
 
 use crate::machine::{
     Answer, Change, LABEL_WEIGHT, LABELS, MOBILITY, OnSnapshot, OnVolume, Parent, STORAGE_CHANGES, State, TENANTS,
-    Thing, changed_labels, invalid, snapshot_thing, validate_failover, validate_label_changes,
+    Thing, changed_labels, check_not_point, invalid, snapshot_thing, validate_failover, validate_label_changes,
 };
 use crate::volumes::storage::validate_storage;
 use levee_proto::api::{EventKind, Problem, SnapshotInfo, SnapshotState, UpdateVolume, VolumeInfo};
@@ -81,6 +81,7 @@ impl Change for OnSnapshot<UpdateVolume> {
         let OnSnapshot { name, request } = self;
         let volume = state.user_volume_id(&name.volume)?;
         let (version, snapshot) = state.snapshot(volume, name)?;
+        check_not_point(name, snapshot)?;
         if snapshot.state != SnapshotState::Pending {
             state.check_usable(name, snapshot)?;
         }

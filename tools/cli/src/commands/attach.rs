@@ -46,6 +46,7 @@ pub async fn attach(
 pub enum Unserved {
     StaysAttached,
     IsDetached,
+    IsRetried,
 }
 
 impl Unserved {
@@ -56,6 +57,7 @@ impl Unserved {
                 "it stays attached, `levee volume show {name}` shows its state and `levee volume detach {name}` cancels"
             ),
             Unserved::IsDetached => "it is detached again".into(),
+            Unserved::IsRetried => "it is tried again".into(),
         }
     }
 }
@@ -113,11 +115,12 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> any
     };
     let detail = report.detail.as_deref();
     Ok(match (report.state, &report.socket) {
-        (ServeState::Serving, Some(socket)) => Progress::Served(Served {
+        // The gateway of a repair has no socket.
+        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => Progress::Served(Served {
             volume: name.clone(),
             node: node.clone(),
             epoch: report.epoch,
-            socket: socket.clone(),
+            socket: socket.clone().unwrap_or_default(),
             read_only: volume.read_only,
         }),
         (ServeState::Failed, _) => anyhow::bail!(
@@ -125,7 +128,7 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> any
             detail.unwrap_or("it gives no reason"),
             unserved.words(name)
         ),
-        (ServeState::Serving, None) => Progress::Waiting(detail.unwrap_or("its socket is not ready").into()),
+        (ServeState::Serving, _) => Progress::Waiting(detail.unwrap_or("its socket is not ready").into()),
         (ServeState::Opening, _) => Progress::Waiting(detail.unwrap_or("opening").into()),
         (ServeState::Closing, _) => Progress::Waiting(detail.unwrap_or("closing an earlier attachment").into()),
     })

@@ -4,13 +4,13 @@ use super::cold::PackTotals;
 use super::lists::node_table;
 use super::redundancy;
 use super::security::OPEN;
-use super::{capacity, group};
+use super::{capacity, group, replication};
 use crate::client::{MetaClient, Survey, Surveyed};
 use crate::errors::Found;
 use crate::output::Output;
 use levee_proto::api::{
     CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, EventKind, Health, MaintenanceInfo, NodeInfo, NodeState,
-    RebalanceState, RebalanceStatus, Severity, VolumeInfo,
+    RebalanceState, RebalanceStatus, ReplicationGroup, Severity, VolumeInfo,
 };
 use levee_proto::units::show_size;
 use serde::Serialize;
@@ -31,6 +31,7 @@ struct Status<'a> {
     volumes: VolumeTotals,
     repair: RepairTotals,
     packs: PackTotals,
+    replication: Vec<ReplicationGroup>,
     /// Absent if the meta servers do not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     capacity: Option<CapacityInfo>,
@@ -104,6 +105,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         volumes: volume_totals(&volumes),
         repair: repair_totals(&disks, &volumes),
         packs: PackTotals::of(&volumes),
+        replication: replication::all(meta).await?,
         capacity: capacity::look(meta).await?,
         health: group::told(meta, &survey).await?,
         waiting: volumes.iter().filter_map(waiting).collect(),
@@ -214,6 +216,7 @@ fn describe(status: &Status<'_>, out: &Output) -> String {
     let classes = status.capacity.iter().flat_map(capacity::classes);
     text.extend(classes.map(|(class, usage)| format!("{class:<14}{usage}\n")));
     text.extend(status.packs.line());
+    text.push_str(&replication::status_lines(&status.replication));
     text.extend((!status.secured).then(|| format!("Security      {OPEN}\n")));
     text.extend(repair_line(&status.repair));
     let detail = status.capacity.as_ref().and_then(|capacity| capacity.detail.as_ref());

@@ -186,6 +186,7 @@ fn head(volume: &VolumeInfo, used: &usage::Found) -> Vec<String> {
     ];
     lines.extend(usage::lines(used));
     lines.extend(volume.parent.iter().map(|parent| origin(parent, volume)));
+    lines.extend(volume.replication.iter().map(|it| format!("Replication group {}, {}", it.group, it.role.name())));
     lines.push(match &volume.last_backup {
         Some(last) => format!("Last backup snapshot {}, taken {}", last.snapshot, local(last.taken_ms)),
         None => "Last backup none recorded".into(),

@@ -5,3 +5,4 @@ pub mod docker;
 pub mod libvirt_hook;
 pub mod map;
 pub mod nbd;
+pub mod replicator;

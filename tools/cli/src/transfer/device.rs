@@ -24,6 +24,13 @@ impl Socket {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the volume refused a request at byte {offset} (status {status})")]
+pub struct Refused {
+    offset: u64,
+    status: u8,
+}
+
 pub struct Device {
     front: FrontEnd,
     /// What each slot was last used for, bytes from the disk's start.
@@ -38,6 +45,11 @@ impl Device {
     pub fn new(socket: &Socket, job: &Job) -> anyhow::Result<Device> {
         let front = socket.0.take().context("the volume's connection was used already")?;
         Ok(Device { front, offsets: [0; SLOTS_PER_QUEUE], in_flight: 0, job: job.clone(), answered: Instant::now() })
+    }
+
+    /// Makes the loss of the daemon an error, so that no request reaches a later attachment.
+    pub fn forbid_reconnects(&mut self) {
+        self.front.forbid_reconnects();
     }
 
     /// Bytes.
@@ -112,7 +124,7 @@ impl Device {
         self.in_flight -= done.len();
         let done = done.into_iter().map(|Completion { tag, status }| {
             let offset = self.offsets[tag.slot];
-            ensure!(status == 0, "the volume refused a request at byte {offset} (status {status})");
+            ensure!(status == 0, Refused { offset, status });
             Ok((tag, offset))
         });
         done.collect()

@@ -14,7 +14,7 @@ mod pieces;
 pub mod stream;
 
 pub use changes::read_changes;
-pub use device::Socket;
+pub use device::{Device, Refused, Socket};
 pub use drain::drain;
 pub use fill::fill;
 pub use part::PartFile;

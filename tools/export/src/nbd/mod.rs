@@ -17,5 +17,6 @@ pub(crate) mod transmit;
 
 pub use catalog::{Answer, Catalog, Description, Marks, Opened};
 pub use client::Peers;
-pub use listener::Listener;
-pub use server::serve;
+pub use listener::{Listener, tune};
+pub use server::{make_room, serve};
+pub use tls::{Reloading, acceptor, connector};

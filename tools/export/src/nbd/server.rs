@@ -65,7 +65,7 @@ async fn accept(listener: Listener, exports: &Rc<Exports>, max_clients: usize) {
 }
 
 /// At the limit, ends the oldest handshake of the address that has most: a flood displaces only itself.
-fn make_room(strangers: &mut Vec<(Option<IpAddr>, AbortHandle)>) {
+pub fn make_room(strangers: &mut Vec<(Option<IpAddr>, AbortHandle)>) {
     strangers.retain(|(_, task)| !task.is_finished());
     let share = |index: &usize| strangers.iter().filter(|(address, _)| *address == strangers[*index].0).count();
     if strangers.len() >= MAX_STRANGERS

@@ -27,6 +27,9 @@ impl Chunk {
         let mut state = self.state_mut();
         debug_assert_eq!(state.stage, Stage::Served);
         state.open.insert(op);
+        if !crate::mutant!("a chunk forgets its newest version") {
+            self.newest.set(self.newest.get().max(op.version));
+        }
         if !bypassed.is_empty() {
             let others: Slots = live.iter().filter(|slot| !bypassed.contains(*slot)).collect();
             if state.nodes_of(others) >= min_copies && others.covers(state.attested) {

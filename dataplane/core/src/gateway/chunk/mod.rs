@@ -16,6 +16,7 @@ mod locks;
 mod member;
 mod membership;
 mod missing;
+mod newest;
 mod pack;
 mod presence;
 mod progress;
@@ -38,6 +39,7 @@ pub use leaving::Leaving;
 pub use locks::{Held, Mode};
 pub use member::{Found, Member};
 pub use missing::Step;
+pub use newest::distinct_readings;
 pub use pack::{Pack, Swap, are_seen};
 pub use replica_set::Plan;
 pub use round_trip::RoundTrip;
@@ -93,6 +95,7 @@ pub struct Chunk {
     pub pack: Option<Rc<Pack>>,
     commit: CommitPoint,
     pruned: PruneState,
+    newest: Cell<Version>,
     /// The order of requests at its position.
     pub locks: Rc<RangeLocks>,
     /// Of a clone or a successor: which blocks the chunk has itself.
@@ -129,6 +132,7 @@ impl Chunk {
             pack,
             commit: CommitPoint::default(),
             pruned: PruneState::default(),
+            newest: Cell::new(Version::MAX),
             locks,
             presence: if is_new { Presence::of_new_chunk() } else { Presence::default() },
             traffic: Traffic::default(),

@@ -39,6 +39,8 @@ pub struct Pass {
     pub number: u64,
     /// Counter of the next write when it was begun.
     pub next: u64,
+    /// In how many different ways those views read the chunk.
+    pub readings: usize,
 }
 
 #[derive(Default)]

@@ -4,8 +4,8 @@ use super::Chunk;
 use super::attention::Attention;
 use super::locks::{Orders, RangeLocks};
 use crate::sync::Event;
-use levee_proto::DiskId;
 use levee_proto::api::ChunkInfo;
+use levee_proto::{DiskId, Version};
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
@@ -82,9 +82,10 @@ impl ChunkTable {
         self.orders.tidy(index);
     }
 
-    /// Takes in a chunk as the meta server describes it; `is_new`: it was just allocated.
-    pub fn add(&self, info: &ChunkInfo, is_new: bool) -> Rc<Chunk> {
+    /// Takes in a chunk as the meta server describes it; `is_new`: it was just allocated. `head`: the volume's version.
+    pub fn add(&self, info: &ChunkInfo, is_new: bool, head: Version) -> Rc<Chunk> {
         let chunk = Chunk::new(info, is_new, self.orders.at(info.index), self.attention.clone());
+        chunk.newest.set(head);
         {
             let (mut chunks, index) = (self.by_index.borrow_mut(), info.index as usize);
             if chunks.len() <= index {

@@ -61,6 +61,9 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
 
     async fn changed_blocks(&self, index: u32, from: &View, to: &View) -> Result<BlockSet, Stopped> {
         while let Some(chunk) = self.volume.served_chunk(index).await? {
+            if chunk.reads_alike(from, to) {
+                break;
+            }
             if let Some(member) = chunk.some_current() {
                 // Looked at first: what has arrived when it lists its entries may be on its way now.
                 let doubtful = chunk.doubtful(member);
@@ -78,7 +81,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             self.volume.check_stopped()?;
             self.volume.pause(RETRY).await;
         }
-        // It holds no data, at any version.
+        // It holds no data, or both views read the same entries.
         Ok(BlockSet::default())
     }
 }

@@ -8,7 +8,7 @@
 //! space is freed by `reclaim.rs`.
 
 use super::commit::Commits;
-use crate::gateway::chunk::{Chunk, Swap};
+use crate::gateway::chunk::{Chunk, Swap, distinct_readings};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::peers::{ByCore, PeerError, Peers};
 use crate::gateway::snapshots::Snapshots;
@@ -18,6 +18,7 @@ use crate::sync::timeout;
 use levee_proto::api::VolumeVersions;
 use levee_proto::wire::MAX_PRUNE;
 use levee_proto::{Version, View};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -91,6 +92,10 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
     async fn prune_chunks(&self, told: &Rc<VolumeVersions>) -> usize {
         let (keep, number, epoch) = (live_views(told), told.number, self.volume.epoch());
         let mut due = self.volume.chunks.all();
+        let mut counted = BTreeMap::new();
+        let mut readings =
+            |c: &Chunk| *counted.entry(c.newest()).or_insert_with(|| distinct_readings(&keep, c.newest()));
+        due.iter().for_each(|c| c.reuse_pruning(number, readings(c)));
         due.retain(|c| c.is_prune_due(number, told.prune));
         self.commits.commit_unwritten(&due).await;
         let mut left = 0;
@@ -98,7 +103,8 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
             if self.volume.is_stopped() || self.volume.versions.told().number != number {
                 return due.len();
             }
-            let ready: Vec<_> = part.iter().filter_map(|c| Some((c.ready_to_prune(number, epoch)?, c))).collect();
+            let ready: Vec<_> =
+                part.iter().filter_map(|c| Some((c.ready_to_prune(number, readings(c), epoch)?, c))).collect();
             left += part.len() - ready.len();
             if ready.is_empty() {
                 continue;

@@ -143,7 +143,7 @@ impl<R: Runtime> Volume<R> {
             options,
         };
         for info in &volume.opened.chunks {
-            volume.chunks.add(info, false);
+            volume.chunks.add(info, false, volume.versions.head());
         }
         volume
     }

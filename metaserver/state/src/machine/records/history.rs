@@ -97,6 +97,9 @@ pub struct Snapshot {
     /// See [`levee_proto::api::SnapshotInfo::content`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content: Option<Uuid>,
+    /// Part of a recovery point, which users neither see nor change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_point: bool,
 }
 
 /// The snapshot that a volume continues from.
@@ -130,6 +133,11 @@ impl History {
     /// Whether a gateway has something to do that nobody waits for in front of a screen.
     pub fn has_chores(&self) -> bool {
         self.prune.is_some() || self.flatten || self.pack.is_some() || self.pending().is_some()
+    }
+
+    /// The number of snapshots that users see.
+    pub fn listed_snapshots(&self) -> u32 {
+        self.snapshots.values().filter(|snapshot| !snapshot.is_point).count() as u32
     }
 
     pub fn named(&self, name: &str) -> Option<(Version, &Snapshot)> {

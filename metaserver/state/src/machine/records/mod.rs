@@ -12,10 +12,11 @@ pub(super) mod projects;
 pub(super) mod qos;
 pub(super) mod rebalance;
 pub(super) mod recovery;
+pub(super) mod replication;
 pub(super) mod schedules;
 pub(super) mod security;
 pub(super) mod tables;
 pub(super) mod volumes;
 
 pub use {encryption::*, events::*, history::*, keys::*, nodes::*, packs::*, qos::*, schedules::*, volumes::*};
-pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, security::*, tables::*};
+pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, replication::*, security::*, tables::*};

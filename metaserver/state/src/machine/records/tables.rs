@@ -12,6 +12,7 @@ use crate::machine::records::projects::Projects;
 use crate::machine::records::qos::QosTables;
 use crate::machine::records::rebalance::Rebalance;
 use crate::machine::records::recovery::Recovery;
+use crate::machine::records::replication::Replication;
 use crate::machine::records::schedules::Schedules;
 use crate::machine::records::security::Security;
 use crate::machine::records::volumes::Volume;
@@ -99,6 +100,8 @@ pub(crate) struct Tables {
     /// When the last metadata backup was saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta_backup_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Replication::is_unused")]
+    pub replication: Replication,
 }
 
 /// The largest id of each kind that was ever given out.

@@ -94,6 +94,9 @@ pub struct Volume {
     /// Present while chunks may lack its `class` or `copies`: see [`crate::placement::storage_changes`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_change: Option<Box<StorageChange>>,
+    /// The id of its replication group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Uuid>,
 }
 
 /// An unfinished change of a volume's class or copies.
@@ -189,6 +192,7 @@ impl Volume {
             local_pass: None,
             cold: None,
             storage_change: None,
+            replication: None,
         }
     }
 
@@ -311,6 +315,7 @@ impl Volume {
             labels: BTreeMap::new(),
             protected: false,
             content: None,
+            is_point: false,
             image: image.cloned().map(Box::new),
         };
         history.snapshots.insert(version, snapshot);

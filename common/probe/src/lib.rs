@@ -4,6 +4,7 @@
 //! Neither exists in what ships. Both are compiled in by the feature `mutants`, which only `make sim` and `make
 //! mutants` switch on; anywhere else nothing is counted, and each mutant is the constant `false`. Both belong to the
 //! thread: simulations on several threads do not meet.
+#![forbid(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -24,8 +25,8 @@ thread_local! {
 #[macro_export]
 macro_rules! reached {
     ($name:literal) => {
-        if $crate::probe::COUNTING {
-            $crate::probe::hit($name);
+        if $crate::COUNTING {
+            $crate::hit($name);
         }
     };
 }
@@ -34,7 +35,7 @@ macro_rules! reached {
 #[macro_export]
 macro_rules! mutant {
     ($name:literal) => {
-        ($crate::probe::MUTABLE && $crate::probe::is_mutant($name))
+        ($crate::MUTABLE && $crate::is_mutant($name))
     };
 }
 

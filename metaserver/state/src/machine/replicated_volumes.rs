@@ -1,0 +1,129 @@
+//! What membership in a replication group means for other commands.
+
+use crate::machine::records::history::Snapshot;
+use crate::machine::records::replication::ReplicatedGroup;
+use crate::machine::refusals::conflict;
+use crate::machine::state::State;
+use levee_probe::mutant;
+use levee_proto::api::{Problem, SESSION_LEASE_MS, SiteRole, SnapshotName, VolumeReplication};
+use levee_proto::{NodeId, Version, VolumeId};
+use uuid::Uuid;
+
+/// Refuses to let users change or attach part of a recovery point.
+pub(crate) fn check_not_point(name: &SnapshotName, snapshot: &Snapshot) -> Result<(), Problem> {
+    if !snapshot.is_point {
+        return Ok(());
+    }
+    Err(conflict(format!("{name} belongs to a recovery point: `levee replication test` makes volumes of it")))
+}
+
+impl State {
+    pub(crate) fn replication_of(&self, id: VolumeId) -> Option<&ReplicatedGroup> {
+        self.tables.replication.groups.get(&self.volume(id)?.replication?)
+    }
+
+    pub(crate) fn volume_replication(&self, id: VolumeId) -> Option<Box<VolumeReplication>> {
+        self.replication_of(id).map(|group| Box::new(VolumeReplication { group: group.name.clone(), role: group.role }))
+    }
+
+    pub(crate) fn is_standby(&self, id: VolumeId) -> bool {
+        self.replication_of(id).is_some_and(|group| group.role == SiteRole::Standby)
+    }
+
+    /// Whether only a replicator does I/O to it. The group's rate applies to that, instead of the volume's limits.
+    pub(crate) fn is_replicators(&self, id: VolumeId) -> bool {
+        let read = self.volume(id).filter(|volume| volume.read_only).and_then(|reader| reader.parent);
+        let snapshot = read.and_then(|of| self.volume(of.volume)?.history().snapshots.get(&of.version));
+        self.is_standby(id) || snapshot.is_some_and(|snapshot| snapshot.is_point)
+    }
+
+    /// Whether a replicator needs the volume's gateway for its differences, also while no guest uses it.
+    pub fn is_kept_open(&self, id: VolumeId) -> bool {
+        self.replication_of(id).is_some_and(|group| group.role.sends() && group.session.is_some())
+    }
+
+    /// `what` is a participle, such as "deleted".
+    pub(crate) fn check_not_replicated(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
+        let Some(ReplicatedGroup { name: group, role, .. }) = self.replication_of(id) else { return Ok(()) };
+        let name = &self.tables.volumes[&id].name;
+        let place = if *role == SiteRole::Primary { "" } else { " at the primary site" };
+        Err(conflict(format!(
+            "volume '{name}' belongs to replication group '{group}', so it cannot be {what}: run `levee replication \
+             remove {group} {name}`{place}, or `levee replication delete {group}`"
+        )))
+    }
+
+    /// Until a site that has rejoined has caught up, a forced promotion returns to its unshipped snapshots.
+    pub(crate) fn check_not_in_point(
+        &self,
+        id: VolumeId,
+        version: Version,
+        name: &SnapshotName,
+    ) -> Result<(), Problem> {
+        let Some(group) = self.replication_of(id) else { return Ok(()) };
+        let mut snapshots = group.points.iter().flat_map(|point| &point.versions);
+        if !snapshots.any(|(key, at)| group.members[key].volume == id && *at == version) {
+            return Ok(());
+        }
+        Err(conflict(format!("snapshot {name} is needed until replication group '{}' has caught up", group.name)))
+    }
+
+    /// Refuses a new user, or a change of the data, at a site that is not the primary.
+    pub(crate) fn check_primary(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
+        let Some(ReplicatedGroup { name: group, role, .. }) = self.replication_of(id) else { return Ok(()) };
+        let why = match role {
+            SiteRole::Primary => return Ok(()),
+            SiteRole::Standby if mutant!("a standby is attached") => return Ok(()),
+            SiteRole::Standby => format!(
+                "it is a standby; use `levee replication test {group}` for a copy, or `levee replication promote \
+                 {group}`"
+            ),
+            SiteRole::Demoted => format!(
+                "this site was demoted; promote the other site, or undo that with `levee replication promote {group} \
+                 --force`"
+            ),
+            SiteRole::Superseded => format!("the other site was promoted; see `levee replication show {group}`"),
+        };
+        let name = &self.tables.volumes[&id].name;
+        Err(conflict(format!("volume '{name}' of replication group '{group}' cannot be {what}: {why}")))
+    }
+
+    /// The same, but the guests of a superseded site continue.
+    pub(crate) fn check_may_continue(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
+        let volume = &self.tables.volumes[&id];
+        let has_guest = volume.user().is_some() && volume.temporary_use().is_none();
+        let is_superseded = self.replication_of(id).is_some_and(|group| group.role == SiteRole::Superseded);
+        if has_guest && is_superseded { Ok(()) } else { self.check_primary(id, what) }
+    }
+
+    /// Stops the groups whose snapshots may no longer read as they did: those of `changed` and its clones, or all.
+    /// Sending on could replace the other site's good data, so an operator decides.
+    pub(crate) fn suspend_replication(&mut self, changed: Option<VolumeId>, why: &str) {
+        let reads = |id| changed.is_none_or(|changed| self.with_ancestors(id).any(|(other, _)| other == changed));
+        let affected = self.tables.replication.groups.iter().filter(|(_, group)| {
+            (changed.is_none() || group.volumes().into_iter().any(reads)) && !mutant!("a salvage suspends nothing")
+        });
+        for id in affected.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let replication = &mut self.tables.replication;
+            replication.revision += 1;
+            let Some(group) = replication.groups.get_mut(&id) else { continue };
+            group.points.iter_mut().for_each(|point| point.is_doubtful = true);
+            if changed.is_none() {
+                // Their transfer may have ended in the lost part of the state.
+                group.members.values_mut().for_each(|member| member.is_partial = false);
+            }
+            (group.suspended, group.delivered, group.transfer) = (Some(why.into()), None, None);
+            group.is_dirty = group.role == SiteRole::Standby;
+        }
+    }
+
+    /// The groups and sessions whose replicator is gone, or must stop. Their attachments would block repairs.
+    pub fn stale_sessions(&self, now_ms: u64, is_down: impl Fn(NodeId) -> bool) -> Vec<(Uuid, u64)> {
+        let sessions = self.tables.replication.groups.iter().filter_map(|(id, group)| {
+            let session = group.session?;
+            let is_gone = now_ms.abs_diff(session.renewed_ms) > SESSION_LEASE_MS || is_down(session.node);
+            (is_gone || !self.takes_volumes(session.node) || group.suspended.is_some()).then_some((*id, session.id))
+        });
+        sessions.collect()
+    }
+}

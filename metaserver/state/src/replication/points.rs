@@ -1,0 +1,181 @@
+//! Taking and dropping recovery points, and returning volumes to them.
+
+use crate::machine::{Parent, Point, ReplicatedGroup, State, conflict};
+use levee_proto::api::{MAX_POINTS, Problem, SnapshotName, SnapshotState, snapshot_uuid};
+use levee_proto::{Version, View, VolumeId};
+use std::collections::BTreeMap;
+use uuid::Uuid;
+
+/// Snapshots that can be taken: the key, the volume, and its next version.
+pub(super) struct Planned {
+    name: String,
+    is_point: bool,
+    volumes: Vec<(Uuid, VolumeId, Version)>,
+}
+
+/// Volumes that can be rolled back, each with its new view.
+pub(super) type Rewind = Vec<(VolumeId, View)>;
+
+impl State {
+    pub(super) fn replicated(&self, id: Uuid) -> &ReplicatedGroup {
+        &self.tables.replication.groups[&id]
+    }
+
+    pub(super) fn replicated_mut(&mut self, id: Uuid) -> &mut ReplicatedGroup {
+        self.tables.replication.groups.get_mut(&id).expect("the command has found the group")
+    }
+
+    /// An id that no cluster gives out again, not even after a recovery. No snapshot has version 0.
+    pub(super) fn new_uuid(&mut self) -> Uuid {
+        snapshot_uuid(self.cluster().unwrap_or_default(), VolumeId(self.tables.last.next_group()), Version(0), 0)
+    }
+
+    /// Checks that all members can get a snapshot: a hidden one, or one that users see under this name.
+    pub(super) fn plan_snapshots(&self, id: Uuid, visible: Option<String>) -> Result<Planned, Problem> {
+        self.check_version_is_known()?;
+        let group = self.replicated(id);
+        if group.points.len() >= MAX_POINTS {
+            return Err(conflict(format!("group '{}' has {MAX_POINTS} undelivered recovery points", group.name)));
+        }
+        let is_point = visible.is_none();
+        let name = visible.unwrap_or_else(|| format!("point.{:x}.{:x}", id.as_fields().0, self.tables.last.group));
+        let next = |(key, volume): (Uuid, VolumeId)| {
+            let wanted = SnapshotName { volume: self.tables.volumes[&volume].name.clone(), snapshot: name.clone() };
+            Ok((key, volume, self.check_snapshot(volume, &wanted)?))
+        };
+        let volumes = group.members.iter().map(|(key, member)| next((*key, member.volume)));
+        Ok(Planned { volumes: volumes.collect::<Result<_, Problem>>()?, name, is_point })
+    }
+
+    /// Takes the snapshots. `are_in_use`: guests may be writing, so the gateways must agree on one moment.
+    pub(super) fn take_snapshots(&mut self, planned: Planned, are_in_use: bool) -> BTreeMap<Uuid, Version> {
+        let (now_ms, mut versions) = (self.clock_ms(), BTreeMap::new());
+        // The next hidden snapshots need another name.
+        self.tables.last.next_group();
+        for (key, id, next) in &planned.volumes {
+            let Some(volume) = self.tables.volumes.get_mut(id) else { continue };
+            let version = volume.version;
+            volume.freeze(*next, &planned.name, None, now_ms);
+            if let Some(snapshot) = self.snapshot_mut(Parent { volume: *id, version }) {
+                snapshot.is_point = planned.is_point;
+            }
+            versions.insert(*key, version);
+        }
+        let ids: Vec<VolumeId> = planned.volumes.iter().map(|(_, id, _)| *id).collect();
+        if are_in_use && ids.len() > 1 {
+            self.begin_group(&ids);
+        }
+        ids.into_iter().for_each(|id| self.versions_moved(id));
+        versions
+    }
+
+    /// Takes a point of this site's own data.
+    pub(super) fn take_point(&mut self, id: Uuid, planned: Planned, are_in_use: bool, is_final: bool) {
+        let versions = self.take_snapshots(planned, are_in_use);
+        let (term, current_ms) = (self.replicated(id).term, self.clock_ms());
+        let point = Point { id: self.new_uuid(), term, is_final, is_doubtful: false, current_ms, versions };
+        self.replicated_mut(id).points.push(point);
+    }
+
+    /// Drops the points for which `is_kept` is false; it also gets their position.
+    pub(super) fn keep_points(&mut self, id: Uuid, is_kept: impl Fn(&State, usize, &Point) -> bool) {
+        let all = self.replicated(id).points.iter().cloned().enumerate();
+        let (kept, dropped): (Vec<_>, Vec<_>) = all.partition(|(at, point)| is_kept(self, *at, point));
+        self.replicated_mut(id).points = kept.into_iter().map(|(_, point)| point).collect();
+        for (key, version) in dropped.into_iter().flat_map(|(_, point)| point.versions) {
+            self.drop_point_snapshot(Parent { volume: self.replicated(id).members[&key].volume, version });
+        }
+    }
+
+    /// Drops points whose snapshots were given up with their group.
+    pub(super) fn drop_broken_points(&mut self, id: Uuid) {
+        self.keep_points(id, |state, _, point| {
+            let snapshot = |key: &Uuid| state.point_snapshot(state.replicated(id), point, *key);
+            point.versions.keys().all(|key| snapshot(key).is_some_and(|s| s.state != SnapshotState::Deleting))
+        });
+    }
+
+    /// A snapshot that users see stays, and so does one with clones from a drill.
+    fn drop_point_snapshot(&mut self, of: Parent) {
+        self.drop_reader(of);
+        match self.snapshot_mut(of).filter(|snapshot| snapshot.is_point) {
+            Some(snapshot) if snapshot.children > 0 => snapshot.state = SnapshotState::Deleting,
+            Some(_) => self.drop_snapshot(of.volume, of.version),
+            None => {}
+        }
+    }
+
+    /// Detaches a snapshot if a replicator has attached it.
+    pub(super) fn drop_reader(&mut self, of: Parent) {
+        let Some(reader) = self.snapshot_mut(of).and_then(|snapshot| snapshot.reader) else { return };
+        let owner = self.tables.volumes[&reader].temporary_use().map(|used| used.owner);
+        if owner.is_some() && owner == self.tables.volumes[&of.volume].replication {
+            self.remove_volume(reader);
+            self.snapshot_mut(of).into_iter().for_each(|snapshot| snapshot.reader = None);
+        }
+    }
+
+    pub(super) fn newest_complete(&self, id: Uuid) -> Option<&Point> {
+        let group = self.replicated(id);
+        group.points.iter().rfind(|point| self.is_complete(group, point))
+    }
+
+    /// Checks that these members can return to the point. Those that it lacks are left out.
+    pub(super) fn plan_rewind(&self, id: Uuid, point: &Point, keys: &[Uuid]) -> Result<Rewind, Problem> {
+        self.check_version_is_known()?;
+        let group = self.replicated(id);
+        let found = keys.iter().filter_map(|key| Some((key, self.point_snapshot(group, point, *key)?)));
+        let plan = found.map(|(key, snapshot)| {
+            let member = group.members[key].volume;
+            let volume = &self.tables.volumes[&member];
+            let name = SnapshotName { volume: volume.name.clone(), snapshot: snapshot.name.clone() };
+            Ok((member, self.view_after_rollback(volume, &name, snapshot.view(point.versions[key]))?))
+        });
+        plan.collect()
+    }
+
+    /// The volumes keep their sizes, so that no later snapshot loses chunks.
+    pub(super) fn rewind(&mut self, plan: Rewind) {
+        for (id, view) in plan {
+            self.drop_attachment(id);
+            if let Some(volume) = self.tables.volumes.get_mut(&id) {
+                volume.version = view.version;
+                volume.history_mut().hidden = view.hidden.to_vec();
+            }
+            self.prune_due(id);
+        }
+    }
+
+    /// Checks that members can leave a group without keeping half a transfer.
+    pub(super) fn plan_leaving(&self, id: Uuid, keys: &[Uuid]) -> Result<Rewind, Problem> {
+        let group = self.replicated(id);
+        // The volumes of a suspended standby may have had guests in the lost part of the state.
+        let point = self.newest_complete(id).filter(|_| group.is_dirty && group.suspended.is_none());
+        point.map_or(Ok(Vec::new()), |point| self.plan_rewind(id, point, keys))
+    }
+
+    /// The volume becomes an ordinary one. If it was never received completely, it is deleted.
+    pub(super) fn remove_member(&mut self, id: Uuid, key: Uuid) {
+        let group = self.replicated_mut(id);
+        let versions: Vec<Version> = group.points.iter_mut().filter_map(|point| point.versions.remove(&key)).collect();
+        group.transfer = None;
+        let Some(member) = group.members.remove(&key) else { return };
+        versions.into_iter().for_each(|version| self.drop_point_snapshot(Parent { volume: member.volume, version }));
+        self.drop_own_attachment(member.volume);
+        let Some(volume) = self.tables.volumes.get_mut(&member.volume) else { return };
+        volume.replication = None;
+        if member.is_partial && volume.history().snapshots.is_empty() {
+            volume.protected = false;
+            self.destroy(member.volume);
+        }
+    }
+
+    /// Detaches a volume if a replicator has attached it.
+    pub(super) fn drop_own_attachment(&mut self, id: VolumeId) {
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        if volume.temporary_use().is_some_and(|used| Some(used.owner) == volume.replication) {
+            volume.temporary = None;
+            self.drop_attachment(id);
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Sessions of replicators, and the changes of role that end them.
+
+use crate::machine::{Parent, ReplicatorSession, State, conflict};
+use levee_probe::mutant;
+use levee_proto::api::{EventKind, Problem, REPLICATION_SUBJECT, Severity, SiteRole, SiteState, TemporaryUse};
+use levee_proto::{NodeId, VolumeId};
+use uuid::Uuid;
+
+impl State {
+    pub(super) fn replicator_node(&self, name: &str) -> Result<NodeId, Problem> {
+        let node = self.node_id(name)?;
+        if self.takes_volumes(node) { Ok(node) } else { Err(conflict(format!("node '{name}' is being drained"))) }
+    }
+
+    pub(super) fn begin_session(&mut self, id: Uuid, node: NodeId) -> u64 {
+        self.end_session(id);
+        let session =
+            ReplicatorSession { id: self.tables.last.next_group(), node, serial: 0, renewed_ms: self.clock_ms() };
+        self.replicated_mut(id).session = Some(session);
+        session.id
+    }
+
+    /// The replicator loses its attachments, so the next gateway fences its writes.
+    pub(super) fn end_session(&mut self, id: Uuid) {
+        self.replicated_mut(id).session = None;
+        self.drop_readers(id);
+        if !mutant!("a session keeps its attachments") {
+            self.replicated(id).volumes().into_iter().for_each(|volume| self.drop_own_attachment(volume));
+        }
+    }
+
+    pub(super) fn drop_readers(&mut self, id: Uuid) {
+        let group = self.replicated(id);
+        let versions = group.points.iter().flat_map(|point| &point.versions);
+        let all = versions.map(|(key, version)| Parent { volume: group.members[key].volume, version: *version });
+        all.collect::<Vec<_>>().into_iter().for_each(|snapshot| self.drop_reader(snapshot));
+    }
+
+    /// Attaches a volume or a reader for the group's session.
+    pub(super) fn attach_for_session(&mut self, id: Uuid, volume: VolumeId) {
+        let Some(session) = self.replicated(id).session else { return };
+        self.set_attachment(volume, session.node, false);
+        if let Some(volume) = self.tables.volumes.get_mut(&volume) {
+            let used = TemporaryUse { owner: id, movable: false };
+            volume.temporary = volume.user().map(|user| Box::new((user.tenure(), used)));
+        }
+    }
+
+    /// Makes replicators look at the group now.
+    pub(super) fn wake_replicators(&mut self, id: Uuid) {
+        self.tables.replication.revision += 1;
+        self.replicated_mut(id).revision = self.tables.replication.revision;
+    }
+
+    pub(super) fn tell_of_group(&mut self, id: Uuid, severity: Severity, text: impl Into<String>) {
+        let subject = format!("{REPLICATION_SUBJECT}{}", self.replicated(id).name);
+        self.note(EventKind::Cluster, severity, subject, text);
+    }
+
+    pub(super) fn set_role(&mut self, id: Uuid, role: SiteRole) {
+        self.end_session(id);
+        let now_ms = self.clock_ms();
+        let group = self.replicated_mut(id);
+        (group.role, group.since_ms, group.problem, group.transfer) = (role, now_ms, None, None);
+        self.wake_replicators(id);
+    }
+
+    /// Refuses a site that is not the other half of this group.
+    pub(super) fn check_peer(&self, id: Uuid, peer: &SiteState) -> Result<(), Problem> {
+        let group = self.replicated(id);
+        if peer.is_origin != group.is_origin {
+            return Ok(());
+        }
+        Err(conflict(format!(
+            "the peer of group '{}' is this very cluster: name the other site's replicator",
+            group.name
+        )))
+    }
+
+    /// Records what the other site says of itself.
+    pub(super) fn learn_from_peer(&mut self, id: Uuid, peer: &SiteState) {
+        let group = self.replicated_mut(id);
+        if peer.term < group.term || peer.term > group.term && mutant!("a higher term is ignored") {
+            return;
+        }
+        group.peer_role = Some(peer.role);
+        if std::mem::replace(&mut group.term, peer.term) == peer.term || !group.role.sends() {
+            return;
+        }
+        let last = group.points.last().filter(|point| group.role == SiteRole::Demoted && !point.is_doubtful);
+        let has_arrived = |id: &Uuid| peer.points.contains(id) || mutant!("a demoted site follows at once");
+        group.delivered = last.map(|point| point.id).filter(has_arrived);
+        if group.delivered.is_some() {
+            self.set_role(id, SiteRole::Standby);
+            self.tell_of_group(id, Severity::Info, "is the standby now: the other site was promoted");
+        } else {
+            self.set_role(id, SiteRole::Superseded);
+            self.tell_of_group(id, Severity::Error, "is superseded: the other site was promoted by force");
+        }
+    }
+}

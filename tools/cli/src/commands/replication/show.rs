@@ -1,0 +1,76 @@
+//! Replication groups for people.
+
+use crate::cli::Listing;
+use crate::client::{ClientError, MetaClient};
+use crate::output::{Output, local};
+use crate::table::Columns;
+use levee_proto::api::{ProblemKind, ReplicationGroup};
+use levee_proto::units::{show_size, show_time};
+
+/// Groups that `levee status` names.
+const MAX_SHOWN: usize = 10;
+const COLUMNS: Columns<'_> =
+    Columns { always: &["GROUP", "ROLE", "VOLUMES", "LAG", "INTERVAL", "STATE"], wide: &["TERM", "PEERS", "SENT"] };
+
+/// All groups; none if the meta servers are too old to have any, or the token may not see them.
+pub async fn all(meta: &MetaClient) -> Result<Vec<ReplicationGroup>, ClientError> {
+    match meta.replication_groups().await {
+        Err(error) if error.is(ProblemKind::NotFound) || error.is(ProblemKind::Forbidden) => Ok(Vec::new()),
+        groups => groups,
+    }
+}
+
+fn lag(group: &ReplicationGroup) -> String {
+    group.lag_ms.map_or("-".into(), |ms| show_time(ms / 1000))
+}
+
+pub fn list(groups: &[ReplicationGroup], how: &Listing, out: &Output) -> anyhow::Result<()> {
+    let row = |group: &ReplicationGroup| {
+        vec![
+            group.name.clone(),
+            group.role.name().into(),
+            group.volumes.len().to_string(),
+            lag(group),
+            show_time(group.settings.interval_seconds),
+            group.status.clone(),
+            group.term.to_string(),
+            group.peers.join(" "),
+            show_size(group.sent_bytes),
+        ]
+    };
+    out.list(how, groups, &COLUMNS, row, "No replication groups. `levee replication create` creates one.")
+}
+
+pub fn describe(group: &ReplicationGroup) -> String {
+    let peer = group.peer_role.map_or("no contact yet".into(), |role| format!("last seen as {}", role.name()));
+    let rate = group.settings.rate.map(|rate| format!(", at most {}/s", show_size(rate))).unwrap_or_default();
+    let lines = [
+        ("Group", Some(format!("{} ({})", group.name, group.id))),
+        ("Role", Some(format!("{}, term {}", group.role.name(), group.term))),
+        ("State", Some(group.status.clone())),
+        ("Volumes", Some(group.volumes.join(", "))),
+        ("Other site", Some(format!("{}; {peer}", group.peers.join(", ")))),
+        ("Interval", Some(format!("{}{rate}", show_time(group.settings.interval_seconds)))),
+        ("Lag", group.current_ms.map(|at| format!("{}: the standby has the writes until {}", lag(group), local(at)))),
+        ("Replicator", group.replicator.as_ref().map(|node| format!("on {node}"))),
+        ("Unshipped", group.unshipped.as_ref().map(|name| format!("the snapshots @{name}, unless deleted since"))),
+        ("Suspended", group.suspended.as_ref().map(|why| format!("{why}: see `levee doctor`"))),
+        ("Problem", group.problem.clone()),
+    ];
+    lines.into_iter().filter_map(|(title, text)| Some(format!("{title:<12}{}\n", text?))).collect()
+}
+
+/// The groups with the longest lag.
+pub fn status_lines(groups: &[ReplicationGroup]) -> String {
+    let mut groups: Vec<&ReplicationGroup> = groups.iter().collect();
+    groups.sort_by_key(|group| std::cmp::Reverse(group.lag_ms.unwrap_or(u64::MAX)));
+    let line = |group: &&ReplicationGroup| {
+        let lag = group.lag_ms.map(|_| format!(", lag {}", lag(group))).unwrap_or_default();
+        format!("Replication   {}: {}, {}{lag}\n", group.name, group.role.name(), group.status)
+    };
+    let mut text: String = groups.iter().take(MAX_SHOWN).map(line).collect();
+    if groups.len() > MAX_SHOWN {
+        text.push_str(&format!("Replication   {} more: see `levee replication list`\n", groups.len() - MAX_SHOWN));
+    }
+    text
+}

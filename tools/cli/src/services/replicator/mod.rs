@@ -1,0 +1,171 @@
+//! `levee replicator`: runs [`levee_replication`] with a real cluster and TLS connections.
+//!
+//! It has one task for each group that this site sends, and one for each connection from another site.
+
+mod connector;
+mod disk;
+mod link;
+mod site;
+
+use crate::cli::Replicator;
+use crate::client::MetaClient;
+use crate::commands::hold::{local_node, notify_ready};
+use crate::commands::node;
+use crate::errors::Usage;
+use crate::limits::*;
+use crate::output::Output;
+use crate::signals::Signals;
+use anyhow::{Context, Result};
+use connector::{Dialer, GroupConnector};
+use levee_export::nbd::{Reloading, acceptor, make_room, tune};
+use levee_proto::api::{MAX_PEERS, SentGroup};
+use levee_replication::{ErrorKind, Site, receive, send};
+use link::TlsLink;
+use site::ClusterSite;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet, LocalSet};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use uuid::Uuid;
+
+pub async fn serve(meta: MetaClient, args: &Replicator, out: &Output) -> Result<()> {
+    let mut signals = Signals::install()?;
+    if args.advertise.len() > MAX_PEERS || args.advertise.is_empty() && args.listen.ip().is_unspecified() {
+        return Err(Usage(format!("give --advertise 1 to {MAX_PEERS} times: where other sites reach this one")).into());
+    }
+    let (tls, connector) = (acceptor(&args.tls_certificates)?, levee_export::nbd::connector(&args.tls_certificates)?);
+    // A wrong token or node is reported now, and not to the other site.
+    meta.replicator_work(None, REPLICATION_POLL).await?;
+    let node = node::find(&meta, &local_node(&meta, args.place.node.as_deref()).await?).await?.name;
+    let listener = TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
+    let address = listener.local_addr()?.to_string();
+    let addresses = if args.advertise.is_empty() { vec![address.clone()] } else { args.advertise.clone() };
+    let document = serde_json::json!({ "address": address, "node": node });
+    out.result(&document, || format!("Replicating through {node}; other sites connect to {address}."))?;
+    notify_ready()?;
+    let (stop, stopping) = watch::channel(false);
+    let site = Rc::new(ClusterSite::new(meta, node, args.place.timeout, stopping));
+    let dialer = Rc::new(Dialer { tls: connector, addresses });
+    let (mut senders, mut receivers) = (JoinSet::new(), JoinSet::new());
+    let work = async {
+        tokio::select! {
+            () = follow_groups(&site, &dialer, &mut senders) => {}
+            () = accept(&site, listener, tls, &mut receivers) => {}
+            () = signals.next() => {}
+        }
+        stop.send_replace(true);
+        let ended = async { while senders.join_next().await.is_some() || receivers.join_next().await.is_some() {} };
+        _ = timeout(REPLICATION_STOP, ended).await;
+    };
+    LocalSet::new().run_until(work).await;
+    Ok(())
+}
+
+struct Sending {
+    revision: u64,
+    connector: Rc<GroupConnector>,
+    task: AbortHandle,
+}
+
+/// Keeps a task running for each group that this site sends.
+async fn follow_groups(site: &Rc<ClusterSite>, dialer: &Rc<Dialer>, tasks: &mut JoinSet<()>) {
+    let (mut sending, mut known, mut log) = (BTreeMap::<Uuid, Sending>::new(), None, Log::default());
+    loop {
+        while tasks.try_join_next().is_some() {}
+        let work = match site.meta.replicator_work(known, REPLICATION_POLL).await {
+            Ok(work) => work,
+            Err(error) => {
+                log.problem(format!("the groups are unknown: {error}"));
+                sleep(BUSY_PAUSE).await;
+                continue;
+            }
+        };
+        (known, log) = (Some(work.revision), Log::default());
+        let is_over =
+            |id: &Uuid, one: &mut Sending| one.task.is_finished() || work.groups.iter().all(|group| group.id != *id);
+        sending.extract_if(.., is_over).for_each(|(_, ended)| ended.task.abort());
+        for group in work.groups {
+            let revision = group.revision;
+            let one = sending.entry(group.id).or_insert_with(|| {
+                let connector = Rc::new(GroupConnector::new(dialer.clone()));
+                Sending {
+                    revision,
+                    task: tasks.spawn_local(keep_sending(site.clone(), connector.clone(), group)),
+                    connector,
+                }
+            });
+            if std::mem::replace(&mut one.revision, revision) != revision {
+                one.connector.wake.notify_one();
+            }
+        }
+    }
+}
+
+async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, group: SentGroup) {
+    let ((first, longest), mut log) = (REPLICATION_RETRY, Log::default());
+    let mut delay = first;
+    loop {
+        let begun = Instant::now();
+        match send(&*site, &*connector, group.id).await {
+            Err(error) if error.kind == ErrorKind::Stopped => return,
+            Err(error) => log.problem(format!("group {}: {error}", group.name)),
+            Ok(()) => eprintln!("levee: group {}: the other site was promoted", group.name),
+        }
+        delay = if begun.elapsed() > delay.max(BUSY_PAUSE) { first } else { (delay * 2).min(longest) };
+        tokio::select! {
+            () = sleep(delay) => {}
+            () = connector.wake.notified() => {}
+            () = site.stopping() => return,
+        }
+    }
+}
+
+async fn accept(site: &Rc<ClusterSite>, listener: TcpListener, tls: Reloading<TlsAcceptor>, tasks: &mut JoinSet<()>) {
+    let (mut handshakes, mut unauthenticated, log) =
+        (JoinSet::new(), Vec::new(), Rc::new(RefCell::new(Log::default())));
+    loop {
+        tokio::select! {
+            biased;
+            Some(_) = tasks.join_next() => {}
+            Some(done) = handshakes.join_next() => {
+                let (Ok(Ok(Ok(stream))), true) = (done, tasks.len() < MAX_REPLICATION_LINKS) else { continue };
+                let (site, log) = (site.clone(), log.clone());
+                tasks.spawn_local(async move {
+                    let link = TlsLink::new(stream);
+                    if let Err(error) = receive(&*site, &link).await {
+                        log.borrow_mut().problem(format!("receiving: {error}"));
+                    }
+                    link.close().await;
+                });
+            }
+            accepted = listener.accept() => match accepted.and_then(|(stream, from)| tune(&stream).map(|()| (stream, from))) {
+                Ok((stream, from)) => {
+                    make_room(&mut unauthenticated);
+                    let handshake = timeout(REPLICATION_CONNECT, tls.current().accept(stream));
+                    unauthenticated.push((Some(from.ip()), handshakes.spawn_local(handshake)));
+                    // A flood of connections must leave time for transfers.
+                    tokio::task::yield_now().await;
+                }
+                Err(_) => sleep(POLL_PAUSE).await,
+            },
+        }
+    }
+}
+
+/// Prints a problem that repeats at most once a minute.
+#[derive(Default)]
+struct Log(Option<(String, Instant)>);
+
+impl Log {
+    fn problem(&mut self, text: String) {
+        if self.0.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed().as_secs() >= 60) {
+            eprintln!("levee: {text}");
+            self.0 = Some((text, Instant::now()));
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! The replicator's own cluster, through its API and its sockets.
+
+use super::disk::SocketDisk;
+use crate::client::MetaClient;
+use crate::commands::attach::{Served, Unserved, wait_served};
+use crate::commands::{data_map, diff, gateway};
+use anyhow::{Context, anyhow};
+use indicatif::ProgressBar;
+use levee_proto::Version;
+use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, ReplicatorRequest};
+use levee_replication::{Error, Result, Site};
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+pub struct ClusterSite {
+    pub meta: MetaClient,
+    node: String,
+    /// For a volume to be served.
+    timeout: Duration,
+    started: Instant,
+    stopping: watch::Receiver<bool>,
+}
+
+/// Without the request's id, so that a problem that repeats has the same text.
+fn failed(error: impl Into<anyhow::Error>) -> Error {
+    let text = format!("{:#}", error.into());
+    Error::failed(text.rsplit_once(" (request ").map_or(&*text, |(problem, _)| problem))
+}
+
+impl ClusterSite {
+    pub fn new(meta: MetaClient, node: String, timeout: Duration, stopping: watch::Receiver<bool>) -> ClusterSite {
+        ClusterSite { meta, node, timeout, started: Instant::now(), stopping }
+    }
+
+    async fn wait_served(&self, name: &str) -> anyhow::Result<Served> {
+        let volume = self.meta.volume(name).await?;
+        wait_served(&self.meta, &volume, self.timeout, &ProgressBar::hidden(), Unserved::IsRetried).await
+    }
+
+    async fn first_change(&self, volume: &str, from: Version) -> anyhow::Result<bool> {
+        let gateway = gateway::find(&self.meta, volume).await?;
+        let mut events = gateway.client.diff(volume, &DiffVolume { from, to: None }).await?;
+        match events.next().await?.context("the gateway has stopped")? {
+            DiffEvent::Changed { .. } => Ok(true),
+            DiffEvent::Done => Ok(false),
+            DiffEvent::Failed { detail } => Err(anyhow!("volume '{volume}' could not be compared: {detail}")),
+        }
+    }
+}
+
+impl Site for ClusterSite {
+    type Disk = SocketDisk;
+
+    fn node(&self) -> &str {
+        &self.node
+    }
+
+    fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
+    }
+
+    async fn stopping(&self) {
+        _ = self.stopping.clone().wait_for(|is_stopping| *is_stopping).await;
+    }
+
+    async fn step(&self, request: &ReplicatorRequest) -> Result<GroupProgress> {
+        self.meta.replicator_step(request).await.map_err(failed)
+    }
+
+    async fn served(&self, volume: &str) -> Result<()> {
+        self.wait_served(volume).await.map(drop).map_err(failed)
+    }
+
+    async fn has_changed(&self, volume: &str, since: Version) -> Result<bool> {
+        self.first_change(volume, since).await.map_err(failed)
+    }
+
+    async fn changes(&self, volume: &str, from: Version, to: Version) -> Result<Vec<ByteRange>> {
+        let gateway = gateway::find(&self.meta, volume).await.map_err(failed)?;
+        diff::ranges(&gateway, volume, &DiffVolume { from, to: Some(to) }).await.map_err(failed)
+    }
+
+    async fn mapped(&self, snapshot: &str, size: u64) -> Result<Vec<ByteRange>> {
+        let volume = self.meta.volume(snapshot).await.map_err(failed)?;
+        let gateway = gateway::find(&self.meta, snapshot).await.map_err(failed)?;
+        let mapped = data_map::mapped(&gateway, snapshot, &volume, &ProgressBar::hidden()).await;
+        Ok(mapped.unwrap_or_else(|| vec![(0..size).into()]))
+    }
+
+    async fn open(&self, name: &str) -> Result<SocketDisk> {
+        let served = self.wait_served(name).await.map_err(failed)?;
+        if served.node != self.node {
+            return Err(Error::failed(format!("'{name}' was moved to {}", served.node)));
+        }
+        let disk = SocketDisk::connect(served.socket.into()).await;
+        disk.with_context(|| format!("'{name}' is served by {}, which must run on this host", self.node))
+            .map_err(failed)
+    }
+}

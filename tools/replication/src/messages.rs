@@ -1,0 +1,58 @@
+//! What two replicators send each other. The sender's messages but `Data` each get one response.
+
+use levee_proto::api::{Greeting, Offer, ReplicationSettings, SiteState, TransferPlan};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// The version of these messages.
+pub const FORMAT: u32 = 1;
+/// Data in one batch.
+pub const MAX_BATCH_BYTES: u64 = 2 << 20;
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Message {
+    Hello(Greeting),
+    Welcome(SiteState),
+    Begin(Offer),
+    Plans(Vec<TransferPlan>),
+    Data(Batch),
+    /// All data was sent. Ages instead of times, because the sites' clocks may differ.
+    Commit {
+        age_ms: u64,
+    },
+    /// Nothing was written after the point, until this long ago.
+    Confirm {
+        point: Uuid,
+        age_ms: u64,
+        settings: ReplicationSettings,
+    },
+    Done,
+    /// The session ends for this reason.
+    Failed(String),
+}
+
+/// Changes of one volume, in ascending order.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Batch {
+    pub key: Uuid,
+    pub runs: Vec<Run>,
+    /// The bytes of the runs with data. The link carries them beside the JSON.
+    #[serde(skip)]
+    pub data: Vec<u8>,
+}
+
+/// An offset and a length in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Run {
+    Data(u64, u64),
+    Zeros(u64, u64),
+}
+
+impl Run {
+    pub fn bounds(self) -> (u64, u64) {
+        let (Run::Data(offset, length) | Run::Zeros(offset, length)) = self;
+        (offset, offset.saturating_add(length))
+    }
+}
