@@ -158,6 +158,7 @@ impl State {
     pub(super) fn remove_member(&mut self, id: Uuid, key: Uuid) {
         let group = self.replicated_mut(id);
         let versions: Vec<Version> = group.points.iter_mut().filter_map(|point| point.versions.remove(&key)).collect();
+        group.points.retain(|point| !point.versions.is_empty());
         group.transfer = None;
         let Some(member) = group.members.remove(&key) else { return };
         versions.into_iter().for_each(|version| self.drop_point_snapshot(Parent { volume: member.volume, version }));

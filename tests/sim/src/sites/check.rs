@@ -13,8 +13,10 @@ pub struct Ledger {
     /// What each volume of a point holds, by its key.
     points: BTreeMap<Uuid, BTreeMap<Uuid, Content>>,
     sites: [SiteLedger; 2],
-    has_salvage: bool,
+    may_lose_points: bool,
     has_shared: bool,
+    /// Of a volume that all points have had, unless it was removed.
+    first_key: Option<Uuid>,
 }
 
 #[derive(Default)]
@@ -66,7 +68,7 @@ pub fn replaced(world: &World, at: usize, id: VolumeId) {
 pub fn salvaged(world: &World, at: usize, id: VolumeId) {
     {
         let mut ledger = world.ledger.borrow_mut();
-        ledger.has_salvage = true;
+        ledger.may_lose_points = true;
         ledger.sites[at].kept.clear();
         // Its clones have changed too.
         ledger.sites[at].expected.iter_mut().for_each(|(id, content)| *content = world.sites[at].head(*id));
@@ -81,13 +83,18 @@ pub fn site(world: &World, at: usize) {
     let (mut ledger, group) = (world.ledger.borrow_mut(), world.sites[at].progress());
     volumes(world, at, &mut ledger, group.as_ref());
     let Some(group) = group else { return };
+    ledger.first_key = ledger.first_key.or(group.volumes.first().map(|volume| volume.key));
     for point in group.points.iter().filter(|point| point.is_complete) {
         self::point(world, at, &mut ledger, &group, point);
     }
     let Some(other) = world.sites[1 - at].progress() else { return };
     let is_shared = group.state.points.iter().any(|point| other.state.points.contains(point));
     ledger.has_shared |= is_shared || group.delivered.is_some() && group.state.role.sends();
-    let holds = is_shared || !ledger.has_shared || ledger.has_salvage;
+    // A point ends with the last of its volumes.
+    let has_volume = |group: &GroupProgress| group.volumes.iter().any(|volume| ledger.first_key == Some(volume.key));
+    let is_removed = ledger.has_shared && !(has_volume(&group) && has_volume(&other));
+    ledger.may_lose_points |= is_removed;
+    let holds = is_shared || !ledger.has_shared || ledger.may_lose_points;
     world.ensure(holds, "the sites share a complete point", || format!("{:?}, {:?}", group.state, other.state));
 }
 
