@@ -6,7 +6,7 @@ const known = { conditions: [], nodes: [], session: null };
 const address = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 // A project's token has no pages about the cluster itself.
 const isConfined = () => Boolean(known.session?.project);
-const isClosed = (kind) => isConfined() && ["nodes", "disks"].includes(kind);
+const isClosed = (kind) => isConfined() && ["nodes", "disks", "replication"].includes(kind);
 const link = (text, ...parts) => (isClosed(parts[0]) ? text : set(el("a", text), { href: address(...parts) }));
 const volumeLink = (name) => link(name, "volumes", name);
 const nodeLink = (name) => link(name, "nodes", name);
@@ -14,11 +14,15 @@ const diskLink = (id) => link(`disk ${id}`, "disks", id);
 const snapshotLink = (name) => link(name, "snapshots", name);
 const nodeOf = (id) => known.nodes.find((node) => node.id === id)?.name ?? `node ${id}`;
 
+// Begins the subject of a replication group's events and conditions.
+const GROUP_SUBJECT = "replication/";
+
 // What an event or a condition is about.
 function subjectLink({ kind, subject }) {
   if (kind === "volume") return volumeLink(subject);
   if (kind === "snapshot" && subject.includes("@")) return snapshotLink(subject);
   if (kind === "snapshot") return link(subject, "backups");
+  if (kind === "cluster" && subject.startsWith(GROUP_SUBJECT)) return link(subject, "replication");
   if (kind === "disk" && subject !== "all") return diskLink(subject);
   if (known.nodes.some((node) => node.name === subject)) return nodeLink(subject);
   if (kind === "member") return `meta server ${subject}`;

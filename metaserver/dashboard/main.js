@@ -4,7 +4,7 @@ const EVERY_MS = 2000;
 const LISTS = {
   volumes: volumesPage, nodes: nodesPage, disks: disksPage,
   snapshots: snapshotsPage, images: imagesPage, trash: trashPage, events: eventsPage, projects: projectsPage,
-  backups: backupsPage,
+  backups: backupsPage, replication: replicationPage,
 };
 const THINGS = { volumes: volumePage, nodes: nodePage, disks: diskPage, snapshots: snapshotPage, search: searchPage };
 

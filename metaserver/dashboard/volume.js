@@ -77,6 +77,7 @@ function volumeFacts(volume) {
     ["Latency", load && `p50 ${micros(load.p50_us)}, p99 ${micros(load.p99_us)}`],
     ["Average request", load && timeFact(load.parts)],
     ["Last backup", volume.read_only ? null : lastBackupFact(volume.last_backup)],
+    ["Replication group", volume.replication && replicationFact(volume.replication)],
     ...labelFacts(volume),
     ["Encryption", { encrypted: "AES-256-XTS", "key-deleted": "unreadable: its key was deleted" }[volume.encryption]],
     ["Type", volume.qos?.volume_type],

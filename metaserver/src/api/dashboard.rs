@@ -27,6 +27,7 @@ const SCRIPT: &str = concat!(
     include_str!("../../dashboard/disks.js"),
     include_str!("../../dashboard/snapshots.js"),
     include_str!("../../dashboard/backups.js"),
+    include_str!("../../dashboard/replication.js"),
     include_str!("../../dashboard/projects.js"),
     include_str!("../../dashboard/trash.js"),
     include_str!("../../dashboard/search.js"),

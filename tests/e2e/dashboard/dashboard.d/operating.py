@@ -159,8 +159,13 @@ def shows_one_project(browser, cluster, pictures):
     """Leaves a project's operator logged in."""
     cluster.levee("project", "create", "acme", "--volumes", "7", "--provisioned", "30T")
     cluster.levee("volume", "create", "acme:own", "--size", "1G")
+    # No replicator runs, so the peer is never contacted.
+    cluster.levee("replication", "create", "mirror", "acme:own", "--peer", f"127.0.0.1:{cluster.port + 91}")
     browser.run("endSession('')")
     log_in(browser, cluster.token("bob", "operator", "--project", "acme"), "operator in acme")
+    go(browser, "#/volumes/own", "mirror, primary")
+    go(browser, "#/replication", "1 of 7")
+    check("Replication" not in browser.text("header"), "a project's user is offered the replication groups")
     pages = {"#/volumes/own": "was created", "#/search/o": "own", "#/volumes": "own", "#/": "1 of 7"}
     for address, text in pages.items():
         go(browser, address, text)
