@@ -38,6 +38,9 @@ tests:
       - { series: 'levee_meta_commit_seconds_bucket{le="+Inf"}', values: 0+9x40 }
       - { series: 'levee_meta_requests_total{status="503"}', values: 7+0x40 }
       - { series: 'levee_meta_term', values: 7+0x40 }
+      - { series: 'levee_replication_behind{group="g"}', values: 0+0x40 }
+      - { series: 'levee_replication_two_primaries{group="g"}', values: 0+0x40 }
+      - { series: 'levee_replication_suspended{group="g"}', values: 0+0x40 }
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -141,3 +144,27 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 25h15m
         exp_samples: []
+
+  - name: a replication group fires one alert, and a short lag none
+    interval: 1m
+    input_series:
+      - { series: levee_meta_leader, values: 1+0x10 }
+      - { series: 'levee_replication_behind{group="late"}', values: 1+0x10 }
+      - { series: 'levee_replication_two_primaries{group="late"}', values: 0+0x10 }
+      - { series: 'levee_replication_suspended{group="late"}', values: 0+0x10 }
+      - { series: 'levee_replication_behind{group="brief"}', values: 0+0x7 1+0x2 }
+      - { series: 'levee_replication_two_primaries{group="brief"}', values: 0+0x10 }
+      - { series: 'levee_replication_suspended{group="brief"}', values: 0+0x10 }
+      - { series: 'levee_replication_behind{group="split"}', values: 1+0x10 }
+      - { series: 'levee_replication_two_primaries{group="split"}', values: 1+0x10 }
+      - { series: 'levee_replication_suspended{group="split"}', values: 0+0x10 }
+      - { series: 'levee_replication_behind{group="held"}', values: 1+0x10 }
+      - { series: 'levee_replication_two_primaries{group="held"}', values: 0+0x10 }
+      - { series: 'levee_replication_suspended{group="held"}', values: 1+0x10 }
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeveeReplicationBehind",group="late"}', value: 1 }
+          - { labels: '{alertname="LeveeReplicationSuspended",group="held"}', value: 1 }
+          - { labels: '{alertname="LeveeReplicationTwoPrimaries",group="split"}', value: 1 }

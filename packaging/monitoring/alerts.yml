@@ -252,6 +252,33 @@ groups:
           description: If all meta servers are lost, so are the volumes. Enable levee-meta-backup.timer.
           page: quorum-loss.md
 
+  - name: levee-replication
+    rules:
+      - alert: LeveeReplicationBehind
+        expr: levee_replication_behind == 1 unless levee_replication_suspended + levee_replication_two_primaries > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The standby of replication group {{ $labels.group }} is behind"
+          description: If the primary site is lost, so are its newer writes. `levee doctor` shows the lag and the cause.
+          page: replication.md
+
+      - alert: LeveeReplicationTwoPrimaries
+        expr: levee_replication_two_primaries == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Replication group {{ $labels.group }} has two primaries"
+          description: The sites' data diverges. Stop the guests at the superseded site, and rejoin it.
+          page: replication.md
+
+      - alert: LeveeReplicationSuspended
+        expr: levee_replication_suspended == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Replication group {{ $labels.group }} is suspended"
+          description: Nothing is replicated until you decide which site has the good data. `levee doctor` shows how.
+          page: replication.md
+
   - name: levee-meta
     rules:
       - alert: LeveeKeysFailing
