@@ -3,7 +3,8 @@
 .PHONY: kill soak upgrade-test install-test fuzz-api backup-faults failover-faults migrate-faults libvirt-test csi-faults \
 	cinder-faults export-faults faults-short images-short backup-short nbd-short map-short failover-short \
 	migrate-short libvirt-short containers-short proxmox-test ansible-test terraform-test csi-short csi-page \
-	cinder-short fuzz-short fuzz-ports dashboard-test guest-short guest-uefi guest-rdma walk guide-test
+	cinder-short fuzz-short fuzz-ports dashboard-test guest-short guest-uefi guest-rdma walk guide-test \
+	postgresql-faults rocksdb-faults
 
 kill: build ## Like `faults`, but daemons are only killed or halted
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill \
@@ -46,6 +47,12 @@ export-faults: build deps ## Verify I/O through every kind of export while its s
 	KILLS=$(or $(ROUNDS),20) tests/e2e/exports/guest-map --restarts ublk nbd
 	tests/e2e/exports/guest-map --outage ublk nbd loop
 	tests/e2e/exports/guest-fstab
+
+postgresql-faults: build deps ## Promote the second site by force ROUNDS times (5) under PostgreSQL and pgbench (root)
+	ROUNDS=$(or $(ROUNDS),5) tests/e2e/run --only postgresql
+
+rocksdb-faults: build deps ## Kill the host of a RocksDB with synchronous writes ROUNDS times (20), then split it (root)
+	ROUNDS=$(or $(ROUNDS),20) tests/e2e/run --only rocksdb
 
 faults-short: e2e-faults
 images-short: e2e-images
