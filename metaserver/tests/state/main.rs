@@ -41,6 +41,7 @@ mod rebalance;
 mod recovery;
 mod released_log;
 mod repair;
+mod replication;
 mod restores;
 mod rollbacks;
 mod rules;

@@ -88,7 +88,13 @@ class Host:
         return (self.directory / f"{name}.log").read_text(errors="replace")
 
     def levee(self, *arguments):
-        return self.run(BIN / "levee", "--dir", self.cluster.directory, *arguments)
+        def has_succeeded():
+            done = self.attempt(BIN / "levee", "--dir", self.cluster.directory, *arguments)
+            # On a busy machine, the host's node may count as down until its next heartbeat.
+            assert done.returncode == 0 or "which is down" in done.stderr, f"levee {arguments}: {done.stderr}"
+            return done.returncode == 0
+
+        wait_until(f"levee {arguments} succeeds", has_succeeded)
 
     def mount(self, volume):
         self.mounts.append(self.directory / volume)

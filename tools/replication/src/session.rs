@@ -13,6 +13,8 @@ const RENEWAL: Duration = Duration::from_millis(SESSION_LEASE_MS / 5);
 /// Between looks at a point that is being sealed: at first, and at most.
 const FIRST_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
+/// After this, the wait is reported as the group's problem, and begins again.
+const SEAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Of a problem that is recorded, in characters.
 const MAX_PROBLEM: usize = 240;
 
@@ -43,8 +45,11 @@ impl<'a, S: Site> Session<'a, S> {
 
     /// Waits until all points are complete, or were given up.
     pub async fn until_sealed(&self, mut group: GroupProgress) -> Result<GroupProgress> {
-        let mut pause = FIRST_PAUSE;
+        let (mut pause, deadline) = (FIRST_PAUSE, self.site.now() + SEAL_TIMEOUT);
         while group.points.iter().any(|point| !point.is_complete && !point.snapshots.is_empty()) {
+            if self.site.now() > deadline {
+                return Err(Error::failed("the snapshots of a recovery point do not complete: see `levee status`"));
+            }
             self.site.sleep(pause).await;
             pause = (pause * 3 / 2).min(MAX_PAUSE);
             group = self.step(ReplicatorStep::Look).await?;

@@ -7,14 +7,16 @@ use crate::machine::state::State;
 use levee_probe::mutant;
 use levee_proto::api::{Problem, SESSION_LEASE_MS, SiteRole, SnapshotName, VolumeReplication};
 use levee_proto::{NodeId, Version, VolumeId};
+use std::fmt::Display;
 use uuid::Uuid;
 
 /// Refuses to let users change or attach part of a recovery point.
 pub(crate) fn check_not_point(name: &SnapshotName, snapshot: &Snapshot) -> Result<(), Problem> {
-    if !snapshot.is_point {
-        return Ok(());
-    }
-    Err(conflict(format!("{name} belongs to a recovery point: `levee replication test` makes volumes of it")))
+    if snapshot.is_point { Err(in_point(name)) } else { Ok(()) }
+}
+
+pub(crate) fn in_point(name: &dyn Display) -> Problem {
+    conflict(format!("{name} belongs to a recovery point: `levee replication test` makes volumes of it"))
 }
 
 impl State {
@@ -119,6 +121,8 @@ impl State {
 
     /// The groups and sessions whose replicator is gone, or must stop. Their attachments would block repairs.
     pub fn stale_sessions(&self, now_ms: u64, is_down: impl Fn(NodeId) -> bool) -> Vec<(Uuid, u64)> {
+        // Renewals carry the cluster's clock, which waits for a leader whose own clock is behind.
+        let now_ms = now_ms.max(self.clock_ms());
         let sessions = self.tables.replication.groups.iter().filter_map(|(id, group)| {
             let session = group.session?;
             let is_gone = now_ms.abs_diff(session.renewed_ms) > SESSION_LEASE_MS || is_down(session.node);

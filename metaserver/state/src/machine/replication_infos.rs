@@ -75,6 +75,8 @@ impl State {
         volumes.sort();
         let has_two_primaries =
             group.role == SiteRole::Superseded || group.role.sends() && group.peer_role == Some(SiteRole::Superseded);
+        let is_kept =
+            |name: &String| group.volumes().iter().any(|id| self.tables.volumes[id].history().named(name).is_some());
         let info = ReplicationGroup {
             name: group.name.clone(),
             id,
@@ -93,7 +95,7 @@ impl State {
             replicator: group.session.map(|session| self.node_name(session.node)),
             suspended: group.suspended.clone(),
             problem: group.problem.clone(),
-            unshipped: group.unshipped.clone(),
+            unshipped: group.unshipped.clone().filter(is_kept),
             sent_bytes: group.sent_bytes,
             status: String::new(),
         };

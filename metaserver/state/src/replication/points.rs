@@ -159,6 +159,7 @@ impl State {
         let group = self.replicated_mut(id);
         let versions: Vec<Version> = group.points.iter_mut().filter_map(|point| point.versions.remove(&key)).collect();
         group.points.retain(|point| !point.versions.is_empty());
+        group.delivered = group.delivered.filter(|point| group.point(*point).is_some());
         group.transfer = None;
         let Some(member) = group.members.remove(&key) else { return };
         versions.into_iter().for_each(|version| self.drop_point_snapshot(Parent { volume: member.volume, version }));

@@ -61,6 +61,8 @@ impl State {
         {
             return Err(conflict("snapshots of the group's volumes are just being taken"));
         }
+        // Half an import must not replace the standby's last good point.
+        group.volumes().into_iter().try_for_each(|volume| self.check_filled(volume))?;
         let planned = self.plan_snapshots(id, None)?;
         self.drop_broken_points(id);
         if mutant!("the base is dropped too early") {

@@ -1,6 +1,6 @@
 //! Attaching volumes to nodes, and detaching them.
 
-use crate::machine::{Change, State};
+use crate::machine::{Change, State, in_point};
 use levee_proto::api::{EventKind, Problem, SnapshotName, TemporaryUse, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -40,6 +40,9 @@ impl Attach {
     /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
     fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
         state.check_primary(id, "attached")?;
+        if state.is_replicators(id) && !state.is_standby(id) {
+            return Err(in_point(&self.name));
+        }
         state.check_decryptable(id)?;
         state.check_filled(id)?;
         let wanted = self.node.as_deref().map(|node| state.node_id(node)).transpose()?;

@@ -26,6 +26,11 @@ impl Change for Flatten {
             return Err(conflict(format!("volume '{name}' needs no flattening: it depends on no other volume")));
         }
         state.check_not_replicated(id, "flattened")?;
+        if volume.history().snapshots.values().any(|snapshot| snapshot.is_point) {
+            return Err(conflict(format!(
+                "`levee replication test` has made clones of volume '{name}': flatten them first, or delete them for good"
+            )));
+        }
         if let Some(which) = named(volume.history().snapshots.values()) {
             return Err(conflict(format!(
                 "volume '{name}' has {which}, for which its parent is needed: delete that before the volume is \

@@ -36,7 +36,12 @@ async fn until(
 /// Returns when the standby has every write that was acknowledged before.
 pub async fn sync(meta: &MetaClient, name: &str, timeout: Duration, out: &Output) -> Result<ReplicationGroup> {
     let asked = meta.act_on_group(name, "sync").await?;
-    until(meta, &asked, timeout, out, |group| group.role.sends() && group.current_ms >= Some(asked.now_ms)).await
+    // The cluster's clock can stand still, or be set back.
+    let is_later = |group: &ReplicationGroup| {
+        let is_new = |at| asked.now_ms < at && at <= group.now_ms && Some(at) != asked.current_ms;
+        group.role.sends() && group.current_ms.is_some_and(is_new)
+    };
+    until(meta, &asked, timeout, out, is_later).await
 }
 
 /// Returns when the standby has the final point.

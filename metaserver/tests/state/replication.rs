@@ -1,0 +1,152 @@
+//! What a replication group refuses, and what it does after a recovery. The simulator covers transfers and faults.
+
+use crate::common::*;
+use levee_meta_state::{Command, DeleteGroup, DeleteVolume, Detach, EndJob, OnGroup, OnVolume, Recover, State};
+use levee_proto::api::*;
+use uuid::Uuid;
+
+const GIB: u64 = 1 << 30;
+
+/// One site with its replicator.
+struct Site {
+    state: State,
+    group: Uuid,
+    session: u64,
+    serial: u64,
+}
+
+fn on<R>(request: R) -> OnGroup<R> {
+    OnGroup { name: "g".into(), request }
+}
+
+#[track_caller]
+fn assert_refused<T: std::fmt::Debug>(outcome: Result<T, Problem>, advice: &str) {
+    let problem = outcome.unwrap_err();
+    assert!(problem.kind == ProblemKind::Conflict && problem.detail.contains(advice), "{problem}");
+}
+
+impl Site {
+    fn primary() -> Site {
+        let mut state = cluster(&[100, 100, 100]);
+        create(&mut state, "v", GIB, 3).unwrap();
+        let (volumes, peers) = (vec!["v".into()], vec!["127.0.0.1:1".into()]);
+        let request = CreateReplicationGroup { name: "g".into(), volumes, peers, settings: Default::default() };
+        let group = state.apply(&request).unwrap().id;
+        let mut site = Site { state, group, session: 0, serial: 0 };
+        site.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap();
+        site
+    }
+
+    /// It has received one point, and part of the next.
+    fn standby() -> Site {
+        let GroupProgress { name, settings, state, volumes, .. } = Site::primary().step(ReplicatorStep::Look).unwrap();
+        let mut site = Site { state: cluster(&[100, 100, 100]), group: uuid(5), session: 0, serial: 0 };
+        let addresses = vec!["127.0.0.1:1".into()];
+        let greeting = Greeting { group: site.group, name, settings, addresses, is_new: true, state };
+        site.step(ReplicatorStep::Accept { node: "n1".into(), greeting }).unwrap();
+        site.step(ReplicatorStep::Adopt { volume: volumes[0].clone(), copies: None }).unwrap();
+        let in_base = vec![volumes[0].key];
+        let first = Offer { point: uuid(6), term: 1, is_final: false, base: None, volumes, in_base: vec![], settings };
+        site.step(ReplicatorStep::Begin { offer: first.clone() }).unwrap();
+        site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+        site.seal();
+        site.step(ReplicatorStep::Begin { offer: Offer { point: uuid(7), base: Some(uuid(6)), in_base, ..first } })
+            .unwrap();
+        site
+    }
+
+    fn step(&mut self, step: ReplicatorStep) -> Result<GroupProgress, Problem> {
+        self.serial += 1;
+        let request = ReplicatorRequest { group: self.group, session: self.session, serial: self.serial, step };
+        let outcome = self.state.apply(&request);
+        self.state.check().unwrap();
+        self.session = outcome.as_ref().ok().and_then(|group| group.session).unwrap_or(self.session);
+        outcome
+    }
+
+    /// Completes the newest point, and returns it.
+    fn seal(&mut self) -> RecoveryPoint {
+        let point = self.step(ReplicatorStep::Look).unwrap().points.pop().unwrap();
+        if !point.is_complete {
+            let epoch = open(&mut self.state, "v", 101).unwrap().epoch;
+            sealed(&mut self.state, "v", epoch, point.snapshots[0].version.0).unwrap();
+        }
+        point
+    }
+
+    fn take_point(&mut self) -> RecoveryPoint {
+        self.step(ReplicatorStep::Open).unwrap();
+        self.step(ReplicatorStep::Take).unwrap();
+        self.seal()
+    }
+}
+
+#[test]
+fn users_neither_see_nor_attach_a_recovery_point() {
+    let mut site = Site::primary();
+    let point = site.take_point();
+    let name = format!("v@{}", point.snapshots[0].name);
+    assert_refused(attach(&mut site.state, &name, None), "belongs to a recovery point");
+    site.step(ReplicatorStep::Read { point: point.id, keys: vec![point.snapshots[0].key] }).unwrap();
+    assert_refused(attach(&mut site.state, &name, None), "belongs to a recovery point");
+    assert_refused(site.state.apply(&DeleteVolume { name: "v".into() }), "levee replication remove g v");
+    site.state.apply(&on(DeleteGroup { delete_volumes: false })).unwrap();
+    site.state.check().unwrap();
+    site.state.apply(&Detach { name: "v".into() }).unwrap();
+    assert!(site.state.volume_named(&name).is_err());
+}
+
+#[test]
+fn an_unfinished_import_gets_no_recovery_point() {
+    let mut site = Site::primary();
+    let request = BeginJob { id: uuid(1), kind: JobKind::Import, by: "levee".into(), stream: None };
+    site.state.apply(&OnVolume { name: "v".into(), request }).unwrap();
+    assert_refused(site.step(ReplicatorStep::Take), "is incomplete");
+    site.state.apply(&EndJob { name: "v".into(), id: uuid(1) }).unwrap();
+    site.step(ReplicatorStep::Take).unwrap();
+}
+
+#[test]
+fn a_point_goes_with_the_last_of_its_volumes() {
+    let mut site = Site::primary();
+    site.take_point();
+    create(&mut site.state, "w", GIB, 3).unwrap();
+    let change = UpdateReplicationGroup { add: vec!["w".into()], remove: vec!["v".into()], ..Default::default() };
+    site.state.apply(&on(change)).unwrap();
+    assert_eq!(site.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap().points, []);
+}
+
+#[test]
+fn a_session_outlasts_a_leader_whose_clock_is_behind() {
+    let mut site = Site::primary();
+    site.state.set_clock(10 * SESSION_LEASE_MS);
+    site.step(ReplicatorStep::Renew).unwrap();
+    assert_eq!(site.state.stale_sessions(8 * SESSION_LEASE_MS, |_| false), []);
+    assert_eq!(site.state.stale_sessions(12 * SESSION_LEASE_MS, |_| false), [(site.group, site.session)]);
+}
+
+#[test]
+fn a_standby_has_no_guest_until_it_is_promoted_by_force() {
+    let mut site = Site::standby();
+    assert_refused(attach(&mut site.state, "v", None), "it is a standby");
+    assert_refused(site.state.apply(&on(PromoteGroup::default())), "final recovery point");
+    let group = site.state.apply(&on(PromoteGroup { force: true, content: None })).unwrap();
+    assert_eq!((group.role, group.term), (SiteRole::Primary, 2));
+    assert_eq!(kind(site.step(ReplicatorStep::Commit { at_ms: 0 })), ProblemKind::Fenced);
+    attach(&mut site.state, "v", None).unwrap();
+}
+
+#[test]
+fn a_recovery_suspends_the_group_until_the_operator_chooses_its_content() {
+    let mut site = Site::standby();
+    site.state.apply(&Command::Recover(Recover { at_ms: 1000 })).unwrap();
+    assert_eq!(site.state.replication_group("g", 1000).unwrap().status, "suspended");
+    assert_eq!(kind(site.step(ReplicatorStep::Commit { at_ms: 0 })), ProblemKind::Fenced);
+    assert_refused(site.state.apply(&on(DeleteGroup { delete_volumes: false })), "--force --content point");
+}
+
+#[test]
+fn an_open_transfer_is_saved_with_the_state() {
+    let state = Site::standby().state;
+    assert_eq!(serde_json::from_slice::<State>(&serde_json::to_vec(&state).unwrap()).unwrap(), state);
+}
