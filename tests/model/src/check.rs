@@ -30,6 +30,10 @@ pub enum Invariant {
     I11,
     /// A completed snapshot is readable without a gateway, also with one fragment lost.
     I12,
+    /// A recovery point, and a promoted site, show a state that a guest has seen.
+    I13,
+    /// A planned switch loses no write, and a site that becomes the standby loses none that only it has.
+    I14,
 }
 
 impl Invariant {
@@ -46,6 +50,8 @@ impl Invariant {
             Invariant::I9 => "two replicas hold the same write with different data",
             Invariant::I11 => "nothing goes wrong any more, and the chunk is not served, or a write does not complete",
             Invariant::I12 => "a completed snapshot cannot be read unless a gateway runs again",
+            Invariant::I13 => "a recovery point or a promoted site shows a state that no guest has seen",
+            Invariant::I14 => "a change of roles has lost acknowledged writes",
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::explain::{Told, tell, tell_plainly};
 use crate::packs::Packs;
 use crate::rules::Rules;
 use crate::scenario::{Kind, Scenario};
+use crate::sites::Sites;
 use crate::steps::Step;
 use crate::versions::Versions;
 use crate::world::{Setup, World};
@@ -83,6 +84,10 @@ pub fn explore(scenario: &Scenario, rules: Rules, live: bool, threads: usize) ->
             Broken { invariant, steps: tell_plainly(path) }
         }),
         Kind::Allocation => run(Allocation { bounds, rules }, threads, large, |path| {
+            let invariant = path.last_state().broken;
+            Broken { invariant, steps: tell_plainly(path) }
+        }),
+        Kind::Sites => run(Sites { bounds, rules }, threads, large, |path| {
             let invariant = path.last_state().broken;
             Broken { invariant, steps: tell_plainly(path) }
         }),

@@ -22,6 +22,7 @@ mod packs;
 mod replica;
 mod rules;
 mod scenario;
+mod sites;
 mod steps;
 mod takeover;
 mod versions;

@@ -100,6 +100,13 @@ rules! {
     ReplacedIsNotEmpty "replaced-is-not-empty" "H18"
         "a reader whose chunk or pack was deleted starts over with a new map"
     SuccessorIsKept "successor-is-kept" "H18" "a successor is never freed, since its tombstones hide the pack"
+    FinalPointFirst "final-point-first" "-" "a planned promotion needs the final recovery point of this term"
+    DemotedIsClosed "demoted-is-closed" "-" "a demoted site accepts no writes"
+    PromoteToPoint "promote-to-point" "-" "a promotion returns a standby to its newest recovery point"
+    PromotionFences "promotion-fences" "-" "a promotion ends the transfer that the site was receiving"
+    TransferFromBase "transfer-from-base" "-" "a transfer first returns the standby to the point that both sites have"
+    RejoinKeepsData "rejoin-keeps-data" "-" "a site that rejoins keeps its data in a snapshot"
+    FollowAfterFinal "follow-after-final" "-" "a demoted site becomes the standby only if its final point has arrived"
     ReadComplete "read-complete" "-" "a block is read only from a member that neither misses nor owes anything of it"
 }
 
@@ -108,6 +115,8 @@ rules! {
 pub struct Rules {
     off: u64,
 }
+
+const _: () = assert!(Rule::ALL.len() <= u64::BITS as usize);
 
 impl Rules {
     pub const ALL: Rules = Rules { off: 0 };

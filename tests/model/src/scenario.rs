@@ -10,6 +10,7 @@ pub enum Kind {
     Versions,
     Allocation,
     Packs,
+    Sites,
 }
 
 #[derive(Debug)]
@@ -120,6 +121,10 @@ pub const SCENARIOS: &[Scenario] = &[
             three(2, Budget { discards: 1, changes: 2, ..TWO }),
         )
     },
+    Scenario {
+        kind: Kind::Sites,
+        ..of("sites", "two sites, with two promotions", three(2, Budget { changes: 3, ..THREE }))
+    },
     large(
         "large-3-2",
         "three writes to two blocks, a broken link",
@@ -213,6 +218,13 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::UnsealedUntilOutcome, "packs"),
     off(Rule::ReplacedIsNotEmpty, "packs"),
     off(Rule::SuccessorIsKept, "packs-discard"),
+    off(Rule::FinalPointFirst, "sites"),
+    off(Rule::DemotedIsClosed, "sites"),
+    off(Rule::PromoteToPoint, "sites"),
+    off(Rule::PromotionFences, "sites"),
+    off(Rule::TransferFromBase, "sites"),
+    off(Rule::RejoinKeepsData, "sites"),
+    off(Rule::FollowAfterFinal, "sites"),
     off(Rule::ReadComplete, "two-blocks"),
 ];
 

@@ -56,6 +56,7 @@ holds! {
     free_damaged "free-damaged"
     packs "packs"
     packs_discard "packs-discard"
+    sites "sites"
 }
 
 #[test]
