@@ -3,7 +3,7 @@
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
-	bench-packs
+	bench-packs bench-pebibyte bench-replication
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -63,6 +63,13 @@ bench-failover: build ## Take the meta servers' leader away ROUNDS times under l
 
 bench-many: build ## Pretend clusters of up to 300 nodes and 10,000 volumes: what does each cost the meta servers?
 	$(BIN)/levee-bench many --dir $(TARGET)/bench --out $(TARGET)/bench/many.json
+
+bench-pebibyte: build ## Measure a meta server with 16 million chunks (6 GiB of memory)
+	$(BIN)/levee-bench pebibyte --dir $(TARGET)/bench --out $(TARGET)/bench/pebibyte.json
+
+bench-replication: build ## Measure replication between two clusters, with campaigns of ROUNDS faults (100); PARTS=load,moves selects parts
+	$(BIN)/levee-bench replication $(if $(PARTS),--parts $(PARTS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
+		--dir $(TARGET)/bench --out $(TARGET)/bench/replication.json
 
 bench-moves: build ## Fill a new node, empty another and take a disk out beside verified load
 	$(BIN)/levee-bench moves --dir $(TARGET)/bench --out $(TARGET)/bench/moves.json

@@ -4,8 +4,10 @@ use levee_harness::cluster as harness;
 use levee_harness::command::{Ran, built, careful, levee};
 use levee_harness::http::Endpoint;
 use levee_harness::ports::{self, Ports};
+use levee_harness::sites::{self, Site};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -177,6 +179,24 @@ impl Drop for Cluster {
         }
         destroy(&self.dir);
     }
+}
+
+/// Runs a test on two clusters that are joined by replicators.
+pub fn with_sites(test: impl FnOnce(&mut [Site; 2])) {
+    let _alone = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let ports = [(); 2].map(|()| ports::reserve(|base| destroy(&folder(base))));
+    let start = |ports: &Ports| {
+        harness::Cluster::create_with_options(&folder(ports.base), ports.base, &["--disk-size", "1G"]).unwrap()
+    };
+    let outcome =
+        catch_unwind(AssertUnwindSafe(|| test(&mut sites::join(start(&ports[0]), start(&ports[1])).unwrap())));
+    for dir in ports.iter().map(|ports| folder(ports.base)) {
+        if outcome.is_err() {
+            eprintln!("{}", logs(&dir));
+        }
+        destroy(&dir);
+    }
+    outcome.unwrap_or_else(|panic| resume_unwind(panic));
 }
 
 /// The end of every daemon's log, for a test that fails.

@@ -29,6 +29,7 @@ mod projects;
 mod qos;
 mod readers;
 mod repair;
+mod replication;
 mod resize;
 mod salvage;
 mod security;

@@ -9,6 +9,7 @@
 //! - [`packs`]: the space that packs save, and their cost for reads and writes.
 //! - [`qos`]: how exactly I/O limits and weights hold, and what they cost other volumes.
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
+//! - [`replication`]: what a second site costs, and campaigns of faults between two clusters.
 //! - [`scale`]: what hundreds of nodes and thousands of volumes cost the meta servers.
 //! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
 //! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
@@ -24,6 +25,7 @@ pub mod moves;
 pub mod packs;
 pub mod qos;
 pub mod repair;
+pub mod replication;
 pub mod scale;
 pub mod security;
 pub mod snapshots;

@@ -15,6 +15,8 @@ use levee_perf::benchmarks::moves::{self, MoveOptions};
 use levee_perf::benchmarks::packs::{self, PackOptions};
 use levee_perf::benchmarks::qos::{self, QosOptions};
 use levee_perf::benchmarks::repair::{self, RepairOptions};
+use levee_perf::benchmarks::replication::{self, ReplicationOptions};
+use levee_perf::benchmarks::scale::pebibyte::{self, PebibyteOptions};
 use levee_perf::benchmarks::scale::{self, ManyOptions};
 use levee_perf::benchmarks::security::{self, SecurityOptions};
 use levee_perf::benchmarks::snapshots::{self, SnapshotOptions};
@@ -44,6 +46,8 @@ use levee_perf::results::page::{self, ReportOptions};
   levee-bench instructions --functions 30                      count instructions per request under callgrind
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
   levee-bench packs --parts space,reads                        compare packed volumes with plain ones
+  levee-bench pebibyte                                         measure a meta server with 16 million chunks
+  levee-bench replication --parts load,promotions              measure replication to a second cluster
   levee-bench qos --time 60                                    measure how exactly I/O limits hold
   levee-bench security                                         compare open, authenticated and encrypted clusters
   levee-bench security --at-rest                               compare a plain and an encrypted volume
@@ -77,6 +81,10 @@ enum Command {
     Api(ApiOptions),
     /// Simulate hundreds of nodes with thousands of volumes, and measure the load on the meta servers
     Many(ManyOptions),
+    /// Allocate 16 million chunks on simulated nodes, and measure the meta server
+    Pebibyte(PebibyteOptions),
+    /// Measure replication between two clusters, with interruptions, switches, forced promotions and moves
+    Replication(ReplicationOptions),
     /// Kill, stop and disconnect the meta servers' leader, and measure how long changes wait
     Failover(FailoverOptions),
     /// Rebalance to a new node, drain a node and remove a disk, under verified load
@@ -121,6 +129,8 @@ fn bench(args: Args) -> Result<()> {
         Some(Command::Snapshots(options)) => (snapshots::run(&options)?, options.out),
         Some(Command::Api(options)) => (api::run(&options)?.table(), options.out),
         Some(Command::Many(options)) => (scale::run(&options)?, options.out),
+        Some(Command::Pebibyte(options)) => (pebibyte::run(&options)?, options.out),
+        Some(Command::Replication(options)) => (replication::run(&options)?, options.out),
         Some(Command::Failover(options)) => {
             let report = failover::run(&options)?;
             show(&report.table(), &options.out);

@@ -64,7 +64,7 @@ impl Guest {
         self.finish();
     }
 
-    fn begin_write_of(&mut self, offset: u64, data: &[u8]) {
+    pub fn begin_write_of(&mut self, offset: u64, data: &[u8]) {
         let tag = self.until_free_slot();
         self.front.put_data(tag, 0, data);
         self.submit(tag, Operation::Write { offset, len: data.len() });

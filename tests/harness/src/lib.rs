@@ -2,6 +2,7 @@
 //!
 //! - [`cluster`]: starts a cluster, on [`ports`] that nobody else uses, and drives it through the `levee` [`command`].
 //! - [`guest`]: single requests to a volume.
+//! - [`sites`]: two clusters that replicate through a proxy, and campaigns of faults for them.
 //! - [`torture`]: verified random load over a front end that outlives its daemon: every read is checked.
 //! - [`load`]: an unverified, fast load generator over crate `virtio-driver`.
 //!
@@ -18,6 +19,7 @@ pub mod network;
 pub mod options;
 pub mod process;
 pub mod rng;
+pub mod sites;
 pub mod spread;
 pub mod torture;
 pub mod writer;

@@ -78,6 +78,19 @@ impl Group {
         }
     }
 
+    /// Kills all members, and starts them again.
+    pub fn restart(&mut self) -> Result<()> {
+        let members = self.children.len() as u16;
+        for mut child in self.children.drain(..) {
+            child.kill()?;
+            child.wait()?;
+        }
+        for id in 1..=members {
+            self.children.push(self.spawn(id, members)?);
+        }
+        Ok(())
+    }
+
     /// The processes, in order of their ports.
     pub fn pids(&self) -> Vec<i32> {
         self.children.iter().map(|child| child.id() as i32).collect()

@@ -5,6 +5,7 @@
 //! be the same in all of them.
 
 mod node;
+pub mod pebibyte;
 mod table;
 
 use crate::benchmarks::api::connection::Connection;

@@ -93,6 +93,8 @@ pub struct Node {
     disks: Vec<DiskId>,
     /// Each with its epoch.
     volumes: Mutex<BTreeMap<VolumeId, Epoch>>,
+    /// The path and the epoch with which each volume's gateway allocates chunks.
+    allocations: Mutex<Vec<(String, Epoch)>>,
     /// The mark of the peers that are known, and their ids.
     peers: Mutex<(u64, Vec<NodeId>)>,
 }
@@ -111,7 +113,15 @@ impl Node {
         });
         let answer = Connection::open(leader)?.post("/v1/nodes", &node, 200)?;
         let Registered { node, disks, .. } = serde_json::from_value(answer)?;
-        Ok(Node { leader, id: node, incarnation, disks, volumes: Mutex::default(), peers: Mutex::default() })
+        Ok(Node {
+            leader,
+            id: node,
+            incarnation,
+            disks,
+            volumes: Mutex::default(),
+            allocations: Mutex::default(),
+            peers: Mutex::default(),
+        })
     }
 
     /// Tells how it does until the run ends.
@@ -180,7 +190,21 @@ impl Node {
         let answer = connection.post(&format!("/v1/volumes/{name}/open?{}", caller.query()), &ask, 200)?;
         let opened: OpenedVolume = serde_json::from_value(answer)?;
         lock(&self.volumes).insert(opened.id, opened.epoch);
+        lock(&self.allocations).push((format!("/v1/volumes/{name}/allocate?{}", caller.query()), opened.epoch));
         watch.served.fetch_add(1, Relaxed);
+        Ok(())
+    }
+
+    /// Allocates the first chunks of each open volume.
+    pub fn allocate(&self, chunks: u32) -> Result<()> {
+        const MAX_PER_REQUEST: usize = 256;
+        let (mut connection, all) = (Connection::open(self.leader)?, (0..chunks).collect::<Vec<_>>());
+        for (path, epoch) in lock(&self.allocations).iter() {
+            for indexes in all.chunks(MAX_PER_REQUEST) {
+                let request = AllocateChunks { epoch: *epoch, indexes: indexes.to_vec() };
+                connection.send("POST", path, &serde_json::to_vec(&request)?, 200)?;
+            }
+        }
         Ok(())
     }
 

@@ -1,0 +1,29 @@
+//! Short rounds of the campaigns that `levee-bench replication` runs at length.
+
+use crate::cluster::with_sites;
+use levee_harness::sites::campaigns::Campaign;
+use levee_harness::sites::moves::{Fleet, Step};
+
+#[test]
+fn interruptions_switches_and_forced_promotions_keep_the_order_of_writes() {
+    with_sites(|sites| {
+        let mut campaign = Campaign::begin(sites, 1).unwrap();
+        campaign.interrupt(6).unwrap();
+        campaign.switch().unwrap();
+        for _ in 0..2 {
+            campaign.force().unwrap();
+        }
+        campaign.switch().unwrap();
+    });
+}
+
+#[test]
+fn a_move_that_is_killed_at_any_step_continues() {
+    with_sites(|sites| {
+        let mut fleet = Fleet::begin(sites, 1).unwrap();
+        fleet.move_under_load().unwrap();
+        for step in Step::UNFINISHED {
+            assert!(fleet.move_with_kill(step).unwrap() >= step);
+        }
+    });
+}
