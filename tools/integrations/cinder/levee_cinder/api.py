@@ -6,6 +6,8 @@ A request goes to one meta server after the other until one answers. Every chang
 it after a lost response is safe. Redirects and proxies are not followed: they would see the token.
 """
 
+from __future__ import annotations
+
 import codecs
 import http.client
 import json
@@ -13,6 +15,8 @@ import ssl
 import time
 import urllib.parse
 import uuid
+from collections.abc import Iterator
+from typing import Any
 
 CONNECT_SECONDS = 3
 RESPONSE_SECONDS = 20
@@ -27,17 +31,17 @@ PAGE_ITEMS = 1000
 class LeveeError(Exception):
     """`kind` is one of the API's kinds of errors, such as `not-found`, or `timeout`."""
 
-    def __init__(self, kind, detail):
+    def __init__(self, kind: str, detail: str) -> None:
         super().__init__(detail)
         self.kind = kind
 
 
-def path(*parts):
+def path(*parts: object) -> str:
     """Joins the parts of a path below /v1, so that no name can lead to another resource."""
     return "/".join(urllib.parse.quote(str(part), safe="") for part in parts)
 
 
-def attempts(seconds):
+def attempts(seconds: float) -> Iterator[None]:
     """Yields at once, and then after growing pauses until the time is up."""
     deadline, pause = time.monotonic() + seconds, FIRST_PAUSE_SECONDS
     yield
@@ -66,7 +70,7 @@ class Client:
         self.project = project
         self.timeout = timeout
 
-    def request(self, method, resource, body=None, **query):
+    def request(self, method: str, resource: str, body: Any = None, **query: Any) -> Any:
         """Returns the decoded response, or None if it is empty. Parameters that are None are left out."""
         query = {"project": self.project, **query}
         query = {k: json.dumps(v) if isinstance(v, bool) else v for k, v in query.items() if v is not None}
@@ -92,7 +96,7 @@ class Client:
                     return response
         raise LeveeError("unavailable", f"no meta server is available ({'; '.join(reasons.values())})")
 
-    def find(self, resource, method="GET", body=None, **query):
+    def find(self, resource: str, method: str = "GET", body: Any = None, **query: Any) -> Any:
         """Like `request`, but returns None if the resource does not exist."""
         try:
             return self.request(method, resource, body, **query)
@@ -101,7 +105,7 @@ class Client:
                 raise
             return None
 
-    def items(self, resource, **query):
+    def items(self, resource: str, **query: Any) -> list[Any]:
         """Returns the items of all pages of a list."""
         items, after = [], None
         for _ in range(MAX_PAGES):

@@ -9,7 +9,7 @@ The caller must not run two of these functions for one volume at the same time.
 import urllib.parse
 
 from .api import LeveeError, attempts
-from .volumes import labels, resource, users
+from .volumes import Volumes, labels, resource, users
 
 # The node's name follows. A request is `rw` or `ro`; a status is one of the three below.
 REQUEST = "cinder.request."
@@ -72,6 +72,15 @@ def requested_nodes(volumes, name):
     """Nodes that have left the cluster do not count."""
     keys = labels(volumes.api.find(resource(name)) or {})
     return [node["name"] for node in volumes.api.items("nodes") if REQUEST + node["name"] in keys]
+
+
+def disconnect_idle(volumes: Volumes, name: str) -> None:
+    """Removes the devices that Cinder has no attachment for, and fails if one is open.
+
+    One stays if Cinder crashes during a copy, or deletes two attachments of one host at the same time.
+    """
+    for node in requested_nodes(volumes, name):
+        disconnect(volumes, name, node, force=False)
 
 
 def disconnect_all(volumes, name):

@@ -1,5 +1,7 @@
 """The volume driver. It keeps no state: volumes and snapshots have Cinder's names for them, in one Levee project."""
 
+from __future__ import annotations
+
 import contextlib
 import functools
 import math
@@ -12,12 +14,15 @@ from oslo_log import log
 from oslo_utils import excutils
 from oslo_utils.units import Gi
 
-from . import VERSION, attachments
-from .api import LeveeError, path
+from . import VERSION, attachments, replication
+from .api import Client, LeveeError, path
 from .settings import EXTRA_SPECS, PREFIX, Settings
+from .sites import Sites
 from .volumes import DEPTH, INTERNAL, MANAGED, MAX_DEPTH, SHARED_SNAPSHOT, Volumes, labels, resource, users
 
 LOG = log.getLogger(__name__)
+
+NO_SPACE = {"capacity": 0, "limits": {}, "used": 0, "reported": 0, "provisioned": 0}
 
 OPTIONS = [
     cfg.ListOpt("levee_urls", default=[], help="URLs of the meta servers."),
@@ -27,6 +32,10 @@ OPTIONS = [
     cfg.IntOpt("levee_copies", default=3, min=1, max=5, help="Copies of volumes whose type has no levee:copies."),
     cfg.DictOpt("levee_hosts", default={}, help="HOST:NODE for each host whose node has another name and address."),
     cfg.IntOpt("levee_timeout", default=45, min=1, help="Seconds to wait for the cluster or for a host."),
+    cfg.ListOpt("levee_replicators", default=[], help="HOST:PORT of the first site's replicators."),
+    cfg.IntOpt("levee_replication_interval", default=30, min=5, max=86400, help="Seconds between recovery points."),
+    cfg.IntOpt("levee_lost_after", default=20, min=1, help="Seconds without a response after which a site is lost."),
+    cfg.IntOpt("levee_failover_timeout", default=600, min=1, help="Seconds to wait for a site to catch up."),
 ]
 cfg.CONF.register_opts(OPTIONS, group=configuration.SHARED_CONF_GROUP)
 
@@ -65,6 +74,7 @@ class LeveeDriver(driver.VolumeDriver):
     def __init__(self, *args, **kwargs):
         super().__init__(*args, **kwargs)
         self.configuration.append_config_values(OPTIONS)
+        self._initial_backend_id = kwargs.get("active_backend_id")
 
     @staticmethod
     def get_driver_options():
@@ -72,19 +82,35 @@ class LeveeDriver(driver.VolumeDriver):
 
     @operation
     def do_setup(self, context):
-        conf = self.configuration
-        self._volumes = Volumes(
-            conf.levee_urls, conf.levee_token_file, conf.levee_ca_file, conf.levee_project, conf.levee_timeout
-        )
-        self._api = self._volumes.api
+        self._sites = Sites(self.configuration, self._initial_backend_id)
+
+    @property
+    def _volumes(self) -> Volumes:
+        return self._sites.active.volumes
+
+    @property
+    def _api(self) -> Client:
+        return self._sites.active.api
+
+    @property
+    def _may_limit(self) -> bool:
+        return self._sites.active.may_limit
+
+    def _is_lost(self) -> bool:
+        """The service must start without its active site, because Cinder fails over only a service that is up."""
+        return bool(self._sites.second) and self._sites.active.is_lost()
 
     @operation
     def check_for_setup_error(self):
-        session = self._api.request("GET", "session", project=None)
-        if session.get("project") or session["role"] == "viewer":
-            raise LeveeError("forbidden", "levee_token_file needs an operator's or admin's token without a project")
-        self._may_limit = session["role"] == "admin"
-        self._api.request("GET", path("projects", self._api.project))
+        if self._is_lost():
+            LOG.error("The active %s does not respond.", self._sites.active)
+        else:
+            self._sites.active.check()
+        if other := self._sites.other(self._sites.active):
+            try:
+                other.check()
+            except LeveeError as error:
+                LOG.error("A switch to %s would fail: %s", other, error)
 
     def _init_vendor_properties(self):
         properties = {}
@@ -94,7 +120,8 @@ class LeveeDriver(driver.VolumeDriver):
 
     @operation
     def _update_volume_stats(self):
-        conf, space = self.configuration, self._api.request("GET", "capacity")
+        conf, second, is_lost = self.configuration, self._sites.second, self._is_lost()
+        space = NO_SPACE if is_lost else self._api.request("GET", "capacity")
         usable = space["capacity"] * (space["limits"].get("full_percent") or 100) / 100
         # A new leader has not heard from all disks yet. The others are assumed to be equally full.
         used = space["used"] * space["capacity"] / max(space["reported"], 1)
@@ -112,11 +139,23 @@ class LeveeDriver(driver.VolumeDriver):
             "thin_provisioning_support": True,
             "thick_provisioning_support": False,
             "sparse_copy_volume": True,
-            "QoS_support": self._may_limit,
+            "QoS_support": not is_lost and self._may_limit,
             "consistent_group_snapshot_enabled": True,
             "multiattach": False,
             "shared_targets": False,
+            "replication_enabled": bool(second),
+            "replication_type": ["async"] if second else [],
+            "replication_targets": [second.name] if second else [],
         }
+
+    def failover_host(self, context, volumes, secondary_id: str | None = None, groups=None) -> tuple[str, list, list]:
+        try:
+            timeout = self.configuration.levee_failover_timeout
+            updates = replication.fail_over(self._sites, volumes, secondary_id, timeout)
+        except LeveeError as error:
+            # After any other exception, Cinder would refuse the next attempt.
+            raise exception.InvalidReplicationTarget(reason=str(error)) from error
+        return self._sites.active.name, updates, []
 
     # Volume types
 
@@ -148,10 +187,13 @@ class LeveeDriver(driver.VolumeDriver):
         reason = settings.needs_copy(found)
         if reason:
             LOG.info("Volume %s has to be migrated to get its new type: %s", volume.id, reason)
-        else:
-            self._change_in_place(volume.name, found, settings)
-            self._limit(volume.name, settings)
-        return not reason, None
+            return False, None
+        self._sites.check_allowed(settings.is_replicated)
+        self._change_in_place(volume.name, found, settings)
+        self._limit(volume.name, settings)
+        if not settings.is_replicated and replication.is_replicated(self._sites, volume):
+            self._sites.end_replication(volume.name)
+        return True, replication.start(self._sites, volume.name, settings.is_replicated)
 
     def _change_in_place(self, name: str, found: dict, settings: Settings) -> None:
         """Sets type, class and copies in one request; Levee moves the data afterwards."""
@@ -180,12 +222,16 @@ class LeveeDriver(driver.VolumeDriver):
     @operation
     def create_volume(self, volume):
         settings = self._settings(volume.volume_type)
+        self._sites.check_allowed(settings.is_replicated)
         request = settings.request(volume.name, volume.size * Gi, {MANAGED: "true"})
         with self._creating("volumes", {**request, "class": settings.disk_class}):
             self._limit(volume.name, settings)
+            return replication.start(self._sites, volume.name, settings.is_replicated)
 
     def _clone(self, volume, source, snapshot):
         settings, parent = self._settings(volume.volume_type), self._volumes.get(source)
+        if not _is_temporary(volume):
+            self._sites.check_allowed(settings.is_replicated)
         reason = settings.unfit_parent(parent)
         if reason:
             raise LeveeError("invalid", f"a clone of volume '{source}' cannot have this volume type: {reason}")
@@ -194,26 +240,27 @@ class LeveeDriver(driver.VolumeDriver):
         request = settings.request(volume.name, volume.size * Gi, {MANAGED: "true", DEPTH: str(depth)})
         with self._creating("clones", {**request, "from": {"volume": source, "snapshot": snapshot}}):
             self._limit(volume.name, settings)
-            if depth > MAX_DEPTH and not _is_temporary(volume):
+            if _is_temporary(volume):
+                return None
+            if depth > MAX_DEPTH:
                 self._volumes.flatten(volume.name)
+            return replication.start(self._sites, volume.name, settings.is_replicated)
 
     @operation
     def create_volume_from_snapshot(self, volume, snapshot):
-        self._clone(volume, snapshot.volume_name, snapshot.name)
+        return self._clone(volume, snapshot.volume_name, snapshot.name)
 
     @operation
     def create_cloned_volume(self, volume, src_vref):
         if self._is_cached_image(src_vref):
             # It never changes. Clones of one snapshot share a read cache, and a volume can have only 1,000 snapshots.
             self._volumes.take_snapshots({src_vref.name: SHARED_SNAPSHOT}, INTERNAL)
-            self._clone(volume, src_vref.name, SHARED_SNAPSHOT)
-        else:
-            self._clone_together([volume], [src_vref])
+            return self._clone(volume, src_vref.name, SHARED_SNAPSHOT)
+        return self._clone_together([volume], [src_vref])[0]
 
     def _clone_together(self, volumes, sources):
         with self._volumes.temporary_snapshots([source.name for source in sources]) as snapshot:
-            for volume, source in zip(volumes, sources):
-                self._clone(volume, source.name, snapshot)
+            return [self._clone(volume, source.name, snapshot) for volume, source in zip(volumes, sources)]
 
     def _is_cached_image(self, volume):
         if not self.configuration.safe_get("image_volume_cache_enabled"):
@@ -226,9 +273,13 @@ class LeveeDriver(driver.VolumeDriver):
 
     @operation
     def delete_volume(self, volume):
-        self._remove_forgotten_devices(volume)
+        site = replication.site_of(self._sites, volume)
+        attachments.disconnect_idle(site.volumes, volume.name)
         with conflict_means(exception.VolumeIsBusy(volume_name=volume.name)):
-            self._volumes.delete(volume.name, purge=_is_temporary(volume))
+            if replication.is_replicated(self._sites, volume):
+                site.check_deletable(volume.name)
+                self._sites.end_replication(volume.name)
+            site.volumes.delete(volume.name, purge=_is_temporary(volume))
 
     @operation
     def copy_volume_to_image(self, context, volume, image_service, image_meta):
@@ -256,11 +307,12 @@ class LeveeDriver(driver.VolumeDriver):
     @operation
     def delete_snapshot(self, snapshot):
         with conflict_means(exception.SnapshotIsBusy(snapshot_name=snapshot.name)):
-            self._volumes.delete_snapshot(snapshot.volume_name, snapshot.name)
+            is_at_either_site = self._sites.is_failed_over or replication.is_replicated(self._sites, snapshot.volume)
+            (self._sites if is_at_either_site else self._volumes).delete_snapshot(snapshot.volume_name, snapshot.name)
 
     @operation
     def revert_to_snapshot(self, context, volume, snapshot):
-        self._remove_forgotten_devices(volume)
+        attachments.disconnect_idle(self._volumes, volume.name)
         self._volumes.post(volume.name, "rollback", {"snapshot": snapshot.name})
         # A rollback restores the size as well.
         self._volumes.grow(volume.name, volume.size * Gi)
@@ -284,8 +336,8 @@ class LeveeDriver(driver.VolumeDriver):
     ):
         if not source_vols or not volume_utils.is_group_a_cg_snapshot_type(group):
             raise NotImplementedError()
-        self._clone_together(volumes, source_vols)
-        return None, None
+        updates = self._clone_together(volumes, source_vols)
+        return None, [{"id": volume.id, **update} for volume, update in zip(volumes, updates)]
 
     # Attachments
 
@@ -302,41 +354,37 @@ class LeveeDriver(driver.VolumeDriver):
         if not isinstance(connector.get("host"), str):
             raise exception.InvalidConnectorException(missing="host")
 
-    def _node(self, connector):
+    def _node(self, api, connector):
         host = connector.get("host") or ""
-        return attachments.node_of(self._api, self.configuration.levee_hosts.get(host, host), connector.get("ip"))
+        return attachments.node_of(api, self.configuration.levee_hosts.get(host, host), connector.get("ip"))
 
     @operation
     @coordination.synchronized("levee-{volume.id}")
     def initialize_connection(self, volume, connector, **kwargs):
         mode = "ro" if connector.get("mode") == "ro" else "rw"
-        device = attachments.connect(self._volumes, volume.name, self._node(connector), mode)
+        device = attachments.connect(self._volumes, volume.name, self._node(self._api, connector), mode)
         return {"driver_volume_type": "local", "data": {"device_path": device, "discard": True}}
 
     @operation
     @coordination.synchronized("levee-{volume.id}")
     def terminate_connection(self, volume, connector, force=False, **kwargs):
+        volumes = replication.site_of(self._sites, volume).volumes
         if not connector:
-            attachments.disconnect_all(self._volumes, volume.name)
+            attachments.disconnect_all(volumes, volume.name)
             return
         # Two attachments on one host share the device, such as while Nova resizes an instance.
         hosts = [attachment.connector.get("host") for attachment in volume.volume_attachment if attachment.connector]
         if hosts.count(connector.get("host")) > 1:
             return
         try:
-            node = self._node(connector)
+            node = self._node(volumes.api, connector)
         except LeveeError as error:
             # The host may have left the cluster. But a device that no other attachment explains could be its own.
             others = set(hosts) - {connector.get("host")}
-            if error.kind != "not-found" or len(attachments.requested_nodes(self._volumes, volume.name)) > len(others):
+            if error.kind != "not-found" or len(attachments.requested_nodes(volumes, volume.name)) > len(others):
                 raise
         else:
-            attachments.disconnect(self._volumes, volume.name, node, force)
-
-    def _remove_forgotten_devices(self, volume):
-        """One stays if Cinder crashes during a copy, or deletes two attachments of one host at the same time."""
-        for node in attachments.requested_nodes(self._volumes, volume.name):
-            attachments.disconnect(self._volumes, volume.name, node, force=False)
+            attachments.disconnect(volumes, volume.name, node, force)
 
     @classmethod
     def clean_volume_file_locks(cls, volume_id):
@@ -363,9 +411,11 @@ class LeveeDriver(driver.VolumeDriver):
         reason = settings.unfit(found)
         if reason:
             raise exception.ManageExistingVolumeTypeMismatch(reason=reason)
+        self._sites.check_allowed(settings.is_replicated)
         self._apply(found["name"], settings)
         self._volumes.grow(found["name"], _gib(found) * Gi)
         self._adopt(volume.name, found["name"])
+        return replication.start_adopted(self._sites, volume.name, settings.is_replicated)
 
     @operation
     def manage_existing_snapshot_get_size(self, snapshot, existing_ref):
@@ -388,6 +438,8 @@ class LeveeDriver(driver.VolumeDriver):
 
     @operation
     def unmanage(self, volume):
+        if replication.is_replicated(self._sites, volume):
+            self._sites.end_replication(volume.name)
         self._disown(volume.name)
 
     @operation

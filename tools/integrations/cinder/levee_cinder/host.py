@@ -4,6 +4,8 @@ It has no state of its own, and each device has its own process, so it may be ki
 volume without a label for its node, and never removes a working device that is in use.
 """
 
+from __future__ import annotations
+
 import argparse
 import concurrent.futures
 import fcntl
@@ -18,7 +20,7 @@ import time
 
 from .api import LeveeError
 from .attachments import FAILED, MAPPED, REQUEST, STATUS, WORKING, node_of
-from .volumes import Volumes, labels, resource, users
+from .volumes import Volumes, is_standby, labels, resource, users
 
 WORKERS = 16
 API_SECONDS = 30
@@ -90,6 +92,11 @@ class Host:
 
     def reconcile(self, name):
         volume = self.volumes.api.find(resource(name)) or {}
+        if is_standby(volume):
+            # Its labels are copies of the primary's, where a node may have this one's name.
+            if self.status in labels(volume) and self.mapping(name):
+                self.levee("unmap", name, "--force")
+            return
         if self.status not in labels(volume):
             if self.request not in labels(volume):
                 return
@@ -110,7 +117,7 @@ class Host:
     def adjust_device(self, volume):
         """Returns the new status."""
         name, mode = volume["name"], labels(volume).get(self.request)
-        mapping = next((it for it in self.levee("mapped") if it["name"] == self.volumes.full_name(name)), None)
+        mapping = self.mapping(name)
         if mode is None:
             if mapping:
                 # Requests to a device that was cut off would wait forever, and keep it open.
@@ -122,6 +129,9 @@ class Host:
         if not mapping or mapping["pid"] is None:
             self.levee("map", name, "--node", self.node, *(["--read-only"] if mode == "ro" else []))
         return MAPPED
+
+    def mapping(self, name: str) -> dict | None:
+        return next((it for it in self.levee("mapped") if it["name"] == self.volumes.full_name(name)), None)
 
     def levee(self, *arguments):
         command = ["levee", "--json", "--project", self.volumes.api.project, *arguments]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from .api import LeveeError
 
 PREFIX = "levee:"
+TRUE_WORDS = ("1", "t", "true", "on", "y", "yes")
 EXTRA_SPECS = {
     "copies": ("integer", "Copies of every block."),
     "min_copies": ("integer", "Copies that must be durable before a write is acknowledged."),
@@ -39,6 +40,9 @@ class Settings:
         self.disk_class = specs.get("disk_class")
         self.encrypt = _boolean("encrypt", specs.get("encrypt", "false"))
         self.volume_type = specs.get("volume_type", volume_type)
+        # Only this form counts for Cinder, too.
+        words = str(extra_specs.get("replication_enabled", "")).lower().split()
+        self.is_replicated = len(words) == 2 and words[0] == "<is>" and words[1] in TRUE_WORDS
         self.policy = _policy(qos) if qos and qos.consumer != "front-end" else {}
 
     def request(self, name, size, labels):

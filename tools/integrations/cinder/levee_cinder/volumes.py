@@ -1,11 +1,14 @@
 """The volumes and snapshots of one project, by name. Nothing here knows Cinder's objects."""
 
+from __future__ import annotations
+
 import contextlib
 import uuid
+from typing import Any
 
 from .api import Client, LeveeError, attempts, path, read_token
 
-# Labels: Cinder has a record of it; a snapshot that the driver took for itself; the ancestors of a clone.
+# Labels: Cinder has a record of it; a snapshot that is deleted with its volume; the ancestors of a clone.
 MANAGED = "cinder.managed"
 INTERNAL = "cinder.internal"
 DEPTH = "cinder.depth"
@@ -15,11 +18,15 @@ FLATTEN_SECONDS = 24 * 3600
 SHARED_SNAPSHOT = "image-cache"
 
 
-def labels(thing):
+def labels(thing: dict[str, Any]) -> dict[str, str]:
     return thing.get("labels", {})
 
 
-def users(volume):
+def is_standby(volume: dict[str, Any]) -> bool:
+    return (volume.get("replication") or {}).get("role") == "standby"
+
+
+def users(volume: dict[str, Any]) -> list[str]:
     """The nodes that the volume is attached to: two during a migration."""
     migration, attachment = volume.get("migration"), volume.get("attachment")
     if migration:
@@ -27,12 +34,14 @@ def users(volume):
     return [attachment["node_name"]] if attachment and not attachment.get("repair") else []
 
 
-def resource(volume, snapshot=None):
+def resource(volume: str, snapshot: str | None = None) -> str:
     return path("volumes", volume) if snapshot is None else path("volumes", volume, "snapshots", snapshot)
 
 
 class Volumes:
-    def __init__(self, urls, token_file, ca_file, project, timeout):
+    def __init__(
+        self, urls: list[str], token_file: str | None, ca_file: str | None, project: str, timeout: int
+    ) -> None:
         token = None
         if token_file:
             try:
@@ -41,20 +50,20 @@ class Volumes:
                 raise LeveeError("invalid", f"cannot read the token in {token_file}: {error.strerror}") from None
         self.api = Client(urls, token, ca_file, project, timeout)
 
-    def full_name(self, name):
+    def full_name(self, name: str) -> str:
         return name if self.api.project == "default" else f"{self.api.project}:{name}"
 
-    def get(self, volume, snapshot=None):
+    def get(self, volume: str, snapshot: str | None = None) -> Any:
         return self.api.request("GET", resource(volume, snapshot))
 
-    def label(self, volume, changes, snapshot=None):
+    def label(self, volume: str, changes: dict[str, str | None], snapshot: str | None = None) -> Any:
         """None removes a label. Returns the state right after the change."""
         return self.api.request("PATCH", resource(volume, snapshot), {"labels": changes})
 
     def post(self, volume, action, body=None, **query):
         return self.api.request("POST", path("volumes", volume, action), body, **query)
 
-    def grow(self, name, size):
+    def grow(self, name: str, size: int) -> None:
         if self.get(name)["size"] < size:
             self.post(name, "resize", {"size": size})
 
@@ -65,14 +74,14 @@ class Volumes:
             raise LeveeError("timeout", f"volume '{name}' is still being flattened: try again later")
         self.label(name, {DEPTH: None})
 
-    def delete(self, name, purge):
+    def delete(self, name: str, purge: bool) -> None:
         if self.api.find(resource(name)):
             for snapshot in self.api.items("snapshots", volume=name, label=INTERNAL):
                 if snapshot["state"] != "deleting":
                     self.delete_snapshot(name, snapshot["name"])
             self.api.find(resource(name), "DELETE", purge=purge)
 
-    def delete_snapshot(self, volume, snapshot):
+    def delete_snapshot(self, volume: str, snapshot: str) -> None:
         self.api.find(resource(volume, snapshot), "DELETE")
 
     def take_snapshots(self, names, label):

@@ -13,7 +13,7 @@ from levee_cinder.volumes import Volumes
 
 WORK = Path(os.environ["WORK"])
 ACCESS = os.environ["LEVEE_CLUSTER"].split(","), os.environ["LEVEE_TOKEN_FILE"], os.environ["LEVEE_CA_FILE"]
-LINKS = {"node-1": Path("/dev/levee"), "node-2": WORK / "node-2/dev"}
+LINKS = {"node-1": Path("/dev/levee"), "node-2": WORK / "node-2/dev", "site-b": WORK / "site-b/dev"}
 BLOCK = 4096
 
 volumes = Volumes(*ACCESS, "openstack", timeout=180)

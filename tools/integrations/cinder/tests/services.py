@@ -7,7 +7,7 @@ monkey_patch.patch()
 import datetime
 import shutil
 import sys
-import threading
+import time
 import uuid
 from pathlib import Path
 
@@ -57,6 +57,23 @@ def authenticate(request, original=auth._set_request_context, **fields):
     return original(request, **fields)
 
 
+def serve_replicated() -> None:
+    """Starts the back end `replicated`, or restarts it, whenever a test creates a file."""
+    config.CONF.register_opt(volume.host_opt, group="replicated")
+    request, running = Path("restart-replicated"), None
+    while True:
+        time.sleep(0.2)
+        if request.exists():
+            if running:
+                running.stop()
+                running.wait()
+            running = service.Service.create(
+                binary="cinder-volume", host="controller@replicated", service_name="replicated"
+            )
+            running.start()
+            request.unlink()
+
+
 def main():
     auth._set_request_context = authenticate
     glance.GlanceImageService = Images
@@ -72,7 +89,7 @@ def main():
     service.Service.create(binary="cinder-backup", service_name="backup").start()
     service.WSGIService("osapi_volume").start()
     Path("ready").touch()
-    threading.Event().wait()
+    serve_replicated()
 
 
 main()
