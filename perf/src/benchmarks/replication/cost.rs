@@ -107,7 +107,7 @@ pub fn bytes(sites: &[Site; 2], seed: u64) -> Result<Figures> {
     let before = first.proxy.received();
     set_link_down(sites, false);
     first.wait_for_role("superseded")?;
-    first.cluster.detach(VOLUME, Duration::from_secs(60))?;
+    first.detach(VOLUME)?;
     first.act("rejoin", &[])?;
     second.sync()?;
     let failback = (first.proxy.received() - before) as f64 / SIZE as f64;

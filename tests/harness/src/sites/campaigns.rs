@@ -92,7 +92,7 @@ impl<'a> Campaign<'a> {
         // Ends the pause between attempts. The timeout is expected: the other site has not rejoined yet.
         _ = new.act("sync", &["--timeout", "1ms"]);
         old.wait_for_role("superseded")?;
-        VOLUMES.iter().try_for_each(|volume| old.cluster.detach(volume, TIMEOUT))?;
+        VOLUMES.iter().try_for_each(|volume| old.detach(volume))?;
         let rejoined = old.act("rejoin", &[])?;
         let snapshot = rejoined["unshipped"].as_str().context("the rejoin has kept no snapshot")?;
         new.sync()?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::{NODE, Site, TIMEOUT};
+use super::{NODE, Site};
 use crate::guest::{BLOCK, Guest};
 use crate::rng::Rng;
 
@@ -47,7 +47,7 @@ impl History {
 
     pub fn detach(&mut self, site: &Site) -> Result<()> {
         self.guests.drain(..).for_each(Guest::close);
-        self.volumes.iter().try_for_each(|volume| site.cluster.detach(volume, TIMEOUT))
+        self.volumes.iter().try_for_each(|volume| site.detach(volume))
     }
 
     /// Writes random blocks. Each write begins after the one before has completed.
@@ -90,7 +90,7 @@ impl History {
     pub fn verify_snapshots(&self, site: &Site, snapshot: &str, image: &Image) -> Result<()> {
         let names: Vec<String> = self.volumes.iter().map(|volume| format!("{volume}@{snapshot}")).collect();
         ensure!(read(&mut connect(site, &names)?)? == *image, "the snapshots {snapshot} lack writes");
-        names.iter().try_for_each(|name| site.cluster.levee(&["volume", "detach", name, "--force"]).map(drop))
+        names.iter().try_for_each(|name| site.detach(name))
     }
 
     fn image_at(&self, newest: u64) -> Image {

@@ -119,6 +119,11 @@ impl Site {
         self.cluster.levee(&command).with_context(|| format!("at site {}", self.name))
     }
 
+    /// A primary's replicator may give the volume a gateway again at once, so this does not wait for it to have none.
+    pub fn detach(&self, volume: &str) -> Result<()> {
+        self.cluster.levee(&["volume", "detach", volume, "--force"]).map(drop)
+    }
+
     pub fn sync(&self) -> Result<Value> {
         self.act("sync", &["--timeout", "5m"])
     }

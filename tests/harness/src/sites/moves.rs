@@ -139,7 +139,7 @@ impl<'a> Fleet<'a> {
         };
         let ((source, sender), (target, receiver)) = (look(&self.sites[0])?, look(&self.sites[1])?);
         let is_primary = |group: &Value| group["role"] == "primary";
-        let is_used = |volume: &Value| !volume["attachment"].is_null();
+        let is_used = |volume: &Value| volume["attachment"]["repair"] == false;
         Ok(Some(match (source, sender, receiver) {
             (None, None, None) => Step::Done,
             (None, ..) => Step::SourceDeleted,
