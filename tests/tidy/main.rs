@@ -199,6 +199,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
     ("tests/harness/src/load/driver.rs", "buffers handed to the user-space block driver"),
+    ("tests/harness/src/sites/mod.rs", "a child asks to be killed with its parent"),
     ("tests/harness/tests/backend/channel.rs", "descriptors received over a socket"),
     ("rdma/src/options.rs", "a setting of the C allocator"),
     ("rdma/src/recv.rs", "receiving into uninitialised memory"),

@@ -28,18 +28,22 @@ fn worst(group: &ReplicationGroup) -> Option<Condition> {
         let held = is(ConditionWord::Held, Severity::Error, &format!("is suspended: {why}"));
         let held =
             held.doing(format!("if the other site has the good data, make it the primary, and run {rejoin} here"));
+        let force = match group.role {
+            SiteRole::Standby => format!("`levee replication promote {name} --force --content point`"),
+            _ => force,
+        };
         return Some(held.doing(format!("if this site has it, run {force}; both ways copy everything again")));
     }
     if group.has_two_primaries {
         let doubled = is(ConditionWord::Doubled, Severity::Error, "has two primaries: the other site is superseded");
-        return Some(
-            doubled.doing(format!("at the other site, stop the guests, detach the volumes, and run {rejoin}")),
-        );
+        return Some(doubled.doing("at the other site, stop the guests, detach the volumes, and rejoin the group"));
     }
     if group.has_final_point {
-        let place = if group.role == SiteRole::Standby { "here" } else { "at the other site" };
         let demoted = is(ConditionWord::Awaited, Severity::Info, "has no primary");
-        return Some(demoted.doing(format!("run `levee replication promote {name}` {place}")));
+        return Some(demoted.doing(match group.role {
+            SiteRole::Standby => format!("run `levee replication promote {name}`"),
+            _ => "promote it at the other site".into(),
+        }));
     }
     let lag = group.lag_ms.map(|ms| format!("lags by {}", show_time(ms / 1000)));
     if !group.is_behind {

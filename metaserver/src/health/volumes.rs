@@ -3,6 +3,7 @@
 use super::condition::{Doing, condition};
 use super::packs;
 use super::view::View;
+use super::words::is_only_replicated;
 use crate::observed::damage::Damage;
 use levee_meta_state::Volume;
 use levee_meta_state::limits::MAX_FAILOVERS_IN_A_ROW;
@@ -51,7 +52,7 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
         stranded.extend((degraded.lost > 0).then_some(id));
     }
     stranded.into_iter().take(MAX_CONDITIONS).for_each(|id| advise_salvage(view, id, &mut found));
-    for (id, at) in view.state.repairs().filter(|(_, at)| !view.is_down(at.node)) {
+    for (id, at) in view.state.repairs().filter(|(id, at)| !view.is_down(at.node) && !is_only_replicated(view, *id)) {
         let Some(volume) = view.state.volume(id) else { continue };
         let work = if volume.history().pack.is_some() { "packed" } else { "repaired" };
         let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(at.node));

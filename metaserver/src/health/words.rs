@@ -4,7 +4,7 @@ use super::view::View;
 use crate::observed::reports::is_full;
 use levee_meta_state::Disk;
 use levee_proto::api::*;
-use levee_proto::{DiskId, NodeId};
+use levee_proto::{DiskId, NodeId, VolumeId};
 
 /// `up, slow, draining`
 pub fn node(view: &View<'_>, id: NodeId) -> String {
@@ -102,9 +102,16 @@ fn stage(view: &View<'_>, volume: &VolumeInfo) -> String {
         Some(at) if at.repair && volume.cold.as_ref().is_some_and(|cold| cold.packing) => {
             format!("detached (being packed on {})", at.node_name)
         }
+        Some(at) if at.repair && is_only_replicated(view, volume.id) => "detached".into(),
         Some(at) if at.repair => format!("detached (being repaired on {})", at.node_name),
         Some(at) => gateway(view, at.node, at.report.as_ref()),
     }
+}
+
+/// Whether a detached volume has its gateway for a replicator, and has nothing to repair.
+pub fn is_only_replicated(view: &View<'_>, id: VolumeId) -> bool {
+    let is_whole = |report: &VolumeReport| report.degraded_chunks == 0;
+    view.state.is_kept_open(id) && view.observed.report(view.state, id).is_none_or(is_whole)
 }
 
 /// What the gateway of an attached volume does.

@@ -2,16 +2,18 @@
 //!
 //! `golden/commands.jsonl` has every kind of command, one a line, in an order in which they have something to work on;
 //! `golden/outcomes.jsonl` says for each its level, its weight, whether it takes an idempotency key, and what came of
-//! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end. The files `pack-*` are
-//! the same for packs, which need a cluster of their own.
+//! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end. The files `pack-*` and
+//! `replication-*` are the same for subjects that need a cluster of their own.
 
 use levee_meta_state::{Change, Command, State};
 
-const COMMANDS: &str = include_str!("golden/commands.jsonl");
+fn path(name: &str) -> String {
+    format!("{}/tests/state/golden/{name}", env!("CARGO_MANIFEST_DIR"))
+}
 
 /// Compares with a golden file; with `LEVEE_BLESS=1` it writes the file instead, for `git diff` to show the change.
 fn compare(name: &str, found: &str) {
-    let path = format!("{}/tests/state/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = path(name);
     if std::env::var_os("LEVEE_BLESS").is_some() {
         std::fs::write(&path, found).expect("a writable source tree");
     }
@@ -20,7 +22,8 @@ fn compare(name: &str, found: &str) {
     assert_eq!(found.len(), golden.len(), "{name}");
 }
 
-fn replay(commands: &str, prefix: &str) {
+fn replay(prefix: &str) {
+    let commands = std::fs::read_to_string(path(&format!("{prefix}commands.jsonl"))).expect("a golden file");
     let mut state = State::default();
     let mut outcomes = String::new();
     for line in commands.lines() {
@@ -39,12 +42,17 @@ fn replay(commands: &str, prefix: &str) {
 
 #[test]
 fn commands_answers_and_snapshots_keep_their_forms() {
-    replay(COMMANDS, "");
+    replay("");
 }
 
 #[test]
 fn those_of_packs_keep_their_forms() {
-    replay(include_str!("golden/pack-commands.jsonl"), "pack-");
+    replay("pack-");
+}
+
+#[test]
+fn those_of_replication_keep_their_forms() {
+    replay("replication-");
 }
 
 #[test]

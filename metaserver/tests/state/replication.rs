@@ -1,7 +1,9 @@
 //! What a replication group refuses, and what it does after a recovery. The simulator covers transfers and faults.
 
 use crate::common::*;
-use levee_meta_state::{Command, DeleteGroup, DeleteVolume, Detach, EndJob, OnGroup, OnVolume, Recover, State};
+use levee_meta_state::{
+    Command, Decider, DeleteGroup, DeleteVolume, Detach, EndJob, OnGroup, OnVolume, Recover, Rejoin, State,
+};
 use levee_proto::api::*;
 use uuid::Uuid;
 
@@ -89,6 +91,7 @@ fn users_neither_see_nor_attach_a_recovery_point() {
     assert_refused(attach(&mut site.state, &name, None), "belongs to a recovery point");
     site.step(ReplicatorStep::Read { point: point.id, keys: vec![point.snapshots[0].key] }).unwrap();
     assert_refused(attach(&mut site.state, &name, None), "belongs to a recovery point");
+    assert_eq!(site.state.volumes_after("", 10).len(), 1);
     assert_refused(site.state.apply(&DeleteVolume { name: "v".into() }), "levee replication remove g v");
     site.state.apply(&on(DeleteGroup { delete_volumes: false })).unwrap();
     site.state.check().unwrap();
@@ -143,6 +146,26 @@ fn a_recovery_suspends_the_group_until_the_operator_chooses_its_content() {
     assert_eq!(site.state.replication_group("g", 1000).unwrap().status, "suspended");
     assert_eq!(kind(site.step(ReplicatorStep::Commit { at_ms: 0 })), ProblemKind::Fenced);
     assert_refused(site.state.apply(&on(DeleteGroup { delete_volumes: false })), "--force --content point");
+}
+
+#[test]
+fn a_suspended_primary_rejoins_only_a_promoted_site() {
+    let mut site = Site::primary();
+    site.state.apply(&Command::Recover(Recover { at_ms: 1000 })).unwrap();
+    assert_refused(site.state.apply(&on(Rejoin)), "promote that site");
+}
+
+#[test]
+fn a_standby_that_has_lost_chunks_is_not_up_to_date() {
+    let mut site = Site::standby();
+    let epoch = open(&mut site.state, "v", 101).unwrap().epoch;
+    allocate(&mut site.state, "v", epoch, &[0]).unwrap();
+    site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+    let confirm = ReplicatorStep::Confirm { point: site.seal().id, at_ms: 0, settings: None };
+    set_disk(&mut site.state, 2, DiskState::Dead, Decider::Operator);
+    site.step(confirm.clone()).unwrap();
+    set_disk(&mut site.state, 3, DiskState::Dead, Decider::Operator);
+    assert_refused(site.step(confirm), "has lost data");
 }
 
 #[test]

@@ -116,7 +116,11 @@ def rejoin(former, primary):
     for volume in VOLUMES:
         former.levee("volume", "detach", "--force", volume)
     set_link((former, primary), True)
-    assert former.levee("replication", "rejoin", GROUP, "--timeout", "100s")["role"] == "standby"
+    group = former.levee("replication", "rejoin", GROUP, "--timeout", "100s")
+    assert group["role"] == "standby"
+    primary.levee("replication", "sync", GROUP, "--timeout", "100s")
+    # A volume can keep the data of only 32 rollbacks.
+    former.levee("snapshot", "delete", *(f"{volume}@{group['unshipped']}" for volume in VOLUMES))
 
 
 @pytest.mark.root

@@ -15,6 +15,7 @@ use crate::local;
 use crate::output::Output;
 use crate::services::{csi, docker, libvirt_hook, map, nbd, replicator};
 use clap::CommandFactory;
+use levee_options::pages::Shell;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
 use serde_json::json;
 
@@ -69,10 +70,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Audit { after } => audit::audit(&cluster::connect(global)?, *after, out).await,
         Command::Doctor => doctor::doctor(&cluster::connect(global)?, out).await,
         Command::Version => version::show(cluster::connect(global), out).await,
-        Command::Completion { shell } => {
-            let script = levee_options::pages::completion(Cli::command(), *shell);
-            out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
-        }
+        Command::Completion { shell } => completion(*shell, out),
         Command::Map(args) => map::map(args, global, out).await,
         Command::Unmap(args) => map::unmap(args, global, out).await,
         Command::Mapped => map::mapped(out),
@@ -84,6 +82,11 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
+}
+
+fn completion(shell: Shell, out: &Output) -> anyhow::Result<()> {
+    let script = levee_options::pages::completion(Cli::command(), shell);
+    out.result(&json!({ "shell": shell.to_string(), "script": script }), || script.clone())
 }
 
 async fn run_disk(command: &Disk, cli: &Cli, out: &Output) -> anyhow::Result<()> {

@@ -153,6 +153,8 @@ pub const REPLICATION_SILENCE: Duration = Duration::from_secs(30);
 pub const REPLICATION_CONNECT: Duration = Duration::from_secs(10);
 /// How long a connection that is closed may take to deliver its last message.
 pub const REPLICATION_LINGER: Duration = Duration::from_secs(2);
+/// A volume that completes no request of a replicator for this long ends the session, so that the group reports it.
+pub const REPLICATION_STALL: Duration = Duration::from_secs(45);
 /// Largest message between replicators before compression, bytes.
 pub const MAX_REPLICATION_MESSAGE: usize = 4 << 20;
 /// Connections that a replicator accepts: one for each group, and as many that are ending.

@@ -50,9 +50,7 @@ fn check_follows(peer: &SiteState, group: &GroupProgress) -> Result<()> {
     match peer.role {
         SiteRole::Standby if peer.is_suspended => Err(Error::failed("the group is suspended at the other site")),
         SiteRole::Standby => Ok(()),
-        _ => {
-            Err(Error::failed(format!("the other site was a primary too: run `levee replication rejoin {name}` there")))
-        }
+        _ => Err(Error::failed(format!("the other site was a primary too: rejoin group '{name}' there"))),
     }
 }
 

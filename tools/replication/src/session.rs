@@ -84,7 +84,10 @@ pub fn one_line(error: &Error) -> String {
 /// The next message, unless it reports an error.
 pub async fn next(link: &impl Link) -> Result<Message> {
     match link.receive().await? {
-        Message::Failed(why) => Err(Error::failed(format!("the other site: {}", one_line(&Error::failed(why))))),
+        Message::Failed(why) => {
+            // Commands in backquotes would be completed with this site's address.
+            Err(Error::failed(format!("the other site: {}", one_line(&Error::failed(why)).replace('`', "\""))))
+        }
         message => Ok(message),
     }
 }

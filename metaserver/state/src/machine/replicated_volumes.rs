@@ -34,9 +34,14 @@ impl State {
 
     /// Whether only a replicator does I/O to it. The group's rate applies to that, instead of the volume's limits.
     pub(crate) fn is_replicators(&self, id: VolumeId) -> bool {
+        self.is_standby(id) || self.reads_point(id)
+    }
+
+    /// Whether it is the read-only volume through which a replicator reads a recovery point.
+    pub(crate) fn reads_point(&self, id: VolumeId) -> bool {
         let read = self.volume(id).filter(|volume| volume.read_only).and_then(|reader| reader.parent);
         let snapshot = read.and_then(|of| self.volume(of.volume)?.history().snapshots.get(&of.version));
-        self.is_standby(id) || snapshot.is_some_and(|snapshot| snapshot.is_point)
+        snapshot.is_some_and(|snapshot| snapshot.is_point)
     }
 
     /// Whether a replicator needs the volume's gateway for its differences, also while no guest uses it.
@@ -48,10 +53,13 @@ impl State {
     pub(crate) fn check_not_replicated(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
         let Some(ReplicatedGroup { name: group, role, .. }) = self.replication_of(id) else { return Ok(()) };
         let name = &self.tables.volumes[&id].name;
-        let place = if *role == SiteRole::Primary { "" } else { " at the primary site" };
+        let remove = match role {
+            SiteRole::Primary => format!("run `levee replication remove {group} {name}`"),
+            _ => "remove it from the group at the primary site".into(),
+        };
         Err(conflict(format!(
-            "volume '{name}' belongs to replication group '{group}', so it cannot be {what}: run `levee replication \
-             remove {group} {name}`{place}, or `levee replication delete {group}`"
+            "volume '{name}' belongs to replication group '{group}', so it cannot be {what}: {remove}, or run `levee \
+             replication delete {group}`"
         )))
     }
 

@@ -47,7 +47,7 @@ impl State {
         // Names of hidden volumes begin with '.', all others come after '/'.
         let above = (Bound::Excluded(format!("{prefix}{}", after.max("/"))), Bound::Unbounded);
         let near = self.index.volume_by_name.range(above).take_while(move |(name, _)| name.starts_with(&prefix));
-        near.filter(move |(name, _)| scope.covers(name)).map(|(_, id)| *id)
+        near.filter(move |(name, _)| scope.covers(name)).map(|(_, id)| *id).filter(|id| !self.reads_point(*id))
     }
 
     pub fn volume_named(&self, name: &str) -> Result<VolumeInfo, Problem> {

@@ -140,8 +140,8 @@ impl Change for OnGroup<DeleteGroup> {
             group.volumes().into_iter().try_for_each(|volume| state.check_deletable(volume))?;
         } else if group.role == SiteRole::Standby && group.suspended.is_some() && !group.points.is_empty() {
             return Err(conflict(format!(
-                "the volumes of suspended group '{0}' may hold half a transfer: choose their content first, with `levee \
-                 replication promote {0} --force --content point`, or add --delete-volumes",
+                "the volumes of suspended group '{0}' may hold half a transfer: choose their content first, with \
+                 `levee replication promote {0} --force --content point`, or add --delete-volumes",
                 was.name
             )));
         }

@@ -127,7 +127,22 @@ impl State {
             return Err(conflict("the standby's last recovery point is not complete yet"));
         }
         self.check_version_is_known()?;
+        self.check_standby_has_data(id)?;
         group.volumes().into_iter().try_for_each(|volume| self.check_decryptable(volume))
+    }
+
+    /// A standby that has lost chunks must not count as up to date.
+    pub(super) fn check_standby_has_data(&self, id: Uuid) -> Result<(), Problem> {
+        let group = self.replicated(id);
+        // Otherwise every cycle would visit all chunks.
+        if group.role != SiteRole::Standby || self.tables.disks.values().all(|disk| disk.death.is_none()) {
+            return Ok(());
+        }
+        let mut volumes = group.members.values().map(|member| &self.tables.volumes[&member.volume]);
+        match volumes.find(|volume| self.has_lost_quorum(volume)) {
+            Some(volume) => Err(conflict(format!("the standby of volume '{}' has lost data with a disk", volume.name))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the volumes to the base, and plans the transfer from its beginning.

@@ -52,10 +52,13 @@ impl Change for OnGroup<PromoteGroup> {
         }
         let is_planned = group.role == SiteRole::Standby && state.has_final_point(group);
         if !is_planned && !self.request.force && !mutant!("a promotion needs no final point") {
-            return Err(conflict(format!(
-                "group '{name}' has not received a final recovery point: run `levee replication demote {name}` at \
-                 the other site, or give up that site's latest writes with --force"
-            )));
+            return Err(conflict(match group.suspended {
+                Some(_) => format!("group '{name}' is suspended: add --force if this site has the good data"),
+                None => format!(
+                    "group '{name}' has not received a final recovery point: demote it at the other site, or give up \
+                     that site's latest writes with --force"
+                ),
+            }));
         }
         state.check_settled(id)?;
         if group.role == SiteRole::Standby {
@@ -89,7 +92,7 @@ impl Change for OnGroup<Rejoin> {
     fn apply(&self, state: &mut State) -> Result<ReplicationGroup, Problem> {
         let (name, (id, group)) = (&self.name, state.replicated_group(&self.name)?);
         let was_standby = group.role == SiteRole::Standby;
-        if group.suspended.is_none() && group.role != SiteRole::Superseded {
+        if group.role.sends() || was_standby && group.suspended.is_none() {
             return match was_standby {
                 true => Ok(state.group_info(id, state.clock_ms())),
                 false => Err(conflict(format!(
@@ -157,6 +160,9 @@ impl State {
             )),
             (Some(_), false) => Err(format!("the recovery points of group '{name}' are not in doubt: omit --content")),
             (Some(PromotedContent::Current), true) if has_data => Ok(None),
+            (Some(PromotedContent::Point), true) if has_data && point.is_none() => {
+                Err(format!("group '{name}' has lost its recovery points: only `--content current` is left"))
+            }
             _ => point.map(Some).ok_or_else(|| format!("group '{name}' has not received a complete recovery point")),
         };
         let point = point.map_err(conflict)?;

@@ -127,6 +127,7 @@ impl State {
         at_ms: u64,
         settings: Option<ReplicationSettings>,
     ) -> Result<(), Problem> {
+        self.check_standby_has_data(id)?;
         let now_ms = self.clock_ms();
         let group = self.replicated_mut(id);
         let newest = group.points.last_mut().filter(|newest| newest.id == point && !newest.is_doubtful);

@@ -6,10 +6,14 @@ use levee_proto::api::{EventKind, Problem, REPLICATION_SUBJECT, Severity, SiteRo
 use levee_proto::{NodeId, VolumeId};
 use uuid::Uuid;
 
+pub(super) fn drained(node: &str) -> String {
+    format!("the replicator's node '{node}' is being drained: start a replicator on another node")
+}
+
 impl State {
     pub(super) fn replicator_node(&self, name: &str) -> Result<NodeId, Problem> {
         let node = self.node_id(name)?;
-        if self.takes_volumes(node) { Ok(node) } else { Err(conflict(format!("node '{name}' is being drained"))) }
+        if self.takes_volumes(node) { Ok(node) } else { Err(conflict(drained(name))) }
     }
 
     pub(super) fn begin_session(&mut self, id: Uuid, node: NodeId) -> u64 {

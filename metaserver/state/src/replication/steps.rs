@@ -4,6 +4,7 @@ use crate::limits::VOLUME_WEIGHT;
 use crate::machine::{
     Answer, Change, LABEL_WEIGHT, REPLICATION, State, Thing, conflict, fenced, not_found, volume_thing,
 };
+use crate::replication::sessions::drained;
 use crate::replication::validate::validate_step;
 use levee_probe::mutant;
 use levee_proto::api::{GroupProgress, OfferedVolume, Problem, ReplicatorRequest, ReplicatorStep, SiteRole};
@@ -90,8 +91,12 @@ impl State {
         match step {
             Renew => {}
             Release { problem } => {
+                let node = self.replicated(id).session.map(|session| session.node);
+                let drained = node.filter(|node| !self.takes_volumes(*node)).map(|node| drained(&self.node_name(node)));
                 self.end_session(id);
-                problem.iter().for_each(|problem| self.replicated_mut(id).problem = Some(problem.clone()));
+                if let Some(problem) = drained.or_else(|| problem.clone()) {
+                    self.replicated_mut(id).problem = Some(problem);
+                }
             }
             Delivered { point, sent_bytes } => self.delivered(id, *point, *sent_bytes)?,
             Confirm { point, at_ms, settings } => self.confirm(id, *point, *at_ms, *settings)?,

@@ -51,11 +51,12 @@ impl State {
                 ),
                 () => format!("other snapshots keep data of {MAX_HIDDEN} earlier rollbacks; delete some of them"),
             };
-            conflict(format!(
-                "volume '{}' cannot be rolled back: {reason}, or clone the snapshot with `levee volume create NAME \
-                 --from {name}`",
-                name.volume
-            ))
+            let is_point = volume.history().snapshots.values().any(|it| it.is_point && it.name == name.snapshot);
+            let other_way = match is_point {
+                true => String::new(),
+                false => format!(", or clone the snapshot with `levee volume create NAME --from {name}`"),
+            };
+            conflict(format!("volume '{}' cannot be rolled back: {reason}{other_way}", name.volume))
         })
     }
 }

@@ -40,7 +40,7 @@ impl Attach {
     /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
     fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
         state.check_primary(id, "attached")?;
-        if state.is_replicators(id) && !state.is_standby(id) {
+        if state.reads_point(id) {
             return Err(in_point(&self.name));
         }
         state.check_decryptable(id)?;

@@ -28,7 +28,7 @@ impl Change for Flatten {
         state.check_not_replicated(id, "flattened")?;
         if volume.history().snapshots.values().any(|snapshot| snapshot.is_point) {
             return Err(conflict(format!(
-                "`levee replication test` has made clones of volume '{name}': flatten them first, or delete them for good"
+                "`levee replication test` has cloned volume '{name}': flatten the clones first, or purge them"
             )));
         }
         if let Some(which) = named(volume.history().snapshots.values()) {

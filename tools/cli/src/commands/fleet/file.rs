@@ -40,7 +40,11 @@ pub struct Cluster {
 /// cluster sees another one's.
 pub fn load(path: &Path) -> Result<Vec<Cluster>> {
     let read = || {
-        let file: FleetFile = toml::from_str(&levee_file::read_text(path)?).map_err(|e| anyhow!("{}", e.message()))?;
+        let text = levee_file::read_text(path)?;
+        let file: FleetFile = toml::from_str(&text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            anyhow!("line {}: {}", 1 + before.filter(|byte| *byte == b'\n').count(), error.message())
+        })?;
         let names: BTreeSet<&String> = file.cluster.iter().map(|entry| &entry.name).collect();
         ensure!(!names.is_empty() && names.len() == file.cluster.len(), "it needs clusters with different names");
         let directory = path.parent().unwrap_or(Path::new(""));

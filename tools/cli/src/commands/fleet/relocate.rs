@@ -56,7 +56,8 @@ pub async fn run(clusters: &[Cluster], name: &str, args: &Move, out: &Output) ->
         return mover.abort(source, &target).await;
     }
     if let Some(node) = &args.attach {
-        crate::commands::node::find(&target.cluster.meta, node).await?;
+        let state = crate::commands::node::find(&target.cluster.meta, node).await?.state;
+        ensure!(state != NodeState::Down, "node '{node}' of cluster '{}' is down", target.cluster.name);
     }
     mover.run(source, &target).await
 }
@@ -92,9 +93,17 @@ impl Mover<'_> {
         }
         let mut served = None;
         if let Some(node) = &self.args.attach {
-            let volume = to.attach(name, &AttachVolume { node: Some(node.clone()), ..AttachVolume::default() }).await?;
-            let bar = self.out.spinner(format!("attaching {name}"));
-            served = Some(wait_served(to, &volume, self.args.timeout, &bar, Unserved::StaysAttached).await?);
+            let attach = async {
+                let volume =
+                    to.attach(name, &AttachVolume { node: Some(node.clone()), ..AttachVolume::default() }).await?;
+                let bar = self.out.spinner(format!("attaching {name}"));
+                wait_served(to, &volume, self.args.timeout, &bar, Unserved::StaysAttached).await
+            };
+            served = Some(
+                attach
+                    .await
+                    .with_context(|| format!("'{name}' was moved, but is not attached: run the command again"))?,
+            );
         }
         if let Some(source) = &source {
             let removed = self.remove_source(&source.cluster.meta).await;
@@ -112,7 +121,10 @@ impl Mover<'_> {
             self.out.confirm(std::future::ready(Ok(loss))).await?;
         }
         if source.group.is_some() {
-            let change = UpdateReplicationGroup { rate: self.args.rate, ..UpdateReplicationGroup::default() };
+            let is_corrected =
+                |peers: &Vec<String>| !peers.is_empty() && source.group.as_ref().is_some_and(|it| it.peers != *peers);
+            let peers = Some(target.replicators.clone()).filter(is_corrected);
+            let change = UpdateReplicationGroup { rate: self.args.rate, peers, ..UpdateReplicationGroup::default() };
             return Ok(meta.update_replication_group(&self.group, &change).await?);
         }
         ensure!(!target.replicators.is_empty(), "the fleet's file lists no replicators of cluster '{}'", target.name);
@@ -167,7 +179,7 @@ impl Mover<'_> {
         let group = meta.replication_group(&self.group).await?;
         // A superseded source may have writes that the target lacks.
         let has_arrived = group.has_final_point || group.role == SiteRole::Standby;
-        ensure!(has_arrived, "the target was promoted by force: see `levee replication show {}` there", self.group);
+        ensure!(has_arrived, "the target was promoted by force: see group '{}' there", self.group);
         self.delete_copy(meta).await
     }
 

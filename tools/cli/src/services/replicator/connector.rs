@@ -57,6 +57,9 @@ impl Connector for GroupConnector {
             let peer = &peers[self.turn.replace(self.turn.get().wrapping_add(1)) % peers.len()];
             match self.dialer.dial(peer).await {
                 Ok(link) => return Ok(link),
+                Err(error) if format!("{error:#}").contains("invalid peer certificate") => {
+                    reasons.push(format!("{peer}: {error:#} (it must name this address, and be of this site's CA)"));
+                }
                 Err(error) => reasons.push(format!("{peer}: {error:#}")),
             }
         }

@@ -1,6 +1,6 @@
 //! Reading and writing batches at a volume's socket.
 
-use crate::limits::TRANSFER_PIECE;
+use crate::limits::{REPLICATION_STALL, TRANSFER_PIECE};
 use crate::transfer::{Device, Job, Refused, Socket};
 use anyhow::ensure;
 use indicatif::ProgressBar;
@@ -8,6 +8,11 @@ use levee_proto::api::ByteRange;
 use levee_replication::{Batch, Disk, Error, ErrorKind, Result, Run};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Bytes of zeros between two signs of progress.
+const ZERO_STEP: u64 = 256 << 20;
 
 pub struct SocketDisk {
     /// Absent while a thread uses it, and after an error.
@@ -25,10 +30,19 @@ impl SocketDisk {
 
     async fn on_thread<T: Send + 'static>(
         &mut self,
-        work: impl FnOnce(&mut Device) -> anyhow::Result<T> + Send + 'static,
+        work: impl FnOnce(&mut Device, &AtomicBool) -> anyhow::Result<T> + Send + 'static,
     ) -> Result<T> {
         let mut device = self.device.take().ok_or_else(|| Error::failed("an earlier request has failed"))?;
-        let done = tokio::task::spawn_blocking(move || work(&mut device).map(|value| (device, value))).await;
+        let has_progressed = Arc::new(AtomicBool::new(false));
+        let progress = has_progressed.clone();
+        let mut task = tokio::task::spawn_blocking(move || work(&mut device, &progress).map(|value| (device, value)));
+        let done = loop {
+            match tokio::time::timeout(REPLICATION_STALL, &mut task).await {
+                Ok(done) => break done,
+                Err(_) if has_progressed.swap(false, Relaxed) => {}
+                Err(_) => return Err(Error::failed("its requests wait, as on a full cluster: see `levee doctor`")),
+            }
+        };
         let (device, value) = done.map_err(anyhow::Error::from).and_then(|done| done).map_err(|error| {
             Error::new(if error.is::<Refused>() { ErrorKind::Io } else { ErrorKind::Failed }, format!("{error:#}"))
         })?;
@@ -45,11 +59,11 @@ impl Drop for SocketDisk {
 
 impl Disk for SocketDisk {
     async fn read(&mut self, ranges: Vec<ByteRange>) -> Result<Vec<u8>> {
-        self.on_thread(move |device| read(device, &ranges)).await
+        self.on_thread(move |device, _| read(device, &ranges)).await
     }
 
     async fn write(&mut self, batch: Batch) -> Result<()> {
-        self.on_thread(move |device| write(device, &batch)).await
+        self.on_thread(move |device, has_progressed| write(device, &batch, has_progressed)).await
     }
 }
 
@@ -78,13 +92,16 @@ fn read(device: &mut Device, ranges: &[ByteRange]) -> anyhow::Result<Vec<u8>> {
 }
 
 /// The batch was checked. Acknowledged writes are durable, so it needs no flush.
-fn write(device: &mut Device, batch: &Batch) -> anyhow::Result<()> {
+fn write(device: &mut Device, batch: &Batch, has_progressed: &AtomicBool) -> anyhow::Result<()> {
     let mut data = &batch.data[..];
     for run in &batch.runs {
         let (start, end) = run.bounds();
         ensure!(end <= device.capacity(), "its gateway does not know its size yet");
         if let Run::Zeros(..) = run {
-            device.zero(start, end)?;
+            for at in (start..end).step_by(ZERO_STEP as usize) {
+                device.zero(at, end.min(at + ZERO_STEP))?;
+                has_progressed.store(true, Relaxed);
+            }
             continue;
         }
         let (own, rest) = data.split_at((end - start) as usize);

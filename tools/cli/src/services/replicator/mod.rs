@@ -143,7 +143,7 @@ async fn accept(site: &Rc<ClusterSite>, listener: TcpListener, tls: Reloading<Tl
                     link.close().await;
                 });
             }
-            accepted = listener.accept() => match accepted.and_then(|(stream, from)| tune(&stream).map(|()| (stream, from))) {
+            accepted = listener.accept() => match accepted.and_then(|accepted| tune(&accepted.0).map(|()| accepted)) {
                 Ok((stream, from)) => {
                     make_room(&mut unauthenticated);
                     let handshake = timeout(REPLICATION_CONNECT, tls.current().accept(stream));
