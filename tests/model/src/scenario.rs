@@ -123,7 +123,11 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         kind: Kind::Sites,
-        ..of("sites", "two sites, with two promotions", three(2, Budget { changes: 3, ..THREE }))
+        ..of("sites", "two sites, with two promotions", three(2, Budget { changes: 2, ..TWO }))
+    },
+    Scenario {
+        kind: Kind::Sites,
+        ..large("large-sites", "the same with three writes and points", three(2, Budget { changes: 3, ..THREE }))
     },
     large(
         "large-3-2",

@@ -14,7 +14,8 @@ use super::{DELAY, NODE, Process, Site, wait_until};
 use crate::command::{built, levee};
 
 const VOLUME: &str = "moved";
-const WRITES_PER_SECOND: f64 = 1000.0;
+/// The guest falls behind at times, and must still reach 1,000.
+const WRITES_PER_SECOND: f64 = 1100.0;
 
 /// How far a move has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
