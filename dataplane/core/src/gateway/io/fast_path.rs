@@ -97,8 +97,8 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         }
         let slot = self.readable(&chunk, &blocks, Slots::NONE)?;
         let session = self.peers.session_of(&chunk, slot);
-        // A disk that is always late would get each read twice.
-        if session.is_shunned(&self.volume.rt) {
+        // A disk that is always late would get each read twice, unless it has the only copy.
+        if session.is_shunned(&self.volume.rt) && self.readable(&chunk, &blocks, Slots::NONE.with(slot)).is_some() {
             return None;
         }
         let held = chunk.locks.try_acquire(blocks.clone(), Mode::Shared)?;
