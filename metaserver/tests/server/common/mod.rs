@@ -10,6 +10,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -40,7 +42,11 @@ fn free_port() -> u16 {
         let port = 10_000 + u16::try_from(n % 6_000).expect("small");
         // A secured member also takes a second port, which must not be given to another.
         let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+        // Held until the process ends, so that no other test takes the port of a member that is down.
+        let name = SocketAddr::from_abstract_name(format!("levee-test-port-{port}")).expect("a short name");
+        let Ok(lock) = UnixListener::bind_addr(&name) else { continue };
         if (port / INTERNAL_PORT_OFFSET).is_multiple_of(2) && is_free(port) && is_free(port + INTERNAL_PORT_OFFSET) {
+            std::mem::forget(lock);
             return port;
         }
     }
