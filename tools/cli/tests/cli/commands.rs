@@ -416,6 +416,7 @@ fn status_nodes_and_disks_are_shown() {
         ("GET /v1/health", ok(json!({"healthy": true, "summary": "all", "conditions": []}))),
         ("GET /v1/nodes?limit=1000", ok(json!({"items": [node(1, "http://127.0.0.1:1")]}))),
         ("GET /v1/disks?limit=1000", ok(json!({"items": [disk]}))),
+        ("GET /v1/replication-groups?limit=1000", problem(404, "not-found", "there is nothing at this path")),
         ("GET /v1/capacity", problem(404, "not-found", "there is nothing at /v1/capacity")),
         (
             "GET /v1/volumes?limit=1000&images=true",

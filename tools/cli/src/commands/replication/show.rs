@@ -16,6 +16,7 @@ const COLUMNS: Columns<'_> =
 pub async fn all(meta: &MetaClient) -> Result<Vec<ReplicationGroup>, ClientError> {
     match meta.replication_groups().await {
         Err(error) if error.is(ProblemKind::NotFound) || error.is(ProblemKind::Forbidden) => Ok(Vec::new()),
+        Err(ClientError::Unexpected { .. }) => Ok(Vec::new()),
         groups => groups,
     }
 }
