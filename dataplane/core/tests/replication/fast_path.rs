@@ -109,12 +109,12 @@ fn a_block_that_is_corrupt_only_once_is_counted() {
 #[test]
 fn a_late_read_of_the_only_copy_is_not_repeated() {
     told(5, 3, 1, |world| async move {
-        let (gateway, queue) = (written(&world).await, Completions::default());
+        let gateway = written(&world).await;
         [2, 3].into_iter().for_each(|node| world.kill(NodeId(node)));
         gateway.write(0, content(2).into()).await.unwrap();
         world.disk(NodeId(1)).set_pace(world.rt(), Duration::from_millis(300), Duration::from_millis(300));
         // The second read finds the disk avoided.
-        for _ in 0..2 {
+        for queue in [(); 2].map(|()| Completions::default()) {
             assert!(gateway.start_read(0, BLOCK_SIZE, &queue, 0));
             assert!(queue.single().await.unwrap().0 == content(2));
         }
