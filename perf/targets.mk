@@ -3,7 +3,7 @@
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
-	bench-packs bench-pebibyte bench-replication
+	bench-packs bench-pebibyte bench-replication bench-hostile
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -82,6 +82,9 @@ bench-upkeep: build ## Measure what guests notice of scrubbing, snapshots and co
 
 bench-qos: build ## Measure how exactly I/O limits and weights hold, and what they cost other volumes
 	$(BIN)/levee-bench qos --dir $(TARGET)/bench --out $(TARGET)/bench/qos.json
+
+bench-hostile: build ## Check that a hostile front end slows the other volumes of its core at most four times (p99)
+	$(BIN)/levee-fuzz front-end --max-slowdown 4 --seed $(SEED) --dir $(TARGET)/bench/hostile $(FREE_PORTS)
 
 bench-security: build ## Compare open, authenticated and encrypted clusters: guests' I/O, and requests to the API
 	$(BIN)/levee-bench security $(if $(ROUNDS),--rounds $(ROUNDS)) --dir $(TARGET)/bench \

@@ -89,9 +89,6 @@ fn descriptors_of(pid: i32) -> Result<usize> {
 }
 
 impl Port for FrontEndPort {
-    /// Twice where the machine has nothing else to do; other attacks may run beside this one.
-    const SLOWER: Option<f64> = Some(4.0);
-
     fn attack(&mut self, rng: &mut Rng) -> Result<()> {
         let stream = UnixStream::connect(&self.socket).context("nobody listens at the volume's socket")?;
         stream.set_nonblocking(true)?;

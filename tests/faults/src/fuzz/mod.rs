@@ -43,9 +43,6 @@ const DETACH_LIMIT: Duration = Duration::from_secs(60);
 
 /// One kind of port under attack.
 pub trait Port {
-    /// Limit for the bystander's p99, as a multiple of that of a volume on another daemon at the same time.
-    const SLOWER: Option<f64> = None;
-
     /// Sends one message, or a few. An error means that the attack itself could not be made, say because nobody listens
     /// any more: that it is refused, or its connection ended, is as it should be.
     fn attack(&mut self, rng: &mut Rng) -> Result<()>;
@@ -73,6 +70,9 @@ pub struct FuzzOptions {
     /// Meta servers: 1, 3 or 5
     #[arg(long, default_value_t = 1)]
     pub metas: usize,
+    /// Fail if the p99 latency on node-1 exceeds that on another node by this factor; needs an otherwise idle machine
+    #[arg(long, value_name = "FACTOR")]
+    pub max_slowdown: Option<f64>,
 }
 
 /// What came of it.
@@ -95,7 +95,7 @@ pub fn run<P: Port>(options: &FuzzOptions, open: impl FnOnce(&Cluster, &mut Rng)
     let cluster = start(options, Security::Open)?;
     let mut rng = Rng::new(options.seed);
     let bystander = Bystander::start(&cluster, options.seed, Control::default())?;
-    let reference = P::SLOWER.map(|_| Bystander::start_reference(&cluster, options.seed)).transpose()?;
+    let reference = options.max_slowdown.map(|_| Bystander::start_reference(&cluster, options.seed)).transpose()?;
     let take_reference = || reference.as_ref().map(|it| bystander::p99_ms(&it.take_latencies()));
     let mut port = open(&cluster, &mut rng)?;
     std::thread::sleep(WARM_UP);
@@ -106,7 +106,7 @@ pub fn run<P: Port>(options: &FuzzOptions, open: impl FnOnce(&Cluster, &mut Rng)
     let attacks = attack(options, &cluster, &bystander, &mut port, &mut rng)?;
     let p99_ms = bystander::p99_ms(&bystander.take_latencies());
     let reference_p99_ms = take_reference();
-    if let Some((slower, other)) = P::SLOWER.zip(reference_p99_ms) {
+    if let Some((slower, other)) = options.max_slowdown.zip(reference_p99_ms) {
         let most = slower * other.max(NOISE_MS);
         ensure!(p99_ms <= most, "the p99 was {p99_ms} ms on the attacked daemon, and {other} ms on another");
     }
