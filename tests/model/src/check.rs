@@ -34,6 +34,8 @@ pub enum Invariant {
     I13,
     /// A planned switch loses no write, and a site that becomes the standby loses none that only it has.
     I14,
+    /// A confirmed read returns every write that any gateway had completed when it began.
+    I15,
 }
 
 impl Invariant {
@@ -52,6 +54,7 @@ impl Invariant {
             Invariant::I12 => "a completed snapshot cannot be read unless a gateway runs again",
             Invariant::I13 => "a recovery point or a promoted site shows a state that no guest has seen",
             Invariant::I14 => "a change of roles has lost acknowledged writes",
+            Invariant::I15 => "a deposed gateway has served a stale read",
         }
     }
 }

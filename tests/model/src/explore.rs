@@ -4,6 +4,7 @@ use crate::allocation::Allocation;
 use crate::check::{self, Invariant};
 use crate::explain::{Told, tell, tell_plainly};
 use crate::packs::Packs;
+use crate::reads::Reads;
 use crate::rules::Rules;
 use crate::scenario::{Kind, Scenario};
 use crate::sites::Sites;
@@ -88,6 +89,10 @@ pub fn explore(scenario: &Scenario, rules: Rules, live: bool, threads: usize) ->
             Broken { invariant, steps: tell_plainly(path) }
         }),
         Kind::Sites => run(Sites { bounds, rules }, threads, large, |path| {
+            let invariant = path.last_state().broken;
+            Broken { invariant, steps: tell_plainly(path) }
+        }),
+        Kind::Reads => run(Reads { bounds, rules }, threads, large, |path| {
             let invariant = path.last_state().broken;
             Broken { invariant, steps: tell_plainly(path) }
         }),

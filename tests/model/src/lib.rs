@@ -19,6 +19,7 @@ mod meta;
 mod network;
 mod order;
 mod packs;
+mod reads;
 mod replica;
 mod rules;
 mod scenario;

@@ -108,15 +108,19 @@ rules! {
     RejoinKeepsData "rejoin-keeps-data" "-" "a site that rejoins keeps its data in a snapshot"
     FollowAfterFinal "follow-after-final" "-" "a demoted site becomes the standby only if its final point has arrived"
     ReadComplete "read-complete" "-" "a block is read only from a member that neither misses nor owes anything of it"
+    ConfirmReads "confirm-reads" "H19"
+        "a read completes when min-copies members, or the meta server, have accepted the epoch since it began"
+    ConfirmByKept "confirm-by-kept" "H19" "while members are attested, all of them have to confirm a read"
+    ConfirmFreedByMeta "confirm-freed-by-meta" "H19" "only the meta server confirms reads of a chunk that may be freed"
 }
 
 /// The rules in force: all but those switched off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Rules {
-    off: u64,
+    off: u128,
 }
 
-const _: () = assert!(Rule::ALL.len() <= u64::BITS as usize);
+const _: () = assert!(Rule::ALL.len() <= u128::BITS as usize);
 
 impl Rules {
     pub const ALL: Rules = Rules { off: 0 };

@@ -11,6 +11,7 @@ pub enum Kind {
     Allocation,
     Packs,
     Sites,
+    Reads,
 }
 
 #[derive(Debug)]
@@ -129,6 +130,8 @@ pub const SCENARIOS: &[Scenario] = &[
         kind: Kind::Sites,
         ..large("large-sites", "the same with three writes and points", three(2, Budget { changes: 3, ..THREE }))
     },
+    Scenario { kind: Kind::Reads, ..of("reads", "a deposed gateway reads, 2 of 3 copies confirm", Bounds::of(3, 2)) },
+    Scenario { kind: Kind::Reads, ..of("reads-5-3", "the same with 3 of 5 copies", Bounds::of(5, 3)) },
     large(
         "large-3-2",
         "three writes to two blocks, a broken link",
@@ -230,6 +233,9 @@ pub const MUTANTS: &[Mutant] = &[
     off(Rule::RejoinKeepsData, "sites"),
     off(Rule::FollowAfterFinal, "sites"),
     off(Rule::ReadComplete, "two-blocks"),
+    off(Rule::ConfirmReads, "reads"),
+    off(Rule::ConfirmByKept, "reads"),
+    off(Rule::ConfirmFreedByMeta, "reads"),
 ];
 
 impl Mutant {
