@@ -177,8 +177,8 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         self.give_back(len, pin!(gateway.write_zeroes(offset, len))).await
     }
 
-    /// Nothing to do: every write that was answered is durable on enough copies.
     async fn flush(&self) -> Result<(), IoError> {
-        if self.gateway.get().and_then(Gateway::stopped).is_some() { Err(IoError::Stopped) } else { Ok(()) }
+        let Some(gateway) = self.gateway.get() else { return Ok(()) };
+        gateway.flush().await.map_err(|_| IoError::Stopped)
     }
 }

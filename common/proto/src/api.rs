@@ -62,6 +62,7 @@
 //! | `/v1/volume-types`..., `.../qos`, `.../retype` | | see [`VolumeType`], [`IoPolicy`], [`ProjectQos`] |
 //! | `PUT /v1/volume-types/{name}/storage` | [`StorageSettings`] | [`VolumeType`] |
 //! | `/v1/schedules`... | | see [`Schedule`] |
+//! | `.../initiators`..., `.../sharing`, `/v1/targets`... | | see [`IscsiInfo`], [`TargetDirectory`] |
 //! | `/v1/replication-groups`..., `/v1/replicator`... | | see [`ReplicationGroup`], [`ReplicatorRequest`] |
 //! | `POST /v1/disks/{id}/state` | [`SetDiskState`] | [`DiskInfo`] |
 //! | `PATCH /v1/disks/{id}` | [`SetDiskWeight`] | [`DiskInfo`] |
@@ -137,6 +138,7 @@ mod events;
 mod grants;
 mod health;
 mod intent;
+mod iscsi;
 mod jobs;
 mod latency;
 mod link_test;
@@ -187,6 +189,7 @@ pub use events::*;
 pub use grants::*;
 pub use health::*;
 pub use intent::*;
+pub use iscsi::*;
 pub use jobs::*;
 pub use latency::*;
 pub use link_test::*;

@@ -90,6 +90,7 @@ fn tags() -> Value {
         tag("volumes", "Virtual disks"),
         tag("snapshots", "Snapshots, schedules and images"),
         tag("replication", "Volumes that a second cluster follows"),
+        tag("iscsi", "Initiators, shared volumes, and the requests of targets"),
         tag("repair", "Repair, rebalancing and maintenance"),
         tag("projects", "Owners of volumes, their quotas and their usage"),
         tag("security", "Tokens, certificates, encryption keys and the audit log"),

@@ -16,6 +16,7 @@ mod families;
 mod gateways;
 mod health;
 mod images;
+mod initiators;
 mod jobs;
 mod keys;
 mod labels;
@@ -42,6 +43,7 @@ mod schedules;
 mod security;
 mod snapshots;
 mod storage;
+mod targets;
 mod tokens;
 mod trash;
 mod volumes;
@@ -79,6 +81,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .merge(qos_routes())
         .merge(pack_routes())
         .merge(replication_routes())
+        .merge(iscsi_routes())
         .merge(trash_routes())
         .merge(project_routes())
         .split_for_parts();
@@ -146,6 +149,17 @@ fn replication_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(replication::test))
         .routes(routes!(replicator::work))
         .routes(routes!(replicator::step))
+}
+
+fn iscsi_routes() -> OpenApiRouter<Arc<App>> {
+    OpenApiRouter::new()
+        .routes(routes!(initiators::allow, initiators::disallow))
+        .routes(routes!(initiators::disallow_all))
+        .routes(routes!(initiators::share))
+        .routes(routes!(targets::directory, targets::set_portal))
+        .routes(routes!(targets::claim))
+        .routes(routes!(targets::release))
+        .routes(routes!(targets::set_reservations))
 }
 
 fn pack_routes() -> OpenApiRouter<Arc<App>> {

@@ -78,7 +78,7 @@ pub async fn delete(call: Call, Path(name): Path<String>, Query(how): Query<Dele
 
 /// Start a cycle now
 ///
-/// The standby has all earlier writes once `current_at` has reached the `time` of this response.
+/// The standby has all earlier writes once `current_at` has passed the `time` of this response.
 #[utoipa::path(post, path = "/v1/replication-groups/{name}/sync", tag = "replication",
     operation_id = "sync_replication_group",
     params(("name" = String, Path, description = "The group")), responses((status = 200, body = ReplicationGroup)))]

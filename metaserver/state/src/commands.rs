@@ -42,6 +42,7 @@ use crate::volumes::encryption::ChangeKey;
 use crate::volumes::eras::RecoverEpochs;
 use crate::volumes::flatten::Flatten;
 use crate::volumes::images::DeleteImage;
+use crate::volumes::initiators::{Allow, Disallow};
 use crate::volumes::jobs::{CleanUpJob, EndJob};
 use crate::volumes::migration::BeginMigration;
 use crate::volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
@@ -212,6 +213,13 @@ commands! {
     Promote(OnGroup<PromoteGroup>),
     Rejoin(OnGroup<Rejoin>),
     Replicator(ReplicatorRequest),
+    AllowInitiator(OnVolume<Allow>),
+    DisallowInitiator(OnVolume<Disallow>),
+    SetSharing(OnVolume<SetSharing>),
+    SetPortal(OnNode<SetPortal>),
+    ClaimForTarget(OnVolume<ClaimForTarget>),
+    ReleaseFromTarget(OnVolume<ReleaseFromTarget>),
+    SetReservations(OnVolume<SetReservations>),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -100,6 +100,7 @@ pub use volumes::eras::RecoverEpochs;
 pub use volumes::failover::{Failovers, Sight};
 pub use volumes::flatten::Flatten;
 pub use volumes::images::DeleteImage;
+pub use volumes::initiators::{Allow, Disallow};
 pub use volumes::jobs::{CleanUpJob, EndJob};
 pub use volumes::migration::BeginMigration;
 pub use volumes::qos::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};

@@ -178,3 +178,6 @@ pub const CLOCK_WARNING_MS: u64 = 86_400_000;
 pub const MIN_LAG_WARNING_MS: u64 = 60_000;
 /// The highest term that is accepted from another site.
 pub const MAX_TERM: u64 = 1 << 48;
+
+/// More than an iSCSI initiator or a registration takes in the log, bytes.
+pub const MAX_INITIATOR_WEIGHT: usize = 1024;

@@ -151,7 +151,7 @@ impl Process {
             Ok(opened) if mutant!("every process gets the same epoch") => {
                 Ok(OpenedVolume { epoch: Epoch(1), ..opened })
             }
-            Ok(opened) => Ok(opened),
+            Ok(opened) => Ok(OpenedVolume { confirm_reads: world.setup().confirms_reads, ..opened }),
             Err(MetaError::Refused(problem)) => Err(problem.detail),
             Err(MetaError::Unreachable) => Err("the meta server cannot be reached".into()),
         }

@@ -68,6 +68,7 @@ pub const PLACES: &[&str] = &[
     "packs returned by themselves",
     "pruned versions are not hidden any more",
     "read by a gateway that was replaced",
+    "read confirmed by any means",
     "read from a pack",
     "read gave way to a write",
     "read of a chunk that was packed",

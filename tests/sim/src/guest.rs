@@ -5,6 +5,7 @@
 //! any new one: as with in-flight tracking. When the guest itself dies, they are forgotten, and mostly cancelled as its
 //! queues end: each takes effect before what comes later, or never will.
 
+use crate::confirmed::Confirmed;
 use crate::device::Device;
 use crate::snapshots::Snapshots;
 use crate::world::World;
@@ -102,6 +103,7 @@ struct Inner {
     /// The guest died, and with it its queues.
     cancelled: Event,
     snapshots: Snapshots,
+    confirmed: Rc<Confirmed>,
 }
 
 impl Guest {
@@ -126,6 +128,7 @@ impl Guest {
             changed: Event::new(),
             cancelled: Event::new(),
             snapshots: Snapshots::default(),
+            confirmed: Rc::default(),
         }))
     }
 
@@ -185,6 +188,9 @@ impl Guest {
     pub fn attach(&self, device: Rc<Device>, head: Version) {
         if self.device().is_some_and(|newer| newer.epoch > device.epoch) {
             return self.0.ghosts.borrow_mut().push(device);
+        }
+        if self.0.world.setup().confirms_reads {
+            self.0.confirmed.flush(&device);
         }
         self.moved(head, device.epoch);
         let old = self.0.device.replace(Some(device.clone()));
@@ -305,8 +311,15 @@ impl Guest {
             }
             // It takes its place in the order with the first poll.
             let begun = guest.begin(&target, &op);
+            let is_checked = guest.0.world.setup().confirms_reads && matches!(op.kind, Kind::Read | Kind::Write);
+            let forbidden = guest.0.confirmed.forbids(op.sectors(), target.epoch).filter(|_| is_checked);
             if until(cancelled, guest.make(&target, &op, begun)).await == Some(true) {
+                if let Some(why) = forbidden {
+                    let (name, epoch) = (&guest.0.name, target.epoch);
+                    guest.0.world.fail("confirmed", &format!("{name}: {op:x?} completed at epoch {epoch}, but {why}"));
+                }
                 if op.kind == Kind::Write {
+                    guest.0.confirmed.note_write(op.sectors(), target.epoch);
                     guest.0.snapshots.answered(target.epoch, sent, guest.0.world.rt().now());
                 }
                 let done = id.and_then(|id| guest.0.outstanding.borrow_mut().remove(&id));

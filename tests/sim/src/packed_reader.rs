@@ -120,6 +120,7 @@ fn reader_of(parent: ParentInfo) -> OpenedVolume {
         seizures: None,
         writer: None,
         salvage: None,
+        confirm_reads: false,
     }
 }
 

@@ -165,6 +165,8 @@ pub struct Setup {
     pub index_memory: u64,
     /// The code with which volumes are packed, if they are.
     pub cold: Option<PackCode>,
+    /// Gateways confirm their reads, as for an iSCSI target.
+    pub confirms_reads: bool,
 }
 
 /// Disks that are slow for good, in some of the runs with slow disks: everything has to become whole all the same.
@@ -235,6 +237,7 @@ impl Setup {
             commit_period: Duration::from_millis(if rng.one_in(2) { rng.spread(20, 300) } else { 2000 }),
             shared_cache: some_cache(seed),
             write_window: some_window(seed),
+            confirms_reads: TestRng::new(seed ^ 0xc0_4f12).one_in(3),
             trial: some_trial(seed).filter(|_| !nearly_full),
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             index_memory,

@@ -17,8 +17,11 @@ pub const FEATURE_DISK_2: &str = "disk-2";
 pub const FEATURE_SET_COPIES: &str = "set-copies";
 /// Version 1 of the format of packs. A daemon without it would read packed data as zeros.
 pub const FEATURE_PACK_1: &str = "pack-1";
+/// Gateways can confirm their reads. A daemon without it would ignore that a volume needs this.
+pub const FEATURE_CONFIRMED_READS: &str = "confirmed-reads";
 /// The features of this build.
-pub const FEATURES: &[&str] = &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES, FEATURE_PACK_1];
+pub const FEATURES: &[&str] =
+    &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES, FEATURE_PACK_1, FEATURE_CONFIRMED_READS];
 
 /// The subject of the condition about mixed versions.
 pub const VERSIONS: &str = "versions";

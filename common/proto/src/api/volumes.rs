@@ -203,12 +203,19 @@ pub struct VolumeInfo {
     /// Present if the volume belongs to a replication group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Box<super::VolumeReplication>>,
+    /// Present if the volume is shared, or has an iSCSI initiator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub iscsi: Option<Box<super::IscsiInfo>>,
 }
 
 impl VolumeInfo {
     /// The command that owns the attachment, if it is a temporary one.
     pub fn attachment_owner(&self) -> Option<Uuid> {
         Some(self.attachment.as_ref()?.temporary?.owner)
+    }
+
+    pub fn is_served_by_target(&self) -> bool {
+        self.iscsi.as_ref().is_some_and(|iscsi| iscsi.served)
     }
 }
 
@@ -276,6 +283,9 @@ pub struct OpenedVolume {
     /// Present while the volume is being salvaged: the dead disks that the operator has given up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub salvage: Option<Vec<crate::ids::DiskId>>,
+    /// The volume may have several users, so a gateway that was replaced must not return old data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub confirm_reads: bool,
 }
 
 /// What a gateway has to encrypt and decrypt.

@@ -56,6 +56,7 @@ fn opened(volume: u64, epoch: u32) -> OpenedVolume {
         seizures: None,
         writer: None,
         salvage: None,
+        confirm_reads: false,
         read_only: false,
     }
 }

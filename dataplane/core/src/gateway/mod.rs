@@ -267,6 +267,21 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.0.writer.zero(offset, len, false).await
     }
 
+    /// Every acknowledged write is durable already. If reads are confirmed, this also waits until all chunks are taken
+    /// over: from then on, no earlier gateway can complete a write or a confirmed read.
+    pub async fn flush(&self) -> Result<(), Stopped> {
+        let volume = &self.0.volume;
+        let waits = volume.opened.confirm_reads && !crate::mutant!("a flush does not wait for the takeover");
+        loop {
+            let changed = volume.changed.listen();
+            volume.check_stopped()?;
+            if !waits || volume.needing_attention().iter().all(|chunk| chunk.is_served() || chunk.is_just_allocated()) {
+                return Ok(());
+            }
+            timeout(&volume.rt, Duration::from_millis(20), changed).await;
+        }
+    }
+
     /// Reads blocks of the chunk at a position, which lie in one stripe unit, for the gateway of a clone: the volume is
     /// being restored. The answer is as a replica would give it.
     pub async fn read_for_clone(&self, index: u32, blocks: Range<u32>) -> (Reply, Bytes) {

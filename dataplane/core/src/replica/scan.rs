@@ -25,6 +25,11 @@ const PAUSE: Duration = Duration::from_micros(1);
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     pub(super) fn scan(&self, target: Target, range: Range<u32>, reply: impl Respond) {
         let shard = match self.admit(&target) {
+            // The probe of a confirmed read.
+            Ok((_, meta)) if range.start == BLOCKS_PER_CHUNK => {
+                let found = Reply::Scan { digest: meta.digest, data: meta.data_entries, blocks: 0, bad: Vec::new() };
+                return reply(found, Bytes::new());
+            }
             Ok((shard, _)) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };

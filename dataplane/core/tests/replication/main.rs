@@ -4,6 +4,7 @@ mod bad_sectors;
 mod cases;
 mod changes;
 mod clones;
+mod confirmed;
 mod cores;
 mod corruption;
 mod damage;

@@ -15,7 +15,7 @@ pub const RELAY: &str = "/v1/nodes/{id}/daemon/{*path}";
 const PUBLIC: [&str; 7] = ["/", "/style.css", "/script.js", "/icon.svg", "/healthz", "/readyz", "/livez"];
 
 /// Reads that need the role admin.
-const CONFIDENTIAL: &[&str] = &["list_tokens", "get_token", "list_audit_records"];
+const CONFIDENTIAL: &[&str] = &["list_tokens", "get_token", "list_audit_records", "get_target_directory"];
 /// Operations with the method POST that change nothing.
 const QUESTIONS: &[&str] = &["forecast_drain", "plan_rebalance"];
 const FOR_OPERATORS: &[&str] = &[
@@ -60,6 +60,10 @@ const FOR_OPERATORS: &[&str] = &[
     "rejoin_replication_group",
     "test_replication_group",
     "take_replicator_step",
+    "allow_initiator",
+    "disallow_initiator",
+    "disallow_initiators",
+    "set_volume_sharing",
     "set_node_state",
     "set_disk_state",
     "update_disk",

@@ -34,8 +34,9 @@ pub async fn authorize_and_record(
 ) -> Result<Response, Error> {
     let in_scope = if rule.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
     let allowed = in_scope.and_then(|()| need.check(&origin.actor));
-    // A replicator takes several steps in each cycle, which would displace all other records.
-    let is_step = allowed.is_ok() && request.uri().path() == REPLICATOR_STEPS;
+    // Replicators, and clustered guests with their reservations, would displace all other records.
+    let path = request.uri().path();
+    let is_step = allowed.is_ok() && (path == REPLICATOR_STEPS || path.ends_with("/target/reservations"));
     let is_change = !request.method().is_safe() && !is_step && need.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;
@@ -64,7 +65,7 @@ fn describe(origin: &Origin, parts: &Parts, body: &[u8]) -> AuditedRequest {
         text.char_indices().take_while(|(at, c)| at + c.len_utf8() <= MAX_AUDIT_TEXT).map(|(_, c)| c).collect()
     };
     // Written again without white space, which could push what matters out of the record.
-    let body = serde_json::from_slice::<serde_json::Value>(body).map(|json| json.to_string()).unwrap_or_default();
+    let body = serde_json::from_slice(body).map(|json| without_secret(json).to_string()).unwrap_or_default();
     AuditedRequest {
         who: short(&origin.actor.name()),
         from: origin.client.to_string(),
@@ -73,6 +74,13 @@ fn describe(origin: &Origin, parts: &Parts, body: &[u8]) -> AuditedRequest {
         path: short(parts.uri.path_and_query().map_or("/", |path| path.as_str())),
         body: short(&body),
     }
+}
+
+fn without_secret(mut body: serde_json::Value) -> serde_json::Value {
+    if let Some(secret) = body.get_mut("secret") {
+        *secret = "(secret)".into();
+    }
+    body
 }
 
 async fn conclude(app: &App, due: &AuditDue, status: StatusCode) {

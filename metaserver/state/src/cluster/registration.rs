@@ -212,6 +212,7 @@ impl State {
             drain: None,
             removed: false,
             software: None,
+            portal: None,
         };
         self.tables.nodes.insert(id, node);
         self.join_group(id);

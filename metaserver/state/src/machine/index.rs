@@ -34,6 +34,8 @@ pub(crate) struct Index {
     pub backups: BTreeSet<VolumeId>,
     /// Volumes whose class or copies are changing.
     pub changing: BTreeSet<VolumeId>,
+    /// Volumes with a record for iSCSI.
+    pub iscsi: BTreeSet<VolumeId>,
     /// What all volumes may come to take of the disks, bytes.
     pub provisioned: u128,
     pub tallies: Tallies,
@@ -58,6 +60,7 @@ impl Index {
             chores: BTreeSet::new(),
             backups: BTreeSet::new(),
             changing: BTreeSet::new(),
+            iscsi: BTreeSet::new(),
             trash: tables.volumes.iter().filter_map(|(id, v)| Some((v.trashed.as_ref()?.since_ms, *id))).collect(),
             tallies: Tallies::of(tables),
             provisioned: tables.volumes.values().map(Volume::promised).sum(),
@@ -90,6 +93,7 @@ impl Index {
         note(&mut self.chores, id, history.has_chores());
         note(&mut self.backups, id, history.restore.is_some());
         note(&mut self.changing, id, volume.storage_change.is_some());
+        note(&mut self.iscsi, id, volume.iscsi.is_some());
     }
 
     pub fn forget_history(&mut self, id: VolumeId) {
@@ -97,6 +101,7 @@ impl Index {
         note(&mut self.chores, id, false);
         note(&mut self.backups, id, false);
         note(&mut self.changing, id, false);
+        note(&mut self.iscsi, id, false);
     }
 
     pub fn detach(&mut self, node: NodeId, volume: VolumeId) {

@@ -101,6 +101,9 @@ pub const RETRIED_KEYS: u32 = 13;
 /// From this one on volumes can be replicated to a second cluster.
 pub const REPLICATION: u32 = 13;
 
+/// From this one on volumes can be served over iSCSI.
+pub const ISCSI: u32 = 13;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

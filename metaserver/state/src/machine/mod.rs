@@ -9,6 +9,7 @@ mod events;
 mod failover_policy;
 mod index;
 mod invariants;
+mod iscsi_infos;
 mod labels;
 mod level;
 mod node_infos;

@@ -73,6 +73,7 @@ impl Attach {
         state.check_decryptable(id)?;
         if uses_socket {
             state.check_may_continue(id, "attached")?;
+            state.check_no_target(id, "attached")?;
         }
         if let Some(node) = state.free_node(name, Some(id), node, alive)? {
             state.set_attachment(id, node, false);

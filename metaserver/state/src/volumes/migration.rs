@@ -41,6 +41,7 @@ impl Change for BeginMigration {
         }
         state.check_not_migrating(id, "migrated elsewhere")?;
         state.check_may_continue(id, "migrated")?;
+        state.check_no_target(id, "migrated")?;
         state.check_filled(id)?;
         let source = match volume.user().filter(|user| user.home.is_none()) {
             Some(user) if user.node != node => Party { node: user.node, tenure: user.tenure() },

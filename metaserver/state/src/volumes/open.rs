@@ -102,5 +102,6 @@ fn opened(id: VolumeId, volume: &Volume, versions: VolumeVersions, page: ChunkPa
         salvage: volume.salvage_consent().map(<[_]>::to_vec),
         seizures: volume.seizures_for(volume.is_borrowed()),
         writer: None,
+        confirm_reads: volume.target_attachment().is_some(),
     }
 }

@@ -58,7 +58,9 @@ impl Change for Reassign {
         }
         match why {
             Reassignment::Seize | Reassignment::Keep => state.check_primary(id, "attached")?,
-            Reassignment::Resume => state.check_may_continue(id, "resumed")?,
+            Reassignment::Resume => {
+                state.check_may_continue(id, "resumed").and(state.check_no_target(id, "resumed"))?
+            }
             Reassignment::Failover | Reassignment::Failback => {}
         }
         let is_allowed = match why {

@@ -2,7 +2,7 @@
 
 use super::slots::{Slot, Slots};
 use super::write_op::WriteOp;
-use super::{Chunk, Stage};
+use super::{Chunk, Stage, Swap};
 use levee_proto::{ConfigNo, Epoch, Seq};
 use std::rc::Rc;
 
@@ -78,6 +78,16 @@ impl Chunk {
         }
         state.forgive(slot, op);
         now
+    }
+
+    /// Whether every takeover of the chunk fences one of these members, whatever becomes of a pending change.
+    pub fn confirms_read(&self, accepted: Slots, min_copies: usize) -> bool {
+        let state = self.state.borrow();
+        // A successor does not fence the members of a chunk that was freed or packed.
+        let may_be_gone = self.closing.get() || self.swap.get() != Swap::None || state.stage == Stage::Freed;
+        state.nodes_of(accepted) + usize::from(crate::mutant!("a read is confirmed by one copy too few")) >= min_copies
+            && (accepted.covers(state.attested) || crate::mutant!("attested copies need not confirm a read"))
+            && (!may_be_gone || crate::mutant!("a closed chunk confirms reads"))
     }
 
     /// Stops waiting for a member to take a write that the guest has its answer to: the member misses it.

@@ -5,10 +5,11 @@
 //! declined without any effect otherwise. An accepted write is an ordinary open write. A read makes one attempt: if
 //! that fails, or is late while another member could serve it, the caller repeats it on the general path.
 
+use super::confirm_reads::Unconfirmed;
 use super::{Reader, Writer, blocks_of, is_aligned};
 use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
 use crate::gateway::cluster::{Answer, Cluster};
-use crate::gateway::peers::{PeerError, ReadResponses, SentRead};
+use crate::gateway::peers::{PeerError, ReadResponses, SentRead, Ticket};
 use crate::gateway::volume::{Volume, count};
 use crate::ports::{Completions, Runtime};
 use levee_buffer::Bytes;
@@ -77,7 +78,8 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             self.start_member_read(chunk, &extent, queue, tag)?;
         } else {
             let is_inherited = self.ancestors.have(index) && !crate::mutant!("the fast path ignores ancestors");
-            let zeros = ZEROS.get(..len).filter(|_| !is_inherited && self.volume.chunks.is_untouched(index))?;
+            let is_known = !is_inherited && self.volume.chunks.is_untouched(index) && self.confirmer.is_none();
+            let zeros = ZEROS.get(..len).filter(|_| is_known)?;
             queue.completer(tag).complete((Bytes::from_static(zeros), Trace::default()));
         }
         self.volume.pace.guest();
@@ -102,15 +104,20 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             return None;
         }
         let held = chunk.locks.try_acquire(blocks.clone(), Mode::Shared)?;
+        let ticket = match &self.confirmer {
+            Some(confirmer) => confirmer.request(&chunk, Slots::NONE.with(slot))?,
+            None => Ticket::default(),
+        };
         let (sent, waiter) = (self.volume.rt.recently(), Some((held, queue.completer(tag))));
-        self.peers.start_read(SentRead { chunk, slot, blocks, is_layered, session, sent, waiter }, self.clone());
+        let read = SentRead { chunk, slot, blocks, is_layered, session, sent, ticket, waiter };
+        self.peers.start_read(read, self.clone());
         Some(())
     }
 }
 
 impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
     fn take(&self, read: SentRead, response: Answer) {
-        let SentRead { chunk, slot, blocks, is_layered, session, sent, waiter } = read;
+        let SentRead { chunk, slot, blocks, is_layered, session, sent, ticket, waiter } = read;
         let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
         if let Err(PeerError::Refused(_, detail)) = &checked {
             warn!(chunk = %chunk.id, node = %session.node, "bad copy: {detail}");
@@ -130,7 +137,11 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
         crate::reached!("fast path: read");
         let data = self.plain_data(&chunk, found);
         chunk.traffic.read(data.len() as u32);
-        completer.complete((data, Trace { last_copy: Some(trip).into(), ..Trace::default() }));
+        let result = (data, Trace { last_copy: Some(trip).into(), ..Trace::default() });
+        match &self.confirmer {
+            Some(confirmer) => confirmer.complete(Unconfirmed { chunk, served_by: slot, ticket, completer, result }),
+            None => completer.complete(result),
+        }
     }
 
     fn late(&self, read: &mut SentRead) {

@@ -3,6 +3,7 @@
 mod allocate;
 mod bad_blocks;
 mod confirm_epoch;
+mod confirm_reads;
 mod copies;
 mod fast_path;
 mod for_clones;
@@ -27,6 +28,7 @@ use super::volume::Volume;
 use crate::ports::{Runtime, Spares};
 use crate::sync::Event;
 use confirm_epoch::Confirmations;
+use confirm_reads::ReadConfirmer;
 use levee_proto::units::{BLOCK_SIZE, Extent};
 pub use lost::Retried;
 use std::cell::RefCell;
@@ -43,6 +45,8 @@ pub struct Reader<R: Runtime, C: Cluster> {
     packs: Rc<Packs<R, C>>,
     ancestors: Rc<Ancestors<R, C>>,
     confirmations: Rc<Confirmations<R, C>>,
+    /// Present if the volume needs confirmed reads.
+    confirmer: Option<Rc<ReadConfirmer<R, C>>>,
 }
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
@@ -53,7 +57,9 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         ancestors: Rc<Ancestors<R, C>>,
     ) -> Rc<Reader<R, C>> {
         let confirmations = Confirmations::new(volume.clone(), peers.clone());
-        Rc::new(Reader { volume, peers, packs, ancestors, confirmations })
+        let confirms = volume.opened.confirm_reads && !crate::mutant!("reads are not confirmed");
+        let confirmer = confirms.then(|| ReadConfirmer::new(volume.clone(), peers.clone(), confirmations.clone()));
+        Rc::new(Reader { volume, peers, packs, ancestors, confirmations, confirmer })
     }
 
     /// Whether something lies below the chunk, so that blocks without an entry are not zeros.

@@ -30,7 +30,12 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
     async fn read_extent(&self, e: Extent, trace: &Trace) -> Result<Bytes, Failure> {
         let blocks = blocks_of(&e);
+        let confirmation = self.confirmer.as_ref().map(|confirmer| (confirmer, confirmer.begin(e.chunk_index)));
         let whole = self.patiently(async |tries| self.try_to_read(&e, blocks.clone(), tries, trace).await).await?;
+        if let Some((confirmer, ticket)) = confirmation {
+            // The box keeps the futures of other volumes' reads small.
+            Box::pin(confirmer.finish(e.chunk_index, ticket)).await?;
+        }
         let at = (e.offset - blocks.start * BLOCK) as usize;
         Ok(whole.slice(at..at + e.len as usize))
     }

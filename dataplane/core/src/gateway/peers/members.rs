@@ -12,7 +12,7 @@ use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{
     BlockEntry, BlockKind, Crcs, Digest, MAX_BLOCKS, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,
 };
-use levee_proto::{Seq, Version, View};
+use levee_proto::{BLOCKS_PER_CHUNK, Seq, Version, View};
 use std::cmp::Reverse;
 use std::ops::Range;
 use std::rc::Rc;
@@ -274,6 +274,14 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     pub async fn probe(self: &Rc<Self>, chunk: &Chunk, slot: Slot) {
         // Whatever is wrong has been seen to.
         drop(self.scan_unless(Harmless::None, chunk, slot, 0..0, Waits::Guests).await);
+    }
+
+    /// `Some` if the member's disk still accepts this epoch. A scan beyond the last block loads nothing.
+    pub async fn check_epoch(self: &Rc<Self>, chunk: &Chunk, slot: Slot, waits: Waits) -> Option<()> {
+        if !chunk.look(slot, |member| member.is_live()) {
+            return None;
+        }
+        self.scan(chunk, slot, BLOCKS_PER_CHUNK..BLOCKS_PER_CHUNK, waits).await.ok().map(drop)
     }
 
     async fn scan_unless(

@@ -6,7 +6,7 @@
 
 use super::evictions::Evictions;
 use super::window::Window;
-use crate::gateway::chunk::{Chunk, Completed, Held, Slot, WriteOp};
+use crate::gateway::chunk::{Chunk, Completed, Held, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::{Completer, Runtime};
 use crate::sync::{Event, Sender};
@@ -47,6 +47,14 @@ pub trait WriteAnswers {
     fn take(self: Rc<Self>, write: SentWrite, answer: Answer);
 }
 
+/// A read's request for confirmation.
+#[derive(Clone, Copy, Default)]
+pub struct Ticket {
+    /// Probes with a higher number were sent after the read began.
+    pub after: u64,
+    pub asked: Slots,
+}
+
 /// A read of the fast path on its way to one member.
 pub struct SentRead {
     pub chunk: Rc<Chunk>,
@@ -56,6 +64,8 @@ pub struct SentRead {
     pub is_layered: bool,
     pub session: Rc<Session>,
     pub sent: Duration,
+    /// Unused unless reads are confirmed.
+    pub ticket: Ticket,
     /// Dropping it makes the caller repeat the read.
     pub waiter: Option<(Held, Completer<Completed>)>,
 }

@@ -75,6 +75,7 @@ impl World {
             seizures: None,
             writer: None,
             salvage: None,
+            confirm_reads: false,
             read_only: volume.read_only,
             encryption: self.encryption(id),
         }

@@ -4,6 +4,7 @@
 pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod history;
+pub(super) mod iscsi;
 pub(super) mod keys;
 pub(super) mod maintenance;
 pub(super) mod nodes;
@@ -18,5 +19,7 @@ pub(super) mod security;
 pub(super) mod tables;
 pub(super) mod volumes;
 
-pub use {encryption::*, events::*, history::*, keys::*, nodes::*, packs::*, qos::*, schedules::*, volumes::*};
+pub use {
+    encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*, schedules::*, volumes::*,
+};
 pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, replication::*, security::*, tables::*};

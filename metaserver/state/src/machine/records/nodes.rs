@@ -37,6 +37,9 @@ pub struct Node {
     /// What `incarnation` runs. Unknown for a while if it registered below level 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub software: Option<Software>,
+    /// The address of its iSCSI target.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub portal: Option<String>,
 }
 
 /// A disk that was registered once. It stays known when its node starts without it.

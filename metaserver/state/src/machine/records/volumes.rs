@@ -1,5 +1,6 @@
 //! Volumes and their chunks.
 
+use super::iscsi::IscsiAccess;
 use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
 use crate::machine::records::packs::Cold;
@@ -97,6 +98,9 @@ pub struct Volume {
     /// The id of its replication group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replication: Option<Uuid>,
+    /// Present while it is shared, or has an initiator: see [`crate::volumes::initiators`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub iscsi: Option<Box<IscsiAccess>>,
 }
 
 /// An unfinished change of a volume's class or copies.
@@ -193,7 +197,14 @@ impl Volume {
             cold: None,
             storage_change: None,
             replication: None,
+            iscsi: None,
         }
+    }
+
+    /// Its attachment, if that belongs to an iSCSI target.
+    pub fn target_attachment(&self) -> Option<&VolumeAttachment> {
+        let tenure = self.iscsi.as_ref()?.tenure?;
+        self.user().filter(|user| user.tenure() == tenure)
     }
 
     /// The name of its project.

@@ -1,0 +1,201 @@
+//! Confirmed reads, for volumes with several users: a gateway that was replaced must not return old data.
+//!
+//! A read completes only when members that could acknowledge a write have accepted this epoch since the read began.
+//! Every takeover fences one of them, so no successor had written to the chunk by then. The member that serves the read
+//! is one; the others get a *probe*. A fence covers a whole disk, so one probe serves the reads of all its chunks.
+//!
+//! Where members cannot confirm a read, the meta server does.
+
+use super::confirm_epoch::Confirmations;
+use crate::gateway::chunk::{Chunk, Completed, Slot, Slots};
+use crate::gateway::cluster::Cluster;
+use crate::gateway::peers::{Peers, Ticket, Waits, hedged};
+use crate::gateway::volume::{Stopped, Volume};
+use crate::ports::{Completer, Runtime};
+use crate::sync::{Event, oneshot, timeout};
+use levee_proto::DiskId;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::{Ready, poll_fn};
+use std::pin::pin;
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+
+/// How long a read waits for the members that it has asked, before it asks all of them and the meta server.
+const RETRY: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+struct Probes {
+    /// The number of the newest one that the disk has accepted.
+    accepted: u64,
+    /// The member to which the next one goes, if a read needs one.
+    next: Option<(Rc<Chunk>, Slot)>,
+    is_running: bool,
+    is_late: bool,
+}
+
+/// A read of the fast path that has its data, and waits for probes.
+pub struct Unconfirmed {
+    pub chunk: Rc<Chunk>,
+    pub served_by: Slot,
+    pub ticket: Ticket,
+    /// Dropping it makes the caller repeat the read.
+    pub completer: Completer<Completed>,
+    pub result: Completed,
+}
+
+pub struct ReadConfirmer<R: Runtime, C: Cluster> {
+    volume: Rc<Volume<R>>,
+    peers: Rc<Peers<R, C>>,
+    meta: Rc<Confirmations<R, C>>,
+    /// The number of the last probe.
+    sent: Cell<u64>,
+    disks: RefCell<BTreeMap<DiskId, Probes>>,
+    waiting: RefCell<Vec<Unconfirmed>>,
+    accepted: Event,
+}
+
+impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
+    pub fn new(volume: Rc<Volume<R>>, peers: Rc<Peers<R, C>>, meta: Rc<Confirmations<R, C>>) -> Rc<Self> {
+        let (sent, disks, waiting, accepted) = Default::default();
+        Rc::new(ReadConfirmer { volume, peers, meta, sent, disks, waiting, accepted })
+    }
+
+    /// Probes as few members as confirm a read together with those in `have`. `None`: the members cannot.
+    pub fn request(self: &Rc<Self>, chunk: &Rc<Chunk>, have: Slots) -> Option<Ticket> {
+        let (live, min_copies) = (chunk.live_slots(), self.volume.min_copies());
+        if !chunk.confirms_read(live, min_copies) {
+            return None;
+        }
+        // The same order for all chunks lets their reads share probes.
+        let rank = |slot: &Slot| {
+            let session = self.peers.session_of(chunk, *slot);
+            (session.is_shunned(&self.volume.rt), session.node != self.volume.node, session.disk)
+        };
+        let (mut all, mut asked) = (have, Slots::NONE);
+        while !chunk.confirms_read(all, min_copies) {
+            let slot = live.iter().filter(|slot| !all.contains(*slot)).min_by_key(rank)?;
+            self.ask(chunk, slot);
+            (all, asked) = (all.with(slot), asked.with(slot));
+        }
+        Some(Ticket { after: self.sent.get(), asked })
+    }
+
+    /// Completes a read of the fast path once it is confirmed, or has it repeated.
+    pub fn complete(&self, read: Unconfirmed) {
+        if self.is_confirmed(&read.chunk, read.ticket, Slots::NONE.with(read.served_by)) {
+            return read.completer.complete(read.result);
+        }
+        let is_expected = |slot| {
+            let disks = self.disks.borrow();
+            let probes = disks.get(&read.chunk.place(slot).disk);
+            probes.is_some_and(|it| it.is_running && !it.is_late && it.accepted <= read.ticket.after)
+        };
+        if read.ticket.asked.iter().any(is_expected) {
+            self.waiting.borrow_mut().push(read);
+        }
+    }
+
+    /// Begins the confirmation of a read of the general path.
+    pub fn begin(self: &Rc<Self>, index: u32) -> Ticket {
+        let ticket = self.volume.chunks.get(index).and_then(|chunk| self.request(&chunk, Slots::NONE));
+        ticket.unwrap_or(Ticket { after: self.sent.get(), asked: Slots::NONE })
+    }
+
+    /// Waits until that read is confirmed.
+    pub async fn finish(self: &Rc<Self>, index: u32, ticket: Ticket) -> Result<(), Stopped> {
+        if ticket.asked.is_empty() && crate::mutant!("a read without members is not confirmed") {
+            return Ok(());
+        }
+        if !ticket.asked.is_empty()
+            && let Some(outcome) = timeout(&self.volume.rt, RETRY, self.wait_for_members(index, ticket)).await
+        {
+            return outcome;
+        }
+        crate::reached!("read confirmed by any means");
+        let mut by_meta = pin!(self.meta.confirm_epoch());
+        let mut by_members = pin!(self.insist_on_members(index, ticket));
+        poll_fn(|cx| match by_members.as_mut().poll(cx) {
+            Poll::Pending => by_meta.as_mut().poll(cx),
+            ready => ready,
+        })
+        .await
+    }
+
+    async fn wait_for_members(&self, index: u32, ticket: Ticket) -> Result<(), Stopped> {
+        loop {
+            let accepted = self.accepted.listen();
+            self.volume.check_stopped()?;
+            if self.volume.chunks.get(index).is_some_and(|chunk| self.is_confirmed(&chunk, ticket, Slots::NONE)) {
+                return Ok(());
+            }
+            accepted.await;
+        }
+    }
+
+    async fn insist_on_members(self: &Rc<Self>, index: u32, ticket: Ticket) -> Result<(), Stopped> {
+        loop {
+            if let Some(chunk) = self.volume.chunks.get(index) {
+                chunk.live_slots().iter().for_each(|slot| self.ask(&chunk, slot));
+            }
+            if let Some(outcome) = timeout(&self.volume.rt, RETRY, self.wait_for_members(index, ticket)).await {
+                return outcome;
+            }
+        }
+    }
+
+    fn is_confirmed(&self, chunk: &Chunk, ticket: Ticket, have: Slots) -> bool {
+        let disks = self.disks.borrow();
+        let after = if crate::mutant!("an earlier probe confirms a read") { 0 } else { ticket.after };
+        let has_accepted = |slot: &Slot| disks.get(&chunk.place(*slot).disk).is_some_and(|it| it.accepted > after);
+        let accepted = chunk.live_slots().iter().filter(|slot| have.contains(*slot) || has_accepted(slot)).collect();
+        chunk.confirms_read(accepted, self.volume.min_copies())
+    }
+
+    /// A disk has one probe in flight. The reads that begin meanwhile share the next one.
+    fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot) {
+        let disk = chunk.place(slot).disk;
+        let was_running = self.update(disk, |probes| {
+            probes.next.get_or_insert_with(|| (chunk.clone(), slot));
+            std::mem::replace(&mut probes.is_running, true)
+        });
+        if !was_running {
+            let this = self.clone();
+            self.volume.rt.spawn(async move { this.probe(disk).await });
+        }
+    }
+
+    async fn probe(&self, disk: DiskId) {
+        while let Some((chunk, slot)) = self.update(disk, |probes| probes.next.take()) {
+            self.sent.set(self.sent.get() + 1);
+            let (number, (late, is_late)) = (self.sent.get(), oneshot());
+            let note_late = || {
+                self.peers.shun(&self.peers.session_of(&chunk, slot));
+                self.update(disk, |probes| probes.is_late = true);
+                self.review();
+                None::<Ready<Option<()>>>
+            };
+            let accepted = hedged(self.peers.check_epoch(&chunk, slot, Waits::Guest(late)), is_late, note_late).await;
+            let is_last = self.update(disk, |probes| {
+                probes.accepted = accepted.map_or(probes.accepted, |()| number);
+                (probes.is_running, probes.is_late) = (probes.next.is_some(), accepted.is_none());
+                !probes.is_running
+            });
+            self.review();
+            self.accepted.notify();
+            if is_last {
+                return;
+            }
+        }
+    }
+
+    fn update<T>(&self, disk: DiskId, change: impl FnOnce(&mut Probes) -> T) -> T {
+        change(self.disks.borrow_mut().entry(disk).or_default())
+    }
+
+    fn review(&self) {
+        self.waiting.take().into_iter().for_each(|read| self.complete(read));
+    }
+}
