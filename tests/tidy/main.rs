@@ -91,6 +91,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-options",
             "levee-proto",
             "levee-replication",
+            "levee-target",
             "levee-trust",
         ],
     ),
@@ -103,6 +104,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
+    ("levee-target", &["levee-export", "levee-proto"]),
     (
         "levee-sim",
         &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-replication", "levee-testing"],
@@ -198,6 +200,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("dataplane/src/disks/extents.rs", "an ioctl"),
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
+    ("tools/export/src/inline.rs", "descriptors in tokio's event loop"),
     ("tests/harness/src/load/driver.rs", "buffers handed to the user-space block driver"),
     ("tests/harness/src/sites/mod.rs", "a child asks to be killed with its parent"),
     ("tests/harness/tests/backend/channel.rs", "descriptors received over a socket"),

@@ -10,6 +10,7 @@ mod fleet;
 mod guide_tests;
 mod image;
 mod init;
+mod iscsi;
 mod key;
 mod libvirt;
 mod listing;
@@ -39,6 +40,7 @@ pub use csi::{Csi, CsiMode};
 pub use fleet::{Fleet, FleetCommand, Move};
 pub use image::{Image, ImageImport, ImportOci, NewImage};
 pub use init::{Init, InitCheck, InitCommand, InitPlan};
+pub use iscsi::{Allow, Disallow, Target};
 pub use key::{Encrypt, Key};
 pub use libvirt::LibvirtHook;
 #[cfg(test)]
@@ -279,6 +281,8 @@ Examples:
     Csi(Csi),
     /// Serve volumes and snapshots to NBD clients
     Nbd(Nbd),
+    /// Serve volumes to iSCSI initiators
+    Target(Target),
     /// Send and receive the replication groups of this cluster
     Replicator(Replicator),
     /// Show the versions of this program and of the cluster's daemons
@@ -394,7 +398,8 @@ pub struct Down {
   levee qemu vm1 --memory 4G --cpus 4 -- -nographic
   levee qemu vm1 --run -- -drive file=boot.qcow2,if=virtio -nographic
   levee qemu vm1 --libvirt > vm1.xml    for `virsh define`
-  levee qemu data --libvirt-disk vdb    for `virsh attach-device`")]
+  levee qemu data --libvirt-disk vdb    for `virsh attach-device`
+  levee qemu quorum --initiator iqn.2026-01.com.example:guest-1 --secret-file guest-1.secret")]
 pub struct Qemu {
     /// Volume to use, or VOLUME@NAME of a snapshot; it must be attached on this machine
     #[arg(value_parser = values::attachable)]
@@ -405,10 +410,19 @@ pub struct Qemu {
     /// Print a libvirt domain that boots from the volume
     #[arg(long, conflicts_with_all = ["run", "args"])]
     pub libvirt: bool,
-    /// Print only libvirt's element for a disk with this name, such as vdb
-    #[arg(long, value_name = "TARGET", value_parser = values::virtio_disk)]
+    /// Print only libvirt's element for a disk with this name, such as vdb, or sdb with --initiator
+    #[arg(long, value_name = "TARGET", value_parser = values::guest_disk)]
     #[arg(conflicts_with_all = ["run", "args", "libvirt", "memory"])]
     pub libvirt_disk: Option<String>,
+    /// Use the volume over iSCSI as this initiator, as a SCSI disk with reservations; it need not be attached
+    #[arg(long, value_name = "NAME", value_parser = levee_proto::api::initiator_name, conflicts_with = "queues")]
+    pub initiator: Option<String>,
+    /// The file with the initiator's secret, as `levee volume allow --save-secret` writes it
+    #[arg(long, value_name = "FILE", requires = "initiator", conflicts_with_all = ["libvirt", "libvirt_disk"])]
+    pub secret_file: Option<PathBuf>,
+    /// Log in at this address, such as a floating one [default: one of the cluster's targets]
+    #[arg(long, value_name = "IP:PORT", value_parser = levee_options::socket_address, requires = "initiator")]
+    pub portal: Option<std::net::SocketAddr>,
     /// The guest's memory
     #[arg(long, value_name = "SIZE", value_parser = values::whole_blocks, default_value = "1G")]
     pub memory: u64,

@@ -11,6 +11,7 @@ mod error;
 mod events;
 mod group;
 mod http;
+mod iscsi;
 mod keys;
 mod members;
 mod meta_backup;

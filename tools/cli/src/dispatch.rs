@@ -6,14 +6,14 @@ use crate::cli::{
 use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
-    image, image_mount, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node, placement, project,
-    qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage, test_link, token, top,
-    transfer, trash, verify, version, volume,
+    image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
+    placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage,
+    test_link, token, top, transfer, trash, verify, version, volume,
 };
 use crate::init;
 use crate::local;
 use crate::output::Output;
-use crate::services::{csi, docker, libvirt_hook, map, nbd, replicator};
+use crate::services::{csi, docker, libvirt_hook, map, nbd, replicator, target};
 use clap::CommandFactory;
 use levee_options::pages::Shell;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
@@ -79,6 +79,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::DockerPlugin(args) => docker::serve(args, global, out).await,
         Command::Csi(args) => csi::serve(args, global, out).await,
         Command::Nbd(args) => nbd::serve(cluster::connect_service(global)?, args, out).await,
+        Command::Target(args) => target::serve(cluster::connect_service(global)?, args, out).await,
         Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
@@ -204,6 +205,10 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::Undelete { name, id, new_name } => trash::undelete(&meta, name, *id, new_name.clone(), out).await,
         Volume::Purge { names, id } => trash::purge(&meta, names, *id, out).await,
         Volume::Failover(args) => marks::failover(&meta, &args.name, &args.policy, out).await,
+        Volume::Allow(args) => initiators::allow(&meta, args, out).await,
+        Volume::Disallow(args) => initiators::disallow(&meta, args, out).await,
+        Volume::Share(args) => initiators::share(&meta, &args.name, true, out).await,
+        Volume::Unshare(args) => initiators::share(&meta, &args.name, false, out).await,
         Volume::Protect { name } => marks::protect(&meta, name, true, out).await,
         Volume::Unprotect { name } => marks::protect(&meta, name, false, out).await,
         Volume::Rename { name, new_name } => marks::rename(&meta, name, new_name, out).await,

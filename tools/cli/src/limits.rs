@@ -169,3 +169,16 @@ pub const REPLICATION_STOP: Duration = Duration::from_secs(5);
 pub const FLEET_TIMEOUT: Duration = Duration::from_secs(30);
 /// A move asks for the volume to be detached once a cycle takes no longer than this.
 pub const MOVE_CAUGHT_UP: Duration = Duration::from_secs(3);
+
+/// Most sessions of `levee target`.
+pub const MAX_TARGET_SESSIONS: u16 = 16_384;
+/// How often a target asks the meta servers for its directory: at least, and at most while initiators log in.
+pub const DIRECTORY_PERIOD: Duration = Duration::from_millis(500);
+pub const DIRECTORY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a target tries to claim a volume for a login, and then waits for its gateway.
+pub const CLAIM_TIME: Duration = Duration::from_secs(10);
+pub const GATEWAY_TIME: Duration = Duration::from_secs(60);
+/// How long another target may take to accept a connection before logins are no longer sent there.
+pub const PORTAL_PROBE: Duration = Duration::from_millis(500);
+/// How long a target keeps an attachment that it does not use, such as one of its predecessor.
+pub const LEFTOVER_TIME: Duration = Duration::from_secs(10);

@@ -123,10 +123,14 @@ pub fn attachable(text: &str) -> Result<String, String> {
     if SnapshotName::parse(text).is_some() { Ok(text.into()) } else { volume(text) }
 }
 
-/// The name of a virtio disk in a libvirt domain.
-pub fn virtio_disk(text: &str) -> Result<String, String> {
+/// The name of a virtio or SCSI disk in a libvirt domain.
+pub fn guest_disk(text: &str) -> Result<String, String> {
     let is_valid = |letters: &str| !letters.is_empty() && letters.bytes().all(|byte| byte.is_ascii_lowercase());
-    text.strip_prefix("vd").is_some_and(is_valid).then(|| text.into()).ok_or_else(|| "use a name such as vdb".into())
+    text.strip_prefix("vd")
+        .or(text.strip_prefix("sd"))
+        .is_some_and(is_valid)
+        .then(|| text.into())
+        .ok_or_else(|| "use a name such as vdb".into())
 }
 
 /// A user of this host to whom this process can give files.

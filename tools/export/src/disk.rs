@@ -2,7 +2,8 @@
 //!
 //! Commands wait for as long as the storage daemon is unreachable. Their number is bounded by those who submit them.
 
-use crate::limits::SECTOR;
+use crate::inline;
+use crate::limits::{MAX_PAYLOAD, SECTOR};
 use crate::line::{self, Driver, Line, Link, Route};
 use crate::pump::{Command, Job, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
@@ -61,6 +62,11 @@ impl Disk {
         Ok(Disk { line, shared: Arc::default(), size, read_only, identity })
     }
 
+    /// Has a task of the current runtime send and receive the requests. That runtime must never block on this disk.
+    pub fn drive_here(&self) {
+        tokio::spawn(inline::drive(self.line.clone()));
+    }
+
     /// That of the front end of its first route.
     pub fn first_identity(&self) -> Option<Identity> {
         self.identity.clone()
@@ -95,7 +101,7 @@ impl Disk {
     }
 
     /// Waits until the disk has failed or is closed.
-    pub(crate) async fn ended(&self) {
+    pub async fn ended(&self) {
         let mut disk = self.clone();
         while disk.grown().await.is_some() {}
     }
@@ -107,12 +113,12 @@ impl Disk {
     }
 
     /// Like [`Disk::close`], without waiting.
-    pub(crate) fn disconnect(&self) {
+    pub fn disconnect(&self) {
         self.line.close();
     }
 
     /// A number that changes before any modification is acknowledged.
-    pub(crate) fn generation(&self) -> u64 {
+    pub fn generation(&self) -> u64 {
         self.shared.modifications.load(SeqCst)
     }
 
@@ -122,13 +128,11 @@ impl Disk {
     }
 
     /// Calls `done` exactly once, on any thread. It must neither block nor submit.
-    pub(crate) fn submit(&self, mut command: Command, done: impl FnOnce(Outcome) + Send + 'static) {
+    pub fn submit(&self, command: Command, done: impl FnOnce(Outcome) + Send + 'static) {
         if let Err(errno) = self.check(&command) {
             return done(Err(errno));
         }
-        if command.kind == Kind::Read {
-            command.data = vec![0; command.len as usize];
-        }
+
         let modified = command.kind.modifies().then(|| self.shared.clone());
         let done = Box::new(move |outcome| {
             if let Some(shared) = modified {
@@ -141,11 +145,16 @@ impl Disk {
 
     fn check(&self, &Command { kind, offset, len, .. }: &Command) -> Result<(), Errno> {
         let is_inside = offset.checked_add(len).is_some_and(|end| end <= self.size());
+        let is_too_long = kind == Kind::Read && len > MAX_PAYLOAD.into();
         if kind.modifies() && self.read_only {
             Err(Errno::EPERM)
         } else if !is_inside && matches!(kind, Kind::Write | Kind::Zero { .. } | Kind::Fill) {
             Err(Errno::ENOSPC)
-        } else if !is_inside || !(offset | len).is_multiple_of(SECTOR) || (len == 0) != (kind == Kind::Flush) {
+        } else if !is_inside
+            || is_too_long
+            || !(offset | len).is_multiple_of(SECTOR)
+            || (len == 0) != (kind == Kind::Flush)
+        {
             Err(Errno::EINVAL)
         } else {
             Ok(())

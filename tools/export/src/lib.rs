@@ -7,6 +7,7 @@
 mod data_area;
 pub mod device;
 mod disk;
+mod inline;
 pub mod limits;
 mod line;
 pub mod nbd;
@@ -15,3 +16,4 @@ mod pump;
 pub use disk::Disk;
 pub use levee_frontend::Identity;
 pub use line::{Link, Route};
+pub use pump::{Command, Kind, Outcome};

@@ -3,17 +3,17 @@
 //! A route is given up entirely, with its connection and its shared memory, before the next one gets the unfinished
 //! jobs. So a gateway that was left can neither complete a job nor change its data.
 
-use crate::limits::{MAX_PAYLOAD, ROUTE_LOOK};
+use crate::limits::{IDLE_POLL, MAX_PAYLOAD, ROUTE_LOOK};
 use crate::pump::{Job, Pump};
 use anyhow::{Result, ensure};
-use levee_frontend::limits::SLOTS_PER_QUEUE;
+use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{FrontEnd, FrontEndOptions, Identity};
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
-use tokio::sync::{Notify, watch};
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 /// How a disk's present route is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +23,12 @@ pub enum Link {
     Stalled,
     /// It has ended. Requests that were sent on it may still take effect, until their gateway is fenced.
     Broken,
+}
+
+impl Link {
+    pub(crate) fn of(pump: &Pump) -> Link {
+        if pump.is_stalled() { Link::Stalled } else { Link::Up }
+    }
 }
 
 /// A way to a volume. It carries jobs until it breaks or is no longer wanted; an error fails the disk.
@@ -59,8 +65,9 @@ impl Route {
 }
 
 pub fn connect(socket: &Path) -> Result<FrontEnd> {
-    let max_data = MAX_PAYLOAD as usize / SLOTS_PER_QUEUE;
-    let front = FrontEnd::connect(FrontEndOptions { socket: socket.into(), queues: 1, max_data })?;
+    let max_data = MAX_PAYLOAD as usize / MAX_SLOTS;
+    let front =
+        FrontEnd::connect_with_slots(FrontEndOptions { socket: socket.into(), queues: 1, max_data }, MAX_SLOTS)?;
     ensure!(front.tracks_inflight(), "the daemon does not track requests in flight");
     Ok(front)
 }
@@ -71,6 +78,33 @@ struct Inbox {
     link: Link,
     /// Until when a front end may reconnect; `None`: always.
     lease: Option<Instant>,
+    /// The task that drives the pump while its connection needs no care: see [`crate::inline`].
+    borrower: Option<mpsc::UnboundedSender<Loan>>,
+    is_lent: bool,
+}
+
+/// A pump and its waiting jobs.
+pub struct Lent {
+    pub pump: Pump,
+    pub backlog: VecDeque<Job>,
+    pub outcome: Result<()>,
+}
+
+/// Returns them to the disk's thread when it is dropped.
+pub struct Loan(Option<(Lent, oneshot::Sender<Lent>)>);
+
+impl Loan {
+    pub fn get(&mut self) -> &mut Lent {
+        &mut self.0.as_mut().expect("only the drop takes it").0
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        if let Some((lent, owner)) = self.0.take() {
+            drop(owner.send(lent));
+        }
+    }
 }
 
 pub struct Line {
@@ -84,7 +118,8 @@ pub struct Line {
 impl Line {
     pub fn new(front: FrontEnd) -> Result<Line> {
         let next = Some(Route::of(front));
-        let inbox = Mutex::new(Some(Inbox { jobs: VecDeque::new(), next, link: Link::Up, lease: None }));
+        let inbox = Inbox { jobs: VecDeque::new(), next, link: Link::Up, lease: None, borrower: None, is_lent: false };
+        let inbox = Mutex::new(Some(inbox));
         let bell = Arc::new(EventFd::from_flags(EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC)?);
         Ok(Line { inbox, bell, news: Notify::new() })
     }
@@ -100,13 +135,34 @@ impl Line {
     }
 
     pub fn push(&self, job: Job) {
-        let is_first = self.inbox().as_mut().is_some_and(|inbox| {
+        let state = self.inbox().as_mut().map(|inbox| {
             inbox.jobs.push_back(job);
-            inbox.jobs.len() == 1
+            (inbox.jobs.len(), inbox.is_lent)
         });
-        if is_first {
-            self.ring();
+        match state {
+            Some((1, true)) => self.news.notify_one(),
+            Some((1, false)) => self.ring(),
+            _ => {}
         }
+    }
+
+    /// The loans end when the disk is closed.
+    pub fn borrow(&self) -> mpsc::UnboundedReceiver<Loan> {
+        let (borrower, loans) = mpsc::unbounded_channel();
+        if let Some(inbox) = self.inbox().as_mut() {
+            inbox.borrower = Some(borrower);
+        }
+        self.ring();
+        loans
+    }
+
+    /// Returns the borrower, if there is one.
+    fn set_lent(&self, is_lent: bool) -> Option<mpsc::UnboundedSender<Loan>> {
+        let mut inbox = self.inbox();
+        let inbox = inbox.as_mut()?;
+        inbox.borrower.take_if(|borrower| borrower.is_closed());
+        inbox.is_lent = is_lent && inbox.borrower.is_some();
+        inbox.borrower.clone()
     }
 
     pub fn reroute(&self, route: Route) {
@@ -179,16 +235,32 @@ impl Driver {
     fn pump(&mut self, mut front: FrontEnd) -> Result<()> {
         front.wake_on(self.line.bell.clone());
         let mut pump = Pump::new(front);
-        while self.line.exchange(if pump.is_stalled() { Link::Stalled } else { Link::Up }, &mut self.backlog) {
+        while self.line.exchange(Link::of(&pump), &mut self.backlog) {
             if !pump.front.is_connected() && !self.line.may_reconnect() {
                 std::thread::sleep(ROUTE_LOOK);
                 continue;
             }
-            pump.turn(self.backlog.drain(..))?;
+            let mut timeout = IDLE_POLL;
+            if let Some(borrower) = pump.front.is_connected().then(|| self.line.set_lent(true)).flatten() {
+                pump = self.lend(pump, &borrower)?;
+                timeout = Duration::ZERO;
+            }
+            pump.turn(&mut self.backlog, timeout)?;
             self.set_size(pump.front.config().capacity);
         }
         self.put_back(pump.abandon());
         Ok(())
+    }
+
+    fn lend(&mut self, pump: Pump, borrower: &mpsc::UnboundedSender<Loan>) -> Result<Pump> {
+        let (lent, (owner, returned)) =
+            (Lent { pump, backlog: std::mem::take(&mut self.backlog), outcome: Ok(()) }, oneshot::channel());
+        drop(borrower.send(Loan(Some((lent, owner)))));
+        let Lent { mut pump, backlog, outcome } = returned.blocking_recv()?;
+        self.line.set_lent(false);
+        self.backlog = backlog;
+        pump.front.expect_notice();
+        outcome.map(|()| pump)
     }
 
     /// Takes back the unfinished jobs of a route.

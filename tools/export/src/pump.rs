@@ -3,14 +3,14 @@
 //! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
 
 use crate::data_area::DataArea;
-use crate::limits::{BLOCK, IDLE_POLL, MAX_PAYLOAD, STALL};
-use levee_frontend::limits::SLOTS_PER_QUEUE;
+use crate::limits::{BLOCK, MAX_PAYLOAD, STALL};
+use anyhow::Result;
+use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{Completion, DeviceConfig, FrontEnd, Operation};
 use nix::errno::Errno;
-use std::cell::RefCell;
+use slab::Slab;
 use std::collections::VecDeque;
-use std::rc::Rc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The daemon carries out a request in parts of this many bytes, counted from its start.
 const DAEMON_PART: u64 = 128 << 10;
@@ -95,11 +95,10 @@ impl Drop for Job {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Copy)]
 struct Piece {
-    job: Rc<RefCell<Job>>,
-    /// Bytes from the start of the command.
-    at: usize,
+    /// Its key in `jobs`.
+    job: usize,
     len: usize,
     /// Where its data is in the data area.
     data: Option<usize>,
@@ -108,7 +107,11 @@ struct Piece {
 pub struct Pump {
     /// Dropped first, so that the daemon is disconnected before unfinished jobs are reported as failed.
     pub front: FrontEnd,
-    waiting: VecDeque<Rc<RefCell<Job>>>,
+    /// Jobs that have begun, with their numbers in the order of arrival.
+    jobs: Slab<(u64, Job)>,
+    arrivals: u64,
+    /// The job of which pieces are still to be started.
+    current: Option<usize>,
     slots: Vec<Option<Piece>>,
     area: DataArea,
     completions: Vec<Completion>,
@@ -121,66 +124,95 @@ impl Pump {
         Pump {
             area: DataArea::new(front.data_area_len()),
             front,
-            waiting: VecDeque::new(),
-            slots: vec![None; SLOTS_PER_QUEUE],
+            jobs: Slab::new(),
+            arrivals: 0,
+            current: None,
+            slots: vec![None; MAX_SLOTS],
             completions: Vec::new(),
             progress: Instant::now(),
         }
     }
 
     pub fn is_stalled(&self) -> bool {
-        !self.front.is_connected() || self.progress.elapsed() >= STALL
+        !self.front.is_connected() || !self.jobs.is_empty() && self.progress.elapsed() >= STALL
     }
 
-    /// Disconnects, and returns the unfinished jobs, ready to start again.
+    /// Disconnects, and returns the unfinished jobs in their order, ready to start again.
     pub fn abandon(self) -> impl Iterator<Item = Job> {
-        let jobs = self.slots.into_iter().flatten().map(|piece| piece.job).chain(self.waiting);
-        jobs.filter_map(Rc::into_inner).map(RefCell::into_inner).map(|mut job| {
+        let mut jobs: Vec<_> = self.jobs.into_iter().map(|(_, numbered)| numbered).collect();
+        jobs.sort_by_key(|(number, _)| *number);
+        jobs.into_iter().map(|(_, mut job)| {
             (job.started, job.unconfirmed, job.has_failed) = (Some(0), 0, false);
             job
         })
     }
 
     /// Starts what has room, sleeps until something happens, and answers what has ended.
-    pub fn turn(&mut self, arrived: impl Iterator<Item = Job>) -> anyhow::Result<()> {
-        self.waiting.extend(arrived.map(|job| Rc::new(RefCell::new(job))));
-        while self.start_piece().is_some() {}
+    pub fn turn(&mut self, waiting: &mut VecDeque<Job>, timeout: Duration) -> Result<()> {
+        self.start(waiting);
+        self.front.poll(timeout, &mut self.completions)?;
+        self.finish();
+        Ok(())
+    }
+
+    /// The same without a system call that could block. Returns whether a request has ended.
+    pub fn step(&mut self, waiting: &mut VecDeque<Job>) -> Result<bool> {
+        self.start(waiting);
+        let has_ended = self.front.drain(&mut self.completions)?;
+        self.finish();
+        Ok(has_ended)
+    }
+
+    fn start(&mut self, waiting: &mut VecDeque<Job>) {
+        if self.jobs.is_empty() && !waiting.is_empty() {
+            self.progress = Instant::now();
+        }
+        while self.start_piece(waiting).is_some() {}
         self.front.kick();
-        self.front.poll(IDLE_POLL, &mut self.completions)?;
-        if !self.completions.is_empty() || self.slots.iter().all(Option::is_none) {
+    }
+
+    fn finish(&mut self) {
+        if !self.completions.is_empty() {
             self.progress = Instant::now();
         }
         for Completion { tag, status } in self.completions.drain(..) {
             let Some(piece) = self.slots[tag.slot].take() else { continue };
-            let mut job = piece.job.borrow_mut();
+            let (_, job) = &mut self.jobs[piece.job];
             job.unconfirmed -= 1;
             job.has_failed |= status != 0;
-            let Some(data) = piece.data else { continue };
-            if job.command.kind == Kind::Read {
-                self.front.read_data_area(data, &mut job.command.data[piece.at..][..piece.len]);
+            if let Some(data) = piece.data {
+                // A read is never split.
+                if job.command.kind == Kind::Read {
+                    self.front.read_data_area(data, piece.len, &mut job.command.data);
+                }
+                self.area.free(data);
             }
-            self.area.free(data);
+            if job.started.is_none() && job.unconfirmed == 0 {
+                drop(self.jobs.remove(piece.job));
+            }
         }
-        Ok(())
     }
 
-    fn start_piece(&mut self) -> Option<()> {
-        let (tag, shared) = (self.front.free_slot(0)?, self.waiting.front()?.clone());
-        let mut job = shared.borrow_mut();
-        let at = job.started?;
-        if job.is_barrier && at == 0 && self.slots.iter().any(Option::is_some) {
-            return None;
+    fn start_piece(&mut self, waiting: &mut VecDeque<Job>) -> Option<()> {
+        let tag = self.front.free_slot(0)?;
+        if self.current.is_none() {
+            waiting.front().filter(|job| !job.is_barrier || self.jobs.is_empty())?;
+            let job = waiting.pop_front()?;
+            self.arrivals += 1;
+            self.current = Some(self.jobs.insert((self.arrivals, job)));
         }
+        let key = self.current?;
+        let (_, job) = &mut self.jobs[key];
+        let at = job.started?;
         let (kind, offset) = (job.command.kind, job.command.offset + at);
         let len = piece_len(kind, offset, job.command.len - at, &self.front.config());
         let has_data = matches!(kind, Kind::Read | Kind::Write | Kind::Fill);
         let data = if has_data { Some(self.area.allocate(len as usize)?) } else { None };
-        let (piece, data) =
-            (Piece { job: shared.clone(), at: at as usize, len: len as usize, data }, data.unwrap_or(0));
+        let (piece, data) = (Piece { job: key, len: len as usize, data }, data.unwrap_or(0));
         let operation = match kind {
             Kind::Read => Operation::Read { offset, len: piece.len },
             Kind::Write => {
-                self.front.write_data_area(data, &job.command.data[piece.at..][..piece.len]);
+                self.front.write_data_area(data, &job.command.data[at as usize..][..piece.len]);
                 Operation::Write { offset, len: piece.len }
             }
             Kind::Fill => {
@@ -195,9 +227,7 @@ impl Pump {
         self.slots[tag.slot] = Some(piece);
         job.unconfirmed += 1;
         job.started = Some(at + len).filter(|started| *started < job.command.len);
-        if job.started.is_none() {
-            self.waiting.pop_front();
-        }
+        self.current = job.started.map(|_| key);
         Some(())
     }
 }

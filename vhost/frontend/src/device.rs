@@ -1,6 +1,6 @@
 //! The front end as its users see it: submit, poll, and a connection that mends itself.
 
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -83,18 +83,23 @@ pub struct FrontEnd {
 impl FrontEnd {
     /// Connects for the first time: a daemon must be there.
     pub fn connect(options: FrontEndOptions) -> Result<FrontEnd> {
+        FrontEnd::connect_with_slots(options, SLOTS_PER_QUEUE)
+    }
+
+    /// The same with another number of slots in each queue: a power of two up to [`crate::limits::MAX_SLOTS`].
+    pub fn connect_with_slots(options: FrontEndOptions, slots: usize) -> Result<FrontEnd> {
         ensure!((1..=MAX_QUEUES).contains(&options.queues), "the number of queues must be 1 to {MAX_QUEUES}");
         ensure!(
             (4096..=MAX_SLOT_DATA).contains(&options.max_data) && options.max_data.is_multiple_of(4096),
             "the most data of a request must be whole pages up to {MAX_SLOT_DATA} bytes"
         );
-        let layout = Layout::new(options.queues, options.max_data);
+        let layout = Layout::new(options.queues, slots, options.max_data);
         let memory = GuestMemory::new(layout.size())?;
         let queues: Vec<Queue> = (0..options.queues)
             .map(|queue| Queue {
                 ring: Ring::new(&layout, queue),
-                slots: vec![None; SLOTS_PER_QUEUE],
-                free: (0..SLOTS_PER_QUEUE).rev().collect(),
+                slots: vec![None; slots],
+                free: (0..slots).rev().collect(),
             })
             .collect();
         let mut inflight = None;
@@ -167,7 +172,7 @@ impl FrontEnd {
 
     /// Bytes of all slots' buffers, which are contiguous. A caller may divide them itself: see [`FrontEnd::submit_at`].
     pub fn data_area_len(&self) -> usize {
-        self.options.queues * SLOTS_PER_QUEUE * self.options.max_data
+        self.layout.slots() * self.options.max_data
     }
 
     fn in_data_area(&self, at: usize, len: usize) -> usize {
@@ -183,8 +188,9 @@ impl FrontEnd {
         self.memory.fill(self.in_data_area(at, len), len, 0);
     }
 
-    pub fn read_data_area(&self, at: usize, into: &mut [u8]) {
-        self.memory.read(self.in_data_area(at, into.len()), into);
+    /// Appends the bytes to `into`.
+    pub fn read_data_area(&self, at: usize, len: usize, into: &mut Vec<u8>) {
+        self.memory.append_to(self.in_data_area(at, len), len, into);
     }
 
     /// Puts data into a free slot's buffer, for a write.
@@ -271,8 +277,7 @@ impl FrontEnd {
             // The caller sees every loss before the first attempt, and may hold that back.
             return if was_connected { Ok(()) } else { self.try_connect(timeout) };
         }
-        let pending = self.queues.iter().any(|queue| queue.ring.arm(&self.memory));
-        if !pending && !self.wait(timeout)? {
+        if !self.arm() && !self.wait(timeout)? {
             // Entries that the daemon published before it went are as good as any.
             self.drain(done)?;
             self.lose();
@@ -280,6 +285,24 @@ impl FrontEnd {
         }
         self.drain(done)?;
         Ok(())
+    }
+
+    /// Asks for a call at the next completion. True if there is one already.
+    pub fn arm(&self) -> bool {
+        self.queues.iter().any(|queue| queue.ring.arm(&self.memory))
+    }
+
+    /// For a caller with an event loop of its own: the first queue's call descriptor, and those that become readable
+    /// when [`FrontEnd::poll`] has to deal with the connection.
+    pub fn descriptors(&self) -> Result<(OwnedFd, Vec<OwnedFd>)> {
+        let session = self.session.as_ref().context("the daemon is gone")?;
+        let others = [session.socket()].into_iter().chain(session.notices()).map(|fd| fd.try_clone_to_owned());
+        Ok((session.doorbells[0].call.as_fd().try_clone_to_owned()?, others.collect::<Result<_, _>>()?))
+    }
+
+    /// Makes the next [`FrontEnd::poll`] look at the daemon's messages, however busy the queues are.
+    pub fn expect_notice(&mut self) {
+        self.until_notices = 1;
     }
 
     fn lose(&mut self) {
@@ -384,7 +407,7 @@ impl FrontEnd {
     }
 
     /// Takes all finished requests off the used rings. True if there were any.
-    fn drain(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
+    pub fn drain(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
         let before = done.len();
         for index in 0..self.queues.len() {
             while let Some(used) = self.queues[index].ring.pop_used(&self.memory)? {

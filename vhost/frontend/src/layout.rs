@@ -8,18 +8,18 @@
 //! Two regions with a hole between, and guest physical addresses unlike the user addresses, so that a
 //! daemon which confuses them is found out. Both lie in one memfd, one after the other.
 
-use crate::limits::{RING_SIZE, SLOTS_PER_QUEUE};
+use crate::limits::{MAX_SLOTS, SLOT_DESCRIPTORS};
 
 const PAGE: usize = 4096;
 const REGION_ADDRESSES: [u64; 2] = [0x0010_0000, 0x8000_0000];
 
-/// Bytes of one queue's rings: a page each for descriptors, avail and used ring.
-const RINGS_SIZE: usize = 3 * PAGE;
+/// Bytes of the largest descriptor table, avail ring and used ring, the rings with their flags and indexes.
+const MAX_RING: usize = MAX_SLOTS * SLOT_DESCRIPTORS as usize;
+const TABLE_SIZE: usize = (16 * MAX_RING).next_multiple_of(PAGE);
+const AVAIL_SIZE: usize = (6 + 2 * MAX_RING).next_multiple_of(PAGE);
+const RINGS_SIZE: usize = TABLE_SIZE + AVAIL_SIZE + (6 + 8 * MAX_RING).next_multiple_of(PAGE);
 /// Bytes of one slot's control area: header, status, range of a discard, indirect table.
 const CONTROL_SIZE: usize = 1024;
-
-// The avail and the used ring, with their event index, fit into their pages.
-const _: () = assert!(16 * RING_SIZE as usize <= PAGE && 6 + 8 * RING_SIZE as usize <= PAGE);
 
 /// A region as the daemon is told about it.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +34,7 @@ pub struct Region {
 #[derive(Clone, Copy, Debug)]
 pub struct Layout {
     queues: usize,
+    slots_per_queue: usize,
     /// Bytes of each slot's data buffer.
     slot_data: usize,
 }
@@ -49,12 +50,18 @@ pub struct SlotPlace {
 }
 
 impl Layout {
-    pub fn new(queues: usize, slot_data: usize) -> Layout {
-        Layout { queues, slot_data }
+    pub fn new(queues: usize, slots_per_queue: usize, slot_data: usize) -> Layout {
+        assert!(slots_per_queue.is_power_of_two() && slots_per_queue <= MAX_SLOTS, "no ring has that size");
+        Layout { queues, slots_per_queue, slot_data }
     }
 
-    fn slots(&self) -> usize {
-        self.queues * SLOTS_PER_QUEUE
+    pub fn slots(&self) -> usize {
+        self.queues * self.slots_per_queue
+    }
+
+    /// Descriptors in each virtqueue.
+    pub fn ring_size(&self) -> u16 {
+        self.slots_per_queue as u16 * SLOT_DESCRIPTORS
     }
 
     fn control_start(&self) -> usize {
@@ -89,15 +96,15 @@ impl Layout {
     }
 
     pub fn avail(&self, queue: usize) -> usize {
-        queue * RINGS_SIZE + PAGE
+        queue * RINGS_SIZE + TABLE_SIZE
     }
 
     pub fn used(&self, queue: usize) -> usize {
-        queue * RINGS_SIZE + 2 * PAGE
+        queue * RINGS_SIZE + TABLE_SIZE + AVAIL_SIZE
     }
 
     pub fn slot(&self, queue: usize, slot: usize) -> SlotPlace {
-        let index = queue * SLOTS_PER_QUEUE + slot;
+        let index = queue * self.slots_per_queue + slot;
         let control = self.control_start() + index * CONTROL_SIZE;
         SlotPlace {
             header: control,
@@ -112,12 +119,12 @@ impl Layout {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::MAX_PIECES;
+    use crate::limits::{MAX_PIECES, SLOTS_PER_QUEUE};
 
     #[test]
     fn slots_do_not_overlap_and_addresses_follow_the_regions() {
         const DATA: usize = 8192;
-        let l = Layout::new(3, DATA);
+        let l = Layout::new(3, SLOTS_PER_QUEUE, DATA);
         let (a, b) = (l.slot(0, SLOTS_PER_QUEUE - 1), l.slot(1, 0));
         assert!(a.table + 16 * (MAX_PIECES + 2) <= b.header);
         assert_eq!(a.data + DATA, b.data);

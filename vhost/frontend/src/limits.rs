@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-/// Descriptors in a virtqueue.
-pub const RING_SIZE: u16 = 256;
 /// Most virtqueues of one front end.
 pub const MAX_QUEUES: usize = 16;
 /// Descriptors that each request slot of a queue owns: header, data pieces, status.
 pub const SLOT_DESCRIPTORS: u16 = 8;
-/// Requests that one queue can have in flight.
-pub const SLOTS_PER_QUEUE: usize = (RING_SIZE / SLOT_DESCRIPTORS) as usize;
+/// Requests that one queue can have in flight: usually, and with the largest ring that a daemon accepts.
+pub const SLOTS_PER_QUEUE: usize = 32;
+pub const MAX_SLOTS: usize = 128;
 /// Most data that a request may be given room for, bytes: what one request may carry to a Levee device.
 pub const MAX_SLOT_DATA: usize = 4 << 20;
 /// Most pieces that the data of one request is split into.

@@ -74,6 +74,17 @@ impl GuestMemory {
         unsafe { std::ptr::copy_nonoverlapping(from, into.as_mut_ptr(), into.len()) }
     }
 
+    /// Appends `len` bytes to a vector, without zeroing them first.
+    pub fn append_to(&self, offset: usize, len: usize, into: &mut Vec<u8>) {
+        let from = self.at(offset, len);
+        into.reserve(len);
+        // SAFETY: `from` points to `len` mapped bytes, and the vector has room for them, which the copy initializes.
+        unsafe {
+            std::ptr::copy_nonoverlapping(from, into.as_mut_ptr().add(into.len()), len);
+            into.set_len(into.len() + len);
+        }
+    }
+
     pub fn read_array<const N: usize>(&self, offset: usize) -> [u8; N] {
         let mut bytes = [0; N];
         self.read(offset, &mut bytes);

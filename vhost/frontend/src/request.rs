@@ -1,5 +1,7 @@
 //! virtio-blk requests and how they are laid out as descriptor chains.
 
+use smallvec::SmallVec;
+
 use crate::layout::{Layout, SlotPlace};
 use crate::limits::MAX_PIECES;
 use crate::ring::{DESC_NEXT, DESC_WRITE, Descriptor};
@@ -95,14 +97,15 @@ impl Operation {
     }
 
     /// The chain, without `next` links.
-    pub fn chain(&self, layout: &Layout, place: &SlotPlace, pieces: usize) -> Vec<Descriptor> {
+    pub fn chain(&self, layout: &Layout, place: &SlotPlace, pieces: usize) -> Chain {
         let descriptor = |offset: usize, len: usize, flags: u16| Descriptor {
             address: layout.guest_address(offset),
             len: len as u32,
             flags,
             next: 0,
         };
-        let mut chain = vec![descriptor(place.header, 16, 0)];
+        let mut chain = Chain::new();
+        chain.push(descriptor(place.header, 16, 0));
         match *self {
             Operation::Read { len, .. } => {
                 split(len, pieces, |at, n| chain.push(descriptor(place.data + at, n, DESC_WRITE)))
@@ -115,6 +118,9 @@ impl Operation {
         chain
     }
 }
+
+/// The descriptors of one request.
+pub type Chain = SmallVec<[Descriptor; MAX_PIECES + 2]>;
 
 /// Cuts `len` bytes into about `pieces` pieces of whole sectors.
 fn split(len: usize, pieces: usize, mut each: impl FnMut(usize, usize)) {
@@ -148,7 +154,7 @@ mod tests {
     #[test]
     fn a_chain_covers_its_data_and_fits_its_slot() {
         const DATA: usize = 64 << 10;
-        let layout = Layout::new(1, DATA);
+        let layout = Layout::new(1, 32, DATA);
         let place = layout.slot(0, 3);
         for len in [512, 4096, 5 * 512, DATA] {
             for pieces in [0, 1, 3, 100] {

@@ -5,7 +5,6 @@ use std::sync::atomic::{Ordering, fence};
 use anyhow::{Result, ensure};
 
 use crate::layout::Layout;
-use crate::limits::RING_SIZE;
 use crate::memory::GuestMemory;
 
 pub const DESC_NEXT: u16 = 1;
@@ -47,6 +46,7 @@ pub struct Used {
 /// Driver's view of one virtqueue: it alone moves the avail index and follows the used index. All of
 /// its state but these two positions lies in guest memory, where it survives the daemon.
 pub struct Ring {
+    size: u16,
     descriptors: usize,
     avail: usize,
     used: usize,
@@ -59,6 +59,7 @@ pub struct Ring {
 impl Ring {
     pub fn new(layout: &Layout, queue: usize) -> Ring {
         Ring {
+            size: layout.ring_size(),
             descriptors: layout.descriptors(queue),
             avail: layout.avail(queue),
             used: layout.used(queue),
@@ -69,12 +70,12 @@ impl Ring {
     }
 
     pub fn set_descriptor(&self, memory: &GuestMemory, index: u16, descriptor: Descriptor) {
-        memory.write(self.descriptors + 16 * usize::from(index % RING_SIZE), &descriptor.to_bytes());
+        memory.write(self.descriptors + 16 * usize::from(index % self.size), &descriptor.to_bytes());
     }
 
     /// Hands the chain that starts at `head` to the device.
     pub fn publish(&mut self, memory: &GuestMemory, head: u16) {
-        let entry = self.avail + 4 + 2 * usize::from(self.next_avail % RING_SIZE);
+        let entry = self.avail + 4 + 2 * usize::from(self.next_avail % self.size);
         memory.store(entry, head);
         self.next_avail = self.next_avail.wrapping_add(1);
         memory.store(self.avail + 2, self.next_avail);
@@ -90,7 +91,7 @@ impl Ring {
             return false;
         }
         if event_idx {
-            let wanted = memory.load(self.used + 4 + 8 * usize::from(RING_SIZE));
+            let wanted = memory.load(self.used + 4 + 8 * usize::from(self.size));
             new.wrapping_sub(wanted).wrapping_sub(1) < new.wrapping_sub(old)
         } else {
             memory.load(self.used) & USED_NO_NOTIFY == 0
@@ -99,7 +100,7 @@ impl Ring {
 
     /// Asks for an interrupt at the next completion. True if there is one already.
     pub fn arm(&self, memory: &GuestMemory) -> bool {
-        memory.store(self.avail + 4 + 2 * usize::from(RING_SIZE), self.last_used);
+        memory.store(self.avail + 4 + 2 * usize::from(self.size), self.last_used);
         fence(Ordering::SeqCst);
         memory.load(self.used + 2) != self.last_used
     }
@@ -109,14 +110,14 @@ impl Ring {
         let index = memory.load(self.used + 2);
         let waiting = index.wrapping_sub(self.last_used);
         ensure!(
-            waiting <= RING_SIZE,
+            waiting <= self.size,
             "used index jumped from {} to {index}, by more than the ring holds",
             self.last_used
         );
         if waiting == 0 {
             return Ok(None);
         }
-        let entry = memory.read_array::<8>(self.used + 4 + 8 * usize::from(self.last_used % RING_SIZE));
+        let entry = memory.read_array::<8>(self.used + 4 + 8 * usize::from(self.last_used % self.size));
         self.last_used = self.last_used.wrapping_add(1);
         let word = |at: usize| u32::from_le_bytes([entry[at], entry[at + 1], entry[at + 2], entry[at + 3]]);
         Ok(Some(Used { id: word(0), len: word(4) }))
@@ -133,8 +134,10 @@ impl Ring {
 mod tests {
     use super::*;
 
+    const RING_SIZE: u16 = 256;
+
     fn ring() -> (GuestMemory, Layout, Ring) {
-        let layout = Layout::new(1, 4096);
+        let layout = Layout::new(1, 32, 4096);
         let memory = GuestMemory::new(layout.size()).unwrap();
         (memory, layout, Ring::new(&layout, 0))
     }

@@ -13,7 +13,7 @@ use nix::sys::eventfd::{EfdFlags, EventFd};
 
 use crate::identity::Identity;
 use crate::layout::Layout;
-use crate::limits::{MAX_INFLIGHT_REGION, RING_SIZE};
+use crate::limits::MAX_INFLIGHT_REGION;
 use crate::memory::GuestMemory;
 use crate::message::{Channel, Payload, Request};
 use crate::notices::Notices;
@@ -124,7 +124,7 @@ impl Session {
             guest.queues
         );
         if protocol & P_INFLIGHT != 0 {
-            hand_over_inflight(&mut channel, guest.queues as u16, inflight)?;
+            hand_over_inflight(&mut channel, guest, inflight)?;
         } else {
             ensure!(inflight.is_none(), "the daemon before tracked requests in flight, this one does not");
         }
@@ -212,13 +212,14 @@ fn read_config(channel: &mut Channel, features: u64) -> Result<DeviceConfig> {
     })
 }
 
-fn inflight_payload(size: u64, offset: u64, queues: u16) -> Payload {
-    Payload::default().u64(size).u64(offset).u16(queues).u16(RING_SIZE).zeros(4)
+fn inflight_payload(size: u64, offset: u64, queues: u16, ring_size: u16) -> Payload {
+    Payload::default().u64(size).u64(offset).u16(queues).u16(ring_size).zeros(4)
 }
 
-fn hand_over_inflight(channel: &mut Channel, queues: u16, kept: &mut Option<Inflight>) -> Result<()> {
+fn hand_over_inflight(channel: &mut Channel, guest: &Guest<'_>, kept: &mut Option<Inflight>) -> Result<()> {
+    let (queues, ring_size) = (guest.queues as u16, guest.layout.ring_size());
     if kept.is_none() {
-        let answer = channel.ask(Request::GetInflightFd, inflight_payload(0, 0, queues), &[])?;
+        let answer = channel.ask(Request::GetInflightFd, inflight_payload(0, 0, queues, ring_size), &[])?;
         let (size, offset) = (answer.u64(0)?, answer.u64(8)?);
         ensure!(
             (1..=MAX_INFLIGHT_REGION).contains(&size) && offset <= MAX_INFLIGHT_REGION,
@@ -228,7 +229,8 @@ fn hand_over_inflight(channel: &mut Channel, queues: u16, kept: &mut Option<Infl
         *kept = Some(Inflight { file: Arc::new(file), size, offset, queues });
     }
     if let Some(i) = kept {
-        channel.tell(Request::SetInflightFd, inflight_payload(i.size, i.offset, i.queues), &[i.file.as_raw_fd()])?;
+        let payload = inflight_payload(i.size, i.offset, i.queues, ring_size);
+        channel.tell(Request::SetInflightFd, payload, &[i.file.as_raw_fd()])?;
     }
     Ok(())
 }
@@ -253,7 +255,7 @@ fn vring_state(queue: usize, num: u32) -> Payload {
 fn start_queue(channel: &mut Channel, guest: &Guest<'_>, queue: usize, base: u16) -> Result<Doorbell> {
     let user = |offset: usize| guest.memory.address() + offset as u64;
     let doorbell = Doorbell::new()?;
-    channel.tell(Request::SetVringNum, vring_state(queue, u32::from(RING_SIZE)), &[])?;
+    channel.tell(Request::SetVringNum, vring_state(queue, guest.layout.ring_size().into()), &[])?;
     channel.tell(Request::SetVringBase, vring_state(queue, u32::from(base)), &[])?;
     let addresses = Payload::default()
         .u32(queue as u32)

@@ -150,6 +150,20 @@ Examples:
     },
     /// Choose which nodes take over a volume when its node is down
     Failover(super::failover::Failover),
+    /// Let an iSCSI initiator use a volume
+    Allow(super::iscsi::Allow),
+    /// Remove an iSCSI initiator of a volume
+    Disallow(super::iscsi::Disallow),
+    /// Let up to 16 iSCSI initiators use a volume at the same time
+    #[command(after_help = "\
+This is for clustered software. An ordinary file system that is mounted twice is destroyed.
+
+Example:
+  levee volume share quorum")]
+    Share(super::iscsi::Sharing),
+    /// Limit a volume to one iSCSI initiator again
+    #[command(after_help = "Example:\n  levee volume unshare quorum")]
+    Unshare(super::iscsi::Sharing),
     /// Protect a volume or an image from deletion
     #[command(after_help = "\
 A protected volume cannot be deleted, shrunk, rolled back, or overwritten by an import. Its guest can still write to it.

@@ -137,6 +137,10 @@ async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
     let patience = if meta.volume(name).await?.failover.is_some() { FAILOVER_PATIENCE } else { HOLD_PATIENCE };
     let found = wait_for(patience, async || {
         let volume = meta.volume(name).await?;
+        ensure!(
+            !volume.is_served_by_target(),
+            "volume '{name}' is in use over iSCSI: `levee volume show {name}` shows by whom"
+        );
         let report = redundancy::user(&volume).and_then(|user| user.report.as_ref());
         let gives_way = redundancy::user(&volume).and_then(|user| user.temporary).is_some_and(|used| used.movable);
         let is_used = volume.job.is_some() && !gives_way || report.is_some_and(|report| report.front_end.connected);

@@ -22,6 +22,7 @@ pub mod group;
 pub mod hold;
 pub mod image;
 pub mod image_mount;
+pub mod initiators;
 pub mod job;
 pub mod key;
 pub mod latency;

@@ -1,7 +1,7 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
 use super::snapshot_mount::is_hidden;
-use super::{cold, latency, loss, marks, qos, redundancy, storage, usage};
+use super::{cold, initiators, latency, loss, marks, qos, redundancy, storage, usage};
 use crate::cli::{Create, Listing};
 use crate::client::MetaClient;
 use crate::errors::Usage;
@@ -106,6 +106,7 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
 fn guest(volume: &VolumeInfo) -> &'static str {
     let report = redundancy::user(volume).and_then(|attachment| attachment.report.as_ref());
     match report.map(|report| &report.front_end) {
+        Some(front_end) if front_end.connected && volume.is_served_by_target() => "iSCSI",
         Some(front_end) if front_end.started => "running",
         Some(front_end) if front_end.connected => "connected",
         _ => "-",
@@ -207,6 +208,7 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     lines.extend(storage::lines(volume));
     lines.extend(cold::lines(volume));
     lines.extend(qos::lines(volume));
+    lines.extend(initiators::lines(volume));
     lines.extend(volume.migration.iter().map(|it| format!("Migration   from {} to {}", it.source, it.target)));
     lines.extend(volume.failover.iter().map(|policy| format!("Failover    {policy}")));
     lines.push(format!("State       {}", volume.status));

@@ -6,3 +6,4 @@ pub mod libvirt_hook;
 pub mod map;
 pub mod nbd;
 pub mod replicator;
+pub mod target;

@@ -54,10 +54,11 @@ pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
 
 fn serve(ours: UnixStream, disk: &Disk) -> Result<()> {
     ours.set_nonblocking(true)?;
-    let (runtime, served) = (tokio::runtime::Builder::new_current_thread().enable_io().build()?, disk.clone());
+    let (runtime, served) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, disk.clone());
     std::thread::Builder::new().name("nbd".into()).spawn(move || {
         let connection = Connections::default().join(served.clone().into());
         let serve = async {
+            served.drive_here();
             transmit(Box::new(tokio::net::UnixStream::from_std(ours)?), connection, Extensions::default()).await
         };
         // Whatever has ended the connection, the device is dead, and its owner learns it from the disk.

@@ -67,6 +67,7 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
                 continue;
             }
         };
+        disk.drive_here();
         let _ = first.send(Ok(disk.clone()));
         loop {
             tokio::select! {

@@ -1,18 +1,20 @@
 //! `levee qemu`: the QEMU command, or the XML for libvirt, that uses a volume attached on this machine.
 
+mod iscsi;
 pub mod libvirt;
 mod probe;
 
 use super::redundancy;
 use crate::cli::Qemu;
 use crate::client::MetaClient;
-use crate::errors::Found;
+use crate::errors::{Found, Usage};
 use crate::login::given::TOKEN_VARIABLE;
 use crate::output::Output;
 use anyhow::Context;
+use iscsi::ScsiDisk;
 use levee_file::quoted;
 use levee_proto::api::{ServeState, VolumeInfo};
-use serde::Serialize;
+use serde_json::json;
 use std::ffi::OsString;
 use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
@@ -25,27 +27,34 @@ const FIRST_WITH_RECONNECT_MS: (u32, u32) = (9, 2);
 /// More queues than this only help guests that keep many processors busy with I/O.
 const MOST_DEFAULT_QUEUES: u16 = 4;
 
-#[derive(Serialize)]
-struct Report<'a> {
-    volume: &'a str,
-    node: &'a str,
-    socket: &'a str,
-    /// The program and its arguments.
-    command: Vec<String>,
-}
-
 pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
+    if args.libvirt_disk.as_ref().is_some_and(|device| device.starts_with("sd") != args.initiator.is_some()) {
+        return Err(Usage("--libvirt-disk takes a name such as vdb, or such as sdb with --initiator".into()).into());
+    }
     let volume = meta.volume(&args.volume).await?;
-    let (node, socket) = served_here(&volume)?;
-    if let Some(xml) = libvirt_xml(args, &volume.name, socket).await {
-        let report = serde_json::json!({ "volume": args.volume, "node": node, "socket": socket, "xml": xml });
+    let (mut report, disk) = match &args.initiator {
+        Some(initiator) => {
+            let disk = ScsiDisk::new(&volume, initiator, args.portal)?;
+            (json!({ "volume": args.volume, "portal": disk.portal, "target": disk.target }), Disk::Scsi(disk))
+        }
+        None => {
+            let (node, socket) = served_here(&volume)?;
+            (json!({ "volume": args.volume, "node": node, "socket": socket }), Disk::Socket(socket))
+        }
+    };
+    if let Some(xml) = libvirt_xml(args, &volume.name, &disk).await {
+        report["xml"] = json!(xml);
         return out.result(&report, || xml.clone());
     }
-    let command = command_line(args, socket, probe::kvm_is_usable(&args.qemu).await, probe::version(&args.qemu));
+    let options = match disk {
+        Disk::Socket(socket) => socket_options(args, socket, probe::version(&args.qemu)),
+        Disk::Scsi(disk) => disk.options(args)?,
+    };
+    let command = command_line(args, options, probe::kvm_is_usable(&args.qemu).await);
     let words: Vec<String> = command.iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let report = Report { volume: &args.volume, node, socket, command: words };
+    report["command"] = json!(words);
     if !args.run || out.json {
-        out.result(&report, || report.command.iter().map(quoted).collect::<Vec<_>>().join(" "))?;
+        out.result(&report, || words.iter().map(quoted).collect::<Vec<_>>().join(" "))?;
     }
     if !args.run {
         return Ok(());
@@ -54,9 +63,19 @@ pub async fn qemu(args: &Qemu, meta: &MetaClient, out: &Output) -> anyhow::Resul
     if out.json { failed.map_err(Found::after_document) } else { failed }
 }
 
+enum Disk<'a> {
+    Socket(&'a str),
+    Scsi(ScsiDisk<'a>),
+}
+
 /// The volume's node and socket, if it is served on this machine.
 fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
     let name = &volume.name;
+    let is_shared = volume.iscsi.as_ref().is_some_and(|iscsi| iscsi.shared) && redundancy::user(volume).is_none();
+    anyhow::ensure!(
+        !is_shared && !volume.is_served_by_target(),
+        "volume '{name}' is used over iSCSI: give --initiator"
+    );
     let Some(attachment) = redundancy::user(volume) else {
         anyhow::bail!("volume '{name}' is not attached: `levee volume attach {name} --node NODE` serves it");
     };
@@ -80,17 +99,22 @@ fn queues(args: &Qemu) -> u16 {
 }
 
 /// `None` if a command line is wanted.
-async fn libvirt_xml(args: &Qemu, name: &str, socket: &str) -> Option<String> {
-    let disk = |target: &str| libvirt::disk(socket, target, queues(args));
+async fn libvirt_xml(args: &Qemu, name: &str, disk: &Disk<'_>) -> Option<String> {
+    let element = |device: &str| match disk {
+        Disk::Socket(socket) => libvirt::disk(socket, device, queues(args)),
+        Disk::Scsi(disk) => disk.libvirt_disk(name, device),
+    };
     if !args.libvirt {
-        return args.libvirt_disk.as_deref().map(disk);
+        return args.libvirt_disk.as_deref().map(element);
     }
-    Some(libvirt::domain(name, args, probe::kvm_is_usable(&args.qemu).await, &disk("vda")))
+    let devices = match disk {
+        Disk::Socket(_) => element("vda"),
+        Disk::Scsi(_) => element("sda") + "\n<controller type='scsi' model='virtio-scsi'/>",
+    };
+    Some(libvirt::domain(name, args, probe::kvm_is_usable(&args.qemu).await, &devices))
 }
 
-fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)>) -> Vec<OsString> {
-    let (accelerator, cpu) = if kvm { ("kvm", "host") } else { ("tcg", "max") };
-    let queues = queues(args);
+fn socket_options(args: &Qemu, socket: &str, version: Option<(u32, u32)>) -> Vec<String> {
     let reconnect = match version {
         Some(version) if version < FIRST_WITH_RECONNECT_MS => "reconnect=1",
         _ => "reconnect-ms=100",
@@ -99,6 +123,16 @@ fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)
     let id = format!("levee-{}", args.volume.replace(['@', ':'], "."));
     // Commas inside of a value are doubled.
     let path = socket.replace(',', ",,");
+    vec![
+        "-chardev".into(),
+        format!("socket,id={id},path={path},{reconnect}"),
+        "-device".into(),
+        format!("vhost-user-blk-pci,chardev={id},num-queues={}", queues(args)),
+    ]
+}
+
+fn command_line(args: &Qemu, disk: Vec<String>, kvm: bool) -> Vec<OsString> {
+    let (accelerator, cpu) = if kvm { ("kvm", "host") } else { ("tcg", "max") };
     let words = [
         "-machine".into(),
         format!("q35,accel={accelerator},memory-backend=mem"),
@@ -110,13 +144,9 @@ fn command_line(args: &Qemu, socket: &str, kvm: bool, version: Option<(u32, u32)
         format!("{}k", args.memory >> 10),
         "-object".into(),
         format!("memory-backend-memfd,id=mem,size={}k,share=on", args.memory >> 10),
-        "-chardev".into(),
-        format!("socket,id={id},path={path},{reconnect}"),
-        "-device".into(),
-        format!("vhost-user-blk-pci,chardev={id},num-queues={queues}"),
     ];
     let mut command = vec![args.qemu.clone().into_os_string()];
-    command.extend(words.map(OsString::from));
+    command.extend(words.into_iter().chain(disk).map(OsString::from));
     command.extend(args.args.iter().cloned());
     command
 }
@@ -144,6 +174,9 @@ mod tests {
             run: false,
             libvirt: false,
             libvirt_disk: None,
+            initiator: None,
+            secret_file: None,
+            portal: None,
             memory: 2 << 30,
             cpus: 8,
             queues: None,
@@ -155,14 +188,14 @@ mod tests {
     #[test]
     fn a_snapshot_has_an_id_that_qemu_takes() {
         let args = Qemu { volume: "vm1@monday".into(), ..args() };
-        let words = command_line(&args, "/run/vm1@monday.sock", true, None);
+        let words = command_line(&args, socket_options(&args, "/run/vm1@monday.sock", None), true);
         let words: Vec<_> = words.iter().map(|w| w.to_string_lossy()).collect();
         assert!(words.contains(&"vhost-user-blk-pci,chardev=levee-vm1.monday,num-queues=4".into()), "{words:?}");
         assert!(words.iter().any(|w| w.contains("path=/run/vm1@monday.sock")), "{words:?}");
     }
 
     fn line(version: Option<(u32, u32)>) -> String {
-        let words = command_line(&args(), "/a,b/vm1.sock", false, version);
+        let words = command_line(&args(), socket_options(&args(), "/a,b/vm1.sock", version), false);
         words.iter().map(quoted).collect::<Vec<_>>().join(" ")
     }
 

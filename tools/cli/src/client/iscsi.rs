@@ -1,0 +1,42 @@
+//! Requests about iSCSI initiators, and those of targets.
+
+use super::{MetaClient, Result};
+use levee_proto::api::*;
+use reqwest::Method;
+
+impl MetaClient {
+    pub async fn allow_initiator(&self, name: &str, initiator: &str, request: &AllowInitiator) -> Result<IscsiLogin> {
+        self.call(Method::PUT, &format!("/v1/volumes/{name}/initiators/{initiator}"), Some(request)).await
+    }
+
+    /// `None`: all of them.
+    pub async fn disallow_initiator(&self, name: &str, initiator: Option<&str>) -> Result<VolumeInfo> {
+        let one = initiator.map(|initiator| format!("/{initiator}")).unwrap_or_default();
+        self.call(Method::DELETE, &format!("/v1/volumes/{name}/initiators{one}"), None::<&()>).await
+    }
+
+    pub async fn set_sharing(&self, name: &str, shared: bool) -> Result<VolumeInfo> {
+        self.call(Method::PUT, &format!("/v1/volumes/{name}/sharing"), Some(&SetSharing { shared })).await
+    }
+
+    pub async fn target_directory(&self, node: &str, tag: &str) -> Result<TargetDirectory> {
+        self.call(Method::GET, &format!("/v1/targets/{node}?tag={tag}"), None::<&()>).await
+    }
+
+    pub async fn set_portal(&self, node: &str, address: Option<String>) -> Result<SetPortal> {
+        self.call(Method::PUT, &format!("/v1/targets/{node}"), Some(&SetPortal { address })).await
+    }
+
+    pub async fn claim_for_target(&self, name: &str, request: &ClaimForTarget) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/volumes/{name}/target/claim"), Some(request)).await
+    }
+
+    pub async fn release_from_target(&self, name: &str, tenure: u64) -> Result<VolumeInfo> {
+        let path = format!("/v1/volumes/{name}/target/release");
+        self.call(Method::POST, &path, Some(&ReleaseFromTarget { tenure })).await
+    }
+
+    pub async fn set_reservations(&self, name: &str, request: &SetReservations) -> Result<Reservations> {
+        self.call(Method::PUT, &format!("/v1/volumes/{name}/target/reservations"), Some(request)).await
+    }
+}

@@ -1,0 +1,127 @@
+//! A target's copy of what the meta servers know. While they are unreachable, the last one stays in use.
+
+use crate::client::MetaClient;
+use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, FOLLOW_PATIENCE, LEFTOVER_TIME};
+use anyhow::Result;
+use levee_proto::VolumeId;
+use levee_proto::api::{Portal, ServedVolume};
+use levee_target::Directory;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Instant;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+
+pub struct Snapshot {
+    /// It is at least as new as this.
+    pub asked: Instant,
+    tag: String,
+    pub directory: Rc<Directory>,
+    pub portals: Vec<Portal>,
+    /// The tenures of the volumes that a target has attached to this node.
+    pub served: HashMap<VolumeId, u64>,
+}
+
+impl Snapshot {
+    pub fn portal_of(&self, node: &str) -> Option<&Portal> {
+        self.portals.iter().find(|portal| portal.node == node)
+    }
+}
+
+pub struct Watcher {
+    pub meta: MetaClient,
+    pub node: String,
+    pub portal: String,
+    /// The tenures that this process uses.
+    pub in_use: RefCell<HashSet<u64>>,
+    latest: watch::Sender<Rc<Snapshot>>,
+    wanted: Notify,
+}
+
+impl Watcher {
+    pub async fn start(meta: MetaClient, node: String, portal: String) -> Result<Watcher> {
+        let (directory, portals, served) = Default::default();
+        let empty = Snapshot { asked: Instant::now(), tag: String::new(), directory, portals, served };
+        let latest = watch::Sender::new(Rc::new(empty));
+        let watcher = Watcher { meta, node, portal, in_use: RefCell::default(), latest, wanted: Notify::new() };
+        watcher.fetch().await?;
+        Ok(watcher)
+    }
+
+    pub fn latest(&self) -> Rc<Snapshot> {
+        self.latest.borrow().clone()
+    }
+
+    /// Waits a moment for a snapshot that is newer than the call.
+    pub async fn refresh(&self) -> Result<Rc<Snapshot>> {
+        let (now, mut snapshots) = (Instant::now(), self.latest.subscribe());
+        self.wanted.notify_one();
+        Ok(timeout(FOLLOW_PATIENCE, snapshots.wait_for(|snapshot| snapshot.asked >= now)).await??.clone())
+    }
+
+    pub async fn run(&self) -> Infallible {
+        tokio::select! {
+            never = self.follow() => never,
+            never = self.release_leftovers() => never,
+        }
+    }
+
+    async fn follow(&self) -> Infallible {
+        let mut has_failed = false;
+        loop {
+            sleep(DIRECTORY_PAUSE).await;
+            drop(timeout(DIRECTORY_PERIOD, self.wanted.notified()).await);
+            let fetched = timeout(FOLLOW_PATIENCE, self.fetch()).await.map_err(anyhow::Error::from).flatten();
+            match (&fetched, std::mem::replace(&mut has_failed, fetched.is_err())) {
+                (Err(error), false) => eprintln!("levee: cannot learn of changes from the meta servers: {error:#}"),
+                (Ok(()), true) => eprintln!("levee: the meta servers respond again"),
+                _ => {}
+            }
+            if has_failed {
+                // That meta server may have died with a node.
+                self.meta.forget_server();
+            }
+        }
+    }
+
+    async fn fetch(&self) -> Result<()> {
+        let (asked, last) = (Instant::now(), self.latest());
+        let found = self.meta.target_directory(&self.node, &last.tag).await?;
+        let volumes = match found.volumes {
+            Some(all) => Rc::new(all.into_iter().map(|volume| (volume.target.clone(), volume)).collect()),
+            None => last.directory.volumes.clone(),
+        };
+        let others = found.portals.iter().filter(|other| other.node != self.node && other.address != self.portal);
+        let portals = [&self.portal].into_iter().chain(others.map(|other| &other.address)).cloned().collect();
+        let served = found.served.into_iter().map(|ServedVolume { id, tenure }| (id, tenure)).collect();
+        let directory = Rc::new(Directory { volumes, portals });
+        self.latest.send_replace(Rc::new(Snapshot {
+            asked,
+            tag: found.tag,
+            directory,
+            portals: found.portals,
+            served,
+        }));
+        Ok(())
+    }
+
+    /// A killed target leaves its volumes attached, and so does a release that fails.
+    async fn release_leftovers(&self) -> Infallible {
+        let mut suspects = HashSet::new();
+        loop {
+            let latest = self.latest();
+            let mut unused = HashSet::new();
+            for volume in latest.directory.volumes.values() {
+                let tenure = latest.served.get(&volume.id).filter(|tenure| !self.in_use.borrow().contains(tenure));
+                unused.extend(tenure.copied());
+                if let Some(tenure) = tenure.filter(|tenure| suspects.contains(*tenure)) {
+                    drop(self.meta.release_from_target(&volume.name, *tenure).await);
+                }
+            }
+            suspects = unused;
+            sleep(LEFTOVER_TIME).await;
+        }
+    }
+}

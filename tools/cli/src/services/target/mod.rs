@@ -1,0 +1,60 @@
+//! `levee target`: serves volumes to iSCSI initiators.
+
+mod directory;
+mod placement;
+mod tenure;
+
+use crate::cli::Target;
+use crate::client::MetaClient;
+use crate::commands::hold::{local_node, notify_ready};
+use crate::commands::temporary_attach::host_of;
+use crate::errors::Usage;
+use crate::limits::FOLLOW_PATIENCE;
+use crate::output::Output;
+use crate::signals::Signals;
+use anyhow::{Context, Result, ensure};
+use directory::Watcher;
+use levee_proto::api::NodeInfo;
+use placement::{Placer, responds};
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+
+pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> {
+    let mut signals = Signals::install()?;
+    if meta.project().is_some() {
+        return Err(Usage("a target serves all projects: leave out --project".into()).into());
+    }
+    let (name, nodes) = (local_node(&meta, args.node.as_deref()).await?, meta.nodes().await?);
+    let node = nodes.iter().find(|node| node.name == name);
+    let node = node.with_context(|| format!("there is no node '{name}': `levee node list` shows their names"))?;
+    meta.pin_project().await?;
+    let listener = TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
+    let portal = portal_of(args, listener.local_addr()?, node)?.to_string();
+    let watcher = Rc::new(Watcher::start(meta, name, portal).await?);
+    let Watcher { meta, node, portal, .. } = &*watcher;
+    if let Some(other) = watcher.latest().portal_of(node).filter(|other| other.address != *portal) {
+        ensure!(!responds(&other.address).await, "node '{node}' has a target at {} already", other.address);
+    }
+    meta.set_portal(node, Some(portal.clone())).await?;
+    let report = serde_json::json!({ "address": portal, "node": node });
+    out.result(&report, || format!("Serving iSCSI on {portal} for {node}."))?;
+    notify_ready()?;
+    // Other targets must not send logins here any more when the sessions end.
+    let stop = async {
+        signals.next().await;
+        drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, None)).await);
+    };
+    tokio::select! {
+        () = levee_target::serve(listener, Rc::new(Placer(watcher.clone())), args.max_connections.into(), stop) => Ok(()),
+        never = watcher.run() => match never {},
+    }
+}
+
+fn portal_of(args: &Target, bound: SocketAddr, node: &NodeInfo) -> Result<SocketAddr> {
+    let of_node = || Some(SocketAddr::new(host_of(node)?.parse::<IpAddr>().ok()?, bound.port()));
+    let portal = args.advertise.or(Some(bound).filter(|it| !it.ip().is_unspecified())).or_else(of_node);
+    let portal = portal.filter(|it| !it.ip().is_unspecified() && it.port() != 0);
+    Ok(portal.ok_or_else(|| Usage("give --advertise with an address at which initiators reach this host".into()))?)
+}

@@ -1,0 +1,135 @@
+//! A target's hold on a volume. Its disk is never rerouted: when the volume is lost, the initiators log in again.
+
+use super::directory::Watcher;
+use crate::commands::attach::{Unserved, wait_served};
+use crate::commands::gateway;
+use crate::limits::{FOLLOW_PATIENCE, GATEWAY_TIME, POLL_PAUSE, RECONNECT_LEASE};
+use anyhow::{Context, Result, ensure};
+use indicatif::ProgressBar;
+use levee_export::nbd::{Answer, Marks};
+use levee_export::{Disk, Link};
+use levee_proto::VolumeId;
+use levee_proto::api::{ProblemKind, Reservations, SetReservations, VolumeInfo};
+use levee_target::{Claim, Tenure};
+use std::cell::OnceCell;
+use std::rc::Rc;
+use std::time::Instant;
+use tokio::time::{sleep, timeout};
+
+/// After these, a commit can never succeed.
+const FINAL_REFUSALS: [ProblemKind; 4] =
+    [ProblemKind::Fenced, ProblemKind::Conflict, ProblemKind::NotFound, ProblemKind::Invalid];
+
+pub struct TargetTenure {
+    watcher: Rc<Watcher>,
+    name: String,
+    volume: VolumeId,
+    id: u64,
+    /// Earlier snapshots may not show it.
+    claimed: Instant,
+    disk: OnceCell<Disk>,
+}
+
+impl TargetTenure {
+    /// `volume`: the response to the claim.
+    pub async fn open(watcher: Rc<Watcher>, volume: &VolumeInfo) -> Result<Claim> {
+        let (attachment, iscsi) =
+            volume.attachment.as_ref().zip(volume.iscsi.as_ref()).context("it is not attached")?;
+        let (name, id, claimed, disk) = (volume.name.clone(), attachment.tenure(), Instant::now(), OnceCell::new());
+        watcher.in_use.borrow_mut().insert(id);
+        let tenure = Rc::new(TargetTenure { watcher, name, volume: volume.id, id, claimed, disk });
+        let connected = tokio::select! {
+            connected = tenure.connect(volume) => connected,
+            lost = tenure.lost() => Err(lost),
+        };
+        if connected.is_err() {
+            drop(timeout(FOLLOW_PATIENCE, tenure.release()).await);
+        }
+        let disk = connected?;
+        disk.drive_here();
+        tenure.disk.get_or_init(|| disk.clone());
+        Ok(Claim { medium: Rc::new(disk), tenure, reservations: iscsi.reservations.clone() })
+    }
+
+    async fn connect(&self, volume: &VolumeInfo) -> Result<Disk> {
+        let (meta, bar) = (&self.watcher.meta, ProgressBar::hidden());
+        let socket = wait_served(meta, volume, GATEWAY_TIME, &bar, Unserved::IsDetached).await?.socket;
+        let context = format!("cannot use {socket}: {} must run on this host", self.watcher.node);
+        // In a task of its own, so that a disk is closed even if nobody waits for it any more.
+        let (connected, disk) = tokio::sync::oneshot::channel();
+        tokio::spawn(async move {
+            if let Err(Ok(disk)) = connected.send(Disk::connect(socket.into(), false).await) {
+                disk.disconnect();
+            }
+        });
+        disk.await?.context(context)
+    }
+
+    async fn lost(&self) -> anyhow::Error {
+        loop {
+            sleep(POLL_PAUSE).await;
+            if let Err(lost) = self.review() {
+                return lost;
+            }
+        }
+    }
+
+    async fn store(&self, reservations: &Reservations) -> Result<()> {
+        let (meta, request) =
+            (&self.watcher.meta, SetReservations { tenure: self.id, reservations: reservations.clone() });
+        loop {
+            match timeout(FOLLOW_PATIENCE, meta.set_reservations(&self.name, &request)).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(error)) if FINAL_REFUSALS.into_iter().any(|kind| error.is(kind)) => return Err(error.into()),
+                _ => meta.forget_server(),
+            }
+            sleep(POLL_PAUSE).await;
+        }
+    }
+}
+
+impl Tenure for TargetTenure {
+    fn review(&self) -> Result<()> {
+        let (latest, node) = (self.watcher.latest(), &self.watcher.node);
+        if latest.asked < self.claimed {
+            return Ok(());
+        }
+        ensure!(latest.served.get(&self.volume) == Some(&self.id), "it is no longer attached to this target");
+        let is_stalled = self.disk.get().is_none_or(|disk| disk.link() != Link::Up);
+        ensure!(!is_stalled || latest.portal_of(node).is_none_or(|own| !own.down), "{node} is down");
+        // The socket may belong to another user by the time that the daemon is back.
+        self.disk.get().inspect(|disk| disk.reconnect_until(latest.asked + RECONNECT_LEASE));
+        Ok(())
+    }
+
+    fn confirm(&self) -> Answer<'_, ()> {
+        Box::pin(async {
+            let volume = self.watcher.meta.volume(&self.name).await?;
+            ensure!(volume.attachment.is_some_and(|user| user.tenure() == self.id), "it has another user");
+            Ok(())
+        })
+    }
+
+    fn commit<'a>(&'a self, reservations: &'a Reservations) -> Answer<'a, ()> {
+        Box::pin(self.store(reservations))
+    }
+
+    fn data(&self, offset: u64) -> Answer<'_, Marks> {
+        Box::pin(async move {
+            let gateway = gateway::find(&self.watcher.meta, &self.name).await?;
+            let map = gateway.client.data_map(&self.name, offset).await?;
+            let ranges = map.ranges.iter().map(|range| range.offset..range.offset.saturating_add(range.length));
+            Ok(Marks { part: offset..map.end, ranges: ranges.collect() })
+        })
+    }
+
+    fn release(&self) -> Answer<'_, ()> {
+        Box::pin(async {
+            self.watcher.in_use.borrow_mut().remove(&self.id);
+            match self.watcher.meta.release_from_target(&self.name, self.id).await {
+                Err(error) if !error.is(ProblemKind::NotFound) => Err(error.into()),
+                _ => Ok(()),
+            }
+        })
+    }
+}

@@ -1,0 +1,17 @@
+//! An iSCSI target. Each volume is one target with one logical unit, which one process at a time serves.
+//!
+//! From the ground up: `unit` decides access, order, aborts and reservations, for any protocol; `scsi` executes
+//! commands on it; `iscsi` carries them; `server` accepts connections and opens volumes. All of it runs on one thread.
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod iscsi;
+pub mod limits;
+mod scsi;
+mod server;
+#[cfg(test)]
+mod tests;
+mod unit;
+
+pub use cluster::{Claim, Cluster, Directory, Medium, Placement, Tenure};
+pub use server::serve;

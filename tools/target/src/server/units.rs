@@ -1,0 +1,139 @@
+//! Claims a volume for its first session, and releases it after its last.
+//!
+//! One task for each volume does both in turn. So they never overlap, and a login that gives up interrupts neither.
+
+use crate::cluster::{Cluster, Placement};
+use crate::limits::{LINGER, REVIEW};
+use crate::unit::Unit;
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{Instant, sleep, timeout};
+
+#[derive(Clone)]
+pub enum Found {
+    Here(Rc<Unit>),
+    Elsewhere(String),
+}
+
+type Logins = mpsc::UnboundedReceiver<oneshot::Sender<Found>>;
+
+struct Keeper {
+    logins: mpsc::UnboundedSender<oneshot::Sender<Found>>,
+    task: JoinHandle<()>,
+}
+
+pub struct Units {
+    pub cluster: Rc<dyn Cluster>,
+    /// By the names of their targets.
+    keepers: RefCell<HashMap<String, Keeper>>,
+    /// The last error of each, which is logged once however often initiators try again.
+    problems: Rc<RefCell<HashMap<String, String>>>,
+}
+
+impl Units {
+    pub fn new(cluster: Rc<dyn Cluster>) -> Units {
+        Units { cluster, keepers: RefCell::default(), problems: Rc::default() }
+    }
+
+    /// `None`: the volume cannot be served now. The reason has been logged.
+    pub async fn find(&self, target: &str) -> Option<Found> {
+        let (login, found) = oneshot::channel();
+        self.enqueue(target, login);
+        found.await.ok()
+    }
+
+    fn enqueue(&self, target: &str, login: oneshot::Sender<Found>) {
+        let mut keepers = self.keepers.borrow_mut();
+        keepers.retain(|_, keeper| !keeper.logins.is_closed());
+        let keeper = keepers.entry(target.into()).or_insert_with(|| {
+            let (logins, queue) = mpsc::unbounded_channel();
+            Keeper {
+                logins,
+                task: spawn_local(keep(self.cluster.clone(), self.problems.clone(), target.into(), queue)),
+            }
+        });
+        drop(keeper.logins.send(login));
+    }
+
+    pub async fn close(&self) {
+        let tasks: Vec<_> = self.keepers.take().into_values().map(|keeper| keeper.task).collect();
+        for task in tasks {
+            let _ = task.await;
+        }
+    }
+}
+
+async fn keep(
+    cluster: Rc<dyn Cluster>,
+    problems: Rc<RefCell<HashMap<String, String>>>,
+    target: String,
+    mut logins: Logins,
+) {
+    let mut next = None;
+    while let Some(login) = next.take().or_else(|| logins.try_recv().ok()) {
+        let directory = cluster.directory();
+        let Some(volume) = directory.volumes.get(&target).filter(|_| !login.is_closed()) else { continue };
+        match cluster.open(volume).await {
+            Ok(Placement::Elsewhere(portal)) => drop(login.send(Found::Elsewhere(portal))),
+            Ok(Placement::Here(claim)) => {
+                problems.borrow_mut().remove(&target);
+                let unit = Rc::new(Unit::new(target.clone(), claim));
+                drop(login.send(Found::Here(unit.clone())));
+                next = attend(&*cluster, &unit, &volume.name, &mut logins).await;
+                close(&unit).await;
+            }
+            Err(error) => {
+                let problem = format!("cannot serve volume '{}': {error:#}", volume.name);
+                if problems.borrow_mut().insert(target.clone(), problem.clone()).as_ref() != Some(&problem) {
+                    eprintln!("levee: {problem}");
+                }
+            }
+        }
+    }
+}
+
+/// Returns when the unit is to be closed, with the login that has found that out.
+async fn attend(
+    cluster: &dyn Cluster,
+    unit: &Rc<Unit>,
+    name: &str,
+    logins: &mut Logins,
+) -> Option<oneshot::Sender<Found>> {
+    let (mut used, mut failed) = (Instant::now(), unit.medium.failed());
+    loop {
+        let login = tokio::select! {
+            login = logins.recv() => Some(login?),
+            () = sleep(REVIEW) => None,
+            () = &mut failed => return None,
+        };
+        if let Err(why) = unit.tenure.review() {
+            eprintln!("levee: the sessions of volume '{name}' are closed: {why}");
+            return login;
+        }
+        let (directory, sessions) = (cluster.directory(), unit.sessions());
+        for session in &sessions {
+            if directory.access(&unit.name, &session.access.name) != Some(&session.access) {
+                session.close();
+            }
+        }
+        if login.is_some() || !sessions.is_empty() {
+            used = Instant::now();
+        }
+        if unit.is_closed() || used.elapsed() >= LINGER {
+            return login;
+        }
+        login.into_iter().for_each(|login| drop(login.send(Found::Here(unit.clone()))));
+    }
+}
+
+/// Commands that have not ended are never sent again. The next attachment fences them.
+async fn close(unit: &Unit) {
+    unit.close();
+    unit.medium.close().await;
+    if !matches!(timeout(LINGER, unit.tenure.release()).await, Ok(Ok(()))) {
+        eprintln!("levee: {} stays attached until the meta servers respond", unit.name);
+    }
+}
