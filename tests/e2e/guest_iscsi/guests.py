@@ -1,0 +1,107 @@
+"""Guests that execute shell commands from their console."""
+
+import os
+import re
+import subprocess
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+from framework.paths import ROOT, TARGET
+
+HERE = Path(__file__).parent
+IMAGES = TARGET / "guest"
+# Of one command.
+TIMEOUT_S = 600
+# Ends a guest that has outlived its test.
+LIFETIME_S = 4 * 3600
+STATUS = re.compile(r"^@status (\d+)\n", re.MULTILINE)
+
+
+def prepare():
+    """Downloads what guests need, so it needs the machine's network."""
+    subprocess.run([HERE / "guest-programs"], check=True)
+
+
+class Guest:
+    def __init__(self, process, console, log):
+        self.process, self.console, self.log = process, console, log
+        # The guest reports the end of its boot like that of a command.
+        self.pending = "boot"
+        self.consumed = 0
+
+    def start(self, command):
+        if self.pending:
+            self.finish()
+        self.pending = command
+        self.console.write(f"{command}\n".encode())
+
+    def result(self):
+        """Waits for the pending command, and returns its status and output."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while not (status := STATUS.search(text := self.log.read_text(errors="replace"), self.consumed)):
+            assert self.process.poll() is None, f"the guest ended during `{self.pending}`: {text[self.consumed :]}"
+            assert time.monotonic() < deadline, f"`{self.pending}` timed out: {text[self.consumed :]}"
+            time.sleep(0.05)
+        output = text[self.consumed : status.start()].strip()
+        self.pending, self.consumed = None, status.end()
+        return int(status[1]), output
+
+    def finish(self):
+        """Returns the output of the pending command, which must succeed."""
+        command = self.pending
+        status, output = self.result()
+        assert status == 0, f"`{command}` exited with status {status}: {output}"
+        return output
+
+    def run(self, command):
+        self.start(command)
+        return self.finish()
+
+    def attempt(self, command):
+        self.start(command)
+        return self.result()
+
+    def kernel_errors(self):
+        """Linux reports a failed request as `I/O error, dev sda`, or with another kind of error."""
+        return re.findall(r".*(?:error, dev sd|OCFS2: ERROR|Call Trace).*", self.run("dmesg"))
+
+    def print_logs(self):
+        if self.process.poll() is None and not self.pending:
+            self.start("tail -n 30 /tmp/*.log; dmesg | tail -n 40")
+            print(f"The logs of {self.log.stem}:\n{self.result()[1]}")
+
+
+def run_on_all(guests, command):
+    """Runs a command in all guests at once, and returns their outputs."""
+    for guest in guests:
+        guest.start(command)
+    return [guest.finish() for guest in guests]
+
+
+@contextmanager
+def boot(directory, kind, qemu_options, number=1):
+    """Yields a guest with the programs and the functions of `kind`, which is iscsi or ocfs2."""
+    fifo, log = directory / f"guest-{number}.fifo", directory / f"guest-{number}.log"
+    os.mkfifo(fifo)
+    command = [ROOT / "tests/e2e/framework/guest/guest", "--control", fifo, "--limit", str(LIFETIME_S)]
+    command += ["--env", f"NUMBER={number}", "--file", f"{HERE}/guest.d/{kind}.sh:/functions.sh"]
+    for tree in IMAGES / "scsi", IMAGES / "programs" / kind:
+        for file in filter(Path.is_file, tree.rglob("*")):
+            command += ["--file", f"{file}:/{file.relative_to(tree)}"]
+    for option in qemu_options:
+        command += ["--qemu", option]
+    command.append(HERE / "guest.d/shell.sh")
+    with (
+        open(fifo, "r+b", buffering=0) as console,
+        open(log, "w") as output,
+        subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output) as process,
+    ):
+        guest = Guest(process, console, log)
+        try:
+            yield guest
+        except Exception:
+            guest.print_logs()
+            raise
+        finally:
+            process.terminate()
