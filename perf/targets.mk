@@ -3,7 +3,7 @@
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
-	bench-packs bench-pebibyte bench-replication bench-hostile
+	bench-packs bench-pebibyte bench-replication bench-hostile bench-iscsi
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -43,6 +43,9 @@ bench-export: build deps ## Compare reads through every kind of export with thos
 	tests/e2e/exports/nbd-test --bench
 	tests/e2e/exports/map-test --bench loop
 	tests/e2e/exports/guest-map --bench ublk nbd loop
+
+bench-iscsi: build deps ## Compare the iSCSI target with tgt, and confirmed reads with plain ones (root, tgt)
+	@perf/scripts/bench-iscsi
 
 bench-rdma: build deps ## Compare links over RDMA with perftest, on a device that a guest's kernel plays
 	$(CARGO) build --release -p levee-rdma --example link_bench

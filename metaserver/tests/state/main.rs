@@ -16,6 +16,7 @@ mod golden;
 mod groups;
 mod histories;
 mod hostile;
+mod iscsi;
 mod jobs;
 mod keys;
 mod local_copies;

@@ -36,6 +36,10 @@ pub trait Cluster {
     /// Waits briefly for a directory that is newer than the call. Strangers cause this, so calls must share requests.
     fn refresh(&self) -> Answer<'_, ()>;
 
+    /// The address of another target that is to serve the volume, if that is known. It changes nothing, because
+    /// strangers cause it.
+    fn locate<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Option<String>>;
+
     /// Claims the volume, unless another target is to serve it.
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement>;
 }

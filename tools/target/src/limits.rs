@@ -21,10 +21,10 @@ pub const MAX_IMMEDIATE: usize = 16;
 /// Sessions of one initiator with one volume. Older ones are closed.
 pub const MAX_PATHS: usize = 8;
 /// Most blocks of one UNMAP, and its descriptors.
-pub const MAX_UNMAP_BLOCKS: u32 = 1 << 21;
+pub const MAX_UNMAP_BLOCKS: u32 = 1 << 20;
 pub const MAX_UNMAP_RANGES: usize = 256;
 /// Most blocks of one WRITE SAME.
-pub const MAX_WRITE_SAME_BLOCKS: u64 = 1 << 17;
+pub const MAX_WRITE_SAME_BLOCKS: u64 = 1 << 15;
 /// Most blocks of one COMPARE AND WRITE. A write of more could be torn.
 pub const MAX_COMPARE_BLOCKS: u8 = 1;
 /// Extents in one response to GET LBA STATUS.

@@ -8,7 +8,7 @@ use super::sender::Sender;
 use super::transfer::{Collector, Command};
 use crate::cluster::Cluster;
 use crate::limits::{LOGIN_TIME, MAX_IMMEDIATE, MAX_SEGMENT, MAX_UNSENT};
-use crate::scsi::{self, Failure, Request, Response};
+use crate::scsi::{self, DATA_LOST_IN_TRANSIT, Failure, Request, Response};
 use crate::unit::{Session, Task, Unit};
 use anyhow::{Result, ensure};
 use levee_export::limits::STREAM_BUFFER;
@@ -197,16 +197,17 @@ impl Connection {
     }
 
     fn advance(self: &Rc<Self>, Pending { command, task, collector }: &mut Pending) {
-        if let Some(Collector { data, .. }) = collector.take_if(|collector| collector.is_complete()) {
-            spawn_local(self.clone().execute(*command, task.clone(), data));
+        if let Some(complete) = collector.take_if(|collector| collector.is_complete()) {
+            spawn_local(self.clone().execute(*command, task.clone(), complete));
         } else if let Some(collector) = collector {
             self.with_sender(|sender| collector.request_more(command, sender));
         }
     }
 
-    async fn execute(self: Rc<Self>, command: Command, task: Rc<Task>, data: Vec<u8>) {
+    async fn execute(self: Rc<Self>, command: Command, task: Rc<Task>, Collector { data, is_damaged, .. }: Collector) {
         let request = Request { unit: &self.unit, task: &task, cdb: command.cdb(), data, offered: command.offered() };
-        let response = scsi::execute(request, command.0.lun()).await;
+        let response =
+            if is_damaged { Err(DATA_LOST_IN_TRANSIT) } else { scsi::execute(request, command.0.lun()).await };
         self.commands.borrow_mut().remove(&command.0.field(TASK_TAG));
         if task.is_given_up() {
             self.release(&command.0);
@@ -250,7 +251,8 @@ impl Connection {
                 _ => {}
             }
             // The initiator reuses their tags after the response.
-            while aborted.iter().any(|tag| this.commands.borrow().get(tag).is_some_and(|it| it.task.is_given_up())) {
+            let is_pending = |tag| this.commands.borrow().get(tag).is_some_and(|it| it.task.is_given_up());
+            while aborted.iter().any(is_pending) && !mutant!("an abort does not wait for its command") {
                 this.command_ended.notified().await;
             }
             this.end_management(&request, code);

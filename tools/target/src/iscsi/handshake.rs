@@ -32,8 +32,16 @@ pub async fn authenticate(
     ensure!(request.header.opcode() == LOGIN, "the first request is no login");
     let (is_current, directory) = (cluster.refresh().await.is_ok(), cluster.directory());
     let (mut login, mut sender) = (Login::default(), Sender::new(&request.header));
-    for _ in 0..MAX_LOGIN_STEPS {
-        match login.receive(&request, &directory) {
+    for step in 0..MAX_LOGIN_STEPS {
+        let progress = login.receive(&request, &directory);
+        // libiscsi, and so QEMU, can follow a redirect only if it is the first response.
+        if let Some(volume) = login.target().filter(|_| step == 0).and_then(|target| directory.volumes.get(target))
+            && let Ok(Some(portal)) = cluster.locate(volume).await
+        {
+            redirect(&mut sender, &request.header, &portal);
+            break;
+        }
+        match progress {
             Ok(Progress { response, completed: None }) => sender.respond(response.header, &response.data),
             Ok(Progress { response, completed: Some(Purpose::Discovery { initiator }) }) => {
                 sender.respond(response.header, &response.data);
@@ -72,9 +80,13 @@ impl Applicant {
     }
 
     pub fn redirect(mut self, portal: &str) -> Sender {
-        let mut text = Vec::new();
-        keys::put(&mut text, "TargetAddress", format_args!("{portal},{PORTAL_GROUP}"));
-        self.sender.respond(Status::MovedTemporarily.response(&self.request), &text);
+        redirect(&mut self.sender, &self.request, portal);
         self.sender
     }
+}
+
+fn redirect(sender: &mut Sender, request: &Header, portal: &str) {
+    let mut text = Vec::new();
+    keys::put(&mut text, "TargetAddress", format_args!("{portal},{PORTAL_GROUP}"));
+    sender.respond(Status::MovedTemporarily.response(request), &text);
 }

@@ -133,6 +133,11 @@ impl Login {
         if out.len() <= LOGIN_SEGMENT { Ok(out) } else { Err(Status::InitiatorError) }
     }
 
+    /// The target that the initiator is allowed to use, and has asked for. It may not have authenticated yet.
+    pub fn target(&self) -> Option<&str> {
+        if let Some(Purpose::Volume { target, .. }) = &self.purpose { Some(target) } else { None }
+    }
+
     fn is_discovery(&self) -> bool {
         matches!(self.purpose, Some(Purpose::Discovery { .. }))
     }

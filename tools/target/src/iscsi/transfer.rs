@@ -86,6 +86,8 @@ pub struct Collector {
     requested: usize,
     bursts: u32,
     next_pdu: u32,
+    /// A PDU had the wrong number. The command fails once all its data has arrived.
+    pub is_damaged: bool,
 }
 
 impl Collector {
@@ -94,7 +96,7 @@ impl Collector {
         let wanted = Some(command.cdb().data_out_len()).filter(|len| *len <= MAX_TRANSFER as u64).unwrap_or(0);
         let wanted = wanted.min(command.offered()) as usize;
         immediate.truncate(wanted);
-        Collector { requested: immediate.len(), data: immediate, wanted, bursts: 0, next_pdu: 0 }
+        Collector { requested: immediate.len(), data: immediate, wanted, bursts: 0, next_pdu: 0, is_damaged: false }
     }
 
     pub fn is_complete(&self) -> bool {
@@ -114,8 +116,9 @@ impl Collector {
     }
 
     pub fn add(&mut self, Pdu { header, data }: &Pdu) -> Result<()> {
-        let place = (header.field(TRANSFER_TAG), header.field(DATA_SEQUENCE), header.field(BUFFER_OFFSET) as usize);
-        ensure!(place == (self.bursts - 1, self.next_pdu, self.data.len()), "data of a write is out of order");
+        let place = (header.field(TRANSFER_TAG), header.field(BUFFER_OFFSET) as usize);
+        ensure!(place == (self.bursts - 1, self.data.len()), "data of a write is out of order");
+        self.is_damaged |= header.field(DATA_SEQUENCE) != self.next_pdu;
         ensure!(self.data.len() + data.len() <= self.requested, "a write has more data than was asked for");
         self.data.extend_from_slice(data);
         self.next_pdu = self.next_pdu.wrapping_add(1);

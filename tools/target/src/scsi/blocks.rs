@@ -60,7 +60,8 @@ pub async fn compare_and_write(mut request: Request<'_>) -> Response {
         return Err(INVALID_FIELD);
     }
     let range = request.named_range(MAX_BLOCKS)?;
-    let _permit = request.admit(Needs::Write, Lock::Exclusive(range.clone())).await?;
+    let lock = if mutant!("compare and write is not exclusive") { Lock::Shared } else { Lock::Exclusive };
+    let _permit = request.admit(Needs::Write, lock(range.clone())).await?;
     if range.is_empty() {
         return Ok(Vec::new());
     }

@@ -94,8 +94,9 @@ pub fn capacity(cdb: &Cdb, size: u64) -> Vec<u8> {
     }
     out.put_u64(last);
     out.put_u32(SECTOR as u32);
-    // Thin, and unmapped blocks read as zeros.
-    out.put_slice(&[0, SECTORS_PER_BLOCK.ilog2() as u8, 0xc0]);
+    // Thin, and unmapped blocks read as zeros. Only the block limits tell of 4 KiB: with larger physical blocks,
+    // libiscsi expects GET LBA STATUS to skip ahead to the next one, which the standard forbids.
+    out.put_slice(&[0, 0, 0xc0]);
     out.resize(32, 0);
     out.truncate(cdb.number(10, 4) as usize);
     out

@@ -11,7 +11,7 @@ mod sense;
 pub use cdb::Cdb;
 pub use describe::PORTAL_GROUP;
 pub use request::{Request, Response};
-pub use sense::Failure;
+pub use sense::{DATA_LOST_IN_TRANSIT, Failure};
 
 use crate::unit::{Lock, Needs};
 use cdb::Operation;

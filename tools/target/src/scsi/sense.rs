@@ -6,6 +6,7 @@ use crate::unit::reservations::{Attention, Refusal};
 const MEDIUM_ERROR: u8 = 3;
 const ILLEGAL_REQUEST: u8 = 5;
 const UNIT_ATTENTION: u8 = 6;
+const ABORTED_COMMAND: u8 = 0xb;
 const MISCOMPARE: u8 = 0xe;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,6 +30,9 @@ pub const NO_SUCH_UNIT: Failure = illegal(0x2500);
 pub const INVALID_PARAMETER: Failure = illegal(0x2600);
 pub const SAVING_UNSUPPORTED: Failure = illegal(0x3900);
 pub const READ_ERROR: Failure = Failure::Check(Sense { key: MEDIUM_ERROR, code: 0x1100, information: None });
+
+pub const DATA_LOST_IN_TRANSIT: Failure =
+    Failure::Check(Sense { key: ABORTED_COMMAND, code: 0x4705, information: None });
 
 impl Sense {
     /// `offset`: of the first byte that differs.

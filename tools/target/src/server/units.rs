@@ -87,7 +87,9 @@ async fn keep(
             }
             Err(error) => {
                 let problem = format!("cannot serve volume '{}': {error:#}", volume.name);
-                if problems.borrow_mut().insert(target.clone(), problem.clone()).as_ref() != Some(&problem) {
+                // The id of the request differs each time.
+                let cause = problem.split(" (request ").next().unwrap_or_default();
+                if problems.borrow_mut().insert(target.clone(), cause.into()).as_deref() != Some(cause) {
                     eprintln!("levee: {problem}");
                 }
             }

@@ -99,7 +99,9 @@ impl Unit {
                 .filter(|(at, other)| *at < surplus || is_replaced(other))
                 .for_each(|(_, it)| it.close());
             // Some initiators take a new session id when they reconnect.
-            let Some(ending) = own.into_iter().find(|other| other.is_closed()) else { break };
+            let is_ending =
+                |other: &Rc<Session>| other.is_closed() && !mutant!("a login does not wait for the old session");
+            let Some(ending) = own.into_iter().find(is_ending) else { break };
             ending.drained().await;
         }
         let session = Rc::new(Session::new(nexus, access));
@@ -122,7 +124,7 @@ impl Unit {
     async fn become_sole_writer(&self, session: &Rc<Session>) {
         let mut older = self.sessions();
         older.truncate(older.iter().position(|other| Rc::ptr_eq(other, session)).unwrap_or(0));
-        older.retain(|other| other.nexus == session.nexus);
+        older.retain(|other| other.nexus == session.nexus && !mutant!("an older session of a name goes on writing"));
         older.iter().for_each(|other| other.close());
         for other in older {
             other.drained().await;
@@ -133,7 +135,9 @@ impl Unit {
     /// Aborts the commands of all sessions, and waits for those that have started.
     pub async fn abort_all(&self) -> Permit<'_> {
         self.sessions().iter().for_each(|session| session.abort_all());
-        self.order.acquire(Lock::Unit).await
+        self.order
+            .acquire(if mutant!("a reset does not wait for other sessions") { Lock::NO_BLOCKS } else { Lock::Unit })
+            .await
     }
 
     /// Persistent reservations survive this.
@@ -215,7 +219,12 @@ impl Unit {
     pub async fn change_reservations(&self, task: &Task, key: u64, action: Action) -> Result<(), Denial> {
         // Other commands go on while the cluster is unreachable, so that is found out before they are held back.
         timeout(CHANGE_TIME, self.prepare_change()).await.map_err(|_| Denial::Busy)??;
-        let _permit = self.admit(task, Needs::Table, Lock::Unit).await?;
+        let lock = if mutant!("a change of reservations does not wait for writes") {
+            Lock::Exclusive(u64::MAX - 1..u64::MAX)
+        } else {
+            Lock::Unit
+        };
+        let _permit = self.admit(task, Needs::Table, lock).await?;
         let change = reservations::apply(&self.table.borrow(), &task.session.nexus, key, action);
         let change = change.map_err(Denial::Refused)?;
         if change.table != *self.table.borrow() && self.tenure.commit(&change.table).await.is_err() {
@@ -234,7 +243,7 @@ impl Unit {
 
     async fn prepare_change(&self) -> Result<(), Denial> {
         // An earlier target would go on with the old table until its gateway is fenced.
-        if !self.is_settled.get() {
+        if !self.is_settled.get() && !mutant!("reservations change before earlier targets are fenced") {
             self.execute(Command::new(Kind::Flush, 0, 0)).await?;
             self.is_settled.set(true);
         }

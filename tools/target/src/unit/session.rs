@@ -104,7 +104,8 @@ impl Task {
 
     /// False if it was aborted.
     pub(super) fn start(&self) -> bool {
-        if self.is_given_up() || self.aborts_before != self.session.aborts.get() {
+        let is_aborted = self.is_given_up() || self.aborts_before != self.session.aborts.get();
+        if is_aborted && !mutant!("an aborted command starts") {
             return false;
         }
         assert!(!self.has_started.replace(true), "a command starts once");

@@ -74,13 +74,13 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
             let session = self.peers.session_of(chunk, *slot);
             (session.is_shunned(&self.volume.rt), session.node != self.volume.node, session.disk)
         };
-        let (mut all, mut asked) = (have, Slots::NONE);
+        let (after, mut all, mut asked) = (self.sent.get(), have, Slots::NONE);
         while !chunk.confirms_read(all, min_copies) {
             let slot = live.iter().filter(|slot| !all.contains(*slot)).min_by_key(rank)?;
             self.ask(chunk, slot);
             (all, asked) = (all.with(slot), asked.with(slot));
         }
-        Some(Ticket { after: self.sent.get(), asked })
+        Some(Ticket { after, asked })
     }
 
     /// Completes a read of the fast path once it is confirmed, or has it repeated.
@@ -168,6 +168,8 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     }
 
     async fn probe(&self, disk: DiskId) {
+        // A new task may run at once, before the other reads of its batch have begun.
+        yield_now().await;
         while let Some((chunk, slot)) = self.update(disk, |probes| probes.next.take()) {
             self.sent.set(self.sent.get() + 1);
             let (number, (late, is_late)) = (self.sent.get(), oneshot());
@@ -198,4 +200,16 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     fn review(&self) {
         self.waiting.take().into_iter().for_each(|read| self.complete(read));
     }
+}
+
+async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await
 }

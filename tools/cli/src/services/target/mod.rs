@@ -47,7 +47,7 @@ pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> 
         drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, None)).await);
     };
     tokio::select! {
-        () = levee_target::serve(listener, Rc::new(Placer(watcher.clone())), args.max_connections.into(), stop) => Ok(()),
+        () = levee_target::serve(listener, Rc::new(Placer::new(watcher.clone())), args.max_connections.into(), stop) => Ok(()),
         never = watcher.run() => match never {},
     }
 }

@@ -6,16 +6,26 @@ use super::directory::{Snapshot, Watcher};
 use super::tenure::TargetTenure;
 use crate::commands::redundancy;
 use crate::limits::{CLAIM_TIME, FOLLOW_PATIENCE, POLL_PAUSE, PORTAL_PROBE};
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use levee_export::nbd::Answer;
-use levee_proto::api::{ClaimForTarget, ExportedVolume, Portal, ProblemKind};
+use levee_proto::VolumeId;
+use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, Portal, ProblemKind, VolumeInfo};
 use levee_target::{Cluster, Directory, Placement};
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::net::TcpStream;
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
-pub struct Placer(pub Rc<Watcher>);
+pub struct Placer {
+    watcher: Rc<Watcher>,
+    /// Logins that have not authenticated ask the meta servers one at a time.
+    lookups: Mutex<()>,
+}
+
+fn holder(volume: &VolumeInfo) -> Option<&Attachment> {
+    redundancy::user(volume).filter(|_| volume.is_served_by_target())
+}
 
 pub async fn responds(portal: &str) -> bool {
     matches!(timeout(PORTAL_PROBE, TcpStream::connect(portal)).await, Ok(Ok(_)))
@@ -23,11 +33,25 @@ pub async fn responds(portal: &str) -> bool {
 
 impl Cluster for Placer {
     fn directory(&self) -> Rc<Directory> {
-        self.0.latest().directory.clone()
+        self.watcher.latest().directory.clone()
     }
 
     fn refresh(&self) -> Answer<'_, ()> {
-        Box::pin(async { self.0.refresh().await.map(drop) })
+        Box::pin(async { self.watcher.refresh().await.map(drop) })
+    }
+
+    fn locate<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Option<String>> {
+        Box::pin(async move {
+            let snapshot = self.watcher.latest();
+            let is_down = snapshot.portal_of(&self.watcher.node).is_some_and(|own| own.down);
+            if snapshot.served.contains_key(&volume.id) && !is_down {
+                return Ok(None);
+            }
+            let turn = timeout(FOLLOW_PATIENCE, self.lookups.lock()).await?;
+            let found = self.look_up(&volume.name).await?;
+            drop(turn);
+            Ok(self.elsewhere(&found).await)
+        })
     }
 
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement> {
@@ -45,35 +69,52 @@ impl Cluster for Placer {
 }
 
 impl Placer {
+    pub fn new(watcher: Rc<Watcher>) -> Placer {
+        Placer { watcher, lookups: Mutex::new(()) }
+    }
+
+    async fn look_up(&self, name: &str) -> Result<VolumeInfo> {
+        let answer = timeout(FOLLOW_PATIENCE, self.watcher.meta.volume(name)).await;
+        Ok(answer.inspect_err(|_| self.watcher.meta.forget_server()).context("the meta servers do not respond")??)
+    }
+
+    /// The target that has the volume if it responds, or else another one if this node takes no volumes.
+    async fn elsewhere(&self, volume: &VolumeInfo) -> Option<String> {
+        let (snapshot, node) = (self.watcher.latest(), &self.watcher.node);
+        let holder = holder(volume).filter(|holder| holder.home.is_none());
+        let portal = holder.and_then(|holder| snapshot.portal_of(&holder.node_name)).filter(|portal| !portal.down);
+        if let Some(portal) = portal.filter(|portal| self.is_other(portal))
+            && responds(&portal.address).await
+        {
+            return Some(portal.address.clone());
+        }
+        // Other targets would send the login back to a holder.
+        let is_holder = portal.is_some_and(|portal| portal.node == *node);
+        snapshot.portal_of(node).filter(|own| !own.takes_volumes && !is_holder)?;
+        self.substitute(&snapshot, volume.id).await
+    }
+
     /// The inner error may pass in a moment.
     async fn try_to_open(&self, exported: &ExportedVolume) -> Result<Result<Placement>> {
-        let (Watcher { meta, node, .. }, name) = (&*self.0, &exported.name);
-        let Ok(volume) = timeout(FOLLOW_PATIENCE, meta.volume(name)).await else {
-            meta.forget_server();
-            return Ok(Err(anyhow::anyhow!("the meta servers do not respond")));
+        let (Watcher { meta, node, .. }, name) = (&*self.watcher, &exported.name);
+        let volume = match self.look_up(name).await {
+            Ok(volume) => volume,
+            Err(error) => return Ok(Err(error)),
         };
-        let (volume, snapshot) = (volume?, self.0.latest());
-        let holder = redundancy::user(&volume).filter(|_| volume.is_served_by_target());
-        if let Some(holder) = holder.filter(|holder| holder.home.is_none()) {
-            let portal = snapshot.portal_of(&holder.node_name).filter(|portal| !portal.down);
-            if let Some(portal) = portal.filter(|portal| self.is_other(portal))
-                && responds(&portal.address).await
-            {
-                return Ok(Ok(Placement::Elsewhere(portal.address.clone())));
-            }
+        if let Some(portal) = self.elsewhere(&volume).await {
+            return Ok(Ok(Placement::Elsewhere(portal)));
         }
-        if snapshot.portal_of(node).is_some_and(|own| !own.takes_volumes) {
-            // The next target would send the login back to the holder.
+        let holder = holder(&volume);
+        if self.watcher.latest().portal_of(node).is_some_and(|own| !own.takes_volumes) {
             if let Some(own) = holder.filter(|holder| holder.node_name == *node) {
                 meta.release_from_target(name, own.tenure()).await?;
             }
-            let other = self.substitute(&snapshot, exported).await.map(Placement::Elsewhere);
-            return Ok(other.with_context(|| format!("{node} is down, drained or full, and no other target responds")));
+            return Ok(Err(anyhow!("{node} is down, drained or full, and no other target responds")));
         }
         let replaces = holder.map(|holder| holder.attachment);
         let claim = ClaimForTarget { volume: exported.id, node: node.clone(), replaces };
         match meta.claim_for_target(name, &claim).await {
-            Ok(claimed) => Ok(Ok(Placement::Here(TargetTenure::open(self.0.clone(), &claimed).await?))),
+            Ok(claimed) => Ok(Ok(Placement::Here(TargetTenure::open(self.watcher.clone(), &claimed).await?))),
             // Another target has just claimed it, or its last target is not known to be dead yet.
             Err(error) if error.is(ProblemKind::Conflict) && meta.volume(name).await?.is_served_by_target() => {
                 Ok(Err(error.into()))
@@ -84,13 +125,13 @@ impl Placer {
 
     /// Targets on loopback have the same address on different hosts.
     fn is_other(&self, portal: &Portal) -> bool {
-        portal.node != self.0.node && portal.address != self.0.portal
+        portal.node != self.watcher.node && portal.address != self.watcher.portal
     }
 
     /// Volumes begin at different targets, which spreads them.
-    async fn substitute(&self, snapshot: &Snapshot, volume: &ExportedVolume) -> Option<String> {
+    async fn substitute(&self, snapshot: &Snapshot, volume: VolumeId) -> Option<String> {
         let mut others: Vec<_> = snapshot.portals.iter().filter(|it| it.takes_volumes && self.is_other(it)).collect();
-        let first = volume.id.0.checked_rem(others.len() as u64)?;
+        let first = volume.0.checked_rem(others.len() as u64)?;
         others.rotate_left(first as usize);
         for other in others {
             if responds(&other.address).await {
