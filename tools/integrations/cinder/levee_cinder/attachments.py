@@ -6,9 +6,12 @@ the volume, and removes it after it has unmapped it. So a node with neither labe
 The caller must not run two of these functions for one volume at the same time.
 """
 
+from __future__ import annotations
+
 import urllib.parse
 
-from .api import LeveeError, attempts
+from . import iscsi
+from .api import Client, LeveeError, attempts
 from .volumes import Volumes, labels, resource, users
 
 # The node's name follows. A request is `rw` or `ro`; a status is one of the three below.
@@ -17,7 +20,7 @@ STATUS = "cinder.status."
 WORKING, MAPPED, FAILED = "working", "mapped", "failed."
 
 
-def node_of(api, host, address=None):
+def node_of(api: Client, host: str, address: str | None = None) -> str:
     """The node that has the host's name, else its name without the domain, else its address."""
     nodes = {node["name"]: urllib.parse.urlsplit(node["admin_url"]).hostname for node in api.items("nodes")}
     by_name = [name for name in (host, host.partition(".")[0]) if name in nodes]
@@ -27,7 +30,7 @@ def node_of(api, host, address=None):
     return found[0]
 
 
-def connect(volumes, name, node, mode):
+def connect(volumes: Volumes, name: str, node: str, mode: str) -> str:
     """Returns the path of the device once it exists. A second node becomes the target of a migration."""
     requested = labels(volumes.get(name)).get(REQUEST + node)
     if requested is None:
@@ -46,7 +49,7 @@ def connect(volumes, name, node, mode):
     return f"/dev/levee/{volumes.full_name(name)}"
 
 
-def disconnect(volumes, name, node, force):
+def disconnect(volumes: Volumes, name: str, node: str, force: bool) -> None:
     """Afterwards the node cannot write. A device that stays in use is an error, unless `force` or the node is down."""
     volume = volumes.api.find(resource(name))
     if not volume:
@@ -64,11 +67,12 @@ def disconnect(volumes, name, node, force):
     if migration and node in users(volume):
         keep = "source" if node == migration["target"] else "target"
         volume = volumes.post(name, "end-migration", {"keep": keep, "migration": migration["id"]})
-    if node in users(volume):
+    # A target on this node may be serving other hosts.
+    if node in users(volume) and not iscsi.is_served(volume):
         volumes.post(name, "detach", force=had_device)
 
 
-def requested_nodes(volumes, name):
+def requested_nodes(volumes: Volumes, name: str) -> list[str]:
     """Nodes that have left the cluster do not count."""
     keys = labels(volumes.api.find(resource(name)) or {})
     return [node["name"] for node in volumes.api.items("nodes") if REQUEST + node["name"] in keys]
@@ -77,19 +81,25 @@ def requested_nodes(volumes, name):
 def disconnect_idle(volumes: Volumes, name: str) -> None:
     """Removes the devices that Cinder has no attachment for, and fails if one is open.
 
-    One stays if Cinder crashes during a copy, or deletes two attachments of one host at the same time.
+    One stays if Cinder crashes during a copy, or deletes two attachments of one host at the same time. So can an
+    initiator. Those are removed unless one is logged in, in which case the cluster refuses the caller's operation.
     """
+    if not iscsi.is_served(volumes.api.find(resource(name)) or {}):
+        iscsi.disconnect_all(volumes, name)
     for node in requested_nodes(volumes, name):
         disconnect(volumes, name, node, force=False)
 
 
-def disconnect_all(volumes, name):
+def disconnect_all(volumes: Volumes, name: str) -> None:
+    iscsi.disconnect_all(volumes, name)
     for node in {*requested_nodes(volumes, name), *users(volumes.api.find(resource(name)) or {})}:
         disconnect(volumes, name, node, force=True)
 
 
 def _prepare(volumes, name, node):
     volume = volumes.get(name)
+    if iscsi.is_served(volume):
+        raise LeveeError("conflict", f"volume '{name}' is served over iSCSI: detach it first")
     nodes = users(volume)
     if not nodes or node in nodes:
         return

@@ -14,8 +14,9 @@ from oslo_log import log
 from oslo_utils import excutils
 from oslo_utils.units import Gi
 
-from . import VERSION, attachments, replication
+from . import VERSION, attachments, iscsi, replication
 from .api import Client, LeveeError, path
+from .connections import ISCSI_MODES, MULTIATTACH, Connections
 from .settings import EXTRA_SPECS, PREFIX, Settings
 from .sites import Sites
 from .volumes import DEPTH, INTERNAL, MANAGED, MAX_DEPTH, SHARED_SNAPSHOT, Volumes, labels, resource, users
@@ -31,6 +32,7 @@ OPTIONS = [
     cfg.StrOpt("levee_project", default="openstack", help="The Levee project that has the volumes."),
     cfg.IntOpt("levee_copies", default=3, min=1, max=5, help="Copies of volumes whose type has no levee:copies."),
     cfg.DictOpt("levee_hosts", default={}, help="HOST:NODE for each host whose node has another name and address."),
+    cfg.StrOpt("levee_iscsi", default=MULTIATTACH, choices=ISCSI_MODES, help="When hosts connect over iSCSI."),
     cfg.IntOpt("levee_timeout", default=45, min=1, help="Seconds to wait for the cluster or for a host."),
     cfg.ListOpt("levee_replicators", default=[], help="HOST:PORT of the first site's replicators."),
     cfg.IntOpt("levee_replication_interval", default=30, min=5, max=86400, help="Seconds between recovery points."),
@@ -67,7 +69,7 @@ def conflict_means(busy):
 
 @interface.volumedriver
 class LeveeDriver(driver.VolumeDriver):
-    """Volumes of a Levee cluster, attached as local block devices."""
+    """Volumes of a Levee cluster, attached as local block devices or over iSCSI."""
 
     VERSION = VERSION
 
@@ -141,7 +143,7 @@ class LeveeDriver(driver.VolumeDriver):
             "sparse_copy_volume": True,
             "QoS_support": not is_lost and self._may_limit,
             "consistent_group_snapshot_enabled": True,
-            "multiattach": False,
+            "multiattach": True,
             "shared_targets": False,
             "replication_enabled": bool(second),
             "replication_type": ["async"] if second else [],
@@ -284,7 +286,7 @@ class LeveeDriver(driver.VolumeDriver):
     @operation
     def copy_volume_to_image(self, context, volume, image_service, image_meta):
         """A volume that is in use is read through a clone: attaching it here would begin a migration."""
-        if not users(self._volumes.get(volume.name)):
+        if not _is_in_use(self._volumes.get(volume.name)):
             super().copy_volume_to_image(context, volume, image_service, image_meta)
             return
         clone = self._create_temp_cloned_volume(context, volume, status="uploading")
@@ -342,7 +344,7 @@ class LeveeDriver(driver.VolumeDriver):
     # Attachments
 
     def create_export(self, context, volume, connector):
-        """There is no target to export a volume on."""
+        """Access is granted to each host in `initialize_connection`."""
 
     def ensure_export(self, context, volume):
         """Attachments are recorded in the cluster, and survive a restart of Cinder."""
@@ -354,37 +356,16 @@ class LeveeDriver(driver.VolumeDriver):
         if not isinstance(connector.get("host"), str):
             raise exception.InvalidConnectorException(missing="host")
 
-    def _node(self, api, connector):
-        host = connector.get("host") or ""
-        return attachments.node_of(api, self.configuration.levee_hosts.get(host, host), connector.get("ip"))
-
     @operation
     @coordination.synchronized("levee-{volume.id}")
     def initialize_connection(self, volume, connector, **kwargs):
-        mode = "ro" if connector.get("mode") == "ro" else "rw"
-        device = attachments.connect(self._volumes, volume.name, self._node(self._api, connector), mode)
-        return {"driver_volume_type": "local", "data": {"device_path": device, "discard": True}}
+        return Connections(self._volumes, self.configuration).initialize(volume, connector)
 
     @operation
     @coordination.synchronized("levee-{volume.id}")
     def terminate_connection(self, volume, connector, force=False, **kwargs):
         volumes = replication.site_of(self._sites, volume).volumes
-        if not connector:
-            attachments.disconnect_all(volumes, volume.name)
-            return
-        # Two attachments on one host share the device, such as while Nova resizes an instance.
-        hosts = [attachment.connector.get("host") for attachment in volume.volume_attachment if attachment.connector]
-        if hosts.count(connector.get("host")) > 1:
-            return
-        try:
-            node = self._node(volumes.api, connector)
-        except LeveeError as error:
-            # The host may have left the cluster. But a device that no other attachment explains could be its own.
-            others = set(hosts) - {connector.get("host")}
-            if error.kind != "not-found" or len(attachments.requested_nodes(volumes, volume.name)) > len(others):
-                raise
-        else:
-            attachments.disconnect(volumes, volume.name, node, force)
+        Connections(volumes, self.configuration).terminate(volume, connector, force)
 
     @classmethod
     def clean_volume_file_locks(cls, volume_id):
@@ -465,6 +446,11 @@ def _is_temporary(volume):
     return volume.obj_attr_is_set("use_quota") and not volume.use_quota and not volume.migration_status
 
 
+def _is_in_use(thing):
+    """A volume with initiators is attached only while one of them is logged in."""
+    return bool(users(thing) or iscsi.initiators(thing))
+
+
 def _gib(thing):
     return math.ceil(thing["size"] / Gi)
 
@@ -474,7 +460,7 @@ def _unadoptable(thing):
         return f"Cinder manages it already; if that is no longer true, remove its label {MANAGED}"
     if thing.get("image") or thing.get("read_only"):
         return "it is an image or a snapshot: manage a clone of it"
-    if users(thing) or thing.get("job"):
+    if _is_in_use(thing) or thing.get("job"):
         return "it is in use: detach it first"
     if thing.get("state", "done") != "done":
         return f"it is {thing['state']}"

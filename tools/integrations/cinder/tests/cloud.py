@@ -53,9 +53,11 @@ def act(volume, action, wanted="available", user="member", **fields):
     return result
 
 
-def volume_type(qos=None, **specs):
+def volume_type(qos=None, multiattach=False, **specs):
     name, specs = os.urandom(8).hex(), {f"levee:{key}": value for key, value in specs.items()}
     specs["volume_backend_name"] = "levee"
+    if multiattach:
+        specs["multiattach"] = "<is> True"
     id = call("POST", "types", {"volume_type": {"name": name, "extra_specs": specs}})["id"]
     if qos:
         qos = call("POST", "qos-specs", {"qos_specs": {"name": name, "consumer": "back-end", **qos}})
