@@ -113,6 +113,39 @@ function behindSection(route, report) {
   return section("Degraded chunks", table(route, "Degraded chunks", BEHIND_COLUMNS, [...groups.values()]), reach);
 }
 
+// The API's "write-exclusive-all-registrants" is shown as "write exclusive, all registrants".
+const reservationFact = (type) => type?.replaceAll("-", " ").replace(/ (all )?registrants/, ",$&") ?? "none";
+
+const INITIATOR_COLUMNS = [
+  { head: "Initiator", css: ".text", by: ({ name }) => name },
+  { head: "Reserves", by: ({ by_name: byName }) => (byName ? "by name" : "by session") },
+];
+
+const KEY_COLUMNS = [
+  { head: "Key", css: ".text", by: ({ key }) => `0x${key}` },
+  { head: "Initiator", css: ".text", by: ({ initiator }) => initiator },
+  { head: "Session", css: ".text.wide", by: ({ isid }) => isid ?? "all" },
+  { head: "Holder", css: ".short", by: ({ holder }) => (holder ? "yes" : "no") },
+];
+
+function iscsiSections(route, { iscsi, attachment }) {
+  if (!iscsi) return null;
+  const { registrations, reservation } = iscsi.reservations;
+  const summary = facts([
+    ["Target", el("code", iscsi.target)],
+    ["Portals", iscsi.portals.join(", ") || "none; run levee target"],
+    ["Served by", iscsi.served && attachment ? nodeLink(attachment.node_name) : "no target"],
+    ["Shared", iscsi.shared ? "yes" : "no"],
+    ["Reservation", reservationFact(reservation)],
+  ]);
+  const keys = table(route, "Reservation keys", KEY_COLUMNS, registrations);
+  return [
+    section("iSCSI", summary),
+    section("Initiators", table(route, "Initiators", INITIATOR_COLUMNS, iscsi.initiators)),
+    registrations.length ? section("Reservation keys", keys) : null,
+  ];
+}
+
 function volumeCharts({ moments, volumes }, name) {
   const points = volumes.find((volume) => volume.volume === name)?.points ?? [];
   const iops = points.map((point) => point?.requests ?? null);
@@ -149,6 +182,7 @@ const volumePage = {
       section(null, volumeFacts(volume)),
       volumeCharts(history, name),
       behindSection(route, reportOf(volume)),
+      iscsiSections(route, volume),
       section("Snapshots", snapshotTable(route, snapshots)),
       its,
     ];
