@@ -1,7 +1,7 @@
 //! How a caller wants to use a volume.
 
 use crate::limits::{MIN_EXT4_SIZE, MIN_XFS_SIZE};
-use crate::parameters::{MODE, Map, VHOST_USER};
+use crate::parameters::{ISCSI, MODE, Map, VHOST_USER};
 use crate::request::missing;
 use crate::v1::VolumeCapability;
 use crate::v1::volume_capability::{AccessType, access_mode::Mode};
@@ -22,8 +22,10 @@ pub struct Capability {
     pub options: Options,
     /// Several pods of one node may use the volume.
     pub is_shared: bool,
-    /// A second node may use the device, until its first write takes the volume over.
-    pub is_migratable: bool,
+    /// Several nodes may use the device. Without iSCSI, the first write of a second node takes the volume over.
+    pub is_multi_node: bool,
+    /// The device is that of an iSCSI session.
+    pub is_iscsi: bool,
 }
 
 impl Capability {
@@ -33,20 +35,25 @@ impl Capability {
             return Err(missing("volume_capability, with access_type and access_mode"));
         };
         let refuse = |why: &str| Status::new(unsupported, why);
-        let is_migratable = mode.mode() == Mode::MultiNodeMultiWriter && matches!(access, AccessType::Block(_));
+        let is_multi_node = mode.mode() == Mode::MultiNodeMultiWriter && matches!(access, AccessType::Block(_));
         let (read_only, is_shared) = match mode.mode() {
-            _ if is_migratable => (false, true),
+            _ if is_multi_node => (false, true),
             Mode::SingleNodeWriter | Mode::SingleNodeSingleWriter => (false, false),
             Mode::SingleNodeMultiWriter => (false, true),
             Mode::SingleNodeReaderOnly => (true, false),
             _ => {
                 return Err(refuse(
                     "one node at a time can write to a volume: ask for ReadWriteOnce or ReadWriteOncePod, or for \
-                     ReadWriteMany with the volume mode Block to migrate a virtual machine",
+                     ReadWriteMany with the volume mode Block to migrate a virtual machine or, in the mode iscsi, to \
+                     share a disk",
                 ));
             }
         };
         let is_socket = context.get(MODE).is_some_and(|mode| mode == VHOST_USER);
+        let is_iscsi = context.get(MODE).is_some_and(|mode| mode == ISCSI);
+        if is_iscsi && (read_only || !matches!(access, AccessType::Block(_))) {
+            return Err(refuse("the mode iscsi needs a writable claim of the mode Block"));
+        }
         let mut options = Options { read_only, ..Options::default() };
         let kind = match access {
             AccessType::Mount(_) if is_socket && !read_only => Kind::Socket,
@@ -61,7 +68,7 @@ impl Capability {
                 Kind::FileSystem
             }
         };
-        Ok(Capability { kind, options, is_shared, is_migratable })
+        Ok(Capability { kind, options, is_shared, is_multi_node, is_iscsi })
     }
 
     /// Checks all of them, and returns the smallest size that suits them.

@@ -4,15 +4,17 @@
 //! one volume at a time. Errors for which the specification has a code are a [`Status`].
 
 use crate::capability::{Capability, Kind};
+use crate::iscsi::Target;
 use crate::limits::MAX_PODS;
 use crate::record::{Attached, Record, if_exists};
 use crate::socket;
 use crate::v1::{VolumeUsage, volume_usage::Unit};
 use anyhow::{Context, Result, bail, ensure};
 use levee_mount::{Levee, Mapping, Volume, run, table};
-use levee_proto::api::Scope;
+use levee_proto::api::{IscsiLogin, Scope};
 use serde::de::IgnoredAny;
 use std::fs::{self, File};
+use std::net::SocketAddr;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,18 +26,21 @@ pub struct Host {
     /// Where the processes that serve devices are moved, so that they are not killed with the driver.
     pub cgroups: Vec<PathBuf>,
     pub socket_owner: u32,
+    pub iscsi_portal: SocketAddr,
 }
 
 /// A volume on this host.
 pub struct Local<'a> {
     host: &'a Host,
     name: String,
+    /// Needed to stage or publish it in the mode iscsi.
+    login: Option<IscsiLogin>,
 }
 
 impl Host {
     /// The id must have been checked.
     pub fn volume(&self, id: &str) -> Local<'_> {
-        Local { host: self, name: Scope(self.levee.project.as_deref()).full_name(id) }
+        Local { host: self, name: Scope(self.levee.project.as_deref()).full_name(id), login: None }
     }
 
     /// Lets the volume's pod follow a restart of the storage daemon. A device does that by itself.
@@ -104,6 +109,10 @@ fn is_cgroup(directory: &Path) -> bool {
 }
 
 impl Local<'_> {
+    pub fn with_login(self, login: IscsiLogin) -> Self {
+        Local { login: Some(login), ..self }
+    }
+
     pub fn stage(&self, staging: &Path, wanted: &Capability, attached: Attached) -> Result<()> {
         if let Some(mut record) = Record::load(&self.name)? {
             let is_same = record.staging == staging && record.kind == wanted.kind;
@@ -178,13 +187,16 @@ impl Local<'_> {
     }
 
     /// Lets the device and the file system follow the volume's size. A guest is told by the storage daemon.
-    pub fn grow(&self, path: &Path, staging: &Path) -> Result<()> {
+    pub fn grow(&self, path: &Path, staging: &Path, size: u64) -> Result<()> {
         // For a block claim, the kubelet may name a path that it has not created yet.
         let kind = if self.staged_at(staging)?.is_some_and(|it| it.kind == Kind::Block) {
             Kind::Block
         } else {
             self.kind_at(path)?
         };
+        if let Some(target) = Record::load(&self.name)?.and_then(|record| record.attached.iscsi_target) {
+            return Target::named(&target)?.grow(size);
+        }
         if kind == Kind::Socket { Ok(()) } else { self.lock()?.grow().map(drop) }
     }
 
@@ -219,6 +231,9 @@ impl Local<'_> {
         if record.kind == Kind::Socket {
             return socket::unshare(&record.attached.socket);
         }
+        if let Some(target) = &record.attached.iscsi_target {
+            return Target::named(target)?.log_out();
+        }
         let volume = self.lock()?;
         if record.kind == Kind::FileSystem && self.host.mapping(record)?.is_some() {
             volume.unmount(&record.staging)?;
@@ -232,6 +247,10 @@ impl Local<'_> {
         if record.kind == Kind::Socket {
             ensure!(!read_only, Status::failed_precondition("the mode vhost-user cannot be used read-only"));
             return socket::share(&record.attached.socket, self.host.socket_owner);
+        }
+        if let Some(login) = &self.login {
+            ensure!(!read_only, Status::failed_precondition("the mode iscsi cannot be used read-only"));
+            return self.session_device(record, login);
         }
         let volume = self.lock()?;
         let is_served = volume.device()?.is_some();
@@ -249,7 +268,7 @@ impl Local<'_> {
             Some(_) => {}
         }
         let source = match record.kind {
-            Kind::Block => volume.map(read_only, wanted.is_migratable)?,
+            Kind::Block => volume.map(read_only, wanted.is_multi_node)?,
             _ => {
                 if let Some(why) = volume.mount(&record.staging, &wanted.options)?.not_grown {
                     eprintln!("levee: the file system of '{}' keeps its old size: {why}", self.name);
@@ -261,6 +280,16 @@ impl Local<'_> {
         let Mapping { pid, standby_pid, .. } = mapping.with_context(|| self.says("has lost its device at", &source))?;
         pid.into_iter().chain(standby_pid).try_for_each(|pid| self.host.move_to_cgroups(pid))?;
         Ok(source)
+    }
+
+    /// A new session has a new device, so one that pods use is never replaced.
+    fn session_device(&self, record: &Record, login: &IscsiLogin) -> Result<PathBuf> {
+        let target = Target::named(&login.target)?;
+        if let Some(device) = target.device() {
+            return Ok(device);
+        }
+        self.check_unpublished(record, "has lost its iSCSI session: restore the portal, or delete the pod that uses")?;
+        target.log_in(self.host.iscsi_portal, login)
     }
 
     fn lock(&self) -> Result<Volume<'_>> {

@@ -7,6 +7,7 @@ pub mod attributes;
 pub mod capability;
 pub mod host;
 pub mod identity;
+pub mod iscsi;
 pub mod limits;
 pub mod parameters;
 pub mod record;

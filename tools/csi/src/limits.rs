@@ -17,6 +17,10 @@ pub const MIN_XFS_SIZE: u64 = 300 << 20;
 
 /// How long a call waits for an attachment or a snapshot. A repeated call continues to wait.
 pub const WAIT_TIME: Duration = Duration::from_secs(45);
+/// How often a node looks for the disk of a new iSCSI session.
+pub const DEVICE_PAUSE: Duration = Duration::from_millis(50);
+/// An iSCSI login gives up after this many of the host's login timeouts, which are 15 s by default.
+pub const LOGIN_ATTEMPTS: u32 = 2;
 /// How often a node looks at the sockets of its volumes.
 pub const WATCH_PAUSE: Duration = Duration::from_secs(1);
 /// How long an attachment is trusted while its socket stays the same. A dead daemon does not remove its sockets.

@@ -7,9 +7,10 @@ use tonic::{Result, Status};
 
 pub type Map = BTreeMap<String, String>;
 
-/// The parameter that asks for a socket instead of a device. It reaches the node in the volume's context.
+/// The parameter that selects a mapped device, a socket or iSCSI. It reaches the node in the volume's context.
 pub const MODE: &str = "mode";
 pub const VHOST_USER: &str = "vhost-user";
+pub const ISCSI: &str = "iscsi";
 /// The sidecars of Kubernetes add keys with this prefix.
 const KUBERNETES: &str = "csi.storage.k8s.io/";
 
@@ -29,7 +30,7 @@ impl Parameters {
         for (key, value) in of_class(given) {
             parsed.set(key, value).ok_or_else(|| {
                 let valid = "copies and minCopies (1 to 5), class (ssd, hdd), encrypt (true, false), type, \
-                             mode (device, vhost-user) and pin (zone, rack, node)";
+                             mode (device, vhost-user, iscsi) and pin (zone, rack, node)";
                 let given = shown_name(&format!("{key}: {value}"));
                 Status::invalid_argument(format!("the parameter {given:?} is not valid: there are {valid}"))
             })?;
@@ -51,7 +52,7 @@ impl Parameters {
             ("encrypt", _) => self.options.encrypt = value.parse().ok()?,
             ("type", _) if is_valid_name(value) => self.options.volume_type = Some(value.into()),
             ("pin", _) if LEVELS.contains(&value) => self.pin = Some(value.into()),
-            (MODE, "device" | VHOST_USER) => _ = self.options.labels.insert(label(MODE), value.into()),
+            (MODE, "device" | VHOST_USER | ISCSI) => _ = self.options.labels.insert(label(MODE), value.into()),
             _ => return None,
         }
         Some(())

@@ -14,13 +14,17 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const RECORDS: &str = "/run/levee-csi";
-const FORMAT: u32 = 1;
+/// Version 2 adds `iscsi_target`. A record without it is written as version 1, so that release 0.2.0 still reads it.
+const FORMAT: u32 = 2;
 
 /// An attachment to this host.
 #[derive(Serialize, Deserialize)]
 pub struct Attached {
     pub tenure: u64,
     pub socket: PathBuf,
+    /// Present if this host logs in to the volume instead. It then has no socket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub iscsi_target: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,9 +65,10 @@ impl Record {
     }
 
     pub fn save(&self) -> Result<()> {
+        let version = if self.attached.iscsi_target.is_some() { FORMAT } else { 1 };
         let write = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(RECORDS)?;
-            levee_file::replace(&file(&self.volume), &serde_json::to_vec(&levee_format::versioned(self, FORMAT))?)
+            levee_file::replace(&file(&self.volume), &serde_json::to_vec(&levee_format::versioned(self, version))?)
         };
         write().with_context(|| format!("cannot write to {RECORDS}"))
     }
@@ -96,7 +101,7 @@ mod tests {
         let path = dir.path().join("a.json");
         fs::write(&path, released).unwrap();
         assert_eq!(Record::read(&path).unwrap().unwrap().attached.tenure, 5);
-        fs::write(&path, released.replacen('{', r#"{"format":2,"#, 1)).unwrap();
+        fs::write(&path, released.replacen('{', r#"{"format":3,"#, 1)).unwrap();
         let message = Record::read(&path).err().unwrap().to_string();
         assert!(message.contains("a.json was written by a newer Levee"), "{message}");
     }

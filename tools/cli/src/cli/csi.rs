@@ -2,6 +2,7 @@
 
 use crate::values;
 use clap::{Args, ValueEnum};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -38,6 +39,10 @@ pub struct Csi {
     /// User who may connect to volumes of the mode vhost-user; the default is KubeVirt's
     #[arg(long, value_name = "UID", default_value_t = 107)]
     pub socket_owner: u32,
+    /// Where this host logs in to volumes of the mode iscsi: its own `levee target`, or a floating address
+    #[arg(long, value_name = "IP:PORT", value_parser = levee_options::socket_address)]
+    #[arg(default_value = "127.0.0.1:3260")]
+    pub iscsi_portal: SocketAddr,
 }
 
 fn endpoint(text: &str) -> Result<PathBuf, String> {

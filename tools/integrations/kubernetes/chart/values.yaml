@@ -31,6 +31,8 @@ node:
     - /sys/fs/cgroup/levee-map
   # The user that may connect to vhost-user sockets: KubeVirt runs QEMU as 107.
   socketOwner: 107
+  # Where hosts log in to volumes of the mode iscsi, as IP:PORT. Empty means each host's own target, 127.0.0.1:3260.
+  iscsiPortal: ""
 
 sidecars:
   registry: registry.k8s.io/sig-storage

@@ -1,9 +1,10 @@
 //! To publish a volume to a node is to attach it there. Only the orchestrator decides that it leaves a node.
 //!
 //! A block claim for many nodes that is published to a second node begins a migration. It ends with that node's first
-//! write, or when the volume is unpublished from either node.
+//! write, or when the volume is unpublished from either node. The mode iscsi is in `initiators.rs`.
 
 use super::call::{Driver, found};
+use super::initiators;
 use crate::client::MetaClient;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::migrate;
@@ -28,9 +29,14 @@ pub async fn publish(
     let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
     node_named(&meta, node).await?;
     let mut volume = meta.volume(name).await?;
+    if wanted.is_iscsi {
+        initiators::publish(&meta, &volume, node, &wanted).await?;
+        return Ok(ControllerPublishVolumeResponse {});
+    }
+    initiators::check_unpublished(&volume)?;
     if user(&volume).is_none_or(|user| user.home.is_some() || user.temporary.is_some()) {
         volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None, temporary: None }).await?;
-    } else if wanted.is_migratable && volume.migration.is_none() && tenure_on(&volume, node).is_none() {
+    } else if wanted.is_multi_node && volume.migration.is_none() && tenure_on(&volume, node).is_none() {
         migrate::prepare(&meta, name, node, WAIT_TIME).await?;
         volume = meta.volume(name).await?;
     }
@@ -45,6 +51,11 @@ pub async fn unpublish(
     if let Some(name) = found(volume_id(&request.volume_id))? {
         let (_claim, meta, node) = (driver.claim("volume", name)?, driver.connect()?, &request.node_id);
         let volume = found(meta.volume(name).await)?;
+        if let Some(volume) = &volume {
+            found(initiators::unpublish(&meta, volume, node).await)?;
+        }
+        // A target's attachment serves all nodes, whichever of them it is on.
+        let volume = volume.filter(|volume| !volume.is_served_by_target());
         if let Some(pending) = volume.as_ref().and_then(|it| it.migration.as_ref()).filter(|_| !node.is_empty()) {
             leave_migration(&meta, name, pending, node).await?;
         } else if volume
@@ -72,10 +83,11 @@ async fn leave_migration(meta: &MetaClient, name: &str, pending: &MigrationInfo,
     Ok(())
 }
 
-/// The nodes to which a volume is published, and their tenures.
+/// The nodes to which a volume is published by an attachment, and their tenures.
 pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
     match &volume.migration {
         Some(pending) => vec![(&pending.source, pending.source_tenure), (&pending.target, pending.id)],
+        None if volume.is_served_by_target() => Vec::new(),
         None => user(volume).map(|user| (user.node_name.as_str(), user.tenure())).into_iter().collect(),
     }
 }
@@ -105,5 +117,5 @@ pub async fn served_on(meta: &MetaClient, volume: &VolumeInfo, node: &str) -> Re
         Some(_) if user(volume).is_some_and(|user| user.node_name != node) => String::new(),
         _ => wait_served(meta, volume, WAIT_TIME, &ProgressBar::hidden(), Unserved::StaysAttached).await?.socket,
     };
-    Ok(Attached { tenure, socket: socket.into() })
+    Ok(Attached { tenure, socket: socket.into(), iscsi_target: None })
 }

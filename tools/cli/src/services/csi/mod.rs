@@ -7,6 +7,7 @@ mod call;
 mod capacity;
 mod create;
 mod groups;
+mod initiators;
 mod modify;
 mod node;
 mod snapshots;
@@ -72,6 +73,7 @@ async fn start(args: &Csi, mut global: Global, has_node: bool) -> Result<Driver>
         levee,
         cgroups: args.map_cgroup.clone(),
         socket_owner: args.socket_owner,
+        iscsi_portal: args.iscsi_portal,
     };
     if has_node {
         ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes: use sudo, or --mode controller");

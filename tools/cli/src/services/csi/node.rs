@@ -2,8 +2,11 @@
 
 use super::attachments::{is_held, node_named, served_on};
 use super::call::{Driver, found};
+use super::initiators;
 use anyhow::{Result, bail, ensure};
 use levee_csi::capability::Capability;
+use levee_csi::host::Local;
+use levee_csi::iscsi::tenure_of;
 use levee_csi::record::Attached;
 use levee_csi::request::{Sizes, path, required, volume_id};
 use levee_csi::topology;
@@ -24,8 +27,8 @@ pub async fn stage(driver: &Driver, request: NodeStageVolumeRequest) -> Result<N
         Capability::parse(request.volume_capability.as_ref(), &request.volume_context, Code::FailedPrecondition)?;
     let name = volume_id(&request.volume_id)?;
     let _claim = driver.claim(MOUNTS, name)?;
-    let local = driver.host.volume(name);
-    while_attached(driver, name, |attached| local.stage(staging, &wanted, attached), || local.unstage(staging)).await?;
+    let stage = |local: &Local, attached| local.stage(staging, &wanted, attached);
+    while_attached(driver, name, &wanted, stage, |local| local.unstage(staging)).await?;
     Ok(NodeStageVolumeResponse {})
 }
 
@@ -45,9 +48,10 @@ pub async fn publish(driver: &Driver, request: NodePublishVolumeRequest) -> Resu
     let (name, staging) = (volume_id(&request.volume_id)?, &request.staging_target_path);
     ensure!(!staging.is_empty(), Status::failed_precondition("stage the volume first, and set staging_target_path"));
     let _claim = driver.claim(MOUNTS, name)?;
-    let (staging, local) = (path("staging_target_path", staging)?, driver.host.volume(name));
-    let publish = |attached| local.publish(staging, target, &wanted, request.readonly, attached);
-    while_attached(driver, name, publish, || local.unpublish(target).and_then(|()| local.unstage(staging))).await?;
+    let staging = path("staging_target_path", staging)?;
+    let undo = |local: &Local| local.unpublish(target).and_then(|()| local.unstage(staging));
+    let publish = |local: &Local, attached| local.publish(staging, target, &wanted, request.readonly, attached);
+    while_attached(driver, name, &wanted, publish, undo).await?;
     Ok(NodePublishVolumeResponse {})
 }
 
@@ -76,7 +80,7 @@ pub async fn expand(driver: &Driver, request: NodeExpandVolumeRequest) -> Result
     let size = driver.connect()?.volume(name).await?.size;
     let too_small = format!("volume '{name}' has only {size} bytes: call ControllerExpandVolume first");
     ensure!(!sizes.exceed(size), Status::out_of_range(too_small));
-    driver.host.volume(name).grow(path.as_ref(), request.staging_target_path.as_ref())?;
+    driver.host.volume(name).grow(path.as_ref(), request.staging_target_path.as_ref(), size)?;
     Ok(NodeExpandVolumeResponse { capacity_bytes: size.cast_signed() })
 }
 
@@ -85,19 +89,26 @@ fn own_name(driver: &Driver) -> &str {
 }
 
 /// Mapping attaches a detached volume by itself. A node must not take back that way what was taken from it, so the
-/// attachment is checked before and after the work.
+/// attachment is checked before and after the work. With iSCSI, the target refuses such a node.
 async fn while_attached(
     driver: &Driver,
     name: &str,
-    work: impl FnOnce(Attached) -> Result<()>,
-    undo: impl FnOnce() -> Result<()>,
+    wanted: &Capability,
+    work: impl FnOnce(&Local, Attached) -> Result<()>,
+    undo: impl FnOnce(&Local) -> Result<()>,
 ) -> Result<()> {
-    let meta = driver.connect()?;
+    let (meta, local) = (driver.connect()?, driver.host.volume(name));
+    if wanted.is_iscsi {
+        let login = initiators::login(&meta, name, own_name(driver)).await?;
+        let iscsi_target = Some(login.target.clone());
+        let attached = Attached { tenure: tenure_of(&login), socket: Default::default(), iscsi_target };
+        return work(&local.with_login(login), attached);
+    }
     let attached = served_on(&meta, &meta.volume(name).await?, own_name(driver)).await?;
     let tenure = attached.tenure;
-    work(attached)?;
+    work(&local, attached)?;
     if !is_held(&meta.volume(name).await?, tenure) {
-        undo()?;
+        undo(&local)?;
         bail!(Status::failed_precondition(format!("volume '{name}' was detached from this node meanwhile")));
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Calls about volumes that exist.
 
 use super::call::{Driver, found};
-use super::{attachments::holders, snapshots};
+use super::{attachments::holders, initiators, snapshots};
 use crate::commands::snapshot_mount::is_mount_clone;
 use anyhow::Result;
 use levee_csi::capability::Capability;
@@ -29,6 +29,8 @@ pub fn describe(volume: &VolumeInfo) -> Volume {
 pub async fn delete(driver: &Driver, request: DeleteVolumeRequest) -> Result<DeleteVolumeResponse> {
     if let Some(name) = found(volume_id(&request.volume_id))? {
         let (_claim, meta) = (driver.claim("volume", name)?, driver.connect()?);
+        // The cluster refuses only while an initiator is logged in.
+        found(meta.volume(name).await)?.as_ref().map_or(Ok(()), initiators::check_unpublished)?;
         match meta.delete_volume(name, false).await {
             Err(error) if error.is(ProblemKind::Conflict) => {
                 return Err(snapshots::obstacle(&meta, name).await?.map_or(error.into(), Into::into));
@@ -72,7 +74,8 @@ pub async fn list(driver: &Driver, request: ListVolumesRequest) -> Result<ListVo
     volumes.retain(|volume| !volume.image && !volume.read_only && !is_mount_clone(volume));
     let next_token = paginate(&mut volumes, |volume| &volume.name, request.max_entries, &request.starting_token)?;
     let entry = |volume| {
-        let published_node_ids = holders(volume).into_iter().map(|(node, _)| node.into()).collect();
+        let attached = holders(volume).into_iter().map(|(node, _)| node.into());
+        let published_node_ids = attached.chain(initiators::nodes(volume)).collect();
         Entry { volume: Some(describe(volume)), status: Some(VolumeStatus { published_node_ids }) }
     };
     Ok(ListVolumesResponse { entries: volumes.iter().map(entry).collect(), next_token })

@@ -23,7 +23,9 @@ pub async fn watch(driver: &Driver) -> Infallible {
     let mut by_tenure = BTreeMap::new();
     loop {
         let mut before = std::mem::take(&mut by_tenure);
-        for record in Record::all().filter(|record| record.driver == driver.host.endpoint) {
+        // A target closes the sessions of a node that has lost the volume.
+        let is_watched = |it: &Record| it.driver == driver.host.endpoint && it.attached.iscsi_target.is_none();
+        for record in Record::all().filter(is_watched) {
             let tenure = record.attached.tenure;
             match check(driver, &record, before.remove(&tenure)).await {
                 Ok(checked) => _ = by_tenure.insert(tenure, checked),

@@ -32,6 +32,9 @@ spec:
           args:
             - --endpoint=unix://{{ $plugin }}/csi.sock
             - --socket-owner={{ int .Values.node.socketOwner }}
+            {{- with .Values.node.iscsiPortal }}
+            - --iscsi-portal={{ . }}
+            {{- end }}
             {{- range .Values.node.mapCgroups }}
             - --map-cgroup={{ . }}
             {{- end }}
