@@ -22,8 +22,9 @@ pub async fn allow(
 ) -> Result<Answer<IscsiLogin>, Error> {
     let initiator = initiator.to_ascii_lowercase();
     let request = Allow { initiator: initiator.clone(), settings, random: random_secret() };
-    call.propose(OnVolume { name: name.clone(), request }).await?;
-    Ok(Answer(call.replicated.read(|state| state.iscsi_login(&name, &initiator))?))
+    let Answer(volume) = change(&call, OnVolume { name: name.clone(), request }).await?;
+    let login = call.replicated.read(|state| state.iscsi_login(&name, &initiator))?;
+    Ok(Answer(IscsiLogin { portals: volume.iscsi.map(|iscsi| iscsi.portals).unwrap_or_default(), ..login }))
 }
 
 /// 16 characters, the most that Windows accepts, with 95 random bits.

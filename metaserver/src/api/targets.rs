@@ -6,6 +6,7 @@ use super::volumes::change;
 use crate::error::Error;
 use crate::health::{View, with_view};
 use levee_meta_state::{OnNode, OnVolume, Sight};
+use levee_proto::NodeId;
 use levee_proto::api::*;
 use serde::Deserialize;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -28,11 +29,13 @@ pub async fn directory(
     Query(known): Query<Known>,
 ) -> Result<Answer<TargetDirectory>, Error> {
     call.barrier.pass().await?;
-    Ok(Answer(with_view(&call, |view| directory_of(view, &node, known.tag))?))
+    let id = call.replicated.read(|state| state.node_id(&node))?;
+    call.observed(|observed, now| observed.targets.insert(id, now));
+    Ok(Answer(with_view(&call, |view| directory_of(view, id, known.tag))))
 }
 
-fn directory_of(view: &View<'_>, node: &str, known: Option<String>) -> Result<TargetDirectory, Problem> {
-    let served = view.state.served_by_target(view.state.node_id(node)?);
+fn directory_of(view: &View<'_>, node: NodeId, known: Option<String>) -> TargetDirectory {
+    let served = view.state.served_by_target(node);
     let (volumes, mut hasher) = (view.state.exported_volumes().collect::<Vec<_>>(), DefaultHasher::new());
     volumes.hash(&mut hasher);
     let tag = format!("{:016x}", hasher.finish());
@@ -43,7 +46,7 @@ fn directory_of(view: &View<'_>, node: &str, known: Option<String>) -> Result<Ta
         takes_volumes: view.has_room(node) && view.state.takes_volumes(node),
     });
     let volumes = (known.as_ref() != Some(&tag)).then_some(volumes);
-    Ok(TargetDirectory { tag, volumes, portals: portals.collect(), served })
+    TargetDirectory { tag, volumes, portals: portals.collect(), served }
 }
 
 /// Record or remove the address of a node's iSCSI target

@@ -361,6 +361,10 @@ fn check_unused(volume: &VolumeInfo, is_up: impl FnOnce(NodeId) -> bool) -> Resu
     }
     let process = front_end.process.map_or_else(|| "a process".into(), |pid| format!("process {pid}"));
     let (name, node) = (&volume.name, &attachment.node_name);
+    if volume.is_served_by_target() {
+        let advice = format!("log its initiators out, or remove them with `levee volume disallow {name} --all`");
+        return Err(Problem::new(ProblemKind::Conflict, format!("volume '{name}' is in use over iSCSI: {advice}")));
+    }
     let why = format!("volume '{name}' is in use: {process} on node '{node}' is connected to it");
     Err(Problem::new(
         ProblemKind::Conflict,

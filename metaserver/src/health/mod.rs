@@ -21,6 +21,7 @@ pub mod salvage;
 pub mod schedules;
 mod space;
 mod storage;
+mod targets;
 mod tell;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     operations::derive(view, &mut all);
     schedules::derive(view, &mut all);
     replication::derive(view, &mut all);
+    targets::derive(view, &mut all);
     space::derive(view, &mut all);
     storage::derive(view, &mut all);
     for condition in &mut all {

@@ -149,5 +149,8 @@ impl View<'_> {
     pub fn fill_volume(&self, info: &mut VolumeInfo) {
         self.observed.fill_volume(self.state, info);
         info.status = volume(self, info);
+        if let Some(iscsi) = &mut info.iscsi {
+            iscsi.portals = self.state.listed_portals(info.id, |node| super::targets::is_usable(self, node));
+        }
     }
 }

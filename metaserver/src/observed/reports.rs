@@ -39,6 +39,8 @@ pub struct Observed {
     /// When volumes were last refused places for copies.
     pub(crate) unmet: BTreeMap<(VolumeId, Demand), Instant>,
     pub(crate) packs: PackSurvey,
+    /// When the iSCSI target of each node last asked for its directory.
+    pub(crate) targets: BTreeMap<NodeId, Instant>,
 }
 
 /// What a volume needs places for.
@@ -89,6 +91,7 @@ impl Observed {
             packs: PackSurvey::default(),
             software: BTreeMap::new(),
             unmet: BTreeMap::new(),
+            targets: BTreeMap::new(),
         }
     }
 
@@ -305,6 +308,11 @@ impl Observed {
     pub fn silence(&self, node: NodeId, now: Instant) -> Duration {
         let last = self.nodes.get(&node).map_or_else(|| self.awaited_since(node), |heard| heard.at);
         now.saturating_duration_since(last)
+    }
+
+    /// The same for its iSCSI target.
+    pub fn target_silence(&self, node: NodeId, now: Instant) -> Duration {
+        now.saturating_duration_since(self.targets.get(&node).copied().unwrap_or(self.since))
     }
 
     /// Whether the node has sent a heartbeat after that moment, which may lie before this term.

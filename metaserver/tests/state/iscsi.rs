@@ -3,8 +3,8 @@
 use crate::common::*;
 use crate::random::{aim, command, volume_name};
 use levee_meta_state::{
-    Allow, BeginMigration, Command, Detach, Disallow, EnableFeature, OnNode, OnVolume, Reassign, Reassignment, State,
-    TrashVolume,
+    Allow, Attach, BeginMigration, Command, Detach, Disallow, EnableFeature, OnNode, OnVolume, Reassign, Reassignment,
+    Rollback, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -85,32 +85,43 @@ fn each_claim_fences_the_earlier_target_and_gets_its_reservations() {
 }
 
 #[test]
-fn a_target_and_another_user_exclude_each_other() {
+fn initiators_exclude_other_users_also_between_their_logins() {
     let mut state = exported();
-    attach(&mut state, "v", Some("n1")).unwrap();
-    assert!(!open(&mut state, "v", 101).unwrap().confirm_reads);
-    assert_eq!(kind(claim(&mut state, "n1")), ProblemKind::Conflict);
-    state.apply(&Detach { name: "v".into() }).unwrap();
+    snapshot(&mut state, &["v@s"]).unwrap();
+    let import = BeginJob { id: uuid(1), kind: JobKind::Import, by: "levee volume import".into(), stream: None };
+    let others: [Command; 6] = [
+        Attach { name: "v".into(), node: None, alive: everyone(&state) }.into(),
+        BeginMigration { name: "v".into(), node: "n2".into(), alive: everyone(&state) }.into(),
+        Rollback(at("v@s")).into(),
+        TrashVolume { name: "v".into() }.into(),
+        on("v", ResizeVolume { size: 1 << 29, allow_shrink: true }).into(),
+        on("v", import).into(),
+    ];
+    let refuses = |state: &mut State, command: &Command| {
+        let problem = state.apply(command).unwrap_err();
+        assert!(problem.detail.contains("used over iSCSI"), "{command:?}: {problem}");
+    };
+    others.iter().for_each(|command| refuses(&mut state, command));
     let id = claim(&mut state, "n1").unwrap().id;
-    let migration = BeginMigration { name: "v".into(), node: "n2".into(), alive: everyone(&state) };
-    assert_eq!([kind(attach(&mut state, "v", None)), kind(state.apply(&migration))], [ProblemKind::Conflict; 2]);
+    others.iter().for_each(|command| refuses(&mut state, command));
     let user = state.volume(id).unwrap().user().unwrap().clone();
-    assert_eq!(kind(state.apply(&Reassign::new(id, &user, NodeId(2), Reassignment::Resume))), ProblemKind::Conflict);
-    assert!(!state.apply(&Reassign::new(id, &user, NodeId(2), Reassignment::Seize)).unwrap().is_served_by_target());
-    assert_eq!(kind(claim(&mut state, "n1")), ProblemKind::Conflict);
+    for why in [Reassignment::Resume, Reassignment::Seize] {
+        refuses(&mut state, &Reassign::new(id, &user, NodeId(2), why).into());
+    }
 }
 
 #[test]
-fn the_last_initiator_takes_attachment_and_reservations_along_and_the_trash_is_not_exported() {
+fn the_last_initiator_takes_attachment_and_reservations_along_and_a_guest_keeps_initiators_out() {
     let mut state = exported();
     let tenure = claim(&mut state, "n1").unwrap().attachment.unwrap().tenure();
     store(&mut state, tenure, table(1, 1)).unwrap();
     let after = state.apply(&on("v", Disallow { initiator: Some(allow(0).initiator) })).unwrap();
-    assert_eq!((after.attachment, after.iscsi), (None, None));
+    assert_eq!((after.attachment, after.iscsi, state.exported_volumes().count()), (None, None, 0));
+    attach(&mut state, "v", Some("n1")).unwrap();
+    assert!(!open(&mut state, "v", 101).unwrap().confirm_reads);
+    assert_eq!(kind(state.apply(&on("v", allow(1)))), ProblemKind::Conflict);
+    state.apply(&Detach { name: "v".into() }).unwrap();
     assert_eq!(state.apply(&on("v", allow(1))).unwrap().iscsi.unwrap().reservations, Reservations::default());
-    assert_eq!(state.exported_volumes().count(), 1);
-    state.apply(&TrashVolume { name: "v".into() }).unwrap();
-    assert_eq!(state.exported_volumes().count(), 0);
 }
 
 #[test]
@@ -156,6 +167,11 @@ proptest! {
             let (before, command) = (state.clone(), iscsi_command(&state, &name, choice));
             prop_assert!(state.apply(&command).is_ok() || state == before, "{command:?} was refused, with an effect");
             prop_assert_eq!(state.check(), Ok(()), "{:?}", command);
+            for exported in state.exported_volumes() {
+                let volume = state.volume_named(&exported.name).unwrap();
+                let is_user = |it: &Attachment| !it.repair && it.temporary.is_none_or(|used| !used.movable);
+                prop_assert!(volume.is_served_by_target() || !volume.attachment.as_ref().is_some_and(is_user));
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 import signal
 import socket
 import statistics
@@ -11,6 +12,7 @@ import time
 from contextlib import ExitStack, closing, suppress
 
 import pytest
+from framework.paths import BIN
 from framework.sites import wait_until
 from iscsi.initiator import (
     BUSY,
@@ -70,15 +72,11 @@ def test_iscsi_access(site):
     listing = subprocess.check_output(["iscsi-ls", "-i", a["initiator"], f"iscsi://{second.portal}"], text=True)
     assert all(f"Target:{a['target']} Portal:{target.portal},1" in listing for target in site.targets)
 
-    site.levee("volume", "attach", "disk")
-    with pytest.raises(LoginRefused, match=f"{UNAVAILABLE:#06x}"):
-        Session(a, first.portal)
-    site.levee("volume", "detach", "disk")
+    refused("used over iSCSI", site.levee, "volume", "attach", "disk")
     one, other = connect(a, first), connect(b, second)
     assert (one.portal, other.portal) == (first.portal, first.portal)
     assert one.write(8, b"a" * BLOCK) == GOOD and other.read(8, BLOCK) == b"a" * BLOCK
-    refused("served over iSCSI", site.levee, "volume", "attach", "disk")
-    refused("served over iSCSI", site.levee, "volume", "migrate", "disk", "--to", "node-2")
+    refused("used over iSCSI", site.levee, "volume", "migrate", "disk", "--to", "node-2")
     refused("has 2 initiators", site.levee, "volume", "unshare", "disk")
 
     site.levee("volume", "resize", "disk", "--size", "512M")
@@ -110,8 +108,10 @@ def test_iscsi_outages(site):
     change = session.start(*reserve_out_command(RESERVE, REGISTRANTS_WRITE, 1))
     assert session.write(0, b"2" * BLOCK) == GOOD and session.read(0, BLOCK) == b"2" * BLOCK
     assert session.result(change)[0] == BUSY
-    with closing(session):
-        session = connect(login, first)
+    session.close()
+    # Longer than the target usually keeps a volume without sessions.
+    time.sleep(3)
+    session = connect(login, first)
     site.levee("up", "meta-1", "--detach")
 
     # The target outlives its storage daemon, and sends its initiators elsewhere.
@@ -139,6 +139,25 @@ def test_iscsi_outages(site):
         assert first.process.wait() == 0
     shown = site.show()["iscsi"]
     assert not shown["served"] and first.portal not in shown["portals"]
+
+
+def test_iscsi_health(site):
+    def subjects():
+        command = [BIN / "levee", "--dir", site.directory, "--json", "doctor"]
+        done = subprocess.run(command, check=False, capture_output=True)
+        return set(re.findall(r'"(targets|target/[\w-]+)"', done.stdout.decode()))
+
+    site.allow("a")
+    alive, *dead = site.targets
+    for target in dead:
+        target.kill()
+    wait_until("two silent targets", lambda: subjects() == {"target/node-2", "target/node-3"})
+    wait_until("the portal that works comes first", lambda: site.allow("a")["portals"][0] == alive.portal)
+    alive.process.terminate()
+    wait_until("no target", lambda: "targets" in subjects())
+    for target in dead:
+        target.start()
+    wait_until("all is well", lambda: not subjects())
 
 
 def stamp(number):

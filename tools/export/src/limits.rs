@@ -8,6 +8,14 @@ pub const SECTOR: u64 = 512;
 pub const BLOCK: u32 = 4096;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
+/// While so many requests are in flight, a server polls for their results, and passes them on in groups of this size.
+pub const POLL_GROUP: usize = 8;
+/// The time of polling that each of them earns, and the most that can be saved up.
+pub const POLL_PER_REQUEST: Duration = Duration::from_micros(20);
+pub const MAX_POLL: Duration = Duration::from_micros(500);
+/// If giving way to other threads takes longer than the first, polling stops for the second.
+pub const SLOW_YIELD: Duration = Duration::from_millis(1);
+pub const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// How long requests may make no progress before their route counts as stalled.
 pub const STALL: Duration = Duration::from_millis(900);
 /// How often a disk's thread looks for a new route while it has no socket.

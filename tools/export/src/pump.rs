@@ -155,12 +155,17 @@ impl Pump {
         Ok(())
     }
 
-    /// The same without a system call that could block. Returns whether a request has ended.
-    pub fn step(&mut self, waiting: &mut VecDeque<Job>) -> Result<bool> {
+    /// The same for up to `most` requests, without a system call that could block. Returns how many have ended.
+    pub fn step(&mut self, waiting: &mut VecDeque<Job>, most: usize) -> Result<usize> {
         self.start(waiting);
-        let has_ended = self.front.drain(&mut self.completions)?;
+        self.front.take_completions(&mut self.completions, most)?;
+        let ended = self.completions.len();
         self.finish();
-        Ok(has_ended)
+        Ok(ended)
+    }
+
+    pub fn in_flight(&self) -> usize {
+        self.jobs.len()
     }
 
     fn start(&mut self, waiting: &mut VecDeque<Job>) {

@@ -33,6 +33,9 @@ impl Directory {
 pub trait Cluster {
     fn directory(&self) -> Rc<Directory>;
 
+    /// Whether the last attempt to fetch the directory has failed.
+    fn is_cut_off(&self) -> bool;
+
     /// Waits briefly for a directory that is newer than the call. Strangers cause this, so calls must share requests.
     fn refresh(&self) -> Answer<'_, ()>;
 

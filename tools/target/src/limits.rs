@@ -20,6 +20,8 @@ pub const MAX_UNSENT: usize = 1 << 20;
 pub const MAX_IMMEDIATE: usize = 16;
 /// Sessions of one initiator with one volume. Older ones are closed.
 pub const MAX_PATHS: usize = 8;
+/// Aborted reads of a volume that may still be at its gateway. Further aborts wait for their reads.
+pub const MAX_ABANDONED_READS: usize = 1024;
 /// Most blocks of one UNMAP, and its descriptors.
 pub const MAX_UNMAP_BLOCKS: u32 = 1 << 20;
 pub const MAX_UNMAP_RANGES: usize = 256;

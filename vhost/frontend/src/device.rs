@@ -406,11 +406,17 @@ impl FrontEnd {
         Ok(())
     }
 
-    /// Takes all finished requests off the used rings. True if there were any.
-    pub fn drain(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
+    fn drain(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
+        self.take_completions(done, usize::MAX)
+    }
+
+    /// Takes up to `most` finished requests off the used rings, without waiting. True if there were any.
+    pub fn take_completions(&mut self, done: &mut Vec<Completion>, most: usize) -> Result<bool> {
         let before = done.len();
         for index in 0..self.queues.len() {
-            while let Some(used) = self.queues[index].ring.pop_used(&self.memory)? {
+            while done.len() - before < most
+                && let Some(used) = self.queues[index].ring.pop_used(&self.memory)?
+            {
                 done.push(self.finish(index, used.id, used.len)?);
             }
         }

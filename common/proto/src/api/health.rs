@@ -27,7 +27,7 @@ pub struct Health {
 pub struct Condition {
     pub kind: EventKind,
     /// The name of the volume or node, the number of the disk or meta server, `NODE-NODE` for a link, `versions`,
-    /// `replication/GROUP` or `cluster`.
+    /// `replication/GROUP`, `target/NODE`, `targets` or `cluster`.
     pub subject: String,
     pub word: ConditionWord,
     /// `info` marks work in progress and notes, which are not problems.
@@ -102,7 +102,7 @@ words! {
     Full,
     /// Cluster: it fills up.
     Filling,
-    /// Volume: it cannot be served.
+    /// Volume: it cannot be served. Cluster: no iSCSI target can open a volume.
     Unserved,
     /// Volume: it is being opened.
     Opening,
@@ -129,7 +129,7 @@ words! {
     Unknown,
     /// Members: none leads.
     Leaderless,
-    /// Member: it does not answer.
+    /// Member: it does not answer. Cluster: an iSCSI target does not report.
     Silent,
     /// Member: it lacks much of the log. Snapshot: a schedule is overdue. Cluster: a metadata backup is overdue,
     /// or a replication group lags.

@@ -24,6 +24,8 @@ use std::sync::atomic::Ordering;
 /// Where other members hand records to the leader.
 pub const RECORD: &str = "/raft/audit";
 
+const TARGET_STEPS: [&str; 3] = ["/target/claim", "/target/release", "/target/reservations"];
+
 pub async fn authorize_and_record(
     State(app): State<Arc<App>>,
     Extension(need): Extension<Need>,
@@ -34,9 +36,9 @@ pub async fn authorize_and_record(
 ) -> Result<Response, Error> {
     let in_scope = if rule.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
     let allowed = in_scope.and_then(|()| need.check(&origin.actor));
-    // Replicators, and clustered guests with their reservations, would displace all other records.
+    // The steps of replicators and iSCSI targets would displace all other records. Claims are in the events.
     let path = request.uri().path();
-    let is_step = allowed.is_ok() && (path == REPLICATOR_STEPS || path.ends_with("/target/reservations"));
+    let is_step = allowed.is_ok() && (path == REPLICATOR_STEPS || TARGET_STEPS.iter().any(|step| path.ends_with(step)));
     let is_change = !request.method().is_safe() && !is_step && need.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;

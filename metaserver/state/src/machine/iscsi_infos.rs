@@ -1,5 +1,6 @@
 //! What users and targets are told about volumes that are served over iSCSI.
 
+use crate::machine::records::volumes::Volume;
 use crate::machine::refusals::{conflict, not_found};
 use crate::machine::state::State;
 use levee_proto::api::{
@@ -19,7 +20,7 @@ impl State {
         let initiators = access.initiators.iter();
         Some(Box::new(IscsiInfo {
             target: self.target_name(id),
-            portals: self.listed_portals(id),
+            portals: self.listed_portals(id, |_| true),
             shared: access.shared,
             initiators: initiators.map(|one| InitiatorInfo { name: one.name.clone(), by_name: one.by_name }).collect(),
             reservations: access.reservations.clone(),
@@ -33,15 +34,15 @@ impl State {
         let Some(found) = all.find(|one| one.name == initiator) else {
             return Err(not_found(format!("volume '{name}' has no initiator {initiator}")));
         };
-        let (target, portals, secret) = (self.target_name(id), self.listed_portals(id), found.secret.clone());
+        let (target, portals, secret) = (self.target_name(id), self.listed_portals(id, |_| true), found.secret.clone());
         Ok(IscsiLogin { target, portals, initiator: initiator.into(), secret, by_name: found.by_name })
     }
 
     /// All volumes that somebody may log in to.
     pub fn exported_volumes(&self) -> impl Iterator<Item = ExportedVolume> + '_ {
         self.index.iscsi.iter().filter_map(|id| {
-            let volume = self.volume(*id).filter(|volume| !volume.is_hidden() && volume.trashed.is_none())?;
-            let initiators = Some(volume.iscsi.as_ref()?.initiators.clone()).filter(|all| !all.is_empty())?;
+            let volume = self.volume(*id).filter(|volume| volume.has_initiators())?;
+            let initiators = volume.iscsi.as_ref()?.initiators.clone();
             Some(ExportedVolume { id: *id, name: volume.name.clone(), target: self.target_name(*id), initiators })
         })
     }
@@ -51,25 +52,30 @@ impl State {
         self.attached_volumes(node).filter_map(served).collect()
     }
 
-    /// Another user would bypass the reservations, and a target would take the volume from it.
-    pub(crate) fn check_no_target(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let Some(volume) = self.volume(id).filter(|volume| volume.target_attachment().is_some()) else { return Ok(()) };
+    /// Initiators count as the volume's user even while no target has it. They log in again by themselves, with their
+    /// caches and their reservations.
+    pub fn check_no_initiators(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
+        let Some(volume) = self.volume(id).filter(|volume| volume.has_initiators()) else { return Ok(()) };
         Err(conflict(format!(
-            "volume '{0}' is served over iSCSI, so it cannot be {what}: log its initiators out, or remove them with \
+            "volume '{0}' is used over iSCSI, so it cannot be {what}: stop its initiators, and remove them with \
              `levee volume disallow {0} --all`",
             volume.name
         )))
+    }
+
+    pub fn has_initiators(&self) -> bool {
+        self.index.iscsi.iter().any(|id| self.volume(*id).is_some_and(Volume::has_initiators))
     }
 
     fn target_name(&self, id: VolumeId) -> String {
         target_name(self.cluster().unwrap_or_default(), id)
     }
 
-    /// The first one differs between volumes, which spreads them over the targets.
-    fn listed_portals(&self, id: VolumeId) -> Vec<String> {
-        let mut all: Vec<_> = self.portals().map(|(_, address)| address).collect();
+    /// Those that work come first. The very first differs between volumes, which spreads them over the targets.
+    pub fn listed_portals(&self, id: VolumeId, works: impl Fn(NodeId) -> bool) -> Vec<String> {
+        let (mut all, others): (Vec<_>, Vec<_>) = self.portals().partition(|(node, _)| works(*node));
         let first = id.0.checked_rem(all.len() as u64).unwrap_or(0);
         all.rotate_left(first as usize);
-        all.into_iter().take(MAX_LISTED_PORTALS).map(String::from).collect()
+        all.into_iter().chain(others).take(MAX_LISTED_PORTALS).map(|(_, address)| address.into()).collect()
     }
 }

@@ -105,6 +105,12 @@ impl State {
         self.tables.volumes.get(&id).is_some_and(|v| v.attachment.is_some())
     }
 
+    /// For a change that the volume's users must not see.
+    pub(crate) fn check_unused(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
+        self.check_no_initiators(id, what)?;
+        self.check_detached(id, what)
+    }
+
     pub(crate) fn check_detached(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
         let volume = &self.tables.volumes[&id];
         match volume.user() {

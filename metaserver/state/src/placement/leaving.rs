@@ -113,7 +113,8 @@ impl Change for RemoveNode {
         let attached = state.attached_to(id) - repairs.len();
         if attached > 0 {
             let volumes = counted(attached as u64, "volume", "volumes");
-            return Err(conflict(format!("node '{name}' serves {volumes}, which must be detached first")));
+            let advice = if state.served_by_target(id).is_empty() { "" } else { ": stop its iSCSI target" };
+            return Err(conflict(format!("node '{name}' serves {volumes}, which must be detached first{advice}")));
         }
         let disks = state.disks_of(id);
         let copies: u64 = disks.iter().filter_map(|disk| state.tables.disks.get(disk)).map(|disk| disk.live()).sum();

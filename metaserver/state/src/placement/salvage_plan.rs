@@ -91,7 +91,7 @@ impl State {
             if is_internal || !self.with_ancestors(*id).any(|(ancestor, _)| salvaged.contains(&ancestor)) {
                 continue;
             }
-            let checked = self.check_detached(*id, "salvaged").and_then(|()| volume.check_unprotected("salvaged"));
+            let checked = self.check_unused(*id, "salvaged").and_then(|()| volume.check_unprotected("salvaged"));
             checked.map_err(|problem| match volume.name == name {
                 true => problem,
                 false => {

@@ -24,7 +24,7 @@ impl Change for OnGroup<Demote> {
         }
         if group.role == SiteRole::Primary {
             for volume in group.volumes().into_iter().filter(|_| !mutant!("attached volumes are demoted")) {
-                state.check_detached(volume, "demoted")?;
+                state.check_unused(volume, "demoted")?;
                 state.check_filled(volume)?;
             }
             let planned = state.plan_snapshots(id, None)?;
@@ -102,7 +102,7 @@ impl Change for OnGroup<Rejoin> {
             };
         }
         for volume in group.volumes().into_iter().filter(|_| !was_standby) {
-            state.check_detached(volume, "made a standby")?;
+            state.check_unused(volume, "made a standby")?;
         }
         state.check_settled(id)?;
         let (unshipped, planned) = state.plan_unshipped(id)?;

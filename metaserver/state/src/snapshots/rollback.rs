@@ -21,7 +21,7 @@ impl Change for Rollback {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Rollback(name) = self;
         let id = state.volume_to_roll_back(name)?;
-        state.check_detached(id, "rolled back")?;
+        state.check_unused(id, "rolled back")?;
         let (view, size) = state.plan_rollback(id, name)?;
         let count = state.tables.volumes[&id].geometry.chunk_count(size);
         state.drop_attachment(id);

@@ -40,6 +40,7 @@ impl Attach {
     /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
     fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
         state.check_primary(id, "attached")?;
+        state.check_no_initiators(id, "attached")?;
         if state.reads_point(id) {
             return Err(in_point(&self.name));
         }
@@ -73,7 +74,7 @@ impl Attach {
         state.check_decryptable(id)?;
         if uses_socket {
             state.check_may_continue(id, "attached")?;
-            state.check_no_target(id, "attached")?;
+            state.check_no_initiators(id, "attached")?;
         }
         if let Some(node) = state.free_node(name, Some(id), node, alive)? {
             state.set_attachment(id, node, false);

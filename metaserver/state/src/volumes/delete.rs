@@ -115,6 +115,7 @@ impl State {
     pub(crate) fn check_deletable(&self, id: VolumeId) -> Result<(), Problem> {
         let (volume, name) = (&self.tables.volumes[&id], &self.tables.volumes[&id].name);
         volume.check_unprotected("deleted")?;
+        self.check_no_initiators(id, "deleted")?;
         let is_received = volume.temporary_use().is_some_and(|used| Some(used.owner) == volume.replication);
         if let Some(user) = volume.user().filter(|_| !is_received) {
             return Err(conflict(format!(

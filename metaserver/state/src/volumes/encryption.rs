@@ -154,7 +154,7 @@ impl State {
                 "deleting the key of project '{project}' destroys the data of {volumes}: confirm it with destroy_data"
             )));
         }
-        lost.iter().try_for_each(|id| self.check_detached(*id, "destroyed with its key"))?;
+        lost.iter().try_for_each(|id| self.check_unused(*id, "destroyed with its key"))?;
         let is_protected = |v: &&Volume| v.protected || v.history().snapshots.values().any(|s| s.protected);
         if let Some(kept) = lost.iter().map(|id| &self.tables.volumes[id]).find(is_protected) {
             let name = &kept.name;

@@ -1,5 +1,7 @@
 //! Which iSCSI initiators may use a volume. By default none may, and more than one only if the volume is shared.
 //!
+//! A volume with initiators has no other user of its socket, and its content changes only through a target.
+//!
 //! The record belongs to the volume alone: snapshots, clones and standbys inherit neither access nor reservations.
 
 use crate::limits::MAX_INITIATOR_WEIGHT;
@@ -44,6 +46,7 @@ impl Change for OnVolume<Allow> {
         let found = access.initiators.binary_search_by(|one| one.name.cmp(initiator));
         if let Err(place) = found {
             check_room(name, &access)?;
+            state.check_exportable(id)?;
             let new = InitiatorAccess { name: initiator.clone(), secret: random.clone(), by_name: false };
             access.initiators.insert(place, new);
         }
@@ -160,6 +163,18 @@ impl State {
         volume.iscsi = (access.shared || !access.initiators.is_empty()).then(|| Box::new(access));
         self.index.note_history(id, volume);
         self.volume_info(id)
+    }
+
+    /// Refuses a volume that something other than a target is using or filling.
+    pub(super) fn check_exportable(&self, id: VolumeId) -> Result<(), Problem> {
+        const WHAT: &str = "served over iSCSI";
+        self.check_may_continue(id, WHAT)?;
+        self.check_not_migrating(id, WHAT)?;
+        self.check_filled(id)?;
+        let volume = &self.tables.volumes[&id];
+        // A command that only needs the gateway, such as a backup, goes on with the target's.
+        let gives_way = volume.target_attachment().is_some() || volume.temporary_use().is_some_and(|it| it.movable);
+        if gives_way { Ok(()) } else { self.check_detached(id, WHAT) }
     }
 
     pub(super) fn end_target_attachment(&mut self, id: VolumeId) {

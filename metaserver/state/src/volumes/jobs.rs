@@ -40,6 +40,7 @@ impl Change for OnVolume<BeginJob> {
             state.check_filled(id)?;
         } else {
             state.check_primary(id, "overwritten")?;
+            state.check_no_initiators(id, "overwritten")?;
         }
         let volume = &state.tables.volumes[&id];
         let holds_data = !volume.chunks.is_empty() || volume.parent.is_some();

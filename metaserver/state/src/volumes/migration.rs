@@ -41,7 +41,11 @@ impl Change for BeginMigration {
         }
         state.check_not_migrating(id, "migrated elsewhere")?;
         state.check_may_continue(id, "migrated")?;
-        state.check_no_target(id, "migrated")?;
+        if volume.has_initiators() {
+            return Err(conflict(format!(
+                "volume '{name}' is used over iSCSI: to move it, drain its node and restart the target there"
+            )));
+        }
         state.check_filled(id)?;
         let source = match volume.user().filter(|user| user.home.is_none()) {
             Some(user) if user.node != node => Party { node: user.node, tenure: user.tenure() },

@@ -58,10 +58,11 @@ impl Change for Reassign {
         }
         match why {
             Reassignment::Seize | Reassignment::Keep => state.check_primary(id, "attached")?,
-            Reassignment::Resume => {
-                state.check_may_continue(id, "resumed").and(state.check_no_target(id, "resumed"))?
-            }
+            Reassignment::Resume => state.check_may_continue(id, "resumed")?,
             Reassignment::Failover | Reassignment::Failback => {}
+        }
+        if !matches!(why, Reassignment::Failover | Reassignment::Failback) {
+            state.check_no_initiators(id, "attached")?;
         }
         let is_allowed = match why {
             Reassignment::Failover => state.failover_of(volume).is_some_and(|policy| state.may_take_over(to, policy)),

@@ -39,7 +39,7 @@ impl Change for OnVolume<ResizeVolume> {
             }
             volume.check_unprotected("made smaller")?;
             state.check_not_replicated(id, "made smaller")?;
-            state.check_detached(id, "made smaller")?;
+            state.check_unused(id, "made smaller")?;
             check_shrink(volume, request.size)?;
         }
         state.set_size(id, request.size)?;

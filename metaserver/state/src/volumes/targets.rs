@@ -77,16 +77,8 @@ impl State {
                 false => conflict("iSCSI needs Levee 0.3.0 on every node: `levee version` shows the older ones"),
             });
         }
-        self.check_may_continue(id, "served over iSCSI")?;
-        self.check_not_migrating(id, "served over iSCSI")?;
+        self.check_exportable(id)?;
         self.check_decryptable(id)?;
-        self.check_filled(id)?;
-        let volume = &self.tables.volumes[&id];
-        // A command that only needs the gateway, such as a backup, goes on with the new one.
-        let gives_way = volume.target_attachment().is_some() || volume.temporary_use().is_some_and(|it| it.movable);
-        if !gives_way {
-            self.check_detached(id, "served over iSCSI")?;
-        }
         if self.takes_volumes(node) {
             return Ok(());
         }

@@ -104,6 +104,10 @@ impl Borrow<'_> {
     async fn free(&self) -> anyhow::Result<VolumeInfo> {
         let name = self.volume;
         let before = settled(self.meta, name).await?;
+        anyhow::ensure!(
+            !before.is_served_by_target(),
+            "volume '{name}' is in use over iSCSI: use a snapshot, or run `levee volume disallow {name} --all`"
+        );
         if let (Some(attachment), None) = (redundancy::user(&before), &before.job)
             && (!before.read_only || attachment.report.as_ref().is_none_or(|report| report.front_end.connected))
         {

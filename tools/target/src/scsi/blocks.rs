@@ -4,8 +4,8 @@ use super::request::{Request, Response};
 use super::sense::{Failure, INVALID_FIELD, PARTIAL_BLOCK, Sense};
 use crate::limits::{MAX_COMPARE_BLOCKS, MAX_TRANSFER};
 use crate::unit::{Lock, Needs};
+use levee_export::Command;
 use levee_export::limits::SECTOR;
-use levee_export::{Command, Kind};
 use std::ops::Range;
 
 const MAX_BLOCKS: u64 = MAX_TRANSFER as u64 / SECTOR;
@@ -20,7 +20,7 @@ async fn read_range(request: &Request<'_>, range: Range<u64>) -> Response {
     if range.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(request.unit.execute(Command::new(Kind::Read, range.start, range.end - range.start)).await?)
+    Ok(request.unit.read(request.task, range).await?)
 }
 
 /// If the initiator offers fewer blocks than it names, only those are written, and it is told the difference.

@@ -46,7 +46,7 @@ pub async fn reserve_out(request: &Request<'_>) -> Response {
 
 pub async fn reserve_in(request: &Request<'_>) -> Response {
     let _permit = request.admit(Needs::Table, Lock::NO_BLOCKS).await?;
-    request.unit.confirm().await?;
+    request.unit.confirm(request.task).await?;
     let table = request.unit.reservations();
     let with_header = |body: Vec<u8>| {
         [table.generation.to_be_bytes(), (body.len() as u32).to_be_bytes()].concat().into_iter().chain(body).collect()

@@ -85,9 +85,16 @@ pub async fn attend(
     applicant: Applicant,
     units: Rc<Units>,
 ) -> Result<()> {
+    // Access may have ended since the login began.
+    let is_allowed =
+        || units.cluster.directory().access(&applicant.target, &applicant.access.name) == Some(&applicant.access);
     let join = async {
+        units.cluster.refresh().await.unwrap_or_default();
+        is_allowed().then_some(())?;
         match units.find(&applicant.target).await? {
-            Found::Here(unit) => Some(Ok((unit.join(applicant.access.clone(), applicant.isid.clone()).await?, unit))),
+            Found::Here(unit) => {
+                Some(Ok((unit.join(applicant.access.clone(), applicant.isid.clone(), is_allowed).await?, unit)))
+            }
             Found::Elsewhere(portal) => Some(Err(portal)),
         }
     };

@@ -121,7 +121,8 @@ async fn attend(
                 session.close();
             }
         }
-        if login.is_some() || !sessions.is_empty() {
+        // Without the meta servers, the volume could not be claimed again.
+        if login.is_some() || !sessions.is_empty() || cluster.is_cut_off() {
             used = Instant::now();
         }
         if unit.is_closed() || used.elapsed() >= LINGER {

@@ -27,6 +27,7 @@ pub struct Volume {
     pub is_flushed: Cell<bool>,
     pub table: RefCell<Reservations>,
     pub is_meta_down: Cell<bool>,
+    pub directory: RefCell<Rc<Directory>>,
 }
 
 impl Volume {
@@ -107,11 +108,15 @@ impl Tenure for Volume {
     }
 }
 
-struct OneVolume(Rc<Volume>, Rc<Directory>);
+struct OneVolume(Rc<Volume>);
 
 impl Cluster for OneVolume {
     fn directory(&self) -> Rc<Directory> {
-        self.1.clone()
+        self.0.directory.borrow().clone()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.0.is_meta_down.get()
     }
 
     fn refresh(&self) -> Answer<'_, ()> {
@@ -139,6 +144,6 @@ pub fn target() -> (Rc<Units>, Rc<Volume>) {
     let exported = ExportedVolume { id: VolumeId(1), name: "disk".into(), target: TARGET.into(), initiators };
     let portals = (1..=16).map(|host| format!("192.0.2.{host}:3260")).collect();
     let directory = Rc::new(Directory { volumes: Rc::new([(TARGET.into(), exported)].into()), portals });
-    let volume = Rc::new(Volume { bytes: vec![0; 1 << 20].into(), ..Volume::default() });
-    (Rc::new(Units::new(Rc::new(OneVolume(volume.clone(), directory)))), volume)
+    let volume = Rc::new(Volume { bytes: vec![0; 1 << 20].into(), directory: directory.into(), ..Volume::default() });
+    (Rc::new(Units::new(Rc::new(OneVolume(volume.clone())))), volume)
 }

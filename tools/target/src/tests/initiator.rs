@@ -58,13 +58,19 @@ impl Initiator {
 
     /// Sends all of a login, and returns the tag of its last request.
     pub async fn begin_login(&mut self, name: &str, isid: u8, secret: &str, options: &str) -> u32 {
+        let proof = self.prove(name, isid, secret).await;
+        self.send(login_header(0x83, isid), (proof + options).as_bytes()).await
+    }
+
+    /// Gets a challenge, and returns the text that answers it.
+    pub async fn prove(&mut self, name: &str, isid: u8, secret: &str) -> String {
         let first = format!("InitiatorName={name}\0TargetName={TARGET}\0AuthMethod=None,CHAP\0");
         self.login_step(0x81, isid, &first).await;
         let challenge = self.login_step(0x81, isid, "CHAP_A=5\0").await;
         let id: u8 = text(&challenge, "CHAP_I").unwrap().parse().unwrap();
         let bytes = hex::decode(&text(&challenge, "CHAP_C").unwrap()[2..]).unwrap();
         let proof = hex::encode(Md5::digest([&[id], secret.as_bytes(), &bytes].concat()));
-        self.send(login_header(0x83, isid), format!("CHAP_N=any\0CHAP_R=0x{proof}\0{options}").as_bytes()).await
+        format!("CHAP_N=any\0CHAP_R=0x{proof}\0")
     }
 
     pub async fn login_step(&mut self, flags: u8, isid: u8, text: &str) -> Pdu {

@@ -198,3 +198,31 @@ fn an_initiator_has_a_bounded_number_of_sessions() {
         assert_eq!(closed, (0..=MAX_PATHS).map(|isid| isid == 0).collect::<Vec<_>>());
     });
 }
+
+#[test]
+fn a_login_fails_if_its_access_has_ended_since_it_began() {
+    run(async {
+        let (units, volume) = target();
+        let _keeps_it_open = Initiator::log_in(&units, INITIATORS[1], 1).await;
+        let mut late = Initiator::connect(&units);
+        let proof = late.prove(A, 1, SECRET).await;
+        volume.directory.take();
+        assert_eq!(late.login_step(0x83, 1, &proof).await.header.bytes(36), [3, 1]);
+    });
+}
+
+#[test]
+fn a_read_that_hangs_holds_up_neither_a_reset_nor_a_new_login() {
+    run(async {
+        let (units, volume) = target();
+        let (mut a, mut b) = (Initiator::log_in(&units, A, 1).await, Initiator::log_in(&units, INITIATORS[1], 1).await);
+        volume.is_manual.set(true);
+        a.command(&blocks_cdb(0x28, 0, 1), &[], 512).await;
+        let reset = a.manage(5, 0, 0).await;
+        assert!(a.take(reset).is_some());
+        assert_eq!([a.attention().await, b.attention().await], [Some(0x2903); 2]);
+        a.command(&blocks_cdb(0x28, 0, 1), &[], 512).await;
+        Initiator::log_in(&units, A, 1).await;
+        assert_eq!(volume.commands.borrow().len(), 2);
+    });
+}

@@ -15,15 +15,18 @@ pub use order::{Lock, Permit};
 pub use session::{Session, Task};
 
 use crate::cluster::{Claim, Medium, Tenure};
-use crate::limits::{CHANGE_TIME, MAX_PATHS};
+use crate::limits::{CHANGE_TIME, MAX_ABANDONED_READS, MAX_PATHS};
 use levee_export::limits::SECTOR;
-use levee_export::{Command, Kind};
+use levee_export::{Command, Kind, Outcome};
 use levee_proto::api::{InitiatorAccess, Reservations};
 use nix::errno::Errno;
 use order::Order;
 use reservations::{Action, Attention, Nexus, Refusal, admits_registrants, allows};
 use std::cell::{Cell, Ref, RefCell};
+use std::ops::Range;
 use std::rc::Rc;
+use tokio::sync::oneshot::error::RecvError;
+use tokio::task::spawn_local;
 use tokio::time::timeout;
 
 /// What reservations have to allow for a command.
@@ -68,14 +71,24 @@ pub struct Unit {
     /// Earlier targets are known to be fenced.
     is_settled: Cell<bool>,
     is_closed: Cell<bool>,
+    /// Each holds a clone until it ends.
+    abandoned_reads: Rc<()>,
+}
+
+fn result_of(response: Result<Outcome, RecvError>) -> Result<Vec<u8>, Denial> {
+    match response {
+        Ok(Ok(data)) => Ok(data),
+        Ok(Err(Errno::ESHUTDOWN)) | Err(_) => Err(Denial::Lost),
+        Ok(Err(_)) => Err(Denial::Failed),
+    }
 }
 
 /// Sessions.
 impl Unit {
     pub fn new(name: String, Claim { medium, tenure, reservations }: Claim) -> Unit {
-        let (order, reserved_by, sessions, is_settled, is_closed) = Default::default();
+        let (order, reserved_by, sessions, is_settled, is_closed, abandoned_reads) = Default::default();
         let (table, size) = (RefCell::new(reservations), Cell::new(medium.size()));
-        Unit { name, medium, tenure, order, table, reserved_by, sessions, size, is_settled, is_closed }
+        Unit { name, medium, tenure, order, table, reserved_by, sessions, size, is_settled, is_closed, abandoned_reads }
     }
 
     /// The sessions that have not ended.
@@ -86,10 +99,18 @@ impl Unit {
         sessions.clone()
     }
 
-    /// Begins a session, which replaces one with the same `isid`. `None`: the unit is closed.
-    pub async fn join(&self, access: InitiatorAccess, isid: String) -> Option<Rc<Session>> {
+    /// Begins a session, which replaces one with the same `isid`. `None`: the unit is closed, or the access has ended.
+    pub async fn join(
+        &self,
+        access: InitiatorAccess,
+        isid: String,
+        is_allowed: impl Fn() -> bool,
+    ) -> Option<Rc<Session>> {
         let nexus = Nexus { initiator: access.name.clone(), isid: (!access.by_name).then_some(isid) };
         loop {
+            if self.is_closed() || !is_allowed() {
+                return None;
+            }
             let mut own = self.sessions();
             own.retain(|other| other.nexus.initiator == nexus.initiator);
             let surplus = (own.len() + 1).saturating_sub(MAX_PATHS);
@@ -106,7 +127,7 @@ impl Unit {
         }
         let session = Rc::new(Session::new(nexus, access));
         self.sessions.borrow_mut().push(session.clone());
-        Some(session).filter(|_| !self.is_closed.get())
+        Some(session)
     }
 
     /// Closes all sessions, and accepts no more.
@@ -165,7 +186,7 @@ impl Unit {
         }
         if !self.may(&session.nexus, needs) {
             drop(permit);
-            self.confirm().await?;
+            self.confirm(task).await?;
             return Err(Denial::Refused(Refusal::Conflict));
         }
         Ok(permit)
@@ -193,17 +214,30 @@ impl Unit {
 
     /// The caller holds a permit.
     pub async fn execute(&self, command: Command) -> Result<Vec<u8>, Denial> {
-        match self.medium.submit(command).await {
-            Ok(Ok(data)) => Ok(data),
-            Ok(Err(Errno::ESHUTDOWN)) | Err(_) => Err(Denial::Lost),
-            Ok(Err(_)) => Err(Denial::Failed),
+        result_of(self.medium.submit(command).await)
+    }
+
+    /// A read can wait for the meta servers while other commands work. It cannot land late, so an abort leaves it
+    /// behind: a reset that waited for it would hold up all initiators.
+    pub async fn read(&self, task: &Task, range: Range<u64>) -> Result<Vec<u8>, Denial> {
+        let mut response = self.medium.submit(Command::new(Kind::Read, range.start, range.end - range.start));
+        tokio::select! {
+            biased;
+            outcome = &mut response => return result_of(outcome),
+            () = task.aborted() => {}
         }
+        if Rc::strong_count(&self.abandoned_reads) > MAX_ABANDONED_READS {
+            return result_of(response.await);
+        }
+        let counted = self.abandoned_reads.clone();
+        spawn_local(async move { drop((response.await, counted)) });
+        Err(Denial::Aborted)
     }
 
     /// Succeeds if no later target had changed the reservations when it was called. Such a target fences all chunks
     /// first, so any read shows that. A block counts as lost only after all replicas have responded.
-    pub async fn confirm(&self) -> Result<(), Denial> {
-        match self.execute(Command::new(Kind::Read, 0, SECTOR)).await {
+    pub async fn confirm(&self, task: &Task) -> Result<(), Denial> {
+        match self.read(task, 0..SECTOR).await {
             Ok(_) | Err(Denial::Failed) => Ok(()),
             Err(denial) => Err(denial),
         }
@@ -254,7 +288,7 @@ impl Unit {
     pub async fn reserve(&self, task: &Task, reserves: bool) -> Result<(), Denial> {
         let needs = if reserves { Needs::Status } else { Needs::Nothing };
         let (_permit, nexus) = (self.admit(task, needs, Lock::Unit).await?, &task.session.nexus);
-        self.confirm().await?;
+        self.confirm(task).await?;
         let table = self.table.borrow();
         if !table.registrations.is_empty() {
             let own = table.registrations.iter().find(|one| nexus.owns(one));

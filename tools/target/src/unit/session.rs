@@ -1,13 +1,13 @@
 //! One login to a unit, and its commands.
 //!
-//! A command that has started is never cancelled, because its write could still land. Whoever aborts it waits for it.
+//! A write that has started is never cancelled, because it could still land. Whoever aborts it waits for it.
 
 use super::reservations::{Attention, Nexus};
 use levee_proto::api::InitiatorAccess;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 pub struct Session {
     pub nexus: Nexus,
@@ -18,6 +18,8 @@ pub struct Session {
     pub(super) is_sole_writer: Cell<bool>,
     /// Counts the times that all its commands were aborted.
     aborts: Cell<u64>,
+    /// Some of its commands were aborted.
+    has_aborts: Notify,
     /// Commands that have started and not ended.
     running: watch::Sender<usize>,
     is_closed: watch::Sender<bool>,
@@ -31,6 +33,7 @@ impl Session {
             attentions: RefCell::new([Attention::NewSession].into()),
             is_sole_writer: Cell::new(false),
             aborts: Cell::new(0),
+            has_aborts: Notify::new(),
             running: watch::Sender::new(0),
             is_closed: watch::Sender::new(false),
         }
@@ -43,11 +46,13 @@ impl Session {
     /// None of the commands that it has received starts any more.
     pub fn abort_all(&self) {
         self.aborts.set(self.aborts.get() + 1);
+        self.has_aborts.notify_waiters();
     }
 
     /// No command starts any more, and its connection ends.
     pub fn close(&self) {
         self.is_closed.send_replace(true);
+        self.has_aborts.notify_waiters();
     }
 
     pub fn is_closed(&self) -> bool {
@@ -96,16 +101,26 @@ impl Task {
     /// Its own initiator gives it up, and gets no response.
     pub fn abort(&self) {
         self.is_aborted.set(true);
+        self.session.has_aborts.notify_waiters();
     }
 
     pub fn is_given_up(&self) -> bool {
         self.is_aborted.get() || self.session.is_closed()
     }
 
+    fn is_void(&self) -> bool {
+        self.is_given_up() || self.aborts_before != self.session.aborts.get()
+    }
+
+    pub(super) async fn aborted(&self) {
+        while !self.is_void() {
+            self.session.has_aborts.notified().await;
+        }
+    }
+
     /// False if it was aborted.
     pub(super) fn start(&self) -> bool {
-        let is_aborted = self.is_given_up() || self.aborts_before != self.session.aborts.get();
-        if is_aborted && !mutant!("an aborted command starts") {
+        if self.is_void() && !mutant!("an aborted command starts") {
             return false;
         }
         assert!(!self.has_started.replace(true), "a command starts once");

@@ -201,6 +201,10 @@ impl Volume {
         }
     }
 
+    pub fn has_initiators(&self) -> bool {
+        self.iscsi.as_ref().is_some_and(|access| !access.initiators.is_empty())
+    }
+
     /// Its attachment, if that belongs to an iSCSI target.
     pub fn target_attachment(&self) -> Option<&VolumeAttachment> {
         let tenure = self.iscsi.as_ref()?.tenure?;

@@ -18,6 +18,10 @@ pub async fn publish(meta: &MetaClient, volume: &VolumeInfo, node: &str, wanted:
     if let Some(user) = user(volume).filter(|user| user.temporary.is_none() && !volume.is_served_by_target()) {
         bail!(refusal(format!("it is attached to {} without iSCSI", user.node_name)));
     }
+    // A node that lost the race may have died before it removed its initiator.
+    for stray in all(volume).filter(|one| !one.by_name && node_of(&one.name).is_some()) {
+        meta.disallow_initiator(name, Some(&stray.name)).await?;
+    }
     if wanted.is_multi_node {
         meta.set_sharing(name, true).await?;
     } else if let Some(other) = nodes(volume).find(|other| other != node) {

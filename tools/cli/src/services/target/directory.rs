@@ -2,13 +2,14 @@
 
 use crate::client::MetaClient;
 use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, FOLLOW_PATIENCE, LEFTOVER_TIME};
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use levee_proto::VolumeId;
 use levee_proto::api::{Portal, ServedVolume};
 use levee_target::Directory;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::sync::{Notify, watch};
@@ -36,6 +37,10 @@ pub struct Watcher {
     pub portal: String,
     /// The tenures that this process uses.
     pub in_use: RefCell<HashSet<u64>>,
+    /// The last attempt to fetch the directory has failed.
+    pub is_cut_off: Cell<bool>,
+    /// Its portal is to be in the cluster's list.
+    pub is_listed: Cell<bool>,
     latest: watch::Sender<Rc<Snapshot>>,
     wanted: Notify,
 }
@@ -45,7 +50,8 @@ impl Watcher {
         let (directory, portals, served) = Default::default();
         let empty = Snapshot { asked: Instant::now(), tag: String::new(), directory, portals, served };
         let latest = watch::Sender::new(Rc::new(empty));
-        let watcher = Watcher { meta, node, portal, in_use: RefCell::default(), latest, wanted: Notify::new() };
+        let (in_use, is_cut_off, is_listed, wanted) = Default::default();
+        let watcher = Watcher { meta, node, portal, in_use, is_cut_off, is_listed, latest, wanted };
         watcher.fetch().await?;
         Ok(watcher)
     }
@@ -54,10 +60,19 @@ impl Watcher {
         self.latest.borrow().clone()
     }
 
+    /// An address on loopback means another target only on the same host.
+    pub fn may_redirect_to(&self, other: &Portal) -> bool {
+        let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
+        other.node != self.node
+            && other.address != self.portal
+            && (is_loopback(&self.portal) || !is_loopback(&other.address))
+    }
+
     /// Waits a moment for a snapshot that is newer than the call.
     pub async fn refresh(&self) -> Result<Rc<Snapshot>> {
         let (now, mut snapshots) = (Instant::now(), self.latest.subscribe());
         self.wanted.notify_one();
+        ensure!(!self.is_cut_off.get(), "the meta servers do not respond");
         Ok(timeout(FOLLOW_PATIENCE, snapshots.wait_for(|snapshot| snapshot.asked >= now)).await??.clone())
     }
 
@@ -69,19 +84,21 @@ impl Watcher {
     }
 
     async fn follow(&self) -> Infallible {
-        let mut has_failed = false;
         loop {
             sleep(DIRECTORY_PAUSE).await;
             drop(timeout(DIRECTORY_PERIOD, self.wanted.notified()).await);
             let fetched = timeout(FOLLOW_PATIENCE, self.fetch()).await.map_err(anyhow::Error::from).flatten();
-            match (&fetched, std::mem::replace(&mut has_failed, fetched.is_err())) {
+            match (&fetched, self.is_cut_off.replace(fetched.is_err())) {
                 (Err(error), false) => eprintln!("levee: cannot learn of changes from the meta servers: {error:#}"),
                 (Ok(()), true) => eprintln!("levee: the meta servers respond again"),
                 _ => {}
             }
-            if has_failed {
+            if fetched.is_err() {
                 // That meta server may have died with a node.
                 self.meta.forget_server();
+            } else if self.is_listed.get() && self.latest().portal_of(&self.node).is_none() {
+                // A recovery of the meta servers may have lost it.
+                drop(timeout(FOLLOW_PATIENCE, self.meta.set_portal(&self.node, Some(self.portal.clone()))).await);
             }
         }
     }
@@ -93,7 +110,7 @@ impl Watcher {
             Some(all) => Rc::new(all.into_iter().map(|volume| (volume.target.clone(), volume)).collect()),
             None => last.directory.volumes.clone(),
         };
-        let others = found.portals.iter().filter(|other| other.node != self.node && other.address != self.portal);
+        let others = found.portals.iter().filter(|other| self.may_redirect_to(other));
         let portals = [&self.portal].into_iter().chain(others.map(|other| &other.address)).cloned().collect();
         let served = found.served.into_iter().map(|ServedVolume { id, tenure }| (id, tenure)).collect();
         let directory = Rc::new(Directory { volumes, portals });

@@ -38,12 +38,14 @@ pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> 
         ensure!(!responds(&other.address).await, "node '{node}' has a target at {} already", other.address);
     }
     meta.set_portal(node, Some(portal.clone())).await?;
+    watcher.is_listed.set(true);
     let report = serde_json::json!({ "address": portal, "node": node });
     out.result(&report, || format!("Serving iSCSI on {portal} for {node}."))?;
     notify_ready()?;
     // Other targets must not send logins here any more when the sessions end.
     let stop = async {
         signals.next().await;
+        watcher.is_listed.set(false);
         drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, None)).await);
     };
     tokio::select! {

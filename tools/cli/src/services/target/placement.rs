@@ -9,7 +9,7 @@ use crate::limits::{CLAIM_TIME, FOLLOW_PATIENCE, POLL_PAUSE, PORTAL_PROBE};
 use anyhow::{Context, Result, anyhow, bail};
 use levee_export::nbd::Answer;
 use levee_proto::VolumeId;
-use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, Portal, ProblemKind, VolumeInfo};
+use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, ProblemKind, VolumeInfo};
 use levee_target::{Cluster, Directory, Placement};
 use std::rc::Rc;
 use std::time::Instant;
@@ -34,6 +34,10 @@ pub async fn responds(portal: &str) -> bool {
 impl Cluster for Placer {
     fn directory(&self) -> Rc<Directory> {
         self.watcher.latest().directory.clone()
+    }
+
+    fn is_cut_off(&self) -> bool {
+        self.watcher.is_cut_off.get()
     }
 
     fn refresh(&self) -> Answer<'_, ()> {
@@ -83,7 +87,7 @@ impl Placer {
         let (snapshot, node) = (self.watcher.latest(), &self.watcher.node);
         let holder = holder(volume).filter(|holder| holder.home.is_none());
         let portal = holder.and_then(|holder| snapshot.portal_of(&holder.node_name)).filter(|portal| !portal.down);
-        if let Some(portal) = portal.filter(|portal| self.is_other(portal))
+        if let Some(portal) = portal.filter(|portal| self.watcher.may_redirect_to(portal))
             && responds(&portal.address).await
         {
             return Some(portal.address.clone());
@@ -123,14 +127,10 @@ impl Placer {
         }
     }
 
-    /// Targets on loopback have the same address on different hosts.
-    fn is_other(&self, portal: &Portal) -> bool {
-        portal.node != self.watcher.node && portal.address != self.watcher.portal
-    }
-
     /// Volumes begin at different targets, which spreads them.
     async fn substitute(&self, snapshot: &Snapshot, volume: VolumeId) -> Option<String> {
-        let mut others: Vec<_> = snapshot.portals.iter().filter(|it| it.takes_volumes && self.is_other(it)).collect();
+        let mut others: Vec<_> =
+            snapshot.portals.iter().filter(|it| it.takes_volumes && self.watcher.may_redirect_to(it)).collect();
         let first = volume.0.checked_rem(others.len() as u64)?;
         others.rotate_left(first as usize);
         for other in others {
