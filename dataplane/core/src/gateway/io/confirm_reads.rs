@@ -28,10 +28,14 @@ const RETRY: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 struct Probes {
-    /// The number of the newest one that the disk has accepted.
+    /// The numbers of the newest one, and of the newest one that the disk has accepted.
+    sent: u64,
     accepted: u64,
     /// The member to which the next one goes, if a read needs one.
     next: Option<(Rc<Chunk>, Slot)>,
+    /// The reads that need the next one, and whether it is to be sent without waiting for more.
+    readers: usize,
+    is_due: bool,
     is_running: bool,
     is_late: bool,
 }
@@ -64,7 +68,10 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     }
 
     /// Probes as few members as confirm a read together with those in `have`. `None`: the members cannot.
-    pub fn request(self: &Rc<Self>, chunk: &Rc<Chunk>, have: Slots) -> Option<Ticket> {
+    ///
+    /// `busy`: requests in flight at the disk that serves the read. A probe costs as much as several reads, so it waits
+    /// for as many reads to share it, or until one of them has its data.
+    pub fn request(self: &Rc<Self>, chunk: &Rc<Chunk>, have: Slots, busy: usize) -> Option<Ticket> {
         let (live, min_copies) = (chunk.live_slots(), self.volume.min_copies());
         if !chunk.confirms_read(live, min_copies) {
             return None;
@@ -77,30 +84,31 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
         let (after, mut all, mut asked) = (self.sent.get(), have, Slots::NONE);
         while !chunk.confirms_read(all, min_copies) {
             let slot = live.iter().filter(|slot| !all.contains(*slot)).min_by_key(rank)?;
-            self.ask(chunk, slot);
+            self.ask(chunk, slot, busy);
             (all, asked) = (all.with(slot), asked.with(slot));
         }
         Some(Ticket { after, asked })
     }
 
     /// Completes a read of the fast path once it is confirmed, or has it repeated.
-    pub fn complete(&self, read: Unconfirmed) {
+    pub fn complete(self: &Rc<Self>, read: Unconfirmed) {
         if self.is_confirmed(&read.chunk, read.ticket, Slots::NONE.with(read.served_by)) {
             return read.completer.complete(read.result);
         }
-        let is_expected = |slot| {
-            let disks = self.disks.borrow();
-            let probes = disks.get(&read.chunk.place(slot).disk);
-            probes.is_some_and(|it| it.is_running && !it.is_late && it.accepted <= read.ticket.after)
-        };
-        if read.ticket.asked.iter().any(is_expected) {
+        let (after, mut is_expected) = (read.ticket.after, false);
+        for disk in read.ticket.asked.iter().map(|slot| read.chunk.place(slot).disk) {
+            self.update(disk, |probes| probes.is_due |= probes.sent <= after && probes.next.is_some());
+            self.start_if_due(disk);
+            is_expected |= self.update(disk, |it| it.is_running && !it.is_late && it.accepted <= after);
+        }
+        if is_expected {
             self.waiting.borrow_mut().push(read);
         }
     }
 
     /// Begins the confirmation of a read of the general path.
     pub fn begin(self: &Rc<Self>, index: u32) -> Ticket {
-        let ticket = self.volume.chunks.get(index).and_then(|chunk| self.request(&chunk, Slots::NONE));
+        let ticket = self.volume.chunks.get(index).and_then(|chunk| self.request(&chunk, Slots::NONE, 0));
         ticket.unwrap_or(Ticket { after: self.sent.get(), asked: Slots::NONE })
     }
 
@@ -138,7 +146,7 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     async fn insist_on_members(self: &Rc<Self>, index: u32, ticket: Ticket) -> Result<(), Stopped> {
         loop {
             if let Some(chunk) = self.volume.chunks.get(index) {
-                chunk.live_slots().iter().for_each(|slot| self.ask(&chunk, slot));
+                chunk.live_slots().iter().for_each(|slot| self.ask(&chunk, slot, 0));
             }
             if let Some(outcome) = timeout(&self.volume.rt, RETRY, self.wait_for_members(index, ticket)).await {
                 return outcome;
@@ -155,49 +163,52 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     }
 
     /// A disk has one probe in flight. The reads that begin meanwhile share the next one.
-    fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot) {
+    fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot, busy: usize) {
         let disk = chunk.place(slot).disk;
-        let was_running = self.update(disk, |probes| {
-            probes.next.get_or_insert_with(|| (chunk.clone(), slot));
-            std::mem::replace(&mut probes.is_running, true)
+        self.update(disk, |probes| {
+            (probes.next, probes.readers) = (Some((chunk.clone(), slot)), probes.readers + 1);
+            probes.is_due |= probes.readers > busy;
         });
-        if !was_running {
-            let this = self.clone();
-            self.volume.rt.spawn(async move { this.probe(disk).await });
+        self.start_if_due(disk);
+    }
+
+    fn start_if_due(self: &Rc<Self>, disk: DiskId) {
+        if self.update(disk, |probes| probes.is_due && !std::mem::replace(&mut probes.is_running, true)) {
+            self.volume.rt.spawn(self.clone().probe(disk));
         }
     }
 
-    async fn probe(&self, disk: DiskId) {
+    async fn probe(self: Rc<Self>, disk: DiskId) {
         // A new task may run at once, before the other reads of its batch have begun.
         yield_now().await;
-        while let Some((chunk, slot)) = self.update(disk, |probes| probes.next.take()) {
-            self.sent.set(self.sent.get() + 1);
-            let (number, (late, is_late)) = (self.sent.get(), oneshot());
-            let note_late = || {
-                self.peers.shun(&self.peers.session_of(&chunk, slot));
-                self.update(disk, |probes| probes.is_late = true);
-                self.review();
-                None::<Ready<Option<()>>>
-            };
-            let accepted = hedged(self.peers.check_epoch(&chunk, slot, Waits::Guest(late)), is_late, note_late).await;
-            let is_last = self.update(disk, |probes| {
-                probes.accepted = accepted.map_or(probes.accepted, |()| number);
-                (probes.is_running, probes.is_late) = (probes.next.is_some(), accepted.is_none());
-                !probes.is_running
-            });
+        self.sent.set(self.sent.get() + 1);
+        let (number, (late, is_late)) = (self.sent.get(), oneshot());
+        let next = self.update(disk, |probes| {
+            (probes.sent, probes.readers, probes.is_due) = (number, 0, false);
+            probes.next.take()
+        });
+        let (chunk, slot) = next.expect("a probe is due only if a read needs it");
+        let note_late = || {
+            self.peers.shun(&self.peers.session_of(&chunk, slot));
+            self.update(disk, |probes| probes.is_late = true);
             self.review();
-            self.accepted.notify();
-            if is_last {
-                return;
-            }
-        }
+            None::<Ready<Option<()>>>
+        };
+        let accepted = hedged(self.peers.check_epoch(&chunk, slot, Waits::Guest(late)), is_late, note_late).await;
+        self.update(disk, |probes| {
+            probes.accepted = accepted.map_or(probes.accepted, |()| number);
+            (probes.is_running, probes.is_late) = (false, accepted.is_none());
+        });
+        self.start_if_due(disk);
+        self.review();
+        self.accepted.notify();
     }
 
     fn update<T>(&self, disk: DiskId, change: impl FnOnce(&mut Probes) -> T) -> T {
         change(self.disks.borrow_mut().entry(disk).or_default())
     }
 
-    fn review(&self) {
+    fn review(self: &Rc<Self>) {
         self.waiting.take().into_iter().for_each(|read| self.complete(read));
     }
 }

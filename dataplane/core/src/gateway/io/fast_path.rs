@@ -105,7 +105,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         }
         let held = chunk.locks.try_acquire(blocks.clone(), Mode::Shared)?;
         let ticket = match &self.confirmer {
-            Some(confirmer) => confirmer.request(&chunk, Slots::NONE.with(slot))?,
+            Some(confirmer) => confirmer.request(&chunk, Slots::NONE.with(slot), session.outstanding())?,
             None => Ticket::default(),
         };
         let (sent, waiter) = (self.volume.rt.recently(), Some((held, queue.completer(tag))));

@@ -279,6 +279,10 @@ impl Session {
         !self.complained.replace(true)
     }
 
+    pub fn outstanding(&self) -> usize {
+        self.calls.borrow().len()
+    }
+
     /// Whether nothing is outstanding.
     pub fn is_idle(&self) -> bool {
         self.calls.borrow().is_empty()
