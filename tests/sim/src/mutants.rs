@@ -171,6 +171,12 @@ const FOUND_BY_MODEL: &[(&str, &str)] = &[
 
 /// Those that random faults seldom bring about, and the core's test that finds them.
 const FOUND_BY_TEST: &[(&str, &str)] = &[
+    ("a closed chunk confirms reads", "confirmed::the_members_of_a_chunk_that_may_be_freed_confirm_nothing"),
+    ("a flush does not wait for the takeover", "confirmed::a_flush_waits_until_the_earlier_gateway_is_fenced"),
+    ("a read is confirmed by one copy too few", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),
+    ("a read without members is not confirmed", "confirmed::a_deposed_gateway_reads_no_outdated_zeros"),
+    ("an earlier probe confirms a read", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),
+    ("attested copies need not confirm a read", "confirmed::while_the_set_changes_all_members_that_stay_confirm"),
     (
         "the last readable copy leaves as a surplus",
         "gateway::chunk::surplus::tests::an_absent_copy_stays_while_the_other_cannot_read_a_block",

@@ -13,7 +13,7 @@ use crate::commands::{
 use crate::init;
 use crate::local;
 use crate::output::Output;
-use crate::services::{csi, docker, libvirt_hook, map, nbd, replicator, target};
+use crate::services::{csi, docker, iscsi, libvirt_hook, map, nbd, replicator};
 use clap::CommandFactory;
 use levee_options::pages::Shell;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
@@ -79,7 +79,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::DockerPlugin(args) => docker::serve(args, global, out).await,
         Command::Csi(args) => csi::serve(args, global, out).await,
         Command::Nbd(args) => nbd::serve(cluster::connect_service(global)?, args, out).await,
-        Command::Target(args) => target::serve(cluster::connect_service(global)?, args, out).await,
+        Command::Target(args) => iscsi::serve(cluster::connect_service(global)?, args, out).await,
         Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }

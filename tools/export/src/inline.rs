@@ -3,9 +3,9 @@
 //! The disk's own thread lends its pump to a task, and gets it back for all that can block: messages of the daemon,
 //! reconnects and changes of route.
 //!
-//! A client with a deep queue submits what it has just been answered. If it is answered all at once, its requests travel
-//! as one batch, and client, server, daemon and disk take turns instead of working at the same time. So at high rates
-//! the task passes results on in small groups, and polls in between.
+//! A client with a deep queue submits what it has just been answered. If it is answered all at once, its requests
+//! travel as one batch, and client, server, daemon and disk take turns instead of working at the same time. So at high
+//! rates the task passes results on in small groups, and polls in between.
 
 use crate::limits::{IDLE_POLL, MAX_POLL, POLL_GROUP, POLL_PAUSE, POLL_PER_REQUEST, SLOW_YIELD};
 use crate::line::{Lent, Line, Link};

@@ -30,7 +30,7 @@ async fn reads(world: &World, gateway: &TestGateway, block: u64) -> bool {
 }
 
 #[test]
-fn only_a_gateway_without_confirmation_reads_what_its_successor_has_overwritten() {
+fn only_an_unconfirmed_read_returns_overwritten_data() {
     for confirms in [false, true] {
         told(5, 3, 2, |world| async move {
             let (old, number) = if confirms { attach(&world) } else { world.attach() };
@@ -44,7 +44,7 @@ fn only_a_gateway_without_confirmation_reads_what_its_successor_has_overwritten(
 }
 
 #[test]
-fn a_deposed_gateway_reads_no_zeros_where_its_successor_has_a_chunk() {
+fn a_deposed_gateway_reads_no_outdated_zeros() {
     told(5, 3, 2, |world| async move {
         let (old, _) = attach(&world);
         assert_eq!(get(&world, &old, 0).await, 0);
@@ -56,18 +56,16 @@ fn a_deposed_gateway_reads_no_zeros_where_its_successor_has_a_chunk() {
 #[test]
 fn the_members_of_a_chunk_that_may_be_freed_confirm_nothing() {
     told(5, 3, 2, |world| async move {
-        let (old, number) = attach(&world);
-        put(&world, &old, 0, 1).await;
+        let (gateway, _) = attach(&world);
+        put(&world, &gateway, 0, 1).await;
         world.mute_changes(true);
-        within(&world, "a discard", old.discard(0, 1 << 20)).await.unwrap();
-        while world.freed() == 0 {
-            pass(&world, 10).await;
-        }
-        // The chunk is gone, so a successor fences nobody.
-        world.rule(move |gateway, _, _| if gateway == number { Fate::Deliver } else { Fate::Hold });
-        let (new, _) = attach(&world);
-        within(&world, "a flush", new.flush()).await.unwrap();
-        assert!(!reads(&world, &old, 0).await);
+        within(&world, "a discard", gateway.discard(0, 1 << 20)).await.unwrap();
+        pass(&world, 10_000).await;
+        assert_eq!(world.freed(), 1);
+        // A successor would not fence them, although they all respond.
+        assert!(!reads(&world, &gateway, 0).await);
+        world.mute_changes(false);
+        assert_eq!(get(&world, &gateway, 0).await, 0);
     });
 }
 
@@ -77,15 +75,10 @@ fn while_the_set_changes_all_members_that_stay_confirm() {
         let (gateway, _) = attach(&world);
         put(&world, &gateway, 0, 1).await;
         let members = world.members(0);
-        gateway.evacuate(world.set_disk(members[0], DiskState::Draining));
-        while world.members(0).len() < 4 {
-            pass(&world, 1).await;
-        }
-        pass(&world, 5).await;
         world.mute_changes(true);
-        while world.members(0).len() > 3 {
-            pass(&world, 1).await;
-        }
+        gateway.evacuate(world.set_disk(members[0], DiskState::Dead));
+        pass(&world, 500).await;
+        assert!(!world.members(0).contains(&members[0]));
         // The gateway has not heard of the change. The members that it cannot reach are a quorum of the new set.
         let reached = [members[0], members[1]];
         world.rule(move |_, node, _| if reached.contains(&node) { Fate::Deliver } else { Fate::Hold });

@@ -8,12 +8,12 @@ use crate::machine::{
     Change, ISCSI, IscsiAccess, OnNode, OnVolume, State, conflict, fenced, invalid, not_enabled_yet, not_found,
     validate_name,
 };
+use core::net::SocketAddr;
 use levee_proto::api::{
     ClaimForTarget, EventKind, FEATURE_CONFIRMED_READS, Problem, ReleaseFromTarget, SetPortal, SetReservations,
     VolumeInfo,
 };
 use levee_proto::{NodeId, VolumeId};
-use std::net::SocketAddr;
 
 impl Change for OnNode<SetPortal> {
     type Answer = ();

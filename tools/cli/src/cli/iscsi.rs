@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 #[command(after_help = "\
-Runs until it is interrupted, on a host with a storage daemon, and needs a token with the role admin. Nobody has access \
-before `levee volume allow`. Run it on several nodes: each redirects logins to the one that serves a volume, and takes \
-over when that fails. iSCSI is not encrypted.
+Runs until it is interrupted, on a host with a storage daemon, and needs a token with the role admin. Nobody has \
+access before `levee volume allow`. Run it on several nodes: each redirects logins to the one that serves a volume, \
+and takes over when that fails. iSCSI is not encrypted.
 
 Examples:
   levee target

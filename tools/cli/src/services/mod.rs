@@ -2,8 +2,8 @@
 
 pub mod csi;
 pub mod docker;
+pub mod iscsi;
 pub mod libvirt_hook;
 pub mod map;
 pub mod nbd;
 pub mod replicator;
-pub mod target;

@@ -1,6 +1,6 @@
 //! Command descriptor blocks: which commands there are, and their common fields.
 
-use super::sense::{Failure, INVALID_FIELD, INVALID_OPCODE};
+use super::sense::{Failure, INVALID_FIELD, INVALID_OPCODE, invalid_field_at};
 use bytes::BufMut;
 use levee_export::limits::SECTOR;
 
@@ -163,7 +163,7 @@ pub fn report_opcodes(cdb: &Cdb) -> Result<Vec<u8>, Failure> {
     let mut out = match cdb.0[2] & 7 {
         0 => list_opcodes(timeouts),
         option @ 1..=3 => describe_opcode(cdb, option, timeouts)?,
-        _ => return Err(INVALID_FIELD),
+        _ => return Err(invalid_field_at(2)),
     };
     out.truncate(cdb.number(6, 4) as usize);
     Ok(out)
@@ -188,7 +188,8 @@ fn describe_opcode(cdb: &Cdb, option: u8, timeouts: &[u8]) -> Result<Vec<u8>, Fa
     let (opcode, action) = (cdb.0[3], u8::try_from(cdb.number(4, 2)).unwrap_or(X));
     let known = || SUPPORTED.iter().filter(|one| one.opcode == opcode);
     if known().any(|one| option == if one.actions.is_empty() { 2 } else { 1 }) {
-        return Err(INVALID_FIELD);
+        // Without the position, this would look like an unknown service action.
+        return Err(invalid_field_at(2));
     }
     let Some(one) = known().find(|one| one.actions.is_empty() || one.actions.contains(&action)) else {
         return Ok(vec![0, UNSUPPORTED, 0, 0]);

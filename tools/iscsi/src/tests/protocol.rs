@@ -226,3 +226,34 @@ fn a_read_that_hangs_holds_up_neither_a_reset_nor_a_new_login() {
         assert_eq!(volume.commands.borrow().len(), 2);
     });
 }
+
+#[test]
+fn compare_and_write_and_write_same_need_exactly_their_data() {
+    run(async {
+        let (units, volume) = target();
+        let mut initiator = Initiator::log_in(&units, A, 1).await;
+        let compare_and_write = vec![0x89, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+        for (cdb, len) in [(compare_and_write, 1024), (blocks_cdb(0x41, 0, 8), 512)] {
+            for offered in [len / 2, len * 2] {
+                let data: Vec<_> = (0..offered).map(|at| u8::from(at >= 512 || len == 512)).collect();
+                let tag = initiator.command(&cdb, &data, 0).await;
+                assert_eq!(initiator.take(tag).unwrap().data[14..16], [0x24, 0]);
+            }
+        }
+        assert!(volume.bytes.borrow().iter().all(|byte| *byte == 0));
+    });
+}
+
+#[test]
+fn a_single_command_is_described_with_its_service_action() {
+    run(async {
+        let mut initiator = Initiator::log_in(&target().0, A, 1).await;
+        let mut describe = async |option, opcode, action| {
+            let tag = initiator.command(&[0xa3, 0x0c, option, opcode, 0, action, 0, 0, 0, 6], &[], 6).await;
+            initiator.take(tag).unwrap().data
+        };
+        assert_eq!(describe(1, 0x93, 0).await, [0, 3, 0, 16, 0x93, 0xf9]);
+        assert_eq!(describe(2, 0x9e, 0x12).await, [0, 3, 0, 16, 0x9e, 0x12]);
+        assert_eq!(describe(3, 0x83, 0).await, [0, 1, 0, 0]);
+    });
+}

@@ -48,8 +48,9 @@ pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> 
         watcher.is_listed.set(false);
         drop(timeout(FOLLOW_PATIENCE, meta.set_portal(node, None)).await);
     };
+    let placer = Rc::new(Placer::new(watcher.clone()));
     tokio::select! {
-        () = levee_target::serve(listener, Rc::new(Placer::new(watcher.clone())), args.max_connections.into(), stop) => Ok(()),
+        () = levee_target::serve(listener, placer, args.max_connections.into(), stop) => Ok(()),
         never = watcher.run() => match never {},
     }
 }

@@ -15,10 +15,12 @@ pub struct Sense {
     /// The additional sense code and its qualifier.
     code: u16,
     information: Option<u32>,
+    /// The byte of the command that is invalid.
+    field: Option<u8>,
 }
 
 const fn illegal(code: u16) -> Failure {
-    Failure::Check(Sense { key: ILLEGAL_REQUEST, code, information: None })
+    Failure::Check(Sense { key: ILLEGAL_REQUEST, code, information: None, field: None })
 }
 
 pub const PARTIAL_BLOCK: Failure = illegal(0x0e03);
@@ -29,15 +31,20 @@ pub const INVALID_FIELD: Failure = illegal(0x2400);
 pub const NO_SUCH_UNIT: Failure = illegal(0x2500);
 pub const INVALID_PARAMETER: Failure = illegal(0x2600);
 pub const SAVING_UNSUPPORTED: Failure = illegal(0x3900);
-pub const READ_ERROR: Failure = Failure::Check(Sense { key: MEDIUM_ERROR, code: 0x1100, information: None });
+pub const READ_ERROR: Failure =
+    Failure::Check(Sense { key: MEDIUM_ERROR, code: 0x1100, information: None, field: None });
 
 pub const DATA_LOST_IN_TRANSIT: Failure =
-    Failure::Check(Sense { key: ABORTED_COMMAND, code: 0x4705, information: None });
+    Failure::Check(Sense { key: ABORTED_COMMAND, code: 0x4705, information: None, field: None });
+
+pub const fn invalid_field_at(byte: u8) -> Failure {
+    Failure::Check(Sense { key: ILLEGAL_REQUEST, code: 0x2400, information: None, field: Some(byte) })
+}
 
 impl Sense {
     /// `offset`: of the first byte that differs.
     pub fn miscompare(offset: usize) -> Sense {
-        Sense { key: MISCOMPARE, code: 0x1d00, information: Some(offset as u32) }
+        Sense { key: MISCOMPARE, code: 0x1d00, information: Some(offset as u32), field: None }
     }
 
     pub fn of(attention: Attention) -> Sense {
@@ -49,7 +56,7 @@ impl Sense {
             Attention::RegistrationsPreempted => 0x2a05,
             Attention::CapacityChanged => 0x2a09,
         };
-        Sense { key: UNIT_ATTENTION, code, information: None }
+        Sense { key: UNIT_ATTENTION, code, information: None, field: None }
     }
 
     pub fn fixed_format(self) -> [u8; 18] {
@@ -57,6 +64,9 @@ impl Sense {
         (bytes[0], bytes[2], bytes[7]) = (if self.information.is_some() { 0xf0 } else { 0x70 }, self.key, 10);
         bytes[3..7].copy_from_slice(&self.information.unwrap_or(0).to_be_bytes());
         bytes[12..14].copy_from_slice(&self.code.to_be_bytes());
+        if let Some(field) = self.field {
+            (bytes[15], bytes[17]) = (0xc0, field);
+        }
         bytes
     }
 }

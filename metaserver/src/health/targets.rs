@@ -1,0 +1,34 @@
+//! iSCSI targets that are silent, and initiators that no target can serve.
+
+use super::condition::{Doing, condition};
+use super::view::View;
+use levee_proto::NodeId;
+use levee_proto::api::*;
+
+/// A target asks for its directory twice a second, unless it is dead, cut off, or its token is refused.
+fn is_heard(view: &View<'_>, node: NodeId) -> bool {
+    view.observed.target_silence(node, view.now) < 2 * view.policy.down_after
+}
+
+/// Whether a login at the node's portal can open a volume there.
+pub fn is_usable(view: &View<'_>, node: NodeId) -> bool {
+    is_heard(view, node) && !view.is_down(node) && view.state.takes_volumes(node)
+}
+
+pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
+    // A node that is down has a condition of its own.
+    let silent = view.state.portals().filter(|(node, _)| !is_heard(view, *node) && !view.is_down(*node));
+    all.extend(silent.take(MAX_CONDITIONS).map(|(node, address)| {
+        let name = view.name(node);
+        let text = format!("the iSCSI target of node {name}, at {address}, does not report");
+        condition(EventKind::Cluster, format!("target/{name}"), ConditionWord::Silent, Severity::Warning, text)
+            .doing("check `systemctl status levee-target` there; its token may have expired")
+            .doing("to remove the portal, start the target once more, and stop it")
+    }));
+    if view.state.has_initiators() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
+        let text = "volumes have iSCSI initiators, but no target can open a volume".to_string();
+        let unserved =
+            condition(EventKind::Cluster, "targets".to_string(), ConditionWord::Unserved, Severity::Error, text);
+        all.push(unserved.doing("start `levee-target` on a node that is up and not drained"));
+    }
+}
