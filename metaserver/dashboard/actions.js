@@ -155,9 +155,11 @@ function volumeActions(volume) {
   const action = (label, ask) => ({ label, ask: () => get(volumePath(volume.name)).then(ask) });
   const isAttached = volume.attachment && !volume.attachment.repair;
   const serving = isAttached ? action("Detach", askDetach) : action("Attach", askAttach);
-  if (volume.read_only) return [serving];
-  const removal = !isAttached && !volume.protected && action("Delete", askDeleteVolume);
-  return [serving, action("Resize", askResize), action("Take snapshot", askSnapshot), removal];
+  // The initiators are the volume's user: it can be neither attached nor deleted, and a target attaches it again.
+  const isFree = !volume.iscsi?.initiators.length;
+  if (volume.read_only) return [isFree && serving];
+  const removal = isFree && !isAttached && !volume.protected && action("Delete", askDeleteVolume);
+  return [isFree && serving, action("Resize", askResize), action("Take snapshot", askSnapshot), removal];
 }
 
 function snapshotActions(snapshot) {

@@ -211,6 +211,11 @@ async fn tokens_end_and_what_they_did_is_recorded() {
     viewer.create("a", 1).await.unwrap_err();
     group.admin.create("a", 1).await.unwrap();
     group.admin.create("a", 1).await.unwrap_err();
+    // A target's steps are left out, unless the caller may not take them.
+    for step in ["claim", "release"] {
+        group.admin.post::<Value>(&format!("/v1/volumes/a/target/{step}"), &json!({})).await.unwrap_err();
+    }
+    viewer.post::<Value>("/v1/volumes/a/target/claim", &json!({})).await.unwrap_err();
     group.admin.delete("/v1/tokens/v").await.unwrap();
     for ended in [brief, viewer] {
         patiently("the end", async || (status(&ended, &Method::GET, "/v1/session").await == 401).then_some(())).await;
@@ -221,6 +226,7 @@ async fn tokens_end_and_what_they_did_is_recorded() {
         "token/v POST /v1/volumes Denied",
         "token/admin POST /v1/volumes Done",
         "token/admin POST /v1/volumes Failed",
+        "token/v POST /v1/volumes/a/target/claim Denied",
         "token/admin DELETE /v1/tokens/v Done",
     ];
     assert_eq!(records.iter().map(line).collect::<Vec<_>>(), expected);

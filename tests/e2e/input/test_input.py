@@ -176,16 +176,20 @@ def check_files(cluster, directory):
     node = "name='a'\nmeta='https://127.0.0.1:1'\ndir='a'\nsockets='/run/a'\nadmin='127.0.0.1:1'\ndata='127.0.0.1:2'\n"
     fleet = f"[[cluster]]\nname = 'a'\nmeta = ['{url}']\ntoken-file = '{cluster.directory}/admin.token'\n"
     secured = ["levee", "volume", "list", f"--cluster={url}"]
+    cluster.levee("volume", "create", "lun", "--size=64M")
+    allow = ["levee", "--dir", cluster.directory, "volume", "allow", "lun", "iqn.2026-01.test:a"]
     readers = {
         "--token-file": (token, secured),
         "--ca-file": (ca, [*secured, f"--token-file={cluster.directory}/admin.token"]),
         "--key-file": ((directory / "key").read_text(), ["levee", "backup", "list", "--repository=repository"]),
         "--file": (fleet, ["levee", "fleet", "status"]),
+        "--secret-file": ("0123456789abcdef\n", allow),
         "levee-metad --config": ("# é\nid = 1\ndir = 'meta'\n", ["levee-metad", "--check-config"]),
         "levee-stored run --config": (node, ["levee-stored", "run", "--check-config"]),
     }
     # These are written, hold binary data, or are read by a running daemon with the same function as the others.
     others = {"", "--token-out", "--from", "--credentials", "--repository-key", "--vault-token-file", "--vault-ca-file"}
+    others.add("--save-secret")
     files = [option for option in all_options() if option.placeholder == "FILE"]
     assert [str(it) for it in files if not {it.flag, str(it)} & {*readers, *others}] == []
     (directory / "binary").write_bytes(b"\x1f\x8b\x08\xff")

@@ -1,15 +1,18 @@
 """`levee target` on a real cluster: access, redirects, failures and strangers."""
 
+import json
 import os
 import random
 import re
 import signal
 import socket
+import ssl
 import statistics
 import struct
 import subprocess
 import time
 from contextlib import ExitStack, closing, suppress
+from http.client import HTTPSConnection
 
 import pytest
 from framework.paths import BIN
@@ -97,6 +100,17 @@ def test_iscsi_access(site):
     wait_until("the end of a's session", lambda: is_closed(one))
 
 
+def test_iscsi_secret_file(site):
+    """QEMU takes every byte of the file for the secret."""
+    file = site.directory / "secret"
+    initiator = site.allow("a", "--by-name", "--save-secret", str(file))["initiator"]
+    secret, command = file.read_text(), ["qemu", "disk", "--initiator", initiator, "--secret-file", str(file)]
+    assert str(file) in str(site.levee(*command)["command"])
+    for content in f"{secret}\n".encode(), secret.encode("utf-8-sig"), secret.encode("utf-16"):
+        file.write_bytes(content)
+        refused("a part of the secret", site.levee, *command)
+
+
 def test_iscsi_outages(site):
     first, second, third = site.targets
     login = site.allow("a")
@@ -141,7 +155,7 @@ def test_iscsi_outages(site):
     assert not shown["served"] and first.portal not in shown["portals"]
 
 
-def test_iscsi_health(site):
+def test_iscsi_health(site, reserve_ports):
     def subjects():
         command = [BIN / "levee", "--dir", site.directory, "--json", "doctor"]
         done = subprocess.run(command, check=False, capture_output=True)
@@ -158,6 +172,17 @@ def test_iscsi_health(site):
     for target in dead:
         target.start()
     wait_until("all is well", lambda: not subjects())
+
+    refused("has a target at", site.levee, "target", "--node", "node-2", "--listen", f"127.0.0.1:{reserve_ports()}")
+    # A recovery of the meta servers can lose a portal.
+    port = json.loads((site.directory / "cluster.json").read_text())["base_port"]
+    token = (site.directory / "admin.token").read_text().strip()
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+    tls = ssl.create_default_context(cafile=site.directory / "ca.pem")
+    with closing(HTTPSConnection("127.0.0.1", port, context=tls)) as api:
+        api.request("PUT", "/v1/targets/node-2", '{"address": null}', headers)
+        assert api.getresponse().status == 200
+    wait_until("the portal is listed again", lambda: dead[0].portal in site.show()["iscsi"]["portals"])
 
 
 def stamp(number):

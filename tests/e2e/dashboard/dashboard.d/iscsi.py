@@ -65,6 +65,8 @@ def shows_iscsi(browser, cluster, pictures):
     expected = [["0x00000000000000a1", FIRST, "00023d000001", "yes"], ["0xddddddddddddddd2", SECOND, "all", "no"]]
     check(keys == expected, f"the keys are {keys}")
     check(not browser.run(CLIPPED), f"these cells are cut off: {browser.run(CLIPPED)}")
+    actions = browser.text("#actions")
+    check("Resize" in actions and "Detach" not in actions, f"the actions are {actions}")
     inspect_all_looks(browser, "iscsi", pictures)
     go(browser, "#/volumes", "quorum")
     cluster.levee("--yes", "volume", "disallow", "quorum", "--all")

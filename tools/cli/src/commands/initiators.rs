@@ -39,12 +39,9 @@ pub async fn allow(meta: &MetaClient, args: &Allow, out: &Output) -> Result<()> 
     })
 }
 
-pub fn read_secret_file(path: &Path) -> Result<String> {
-    levee_file::read_text(path).with_context(|| format!("cannot read the secret in {}", path.display()))
-}
-
-fn read_secret(path: &Path) -> Result<ChapSecret> {
-    let secret = ChapSecret(read_secret_file(path)?.trim().into());
+pub fn read_secret(path: &Path) -> Result<ChapSecret> {
+    let text = levee_file::read_text(path).with_context(|| format!("cannot read the secret in {}", path.display()))?;
+    let secret = ChapSecret(text.trim().into());
     secret.check().map_err(|why| Usage(format!("{}: {why}", path.display())))?;
     Ok(secret)
 }

@@ -3,7 +3,7 @@
 
 use super::libvirt::escape;
 use crate::cli::Qemu;
-use crate::commands::initiators::read_secret_file;
+use crate::commands::initiators::read_secret;
 use crate::errors::Usage;
 use anyhow::{Context, Result, ensure};
 use levee_proto::api::{IscsiInfo, VolumeInfo};
@@ -30,8 +30,11 @@ impl<'a> ScsiDisk<'a> {
     pub fn options(&self, args: &Qemu) -> Result<Vec<String>> {
         let ScsiDisk { portal, target, initiator } = self;
         let file = args.secret_file.as_ref().ok_or_else(|| Usage("--initiator needs --secret-file".into()))?;
-        let has_newline = read_secret_file(file)?.ends_with('\n');
-        ensure!(!has_newline, "{} ends with a newline, which QEMU would take for a part of the secret", file.display());
+        ensure!(
+            read_secret(file)?.0.len() as u64 == file.metadata()?.len(),
+            "{} has a newline, a space or a byte order mark, which QEMU would take for a part of the secret",
+            file.display()
+        );
         // Commas inside of a value are doubled.
         let file = std::path::absolute(file)?.to_string_lossy().replace(',', ",,");
         let source = format!("portal={portal},target={target},lun=0,initiator-name={initiator},user={initiator}");
