@@ -81,7 +81,8 @@ fn body_of(operation: &str, name: &str) -> Option<Value> {
         "update_volume" | "update_snapshot" => json!({ "labels": { "a": "b" } }),
         "retype_volume" => json!({ "volume_type": "gold" }),
         "set_volume_cold_policy" => json!({ "policy": null }),
-        "attach_volume" => json!({}),
+        "attach_volume" | "allow_initiator" => json!({}),
+        "set_volume_sharing" => json!({ "shared": true }),
         "resume_volume" => json!({ "node": "n1", "tenure": 1 }),
         "migrate_volume" => json!({ "node": "n1" }),
         "end_migration" => json!({ "keep": "target" }),
@@ -112,6 +113,7 @@ fn probes(document: &Value) -> Vec<(String, String, Value, bool)> {
                     _ => String::new(),
                 };
                 let path = route.replace("{name}", name).replace("{snapshot}", "s").replace("{id}", "1") + &query;
+                let path = path.replace("{initiator}", "iqn.2026-01.test:a");
                 if is_open || name == "x" {
                     all.push((method.clone(), path, body.unwrap_or_default(), is_open));
                 }

@@ -57,6 +57,8 @@ holds! {
     packs "packs"
     packs_discard "packs-discard"
     sites "sites"
+    reads "reads"
+    reads_5_3 "reads-5-3"
 }
 
 #[test]
