@@ -176,7 +176,7 @@ def check_files(cluster, directory):
     node = "name='a'\nmeta='https://127.0.0.1:1'\ndir='a'\nsockets='/run/a'\nadmin='127.0.0.1:1'\ndata='127.0.0.1:2'\n"
     fleet = f"[[cluster]]\nname = 'a'\nmeta = ['{url}']\ntoken-file = '{cluster.directory}/admin.token'\n"
     secured = ["levee", "volume", "list", f"--cluster={url}"]
-    cluster.levee("volume", "create", "lun", "--size=64M")
+    cluster.levee("volume", "create", "lun", "--size=64M", "--copies=1")
     allow = ["levee", "--dir", cluster.directory, "volume", "allow", "lun", "iqn.2026-01.test:a"]
     readers = {
         "--token-file": (token, secured),
