@@ -38,7 +38,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
     ("levee-meta-state", &["levee-format", "levee-probe", "levee-proto"]),
-    ("levee-reactor", &["levee-buffer"]),
+    ("levee-reactor", &["levee-buffer", "levee-ports"]),
     ("levee-vhost", &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (

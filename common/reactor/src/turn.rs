@@ -1,5 +1,6 @@
 //! Whose turn it is: the executor's tasks, or glommio's reactor.
 
+use levee_ports::sync::yield_now;
 use pin_project_lite::pin_project;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -58,19 +59,6 @@ pub(crate) fn reacted() {
 /// How long the reactor can wait; none: not at all.
 pub(crate) fn time_to_reactor() -> Option<Duration> {
     REACTOR_PAUSE.checked_sub(REACTED.get()?.elapsed()).filter(|time| !time.is_zero())
-}
-
-/// Runs behind every task that is ready now.
-async fn yield_now() {
-    let mut yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Starts a task on this executor, as [`glommio::spawn_local`] does: it is polled at once, inside the caller.

@@ -3,16 +3,14 @@
 mod state;
 
 use crate::{TestRng, TestRuntime};
+use levee_ports::sync::yield_now;
 use levee_ports::{Disk, Runtime};
 use state::{Counts, Faults, Flight, PAGE, Pace, Page, Space, State, paged, strikes};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::io;
 use std::ops::Range;
-use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// What Linux says of a sector that cannot be read.
@@ -408,22 +406,6 @@ impl Disk for MemDisk {
         self.delay().await;
         self.0.borrow_mut().end_sync(&covered, fail)
     }
-}
-
-fn yield_now() -> impl Future<Output = ()> {
-    struct YieldNow(bool);
-    impl Future for YieldNow {
-        type Output = ();
-        fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-            if self.0 {
-                return Poll::Ready(());
-            }
-            self.0 = true;
-            cx.waker().wake_by_ref();
-            Poll::Pending
-        }
-    }
-    YieldNow(false)
 }
 
 #[cfg(test)]

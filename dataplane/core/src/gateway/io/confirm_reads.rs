@@ -12,7 +12,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Peers, Ticket, Waits, hedged};
 use crate::gateway::volume::{Stopped, Volume};
 use crate::ports::{Completer, Runtime};
-use crate::sync::{Event, oneshot, timeout};
+use crate::sync::{Event, oneshot, timeout, yield_now};
 use levee_proto::DiskId;
 
 use std::cell::{Cell, RefCell};
@@ -38,6 +38,13 @@ struct Probes {
     is_due: bool,
     is_running: bool,
     is_late: bool,
+}
+
+impl Probes {
+    /// Whether the caller has to send the next probe.
+    fn start_if_due(&mut self) -> bool {
+        self.is_due && !std::mem::replace(&mut self.is_running, true)
+    }
 }
 
 /// A read of the fast path that has its data, and waits for probes.
@@ -97,9 +104,13 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
         }
         let (after, mut is_expected) = (read.ticket.after, false);
         for disk in read.ticket.asked.iter().map(|slot| read.chunk.place(slot).disk) {
-            self.update(disk, |probes| probes.is_due |= probes.sent <= after && probes.next.is_some());
-            self.start_if_due(disk);
-            is_expected |= self.update(disk, |it| it.is_running && !it.is_late && it.accepted <= after);
+            let starts = self.update(disk, |probes| {
+                probes.is_due |= probes.sent <= after && probes.next.is_some();
+                let starts = probes.start_if_due();
+                is_expected |= probes.is_running && !probes.is_late && probes.accepted <= after;
+                starts
+            });
+            self.spawn_probe_if(starts, disk);
         }
         if is_expected {
             self.waiting.borrow_mut().push(read);
@@ -165,15 +176,16 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     /// A disk has one probe in flight. The reads that begin meanwhile share the next one.
     fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot, busy: usize) {
         let disk = chunk.place(slot).disk;
-        self.update(disk, |probes| {
+        let starts = self.update(disk, |probes| {
             (probes.next, probes.readers) = (Some((chunk.clone(), slot)), probes.readers + 1);
             probes.is_due |= probes.readers > busy;
+            probes.start_if_due()
         });
-        self.start_if_due(disk);
+        self.spawn_probe_if(starts, disk);
     }
 
-    fn start_if_due(self: &Rc<Self>, disk: DiskId) {
-        if self.update(disk, |probes| probes.is_due && !std::mem::replace(&mut probes.is_running, true)) {
+    fn spawn_probe_if(self: &Rc<Self>, starts: bool, disk: DiskId) {
+        if starts {
             self.volume.rt.spawn(self.clone().probe(disk));
         }
     }
@@ -195,11 +207,12 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
             None::<Ready<Option<()>>>
         };
         let accepted = hedged(self.peers.check_epoch(&chunk, slot, Waits::Guest(late)), is_late, note_late).await;
-        self.update(disk, |probes| {
+        let starts = self.update(disk, |probes| {
             probes.accepted = accepted.map_or(probes.accepted, |()| number);
             (probes.is_running, probes.is_late) = (false, accepted.is_none());
+            probes.start_if_due()
         });
-        self.start_if_due(disk);
+        self.spawn_probe_if(starts, disk);
         self.review();
         self.accepted.notify();
     }
@@ -211,16 +224,4 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     fn review(self: &Rc<Self>) {
         self.waiting.take().into_iter().for_each(|read| self.complete(read));
     }
-}
-
-async fn yield_now() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await
 }
