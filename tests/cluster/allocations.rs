@@ -70,8 +70,15 @@ fn requests_have_no_allocation_of_their_own() {
     let cluster = Cluster::start(&["--disk-size", "12G", "--cores", "1"]);
     cluster.create("v", &["--size", "8G"]);
     let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
-    for (kind, each) in [(LARGE, FAST), (SCATTERED, FAST), (PARTIAL, GENERAL), (CROSSING, GENERAL), (SMALL, FAST)] {
-        [true, false].into_iter().for_each(|is_write| check(&cluster, &mut guest, is_write, kind, each));
+    for (kind, write, read) in [
+        (LARGE, FAST, FAST),
+        (SCATTERED, FAST, FAST),
+        (PARTIAL, GENERAL, FAST),
+        (CROSSING, GENERAL, GENERAL),
+        (SMALL, FAST, FAST),
+    ] {
+        check(&cluster, &mut guest, true, kind, write);
+        check(&cluster, &mut guest, false, kind, read);
     }
     check(&cluster, &mut guest, false, LARGE, FRAGMENTED);
     guest.close();

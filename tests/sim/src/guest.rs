@@ -348,8 +348,13 @@ impl Guest {
     async fn make(&self, device: &Device, op: &Op, begun: Begun) -> bool {
         let (start, len) = (op.range.start, op.range.end - op.range.start);
         let gateway = &device.gateway;
+        // Reads of an odd number of sectors skip the fast path, as all reads of a volume with I/O limits do.
+        let read = async || match len.is_multiple_of(1024) {
+            true => gateway.read(start, len as usize).await,
+            false => gateway.read_traced(start, len as usize, &Default::default()).await.map(Vec::from_iter),
+        };
         let outcome = match op.kind {
-            Kind::Read => match gateway.read(start, len as usize).await {
+            Kind::Read => match read().await {
                 Ok(pieces) => {
                     self.check_read(device, op, begun, &pieces.concat());
                     return true;

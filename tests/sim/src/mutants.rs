@@ -49,6 +49,7 @@ pub const MUTANTS: &[&str] = &[
     "a packed ancestor reads as zeros",
     "a packed block is not checked",
     "a packed chunk counts as freed",
+    "a partial read starts at its block",
     "a quarantine ignores recovery",
     "a read is confirmed by one copy too few",
     "a read without members is not confirmed",

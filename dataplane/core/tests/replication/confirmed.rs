@@ -2,7 +2,7 @@
 
 use crate::cases::{N1, N2, N3, get, pass, put, told, within};
 use crate::world::{Fate, TestGateway, VOLUME, World};
-use levee_core::gateway::Options;
+use levee_core::gateway::{Options, Trace};
 use levee_core::sync::{join_all, timeout};
 use levee_proto::api::{DiskState, OpenedVolume};
 use levee_proto::wire::Request;
@@ -22,11 +22,16 @@ fn partition(world: &World, old: u64, nodes: &'static [NodeId]) {
     );
 }
 
-/// Whether a read of the block, or of a part of it, succeeds within five seconds.
+/// Whether a read of the block, or of a part of it, succeeds on either path within five seconds.
 async fn reads(world: &World, gateway: &TestGateway, block: u64) -> bool {
-    let reads = [BLOCK_SIZE, 512]
-        .map(|len| timeout(world.rt(), Duration::from_secs(5), gateway.read(block * BLOCK_SIZE as u64, len)));
-    join_all(reads).await.iter().any(|read| matches!(read, Some(Ok(_))))
+    let (offset, trace) = (block * BLOCK_SIZE as u64, Trace::default());
+    let read = async |len, is_general| match is_general {
+        true => gateway.read_traced(offset, len, &trace).await.is_ok(),
+        false => gateway.read(offset, len).await.is_ok(),
+    };
+    let reads = [(BLOCK_SIZE, false), (512, false), (512, true)]
+        .map(|(len, is_general)| timeout(world.rt(), Duration::from_secs(5), read(len, is_general)));
+    join_all(reads).await.contains(&Some(true))
 }
 
 #[test]

@@ -38,6 +38,35 @@ fn a_batch_of_writes_completes_into_one_queue() {
 }
 
 #[test]
+fn a_read_of_partial_blocks_returns_exactly_its_sectors() {
+    told(5, 3, 2, |world| async move {
+        let gateway = written(&world).await;
+        let mut expected: Vec<u8> = (1..=16).flat_map(|sector| [sector; 512]).collect();
+        gateway.write(0, expected.clone().into()).await.unwrap();
+        expected.resize(3 * BLOCK_SIZE, 0);
+        for start in (0..expected.len()).step_by(512) {
+            for end in (start + 512..=expected.len()).step_by(512) {
+                let queue = Completions::default();
+                assert!(gateway.start_read(start as u64, end - start, &queue, 0), "{start}..{end} was declined");
+                assert!(queue.single().await.unwrap().0 == expected[start..end], "{start}..{end}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_read_of_partial_blocks_is_ordered_with_writes_of_all_their_sectors() {
+    told(5, 3, 2, |world| async move {
+        let (gateway, queue) = (written(&world).await, Completions::default());
+        assert!(gateway.start_read(BLOCK - 512, 1024, &queue, 0));
+        assert!(!start_write(&gateway, 0, &queue) && !start_write(&gateway, BLOCK, &queue));
+        assert!(start_write(&gateway, 2 * BLOCK, &queue));
+        assert!(!gateway.start_read(2 * BLOCK - 512, 1024, &queue, 0));
+        assert!(!gateway.start_read(3 * BLOCK - 512, 1024, &queue, 0));
+    });
+}
+
+#[test]
 fn requests_that_must_wait_or_merge_are_declined_without_effect() {
     told(5, 3, 2, |world| async move {
         let (gateway, queue, mut results) = (written(&world).await, Completions::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! The fast path: reads and writes of whole blocks that need not wait before they are sent. They have no task or
+//! The fast path: reads, and writes of whole blocks, that need not wait before they are sent. They have no task or
 //! future, and their results go to a completion queue.
 //!
 //! It adds no rule to the protocol. A request is accepted only if the general path would send it at once, and is
@@ -6,7 +6,7 @@
 //! that fails, or is late while another member could serve it, the caller repeats it on the general path.
 
 use super::confirm_reads::Unconfirmed;
-use super::{Reader, Writer, blocks_of, is_aligned};
+use super::{Reader, Writer, blocks_of, is_aligned, trim_to};
 use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::{PeerError, ReadResponses, SentRead, Ticket};
@@ -23,7 +23,7 @@ use tracing::warn;
 /// The data of unallocated chunks.
 static ZEROS: [u8; 128 << 10] = [0; _];
 
-/// The extent of a request for whole blocks of one stripe unit, if the volume is being served.
+/// The extent of a request within one stripe unit, if the volume is being served.
 #[inline]
 fn single_extent<R: Runtime>(volume: &Volume<R>, offset: u64, len: usize) -> Option<Extent> {
     if len == 0
@@ -33,7 +33,7 @@ fn single_extent<R: Runtime>(volume: &Volume<R>, offset: u64, len: usize) -> Opt
     {
         return None;
     }
-    Some(volume.opened.geometry.locate(offset, len as u64)).filter(|e| e.len as usize == len && is_aligned(e))
+    Some(volume.opened.geometry.locate(offset, len as u64)).filter(|e| e.len as usize == len)
 }
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
@@ -46,7 +46,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         queue: &Completions<Completed>,
         tag: usize,
     ) -> Option<()> {
-        let extent = single_extent(&self.volume, offset, len)?;
+        let extent = single_extent(&self.volume, offset, len).filter(is_aligned)?;
         self.volume.check_writable().ok()?;
         let chunk = self.volume.chunks.get(extent.chunk_index).filter(|chunk| self.is_ready(chunk))?;
         let blocks = blocks_of(&extent);
@@ -109,7 +109,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             None => Ticket::default(),
         };
         let (sent, waiter) = (self.volume.rt.recently(), Some((held, queue.completer(tag))));
-        let read = SentRead { chunk, slot, blocks, is_layered, session, sent, ticket, waiter };
+        let read = SentRead { chunk, slot, blocks, extent: *extent, is_layered, session, sent, ticket, waiter };
         self.peers.start_read(read, self.clone());
         Some(())
     }
@@ -117,7 +117,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
 impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
     fn take(&self, read: SentRead, response: Answer) {
-        let SentRead { chunk, slot, blocks, is_layered, session, sent, ticket, waiter } = read;
+        let SentRead { chunk, slot, blocks, extent, is_layered, session, sent, ticket, waiter } = read;
         let checked = self.peers.check_read(&session, (&chunk, slot), &blocks, sent, response);
         if let Err(PeerError::Refused(_, detail)) = &checked {
             warn!(chunk = %chunk.id, node = %session.node, "bad copy: {detail}");
@@ -135,8 +135,8 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
             return;
         }
         crate::reached!("fast path: read");
-        let data = self.plain_data(&chunk, found);
-        chunk.traffic.read(data.len() as u32);
+        let data = trim_to(&extent, self.plain_data(&chunk, found));
+        chunk.traffic.read(extent.len);
         let result = (data, Trace { last_copy: Some(trip).into(), ..Trace::default() });
         match &self.confirmer {
             Some(confirmer) => confirmer.complete(Unconfirmed { chunk, served_by: slot, ticket, completer, result }),

@@ -29,6 +29,7 @@ use crate::ports::{Runtime, Spares};
 use crate::sync::Event;
 use confirm_epoch::Confirmations;
 use confirm_reads::ReadConfirmer;
+use levee_buffer::Bytes;
 use levee_proto::units::{BLOCK_SIZE, Extent};
 pub use lost::Retried;
 use std::cell::RefCell;
@@ -113,4 +114,14 @@ fn parts_of(e: Extent) -> impl Iterator<Item = Extent> {
 /// The blocks that an extent touches.
 fn blocks_of(e: &Extent) -> Range<u32> {
     e.offset / BLOCK..(e.offset + e.len).div_ceil(BLOCK)
+}
+
+/// An extent's part of the data of the blocks that it touches.
+#[inline]
+fn trim_to(e: &Extent, mut blocks: Bytes) -> Bytes {
+    if !crate::mutant!("a partial read starts at its block") {
+        blocks.advance((e.offset % BLOCK) as usize);
+    }
+    blocks.truncate(e.len as usize);
+    blocks
 }

@@ -1,6 +1,6 @@
 //! Reads of guests: from one copy that holds every acknowledged write of the range.
 
-use super::{BLOCK, Reader, blocks_of};
+use super::{BLOCK, Reader, blocks_of, trim_to};
 use crate::gateway::chunk::{Chunk, Mode};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Failure, Trace, Unread};
@@ -36,8 +36,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             // The box keeps the futures of other volumes' reads small.
             Box::pin(confirmer.finish(e.chunk_index, ticket)).await?;
         }
-        let at = (e.offset - blocks.start * BLOCK) as usize;
-        Ok(whole.slice(at..at + e.len as usize))
+        Ok(trim_to(&e, whole))
     }
 
     /// Reads the whole blocks of an extent.

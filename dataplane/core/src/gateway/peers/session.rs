@@ -10,6 +10,7 @@ use crate::gateway::chunk::{Chunk, Completed, Held, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, LinkDown};
 use crate::ports::{Completer, Runtime};
 use crate::sync::{Event, Sender};
+use levee_proto::units::Extent;
 use levee_proto::wire::ReplicaSummary;
 use levee_proto::{DiskId, NodeId, ReplicaId};
 use std::cell::{Cell, RefCell};
@@ -60,6 +61,8 @@ pub struct SentRead {
     pub chunk: Rc<Chunk>,
     pub slot: Slot,
     pub blocks: Range<u32>,
+    /// The bytes of these blocks that the guest reads.
+    pub extent: Extent,
     /// The chunk had a pack, or the volume ancestors, when the read was sent.
     pub is_layered: bool,
     pub session: Rc<Session>,
