@@ -25,6 +25,13 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             .doing("check `systemctl status levee-target` there; its token may have expired")
             .doing("to remove the portal, start the target once more, and stop it")
     }));
+    all.extend(view.state.unconfirmed_initiators().take(MAX_CONDITIONS).map(|(name, initiators)| {
+        let (all, first) = (initiators.join(", "), &initiators[0]);
+        let text = format!("volume {name} is not served over iSCSI: since a recovery, nobody has confirmed {all}");
+        condition(EventKind::Volume, name.to_string(), ConditionWord::Unserved, Severity::Error, text)
+            .doing(format!("remove each host that was fenced or removed, as in `levee volume disallow {name} {first}`"))
+            .doing(format!("then confirm each of the others, as in `levee volume allow {name} {first}`"))
+    }));
     if view.state.has_initiators() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
         let text = "volumes have iSCSI initiators, but no target can open a volume".to_string();
         let unserved =

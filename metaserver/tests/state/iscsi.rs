@@ -4,7 +4,7 @@ use crate::common::*;
 use crate::random::{aim, command, volume_name};
 use levee_meta_state::{
     Allow, Attach, BeginMigration, Command, Detach, Disallow, EnableFeature, OnNode, OnVolume, Reassign, Reassignment,
-    Rollback, State, TrashVolume,
+    Recover, Rollback, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -82,6 +82,25 @@ fn each_claim_fences_the_earlier_target_and_gets_its_reservations() {
     assert_eq!(kind(state.apply(&outdated)), ProblemKind::Conflict);
     assert_eq!(kind(store(&mut state, tenure, table(3, 3))), ProblemKind::Fenced);
     assert!(state.apply(&on("v", ReleaseFromTarget { tenure })).unwrap().is_served_by_target());
+}
+
+#[test]
+fn after_each_recovery_a_volume_waits_until_all_its_initiators_are_confirmed_or_removed() {
+    let mut state = exported();
+    state.apply(&on("v", SetSharing { shared: true })).unwrap();
+    for at_ms in [1000, 2000] {
+        state.apply(&on("v", allow(1))).unwrap();
+        claim(&mut state, "n1").unwrap();
+        let tenure = attachment(&state, "v").tenure();
+        state.apply(&Recover { at_ms }).unwrap();
+        assert_eq!(kind(store(&mut state, tenure, table(1, 1))), ProblemKind::Fenced);
+        state.apply(&on("v", Allow { random: allow(7).random, ..allow(0) })).unwrap();
+        assert_eq!(state.iscsi_login("v", &allow(0).initiator).unwrap().secret, allow(0).random);
+        assert_eq!(Vec::from_iter(state.unconfirmed_initiators()), [("v", &[allow(1).initiator][..])]);
+        assert_eq!(kind(claim(&mut state, "n1")), ProblemKind::Conflict);
+        state.apply(&on("v", Disallow { initiator: Some(allow(1).initiator) })).unwrap();
+        assert!(claim(&mut state, "n1").unwrap().is_served_by_target());
+    }
 }
 
 #[test]

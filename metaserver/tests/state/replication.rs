@@ -2,7 +2,8 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    Command, Decider, DeleteGroup, DeleteVolume, Detach, EndJob, OnGroup, OnVolume, Recover, Rejoin, State,
+    Allow, Command, Decider, DeleteGroup, DeleteVolume, Detach, EnableFeature, EndJob, OnGroup, OnVolume, Recover,
+    Rejoin, State,
 };
 use levee_proto::api::*;
 use uuid::Uuid;
@@ -172,4 +173,28 @@ fn a_standby_that_has_lost_chunks_is_not_up_to_date() {
 fn an_open_transfer_is_saved_with_the_state() {
     let state = Site::standby().state;
     assert_eq!(serde_json::from_slice::<State>(&serde_json::to_vec(&state).unwrap()).unwrap(), state);
+}
+
+#[test]
+fn a_superseded_site_keeps_its_initiators_and_accepts_no_new_one() {
+    let mut site = Site::primary();
+    let allow = |host: &str| {
+        let (initiator, random) = (format!("iqn.2026-01.test:{host}"), ChapSecret("random-secret".into()));
+        OnVolume { name: "v".into(), request: Allow { initiator, settings: Default::default(), random } }
+    };
+    for node in 1..=3 {
+        let request = node_named(&format!("n{node}"), 100 + node, &[(1000 + node, 100)]);
+        register(&mut site.state, &RegisterNode { software: Some(Software::current()), ..request }).unwrap();
+    }
+    site.state.apply(&EnableFeature { feature: FEATURE_CONFIRMED_READS.into() }).unwrap();
+    site.state.apply(&OnVolume { name: "v".into(), request: SetSharing { shared: true } }).unwrap();
+    let claim = ClaimForTarget { volume: site.state.apply(&allow("a")).unwrap().id, node: "n1".into(), replaces: None };
+    site.state.apply(&OnVolume { name: "v".into(), request: claim }).unwrap();
+    let GroupProgress { name, settings, mut state, .. } = site.step(ReplicatorStep::Look).unwrap();
+    (state.term, state.is_origin) = (state.term + 1, false);
+    let addresses = vec!["127.0.0.1:1".into()];
+    let greeting = Greeting { group: site.group, name, settings, addresses, is_new: false, state };
+    site.step(ReplicatorStep::Accept { node: "n1".into(), greeting }).unwrap();
+    assert_refused(site.state.apply(&allow("b")), "the other site was promoted");
+    assert!(site.state.apply(&allow("a")).unwrap().is_served_by_target());
 }

@@ -4,6 +4,7 @@ import json
 import os
 import random
 import re
+import shutil
 import signal
 import socket
 import ssl
@@ -237,6 +238,50 @@ def test_iscsi_preemptions(site):
     assert written > 0, "no preemption has met a write"
     print(f"{rounds} preemptions, median {1000 * statistics.median(times):.1f} ms")
     print(f"{written} of {rounds * DEPTH} concurrent writes got in before them")
+
+
+def recover_meta_server(site, backup):
+    url = site.levee("meta", "list")["members"][0]["url"]
+    site.levee("down", "meta-1", "--kill")
+    directory = site.directory / "meta-1"
+    shutil.rmtree(directory)
+    directory.mkdir(0o700)
+    command = [BIN / "levee-metad", "recover", "--from", backup, "--dir", directory, "--id", "1", "--url", url]
+    preview = subprocess.run(command, check=False, capture_output=True, text=True)
+    code = re.search(r"--confirm (\w{8})", preview.stdout + preview.stderr)[1]
+    subprocess.run([*command, "--no-added-nodes", "--confirm", code], check=True, capture_output=True)
+    site.levee("up", "meta-1", "--detach")
+
+
+def test_iscsi_recovery(site, tmp_path):
+    """The recovered state lacks a preemption. Its victim must not write again."""
+    target, a, b = site.targets[0], site.allow("a"), site.allow("b")
+    survivor, victim = connect(a, target), connect(b, target)
+    assert survivor.reserve_out(REGISTER_ANYWAY, 0, 0, 0xA) == victim.reserve_out(REGISTER_ANYWAY, 0, 0, 0xB) == GOOD
+    assert victim.reserve_out(RESERVE, REGISTRANTS_WRITE, 0xB) == victim.write(0, b"b" * BLOCK) == GOOD
+    site.levee("meta", "backup", str(tmp_path / "backup"))
+    assert survivor.reserve_out(PREEMPT, REGISTRANTS_WRITE, 0xA, 0xB) == survivor.write(0, b"a" * BLOCK) == GOOD
+    recover_meta_server(site, tmp_path / "backup")
+
+    doctor = [BIN / "levee", "--dir", site.directory, "doctor"]
+    advice = f"volume allow disk {a['initiator']}"
+    wait_until("advice", lambda: advice in subprocess.run(doctor, check=False, capture_output=True, text=True).stdout)
+    for session in survivor, victim:
+        wait_until("the end of a session", lambda session=session: is_closed(session))
+    assert site.allow("a")["secret"] == a["secret"]
+    with pytest.raises(LoginRefused, match=f"{UNAVAILABLE:#06x}"):
+        Session(b, target.portal)
+    site.levee("volume", "disallow", "disk", b["initiator"])
+    with closing(connect(a, target)) as session:
+        assert session.read(0, BLOCK) == b"a" * BLOCK
+        assert session.reserve_out(PREEMPT, REGISTRANTS_WRITE, 0xA, 0xB) == GOOD
+
+
+def test_iscsi_libvirt_schema(site, tmp_path):
+    initiator, domain = site.allow("a", "--by-name")["initiator"], tmp_path / "domain.xml"
+    command = [BIN / "levee", "--dir", site.directory, "qemu", "disk", "--initiator", initiator, "--libvirt"]
+    domain.write_bytes(subprocess.check_output(command))
+    subprocess.run(["virsh", "--connect", "test:///default", "define", "--validate", domain], check=True)
 
 
 def test_iscsi_strangers(site):

@@ -14,6 +14,7 @@
 //!   ([`crate::cluster::found_chunks`]). Otherwise its volume is held: not opened, before an operator has accepted the
 //!   loss. *Else that part would read as zeros.*
 //! - Rollbacks and deletions of snapshots are repeated from what disks have recorded: [`crate::cluster::histories`].
+//! - An iSCSI initiator may have been preempted or removed, so its volume waits until an operator has confirmed it.
 //! - Replicas that the state does not know are kept. Only what it knows, and has dropped, is ever on a list of
 //!   deletions.
 //!
@@ -150,6 +151,7 @@ impl State {
         let volumes: Vec<VolumeId> = self.tables.volumes.iter().map(|(id, _)| *id).collect();
         for id in volumes {
             self.forget_reservation(id);
+            self.suspend_initiators(id);
             self.leap_epoch(id);
         }
         let text = "the meta servers' state may be outdated: volumes stay offline until all nodes report their disks";

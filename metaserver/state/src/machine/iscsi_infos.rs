@@ -47,6 +47,15 @@ impl State {
         })
     }
 
+    /// The names of the volumes that wait since a recovery, each with the initiators that are still to be confirmed.
+    pub fn unconfirmed_initiators(&self) -> impl Iterator<Item = (&str, &[String])> {
+        self.index.iscsi.iter().filter_map(|id| {
+            let volume = self.volume(*id)?;
+            let unconfirmed = &volume.iscsi.as_ref()?.unconfirmed[..];
+            (!unconfirmed.is_empty()).then_some((volume.name.as_str(), unconfirmed))
+        })
+    }
+
     pub fn served_by_target(&self, node: NodeId) -> Vec<ServedVolume> {
         let served = |id| Some(ServedVolume { id, tenure: self.volume(id)?.target_attachment()?.tenure() });
         self.attached_volumes(node).filter_map(served).collect()

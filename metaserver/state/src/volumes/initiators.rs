@@ -46,6 +46,7 @@ impl Change for OnVolume<Allow> {
         let found = access.initiators.binary_search_by(|one| one.name.cmp(initiator));
         if let Err(place) = found {
             check_room(name, &access)?;
+            state.check_primary(id, "given to another initiator")?;
             state.check_exportable(id)?;
             let new = InitiatorAccess { name: initiator.clone(), secret: random.clone(), by_name: false };
             access.initiators.insert(place, new);
@@ -60,7 +61,9 @@ impl Change for OnVolume<Allow> {
         if let Some(secret) = &settings.secret {
             entry.secret = secret.clone();
         }
-        if found.is_err() {
+        let is_confirmation = access.unconfirmed.contains(initiator);
+        access.unconfirmed.retain(|other| other != initiator);
+        if found.is_err() || is_confirmation {
             state.tell(EventKind::Volume, name, format!("may be used by {initiator}"));
         }
         state.store_access(id, access)
@@ -112,6 +115,7 @@ impl Change for OnVolume<Disallow> {
         let (id, mut access) = state.access_of(&self.name)?;
         let is_named = |one: &mut InitiatorAccess| self.request.initiator.as_ref().is_none_or(|name| *name == one.name);
         for gone in access.initiators.extract_if(.., is_named) {
+            access.unconfirmed.retain(|other| *other != gone.name);
             state.tell(EventKind::Volume, &self.name, format!("may no longer be used by {}", gone.name));
         }
         if access.initiators.is_empty() {
@@ -175,6 +179,15 @@ impl State {
         // A command that only needs the gateway, such as a backup, goes on with the target's.
         let gives_way = volume.target_attachment().is_some() || volume.temporary_use().is_some_and(|it| it.movable);
         if gives_way { Ok(()) } else { self.check_detached(id, WHAT) }
+    }
+
+    /// The state may be outdated. A host that was fenced in the lost part must not return with its old caches.
+    pub(crate) fn suspend_initiators(&mut self, id: VolumeId) {
+        // The target may have a newer table of reservations in memory.
+        self.end_target_attachment(id);
+        if let Some(access) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.iscsi.as_mut()) {
+            access.unconfirmed = access.initiators.iter().map(|one| one.name.clone()).collect();
+        }
     }
 
     pub(super) fn end_target_attachment(&mut self, id: VolumeId) {

@@ -58,6 +58,12 @@ impl Change for OnVolume<ClaimForTarget> {
         if id != request.volume || access.initiators.is_empty() || earlier != request.replaces {
             return Err(conflict(format!("volume '{name}' has changed meanwhile: try again")));
         }
+        if !access.unconfirmed.is_empty() {
+            return Err(conflict(format!(
+                "the initiators of volume '{name}' may be outdated since the meta servers were recovered: \
+                 `levee doctor` shows how to confirm them"
+            )));
+        }
         state.check_claimable(id, node)?;
         state.set_attachment(id, node, false);
         state.tables.jobs.remove(&id);

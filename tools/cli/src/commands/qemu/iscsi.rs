@@ -50,7 +50,8 @@ impl<'a> ScsiDisk<'a> {
         ])
     }
 
-    /// libvirt takes the secret from one of its own, whose usage is `VOLUME/INITIATOR`.
+    /// libvirt takes the secret from one of its own, whose usage is `VOLUME@INITIATOR`. Its schema allows no slash
+    /// there, and no dot or colon in the user name, which the target ignores.
     pub fn libvirt_disk(&self, volume: &str, device: &str) -> String {
         let (ScsiDisk { portal, target, initiator }, volume) = (self, escape(volume));
         let (host, port) = (portal.ip(), portal.port());
@@ -61,7 +62,7 @@ impl<'a> ScsiDisk<'a> {
   <source protocol='iscsi' name='{target}/0'>
     <host name='{host}' port='{port}'/>
     <initiator><iqn name='{initiator}'/></initiator>
-    <auth username='{initiator}'><secret type='iscsi' usage='{volume}/{initiator}'/></auth>
+    <auth username='levee'><secret type='iscsi' usage='{volume}@{initiator}'/></auth>
   </source>
   <target dev='{device}' bus='scsi'/>
   <shareable/>
