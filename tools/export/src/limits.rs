@@ -6,6 +6,9 @@ use std::time::Duration;
 pub const SECTOR: u64 = 512;
 /// The smallest write that needs no read first, bytes.
 pub const BLOCK: u32 = 4096;
+/// Data buffers that a thread keeps for reuse, and the bytes of the largest.
+pub const MAX_SPARE_BUFFERS: usize = 128;
+pub const MAX_SPARE_LEN: usize = 16 << 10;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
 /// While so many requests are in flight, a server polls for their results, and passes them on in groups of this size.

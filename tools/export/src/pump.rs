@@ -2,6 +2,7 @@
 //!
 //! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
 
+use crate::buffers;
 use crate::data_area::DataArea;
 use crate::limits::{BLOCK, MAX_PAYLOAD, STALL};
 use anyhow::Result;
@@ -188,11 +189,15 @@ impl Pump {
             if let Some(data) = piece.data {
                 // A read is never split.
                 if job.command.kind == Kind::Read {
+                    job.command.data = buffers::take(piece.len);
                     self.front.read_data_area(data, piece.len, &mut job.command.data);
                 }
                 self.area.free(data);
             }
             if job.started.is_none() && job.unconfirmed == 0 {
+                if job.command.kind == Kind::Write {
+                    buffers::recycle(std::mem::take(&mut job.command.data));
+                }
                 drop(self.jobs.remove(piece.job));
             }
         }

@@ -7,6 +7,7 @@ use super::handshake::Stream;
 use super::order::{Connection, Watched};
 use super::resize::Resizer;
 use super::status::Status;
+use crate::buffers;
 use crate::disk::Disk;
 use crate::limits::{MAX_EXTENTS, MAX_PAYLOAD, MIN_CHARGE, STREAM_BUFFER};
 use crate::pump::{Command, Kind, Outcome};
@@ -197,7 +198,8 @@ async fn receive(
         let mut data = Vec::new();
         if request.command == CMD_WRITE {
             ensure!(request.len <= MAX_PAYLOAD, "a write has {} bytes, more than {MAX_PAYLOAD}", request.len);
-            data = vec![0; request.len as usize];
+            data = buffers::take(request.len as usize);
+            data.resize(request.len as usize, 0);
             input.read_exact(&mut data).await?;
         }
         let (replies, payload) = (replies.clone(), data.len());
@@ -223,7 +225,9 @@ async fn send(
         header.clear();
         request.put_reply_header(&mut header, &outcome, structured);
         output.write_all(&header).await?;
-        output.write_all(&outcome.unwrap_or_default()).await?;
+        let data = outcome.unwrap_or_default();
+        output.write_all(&data).await?;
+        buffers::recycle(data);
         budget.add_permits(request.charge() as usize);
         if replies.is_empty() {
             output.flush().await?;

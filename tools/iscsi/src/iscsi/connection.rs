@@ -11,6 +11,7 @@ use crate::limits::{LOGIN_TIME, MAX_IMMEDIATE, MAX_SEGMENT, MAX_UNSENT};
 use crate::scsi::{self, DATA_LOST_IN_TRANSIT, Failure, Request, Response};
 use crate::unit::{Session, Task, Unit};
 use anyhow::{Result, ensure};
+use levee_export::buffers;
 use levee_export::limits::STREAM_BUFFER;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -220,7 +221,10 @@ impl Connection {
     fn respond(&self, command: &Command, response: Response) {
         self.release(&command.0);
         match response.map_err(|failure| (failure.status(), failure)) {
-            Ok(data) => self.with_sender(|sender| command.succeed(sender, &data)),
+            Ok(data) => {
+                self.with_sender(|sender| command.succeed(sender, &data));
+                buffers::recycle(data);
+            }
             Err((Some(status), failure)) => self.with_sender(|sender| command.fail(sender, status, failure)),
             Err((None, _)) => self.session.close(),
         }

@@ -1,6 +1,7 @@
 //! The framing of iSCSI (RFC 7143): a header of 48 bytes, data, and optional digests of both.
 
 use anyhow::{Result, ensure};
+use levee_export::buffers;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 pub const NOP_OUT: u8 = 0x00;
@@ -89,21 +90,28 @@ pub async fn read(input: &mut (impl AsyncRead + Unpin), digests: Digests, max_da
     let mut header = Header([0; 48]);
     input.read_exact(&mut header.0).await?;
     // Additional headers belong to commands that this target does not have.
-    let mut additional = vec![0; 4 * usize::from(header.0[4])];
-    input.read_exact(&mut additional).await?;
+    let additional = read_segment(input, 4 * usize::from(header.0[4])).await?;
     if digests.header {
         let digest = crc32c::crc32c_append(crc32c::crc32c(&header.0), &additional);
         ensure!(input.read_u32_le().await? == digest, "a header does not match its digest");
     }
     let len = header.field(4) as usize & 0xff_ffff;
     ensure!(len <= max_data, "a request has {len} bytes, more than {max_data}");
-    let mut data = vec![0; len.next_multiple_of(4)];
-    input.read_exact(&mut data).await?;
+    let mut data = read_segment(input, len.next_multiple_of(4)).await?;
     if digests.data && len > 0 {
         ensure!(input.read_u32_le().await? == crc32c::crc32c(&data), "data does not match its digest");
     }
     data.truncate(len);
     Ok(Pdu { header, data })
+}
+
+async fn read_segment(input: &mut (impl AsyncRead + Unpin), len: usize) -> std::io::Result<Vec<u8>> {
+    let mut segment = buffers::take(len);
+    if len > 0 {
+        segment.resize(len, 0);
+        input.read_exact(&mut segment).await?;
+    }
+    Ok(segment)
 }
 
 pub fn write(out: &mut Vec<u8>, digests: Digests, header: Header, data: &[u8]) {
