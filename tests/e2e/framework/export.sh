@@ -100,3 +100,9 @@ socket_iops() {
     "$BIN/levee-bench" --socket "$(levee --json volume attach "$1" --node node-1 | jq -r .socket)" \
         --qd 32 --size 64M --time 3 --json | jq '.iops | floor'
 }
+
+# ratio A B: the median and range of column A divided by column B, over the JSON arrays in $WORK/rounds.
+ratio() {
+    jq -rs --argjson a "$1" --argjson b "$2" 'map(.[$a] / .[$b] * 100 | round / 100) | sort |
+        "\(.[length / 2 | floor]) (\(first) to \(last))"' "$WORK/rounds"
+}
