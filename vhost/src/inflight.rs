@@ -268,8 +268,7 @@ impl InflightQueue {
 
     /// Where the entry of `head` begins.
     fn entry(&self, head: u16) -> Result<usize, InflightError> {
-        let known = head < self.queue_size;
-        known.then(|| HEADER_LEN + ENTRY_LEN * usize::from(head)).ok_or(InflightError::Access)
+        if head < self.queue_size { Ok(HEADER_LEN + ENTRY_LEN * usize::from(head)) } else { Err(InflightError::Access) }
     }
 
     /// Takes the region up for a ring of `ring_size` whose used index is `ring_used_idx`.

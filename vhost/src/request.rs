@@ -151,7 +151,35 @@ fn unsupported<T>(why: &'static str) -> Result<T, Fault> {
 }
 
 /// Reads a request from the pieces of its chain, for a disk of `capacity` bytes.
+#[inline]
 pub(crate) fn parse(mem: &GuestRegions, chain: &[Segment], capacity: u64) -> Result<Request, Refusal> {
+    match parse_usual(mem, chain, capacity) {
+        Some(request) => Ok(request),
+        None => parse_any(mem, chain, capacity),
+    }
+}
+
+/// A valid read or write whose header and status have their own descriptors, as common drivers send them.
+#[inline]
+fn parse_usual(mem: &GuestRegions, chain: &[Segment], capacity: u64) -> Option<Request> {
+    let [header, data @ .., status] = chain else { return None };
+    if header.writable || header.len as usize != HEADER_LEN || !status.writable || status.len != 1 {
+        return None;
+    }
+    let [kind, sector] = access::load::<[u64; 2]>(mem, header.addr)?.map(u64::from_le);
+    let (offset, len) = data_range(sector, data, capacity).ok()?;
+    let (operation, writable) = match kind as u32 {
+        VIRTIO_BLK_T_IN => (Operation::Read { offset, len }, true),
+        VIRTIO_BLK_T_OUT => (Operation::Write { offset, len }, false),
+        _ => return None,
+    };
+    let is_valid = |s: &Segment| s.writable == writable && access::contains(mem, s.addr, s.len as usize);
+    (data.iter().all(is_valid) && access::contains(mem, status.addr, 1))
+        .then(|| Request { piece: Piece { operation, data: data.iter().copied().collect() }, status_at: status.addr })
+}
+
+#[inline(never)]
+fn parse_any(mem: &GuestRegions, chain: &[Segment], capacity: u64) -> Result<Request, Refusal> {
     let Some(status_at) = status_address(mem, chain) else {
         return Err(Refusal::unanswerable("the chain has no room for a status"));
     };

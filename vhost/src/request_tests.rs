@@ -57,6 +57,38 @@ fn status_is_the_last_byte_of_the_data() {
 }
 
 #[test]
+fn the_shortcut_agrees_with_the_general_parser() {
+    let segments = |addrs: &[u64], lens: &[u32]| -> Vec<Segment> {
+        let of = |addr| lens.iter().flat_map(move |len| [false, true].map(|writable| segment(addr, *len, writable)));
+        addrs.iter().copied().flat_map(of).collect()
+    };
+    let (end, mut chains) = (MEMORY as u64, Vec::new());
+    let data = segments(&[0x1000, end - 256], &[256, 512]);
+    for header in segments(&[0, end - 8], &[15, 16, 16 + 512]) {
+        for status in segments(&[0x8000, end], &[1, 513]) {
+            chains.push(vec![header, status]);
+            for first in &data {
+                chains.push(vec![header, *first, status]);
+                chains.extend(data.iter().map(|second| vec![header, *first, *second, status]));
+            }
+        }
+    }
+    let mut shortcuts = 0;
+    for kind in [VIRTIO_BLK_T_IN, VIRTIO_BLK_T_OUT, VIRTIO_BLK_T_FLUSH, 1 << 16] {
+        for sector in [3, CAPACITY / SECTOR_SIZE - 1, 1 << 55] {
+            let mem = memory(kind, sector);
+            // The reserved field, in which Linux sends a priority.
+            mem.write_obj(u32::MAX, GuestAddress(4)).unwrap();
+            for chain in &chains {
+                assert_eq!(parse(&mem, chain, CAPACITY), parse_any(&mem, chain, CAPACITY), "{kind} {sector} {chain:?}");
+                shortcuts += usize::from(parse_usual(&mem, chain, CAPACITY).is_some());
+            }
+        }
+    }
+    assert!(shortcuts > 0);
+}
+
+#[test]
 fn refusals() {
     let header = segment(0, 16, false);
     let read = memory(VIRTIO_BLK_T_IN, CAPACITY / 512 - 1);

@@ -18,7 +18,7 @@ pub const BUDGET: &[(&str, Option<[u64; 4]>)] = &[
     ("link", None),
     ("replica", None),
     ("store", None),
-    (DATA_PATH, Some([8_900, 11_800, 12_800, 15_300])),
+    (DATA_PATH, Some([8_600, 11_200, 12_500, 14_700])),
     // These depend on the processor and the C library.
     ("checksums", None),
     ("copies", None),

@@ -2,11 +2,12 @@
 
 use super::entry_set::EntrySet;
 use super::member::Member;
-use super::slots::Slot;
+use super::slots::{Slot, Slots};
 use super::{Chunk, Missing};
 use crate::bitmap::BlockSet;
-use levee_proto::Version;
+use levee_proto::{DiskId, NodeId, Version};
 use std::ops::Range;
+use std::time::Duration;
 
 /// What may be copied to a member in one step.
 pub struct ToCopy {
@@ -29,16 +30,22 @@ fn wanted_and_held(wanted: &BlockSet, source: &Member, version: Version) -> Bloc
 }
 
 impl Chunk {
-    /// Of the members from which guests may read these blocks, the one that `order` puts first.
-    pub fn readable<K: Ord>(
+    /// The best member for a guest's read, except those in `tried`: by the end of its disk's shunning, then one on
+    /// the `local` node.
+    pub fn readable(
         &self,
         blocks: &Range<u32>,
-        is_allowed: impl Fn(Slot) -> bool,
-        order: impl Fn(&Member) -> K,
+        tried: Slots,
+        local: NodeId,
+        shunned_until: impl Fn(DiskId) -> Option<Duration>,
     ) -> Option<Slot> {
         let state = self.state.borrow();
-        let fit = |(slot, m): &(Slot, &Member)| is_allowed(*slot) && m.is_readable(blocks);
-        state.present().filter(fit).min_by_key(|(_, m)| order(m)).map(|(slot, _)| slot)
+        let fit = |(slot, m): &(Slot, &Member)| !tried.contains(*slot) && m.is_readable(blocks);
+        let mut locals = state.present().filter(|(_, m)| m.place.node == local).filter(fit);
+        let rank = |(_, m): &(Slot, &Member)| (shunned_until(m.place.disk), m.place.node != local);
+        // Nothing ranks before such a member, so most reads examine no other.
+        let best = locals.find(|(_, m)| shunned_until(m.place.disk).is_none());
+        best.or_else(|| state.present().filter(fit).min_by_key(rank)).map(|(slot, _)| slot)
     }
 
     /// All members, if guests may read these blocks from each of them.

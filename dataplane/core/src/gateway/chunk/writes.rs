@@ -35,16 +35,20 @@ impl Writes {
 
     /// Adds a write, unless it is among them.
     pub fn insert(&mut self, op: &Rc<WriteOp>) {
-        if let Err(at) = self.find(op.seq) {
+        if self.0.back().is_none_or(|last| last.seq < op.seq) {
+            self.0.push_back(op.clone());
+        } else if let Err(at) = self.find(op.seq) {
             self.0.insert(at, op.clone());
         }
     }
 
     pub fn remove(&mut self, seq: Seq) {
-        if let Ok(at) = self.find(seq) {
+        if self.0.front().is_some_and(|first| first.seq == seq) {
+            self.0.pop_front();
+        } else if let Ok(at) = self.find(seq) {
             self.0.remove(at);
         }
-        if self.0.is_empty() {
+        if self.0.is_empty() && self.0.capacity() > KEPT {
             self.0.shrink_to(KEPT);
         }
     }

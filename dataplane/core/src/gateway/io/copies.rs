@@ -1,7 +1,7 @@
 //! Reading what the volume itself has, from one of its copies.
 
 use super::Reader;
-use crate::gateway::chunk::{Chunk, Member, RoundTrip, Slot, Slots, Swap};
+use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
@@ -66,9 +66,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
     /// The same, but `tried` stays as it is.
     pub fn readable(&self, chunk: &Chunk, blocks: &Range<u32>, tried: Slots) -> Option<Slot> {
-        let node = self.volume.node;
-        let order = |m: &Member| (self.peers.shunned_until(m.place.disk), m.place.node != node);
-        chunk.readable(blocks, |slot| !tried.contains(slot), order)
+        chunk.readable(blocks, tried, self.volume.node, |disk| self.peers.shunned_until(disk))
     }
 
     /// Reads from `first` or, when that is late, from another that was not `tried` yet.
