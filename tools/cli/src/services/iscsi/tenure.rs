@@ -52,6 +52,7 @@ impl TargetTenure {
     }
 
     async fn connect(&self, volume: &VolumeInfo) -> Result<Disk> {
+        timeout(GATEWAY_TIME, self.wait_for_directory()).await.context("the meta servers do not respond")?;
         let (meta, bar) = (&self.watcher.meta, ProgressBar::hidden());
         let socket = wait_served(meta, volume, GATEWAY_TIME, &bar, Unserved::IsDetached).await?.socket;
         let context = format!("cannot use {socket}: {} must run on this host", self.watcher.node);
@@ -63,6 +64,13 @@ impl TargetTenure {
             }
         });
         disk.await?.context(context)
+    }
+
+    /// An initiator that was removed before the claim must not get a session from an older directory.
+    async fn wait_for_directory(&self) {
+        while self.watcher.refresh().await.is_err() {
+            sleep(POLL_PAUSE).await;
+        }
     }
 
     async fn lost(&self) -> anyhow::Error {
