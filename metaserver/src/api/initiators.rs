@@ -1,27 +1,39 @@
 //! Who may use a volume over iSCSI.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Path};
+use super::extract::{Answer, Body, Path, Query};
 use super::volumes::change;
 use crate::error::Error;
 use levee_meta_state::{Allow, Disallow, OnVolume};
 use levee_proto::api::*;
+use serde::Deserialize;
+use utoipa::IntoParams;
 use uuid::Uuid;
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct Confirmation {
+    /// Also confirm the initiator after a recovery of the meta servers. This is an operator's decision.
+    confirm: Option<bool>,
+}
 
 /// Let an iSCSI initiator use a volume
 ///
 /// The response has its CHAP secret. A second initiator is refused unless the volume is shared.
 #[utoipa::path(put, path = "/v1/volumes/{name}/initiators/{initiator}", tag = "iscsi", operation_id = "allow_initiator",
     request_body = AllowInitiator,
-    params(("name" = String, Path, description = "The volume"), ("initiator" = String, Path, description = "Its name")),
+    params(("name" = String, Path, description = "The volume"), ("initiator" = String, Path, description = "Its name"),
+        Confirmation),
     responses((status = 200, body = IscsiLogin)))]
 pub async fn allow(
     call: Call,
     Path((name, initiator)): Path<(String, String)>,
+    Query(query): Query<Confirmation>,
     Body(settings): Body<AllowInitiator>,
 ) -> Result<Answer<IscsiLogin>, Error> {
     let initiator = initiator.to_ascii_lowercase();
-    let request = Allow { initiator: initiator.clone(), settings, random: random_secret() };
+    let confirms = query.confirm.unwrap_or(false);
+    let request = Allow { initiator: initiator.clone(), settings, random: random_secret(), confirms };
     let Answer(volume) = change(&call, OnVolume { name: name.clone(), request }).await?;
     let login = call.replicated.read(|state| state.iscsi_login(&name, &initiator))?;
     Ok(Answer(IscsiLogin { portals: volume.iscsi.map(|iscsi| iscsi.portals).unwrap_or_default(), ..login }))

@@ -26,11 +26,13 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             .doing("to remove the portal, start the target once more, and stop it")
     }));
     all.extend(view.state.unconfirmed_initiators().take(MAX_CONDITIONS).map(|(name, initiators)| {
-        let (all, first) = (initiators.join(", "), &initiators[0]);
-        let text = format!("volume {name} is not served over iSCSI: since a recovery, nobody has confirmed {all}");
+        let (list, initiator) = (initiators.join(", "), &initiators[0]);
+        let text = format!("volume {name} is not served over iSCSI: since a recovery, nobody has confirmed {list}");
         condition(EventKind::Volume, name.to_string(), ConditionWord::Unserved, Severity::Error, text)
-            .doing(format!("remove each host that was fenced or removed, as in `levee volume disallow {name} {first}`"))
-            .doing(format!("then confirm each of the others, as in `levee volume allow {name} {first}`"))
+            .doing("stop the applications on these hosts, because the reservations may be outdated too")
+            .doing(format!("if {initiator} was fenced or removed, run `levee volume disallow {name} {initiator}`"))
+            .doing(format!("otherwise run `levee volume allow {name} {initiator}`; decide so for each initiator"))
+            .doing(format!("then check the keys in `levee volume show {name}`, and preempt the outdated ones"))
     }));
     if view.state.has_initiators() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
         let text = "volumes have iSCSI initiators, but no target can open a volume".to_string();

@@ -81,6 +81,9 @@ pub fn volume(view: &View<'_>, volume: &VolumeInfo) -> String {
     if view.state.is_blocked(volume.id) {
         status.push_str(", blocked");
     }
+    if view.state.volume(volume.id).and_then(|it| it.iscsi.as_ref()).is_some_and(|it| !it.unconfirmed.is_empty()) {
+        status.push_str(", initiators unconfirmed");
+    }
     if volume.job.as_ref().is_some_and(|job| job.kind == JobKind::Import) {
         status.push_str(", import unfinished");
     }

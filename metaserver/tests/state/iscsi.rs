@@ -16,7 +16,7 @@ fn on<R>(name: &str, request: R) -> OnVolume<R> {
 
 fn allow(host: usize) -> Allow {
     let random = ChapSecret(format!("random-secret-{host}"));
-    Allow { initiator: format!("iqn.2026-01.test:{host}"), settings: AllowInitiator::default(), random }
+    Allow { initiator: format!("iqn.2026-01.test:{host}"), settings: AllowInitiator::default(), random, confirms: true }
 }
 
 /// Three nodes of this release, and the volume `v` with one initiator.
@@ -96,6 +96,8 @@ fn after_each_recovery_a_volume_waits_until_all_its_initiators_are_confirmed_or_
         assert_eq!(kind(store(&mut state, tenure, table(1, 1))), ProblemKind::Fenced);
         state.apply(&on("v", Allow { random: allow(7).random, ..allow(0) })).unwrap();
         assert_eq!(state.iscsi_login("v", &allow(0).initiator).unwrap().secret, allow(0).random);
+        // A driver fetches the secret in this way.
+        state.apply(&on("v", Allow { confirms: false, ..allow(1) })).unwrap();
         assert_eq!(Vec::from_iter(state.unconfirmed_initiators()), [("v", &[allow(1).initiator][..])]);
         assert_eq!(kind(claim(&mut state, "n1")), ProblemKind::Conflict);
         state.apply(&on("v", Disallow { initiator: Some(allow(1).initiator) })).unwrap();

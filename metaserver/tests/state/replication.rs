@@ -180,7 +180,10 @@ fn a_superseded_site_keeps_its_initiators_and_accepts_no_new_one() {
     let mut site = Site::primary();
     let allow = |host: &str| {
         let (initiator, random) = (format!("iqn.2026-01.test:{host}"), ChapSecret("random-secret".into()));
-        OnVolume { name: "v".into(), request: Allow { initiator, settings: Default::default(), random } }
+        OnVolume {
+            name: "v".into(),
+            request: Allow { initiator, settings: Default::default(), random, confirms: false },
+        }
     };
     for node in 1..=3 {
         let request = node_named(&format!("n{node}"), 100 + node, &[(1000 + node, 100)]);

@@ -34,6 +34,7 @@ def check_all_advice_is_understood(directory, closed_port):
     code = "".join(line for path in SOURCES for line in path.read_text().splitlines(True) if "//" not in line[:8])
     commands = set(commands_in(re.sub(r"\\\n *", "", code)))
     assert len(commands) > 30
+    commands = {command.replace("{initiator}", "iqn.2026-01.test:a") for command in commands}
     filled = [re.sub(r"\{\w*\}", "1", command.replace("{option}", " --node 1")) for command in commands]
     results = [paste(command, directory, LEVEE_CLUSTER=f"http://127.0.0.1:{closed_port}") for command in filled]
     assert [done.args for done in results if done.returncode == WRONG_USAGE] == []

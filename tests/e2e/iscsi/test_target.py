@@ -12,6 +12,7 @@ import statistics
 import struct
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPSConnection
 
@@ -264,14 +265,21 @@ def test_iscsi_recovery(site, tmp_path):
     recover_meta_server(site, tmp_path / "backup")
 
     doctor = [BIN / "levee", "--dir", site.directory, "doctor"]
-    advice = f"volume allow disk {a['initiator']}"
+    advice = f"nobody has confirmed {a['initiator']}, {b['initiator']}"
     wait_until("advice", lambda: advice in subprocess.run(doctor, check=False, capture_output=True, text=True).stdout)
     for session in survivor, victim:
         wait_until("the end of a session", lambda session=session: is_closed(session))
     assert site.allow("a")["secret"] == a["secret"]
+    assert "initiators unconfirmed" in site.show()["status"]
     with pytest.raises(LoginRefused, match=f"{UNAVAILABLE:#06x}"):
         Session(b, target.portal)
-    site.levee("volume", "disallow", "disk", b["initiator"])
+    # The removal opens the volume, while the victim keeps trying.
+    with ThreadPoolExecutor() as pool:
+        removal = pool.submit(site.levee, "volume", "disallow", "disk", b["initiator"])
+        while not removal.done():
+            with pytest.raises(LoginRefused):
+                Session(b, target.portal)
+        removal.result()
     with closing(connect(a, target)) as session:
         assert session.read(0, BLOCK) == b"a" * BLOCK
         assert session.reserve_out(PREEMPT, REGISTRANTS_WRITE, 0xA, 0xB) == GOOD

@@ -19,6 +19,9 @@ pub struct Allow {
     pub settings: AllowInitiator,
     /// For a new initiator whose settings have no secret.
     pub random: ChapSecret,
+    /// An operator confirms the initiator after a recovery. Drivers do not: they know nothing of preemptions.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub confirms: bool,
 }
 
 impl Change for OnVolume<Allow> {
@@ -27,7 +30,7 @@ impl Change for OnVolume<Allow> {
     const TAKES_KEY: bool = false;
 
     fn validate(&self) -> Result<(), Problem> {
-        let Allow { initiator, settings, random } = &self.request;
+        let Allow { initiator, settings, random, .. } = &self.request;
         validate_initiator(initiator)?;
         settings.secret.iter().chain([random]).try_for_each(ChapSecret::check).map_err(invalid)
     }
@@ -41,7 +44,7 @@ impl Change for OnVolume<Allow> {
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
-        let (name, Allow { initiator, settings, random }) = (&self.name, &self.request);
+        let (name, Allow { initiator, settings, random, confirms }) = (&self.name, &self.request);
         let (id, mut access) = state.access_of(name)?;
         let found = access.initiators.binary_search_by(|one| one.name.cmp(initiator));
         if let Err(place) = found {
@@ -61,8 +64,7 @@ impl Change for OnVolume<Allow> {
         if let Some(secret) = &settings.secret {
             entry.secret = secret.clone();
         }
-        let is_confirmation = access.unconfirmed.contains(initiator);
-        access.unconfirmed.retain(|other| other != initiator);
+        let is_confirmation = access.unconfirmed.extract_if(.., |other| *confirms && other == initiator).count() > 0;
         if found.is_err() || is_confirmation {
             state.tell(EventKind::Volume, name, format!("may be used by {initiator}"));
         }

@@ -9,6 +9,11 @@ impl MetaClient {
         self.call(Method::PUT, &format!("/v1/volumes/{name}/initiators/{initiator}"), Some(request)).await
     }
 
+    /// The same for an operator, whose command also confirms the initiator after a recovery.
+    pub async fn confirm_initiator(&self, name: &str, initiator: &str, request: &AllowInitiator) -> Result<IscsiLogin> {
+        self.call(Method::PUT, &format!("/v1/volumes/{name}/initiators/{initiator}?confirm=true"), Some(request)).await
+    }
+
     /// `None`: all of them.
     pub async fn disallow_initiator(&self, name: &str, initiator: Option<&str>) -> Result<VolumeInfo> {
         let one = initiator.map(|initiator| format!("/{initiator}")).unwrap_or_default();

@@ -18,7 +18,7 @@ pub async fn allow(meta: &MetaClient, args: &Allow, out: &Output) -> Result<()> 
     }
     let secret = args.secret_file.as_deref().map(read_secret).transpose()?;
     let request = AllowInitiator { secret, by_name: args.by_name };
-    let login = meta.allow_initiator(&args.name, &args.initiator, &request).await?;
+    let login = meta.confirm_initiator(&args.name, &args.initiator, &request).await?;
     if let Some(path) = &args.save_secret {
         let advice = || format!("the initiator is allowed, but its secret cannot be written to {}", path.display());
         // Without a newline, which QEMU would take for a part of the secret.

@@ -12,7 +12,7 @@ pub struct IscsiAccess {
     /// That of the last claim by a target.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenure: Option<u64>,
-    /// Initiators that nobody has allowed or removed since a recovery. While there are any, no target gets the volume.
+    /// Initiators not yet confirmed or removed since a recovery. While there are any, no target gets the volume.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unconfirmed: Vec<String>,
 }
