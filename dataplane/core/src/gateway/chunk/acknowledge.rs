@@ -85,7 +85,9 @@ impl Chunk {
         let state = self.state.borrow();
         // A successor does not fence the members of a chunk that was freed or packed.
         let may_be_gone = self.closing.get() || self.swap.get() != Swap::None || state.stage == Stage::Freed;
-        state.nodes_of(accepted) + usize::from(crate::mutant!("a read is confirmed by one copy too few")) >= min_copies
+        let needed = min_copies - usize::from(crate::mutant!("a read is confirmed by one copy too few"));
+        accepted.len() >= needed
+            && state.nodes_of(accepted) >= needed
             && (accepted.covers(state.attested) || crate::mutant!("attested copies need not confirm a read"))
             && (!may_be_gone || crate::mutant!("a closed chunk confirms reads"))
     }

@@ -8,16 +8,16 @@
 
 use super::confirm_epoch::Confirmations;
 use crate::gateway::chunk::{Chunk, Completed, Slot, Slots};
-use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{Peers, Ticket, Waits, hedged};
+use crate::gateway::cluster::{Answer, Cluster};
+use crate::gateway::peers::{Peers, ProbeResponses, SentProbe, Ticket};
 use crate::gateway::volume::{Stopped, Volume};
 use crate::ports::{Completer, Runtime};
-use crate::sync::{Event, oneshot, timeout, yield_now};
+use crate::sync::{Event, timeout, yield_now};
 use levee_proto::DiskId;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::future::{Ready, poll_fn};
+use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
@@ -38,13 +38,6 @@ struct Probes {
     is_due: bool,
     is_running: bool,
     is_late: bool,
-}
-
-impl Probes {
-    /// Whether the caller has to send the next probe.
-    fn start_if_due(&mut self) -> bool {
-        self.is_due && !std::mem::replace(&mut self.is_running, true)
-    }
 }
 
 /// A read of the fast path that has its data, and waits for probes.
@@ -80,40 +73,34 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
     /// for as many reads to share it, or until one of them has its data.
     pub fn request(self: &Rc<Self>, chunk: &Rc<Chunk>, have: Slots, busy: usize) -> Option<Ticket> {
         let (live, min_copies) = (chunk.live_slots(), self.volume.min_copies());
-        if !chunk.confirms_read(live, min_copies) {
-            return None;
-        }
         // The same order for all chunks lets their reads share probes.
         let rank = |slot: &Slot| {
             let session = self.peers.session_of(chunk, *slot);
             (session.is_shunned(&self.volume.rt), session.node != self.volume.node, session.disk)
         };
-        let (after, mut all, mut asked) = (self.sent.get(), have, Slots::NONE);
+        let (mut all, mut asked) = (have, Slots::NONE);
         while !chunk.confirms_read(all, min_copies) {
             let slot = live.iter().filter(|slot| !all.contains(*slot)).min_by_key(rank)?;
-            self.ask(chunk, slot, busy);
             (all, asked) = (all.with(slot), asked.with(slot));
         }
+        let after = self.sent.get();
+        asked.iter().for_each(|slot| self.ask(chunk, slot, busy));
         Some(Ticket { after, asked })
     }
 
     /// Completes a read of the fast path once it is confirmed, or has it repeated.
     pub fn complete(self: &Rc<Self>, read: Unconfirmed) {
-        if self.is_confirmed(&read.chunk, read.ticket, Slots::NONE.with(read.served_by)) {
-            return read.completer.complete(read.result);
-        }
         let (after, mut is_expected) = (read.ticket.after, false);
-        for disk in read.ticket.asked.iter().map(|slot| read.chunk.place(slot).disk) {
-            let starts = self.update(disk, |probes| {
+        for slot in read.ticket.asked.iter() {
+            self.update(read.chunk.place(slot).disk, |probes| {
                 probes.is_due |= probes.sent <= after && probes.next.is_some();
-                let starts = probes.start_if_due();
-                is_expected |= probes.is_running && !probes.is_late && probes.accepted <= after;
-                starts
+                is_expected |= (probes.is_running || probes.is_due) && !probes.is_late && probes.accepted <= after;
             });
-            self.spawn_probe_if(starts, disk);
         }
         if is_expected {
             self.waiting.borrow_mut().push(read);
+        } else if self.is_confirmed(&read.chunk, read.ticket, Slots::NONE.with(read.served_by)) {
+            read.completer.complete(read.result);
         }
     }
 
@@ -173,55 +160,64 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
         chunk.confirms_read(accepted, self.volume.min_copies())
     }
 
-    /// A disk has one probe in flight. The reads that begin meanwhile share the next one.
     fn ask(self: &Rc<Self>, chunk: &Rc<Chunk>, slot: Slot, busy: usize) {
-        let disk = chunk.place(slot).disk;
-        let starts = self.update(disk, |probes| {
+        self.update(chunk.place(slot).disk, |probes| {
             (probes.next, probes.readers) = (Some((chunk.clone(), slot)), probes.readers + 1);
             probes.is_due |= probes.readers > busy;
-            probes.start_if_due()
         });
-        self.spawn_probe_if(starts, disk);
     }
 
-    fn spawn_probe_if(self: &Rc<Self>, starts: bool, disk: DiskId) {
-        if starts {
-            self.volume.rt.spawn(self.clone().probe(disk));
+    /// Also starts a probe that is due. A disk has one in flight, and the reads that begin meanwhile share the next.
+    fn update(self: &Rc<Self>, disk: DiskId, change: impl FnOnce(&mut Probes)) {
+        let mut disks = self.disks.borrow_mut();
+        let probes = disks.entry(disk).or_default();
+        change(probes);
+        if probes.is_due && !std::mem::replace(&mut probes.is_running, true) {
+            drop(disks);
+            self.volume.rt.spawn(self.clone().send_probe(disk));
         }
     }
 
-    async fn probe(self: Rc<Self>, disk: DiskId) {
+    async fn send_probe(self: Rc<Self>, disk: DiskId) {
         // A new task may run at once, before the other reads of its batch have begun.
         yield_now().await;
         self.sent.set(self.sent.get() + 1);
-        let (number, (late, is_late)) = (self.sent.get(), oneshot());
-        let next = self.update(disk, |probes| {
+        let (number, mut next) = (self.sent.get(), None);
+        self.update(disk, |probes| {
             (probes.sent, probes.readers, probes.is_due) = (number, 0, false);
-            probes.next.take()
+            next = probes.next.take();
         });
         let (chunk, slot) = next.expect("a probe is due only if a read needs it");
-        let note_late = || {
-            self.peers.shun(&self.peers.session_of(&chunk, slot));
-            self.update(disk, |probes| probes.is_late = true);
-            self.review();
-            None::<Ready<Option<()>>>
-        };
-        let accepted = hedged(self.peers.check_epoch(&chunk, slot, Waits::Guest(late)), is_late, note_late).await;
-        let starts = self.update(disk, |probes| {
-            probes.accepted = accepted.map_or(probes.accepted, |()| number);
+        if !chunk.look(slot, |member| member.is_live()) {
+            return self.end_probe(disk, None);
+        }
+        let session = self.peers.session_of(&chunk, slot);
+        self.peers.start_probe(SentProbe { chunk, slot, session, number }, self.clone());
+    }
+
+    /// `accepted`: the probe's number, if the disk has accepted it.
+    fn end_probe(self: &Rc<Self>, disk: DiskId, accepted: Option<u64>) {
+        self.update(disk, |probes| {
+            probes.accepted = accepted.unwrap_or(probes.accepted);
             (probes.is_running, probes.is_late) = (false, accepted.is_none());
-            probes.start_if_due()
         });
-        self.spawn_probe_if(starts, disk);
         self.review();
         self.accepted.notify();
     }
 
-    fn update<T>(&self, disk: DiskId, change: impl FnOnce(&mut Probes) -> T) -> T {
-        change(self.disks.borrow_mut().entry(disk).or_default())
-    }
-
     fn review(self: &Rc<Self>) {
         self.waiting.take().into_iter().for_each(|read| self.complete(read));
+    }
+}
+
+impl<R: Runtime, C: Cluster> ProbeResponses for ReadConfirmer<R, C> {
+    fn take(self: Rc<Self>, probe: SentProbe, response: Answer) {
+        self.end_probe(probe.session.disk, self.peers.check_probe(&probe, response).then_some(probe.number));
+    }
+
+    fn late(self: Rc<Self>, probe: &SentProbe) {
+        self.peers.shun(&probe.session);
+        self.update(probe.session.disk, |probes| probes.is_late = true);
+        self.review();
     }
 }

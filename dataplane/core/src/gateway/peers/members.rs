@@ -1,6 +1,6 @@
 //! What is asked of one member of a chunk.
 
-use super::session::{Call, ReadResponses, Recipient, SentRead, SentWrite, WriteAnswers};
+use super::session::{Call, ProbeResponses, ReadResponses, Recipient, SentProbe, SentRead, SentWrite, WriteAnswers};
 use super::window::cost;
 use super::{Harmless, PeerError, Peers, Permit, Session, Waits};
 use crate::bitmap::BlockSet;
@@ -276,12 +276,22 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         drop(self.scan_unless(Harmless::None, chunk, slot, 0..0, Waits::Guests).await);
     }
 
-    /// `Some` if the member's disk still accepts this epoch. A scan beyond the last block loads nothing.
-    pub async fn check_epoch(self: &Rc<Self>, chunk: &Chunk, slot: Slot, waits: Waits) -> Option<()> {
-        if !chunk.look(slot, |member| member.is_live()) {
-            return None;
-        }
-        self.scan(chunk, slot, BLOCKS_PER_CHUNK..BLOCKS_PER_CHUNK, waits).await.ok().map(drop)
+    /// Asks whether the member's disk still accepts this epoch. A scan beyond the last block loads nothing. `prober`
+    /// gets the response, never inside this call.
+    pub fn start_probe(self: &Rc<Self>, probe: SentProbe, prober: Rc<dyn ProbeResponses>) {
+        let (session, target) = (probe.session.clone(), self.target(&probe.chunk, probe.slot));
+        let request = Request::Scan { target, block: BLOCKS_PER_CHUNK, count: 0 };
+        let call = Call::new(self.volume.rt.recently(), Waits::Guests, Recipient::Prober(prober, probe));
+        self.send(call, &session, self.core_of(&target, &session), request, Bytes::new());
+    }
+
+    /// Whether a probe's response says that the epoch is accepted.
+    pub fn check_probe(&self, SentProbe { chunk, slot, session, .. }: &SentProbe, response: Answer) -> bool {
+        let check = |(reply, _)| match reply {
+            Reply::Scan { .. } => Ok(()),
+            _ => Err(self.wrong(session, "a probe")),
+        };
+        self.accept(session, Some((chunk, *slot)), Harmless::All, "a probe", response).and_then(check).is_ok()
     }
 
     async fn scan_unless(

@@ -20,7 +20,9 @@ pub use disks::{ByCore, Named};
 pub use fragments::OpenFragment;
 pub use hedge::hedged;
 pub use members::{Blocks, Scanned, Tally, is_answer, waits_for, with_data};
-pub use session::{ReadResponses, SentRead, SentWrite, Session, Ticket, Waits, WriteAnswers};
+pub use session::{
+    ProbeResponses, ReadResponses, SentProbe, SentRead, SentWrite, Session, Ticket, Waits, WriteAnswers,
+};
 pub use window::Permit;
 
 use super::chunk::{Chunk, Slot, Swap};

@@ -80,11 +80,27 @@ pub trait ReadResponses {
     fn late(&self, read: &mut SentRead);
 }
 
+/// A probe on its way to one member.
+pub struct SentProbe {
+    pub chunk: Rc<Chunk>,
+    pub slot: Slot,
+    pub session: Rc<Session>,
+    pub number: u64,
+}
+
+/// Takes the responses to probes.
+pub trait ProbeResponses {
+    fn take(self: Rc<Self>, probe: SentProbe, response: Answer);
+    /// Called while the response is overdue. It must not send requests.
+    fn late(self: Rc<Self>, probe: &SentProbe);
+}
+
 /// Who gets the answer to a request.
 pub(super) enum Recipient {
     Task(Sender<Answer>),
     Writer(Rc<dyn WriteAnswers>, SentWrite),
     Reader(Rc<dyn ReadResponses>, SentRead),
+    Prober(Rc<dyn ProbeResponses>, SentProbe),
 }
 
 impl Recipient {
@@ -94,6 +110,7 @@ impl Recipient {
             Recipient::Task(task) => task.send(answer),
             Recipient::Writer(writer, write) => writer.take(write, answer),
             Recipient::Reader(reader, read) => reader.take(read, answer),
+            Recipient::Prober(prober, probe) => prober.take(probe, answer),
         }
     }
 }
@@ -229,6 +246,8 @@ impl Session {
                 late.send(());
             } else if let Recipient::Reader(reader, read) = &mut call.recipient {
                 reader.late(read);
+            } else if let Recipient::Prober(prober, probe) = &call.recipient {
+                prober.clone().late(probe);
             }
         }
     }
