@@ -8,12 +8,22 @@ thread_local! {
 }
 
 /// An empty buffer with room for `len` bytes.
-pub fn take(len: usize) -> Vec<u8> {
+pub(crate) fn take(len: usize) -> Vec<u8> {
     let spare = (1..=MAX_SPARE_LEN).contains(&len).then(|| SPARE.with_borrow_mut(Vec::pop)).flatten();
     spare.filter(|buffer| buffer.capacity() >= len).unwrap_or_else(|| Vec::with_capacity(len))
 }
 
-/// Keeps a buffer for [`take`], or frees it.
+/// A buffer of `len` zeros. A large one gets fresh pages, which need not be cleared.
+pub fn zeroed(len: usize) -> Vec<u8> {
+    if len > MAX_SPARE_LEN {
+        return vec![0; len];
+    }
+    let mut buffer = take(len);
+    buffer.resize(len, 0);
+    buffer
+}
+
+/// Keeps a buffer for reuse, or frees it.
 pub fn recycle(mut buffer: Vec<u8>) {
     SPARE.with_borrow_mut(|spare| {
         if (1..=MAX_SPARE_LEN).contains(&buffer.capacity()) && spare.len() < MAX_SPARE_BUFFERS {
@@ -34,6 +44,14 @@ mod tests {
         assert_eq!((reused.len(), reused.capacity()), (0, 4096));
         recycle(reused);
         assert!(take(8192).capacity() >= 8192);
+    }
+
+    #[test]
+    fn a_zeroed_buffer_shows_no_earlier_data() {
+        for len in [0, 512, MAX_SPARE_LEN + 1] {
+            recycle(vec![7; 4096]);
+            assert_eq!(zeroed(len), vec![0; len]);
+        }
     }
 
     #[test]

@@ -198,8 +198,7 @@ async fn receive(
         let mut data = Vec::new();
         if request.command == CMD_WRITE {
             ensure!(request.len <= MAX_PAYLOAD, "a write has {} bytes, more than {MAX_PAYLOAD}", request.len);
-            data = buffers::take(request.len as usize);
-            data.resize(request.len as usize, 0);
+            data = buffers::zeroed(request.len as usize);
             input.read_exact(&mut data).await?;
         }
         let (replies, payload) = (replies.clone(), data.len());

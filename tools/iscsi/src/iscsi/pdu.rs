@@ -106,11 +106,8 @@ pub async fn read(input: &mut (impl AsyncRead + Unpin), digests: Digests, max_da
 }
 
 async fn read_segment(input: &mut (impl AsyncRead + Unpin), len: usize) -> std::io::Result<Vec<u8>> {
-    let mut segment = buffers::take(len);
-    if len > 0 {
-        segment.resize(len, 0);
-        input.read_exact(&mut segment).await?;
-    }
+    let mut segment = buffers::zeroed(len);
+    input.read_exact(&mut segment).await?;
     Ok(segment)
 }
 

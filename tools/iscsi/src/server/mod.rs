@@ -52,7 +52,7 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
             Some(login) = logins.join_next() => {
                 let Ok(Ok(Ok(Some((mut stream, applicant))))) = login else { continue };
                 if sessions.len() < max_sessions {
-                    spawn_session(&mut sessions, stream, applicant, units.clone());
+                    sessions.spawn_local(attend(stream, applicant, units.clone()));
                 } else {
                     eprintln!("levee: a login was refused: there are {max_sessions} sessions; see --max-connections");
                     let mut sender = Applicant::refuse(applicant, Status::OutOfResources);
@@ -71,12 +71,6 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
             },
         }
     }
-}
-
-/// Not inlined, so that a session's code is compiled in this crate, which is optimized for speed.
-#[inline(never)]
-fn spawn_session(sessions: &mut JoinSet<Result<()>>, stream: TcpStream, applicant: Applicant, units: Rc<Units>) {
-    sessions.spawn_local(attend(stream, applicant, units));
 }
 
 async fn log_in(mut stream: TcpStream, cluster: Rc<dyn Cluster>) -> Result<Option<(TcpStream, Applicant)>> {
