@@ -4,6 +4,7 @@
 //! second data path, and a restart of the storage daemon is only a pause. This crate knows nothing about clusters.
 #![deny(unsafe_code)]
 
+mod batching;
 pub mod buffers;
 mod data_area;
 pub mod device;

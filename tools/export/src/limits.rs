@@ -11,14 +11,12 @@ pub const MAX_SPARE_BUFFERS: usize = 128;
 pub const MAX_SPARE_LEN: usize = 16 << 10;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
-/// While so many requests are in flight, a server polls for their results, and passes them on in groups of this size.
-pub const POLL_GROUP: usize = 8;
-/// The time of polling that each of them earns, and the most that can be saved up.
-pub const POLL_PER_REQUEST: Duration = Duration::from_micros(20);
-pub const MAX_POLL: Duration = Duration::from_micros(500);
-/// If giving way to other threads takes longer than the first, polling stops for the second.
-pub const SLOW_YIELD: Duration = Duration::from_millis(1);
-pub const POLL_PAUSE: Duration = Duration::from_millis(50);
+/// A server receives requests in batches while so many reads are in flight.
+pub const BATCH_READS: usize = 6;
+/// How long no other disk of its thread must have been used before that.
+pub const BATCH_SOLITUDE: Duration = Duration::from_millis(20);
+/// How long it then ignores its clients, at most. Much shorter timers cost more than batching saves.
+pub const MAX_BATCH_WAIT: Duration = Duration::from_millis(2);
 /// How long requests may make no progress before their route counts as stalled.
 pub const STALL: Duration = Duration::from_millis(900);
 /// How often a disk's thread looks for a new route while it has no socket.

@@ -2,6 +2,7 @@
 //!
 //! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
 
+use crate::batching::Step;
 use crate::buffers;
 use crate::data_area::DataArea;
 use crate::limits::{BLOCK, MAX_PAYLOAD, STALL};
@@ -111,6 +112,8 @@ pub struct Pump {
     /// Jobs that have begun, with their numbers in the order of arrival.
     jobs: Slab<(u64, Job)>,
     arrivals: u64,
+    /// The reads in flight.
+    reads: usize,
     /// The job of which pieces are still to be started.
     current: Option<usize>,
     slots: Vec<Option<Piece>>,
@@ -127,6 +130,7 @@ impl Pump {
             front,
             jobs: Slab::new(),
             arrivals: 0,
+            reads: 0,
             current: None,
             slots: vec![None; MAX_SLOTS],
             completions: Vec::new(),
@@ -156,17 +160,13 @@ impl Pump {
         Ok(())
     }
 
-    /// The same for up to `most` requests, without a system call that could block. Returns how many have ended.
-    pub fn step(&mut self, waiting: &mut VecDeque<Job>, most: usize) -> Result<usize> {
+    /// The same without a system call that could block.
+    pub fn step(&mut self, waiting: &mut VecDeque<Job>) -> Result<Step> {
         self.start(waiting);
-        self.front.take_completions(&mut self.completions, most)?;
-        let ended = self.completions.len();
+        self.front.take_completions(&mut self.completions)?;
+        let (ended, reads) = (self.completions.len(), self.reads);
         self.finish();
-        Ok(ended)
-    }
-
-    pub fn in_flight(&self) -> usize {
-        self.jobs.len()
+        Ok(Step { ended, in_flight: self.jobs.len(), reads })
     }
 
     fn start(&mut self, waiting: &mut VecDeque<Job>) {
@@ -189,6 +189,7 @@ impl Pump {
             if let Some(data) = piece.data {
                 // A read is never split.
                 if job.command.kind == Kind::Read {
+                    self.reads -= 1;
                     job.command.data = buffers::take(piece.len);
                     self.front.read_data_area(data, piece.len, &mut job.command.data);
                 }
@@ -235,6 +236,7 @@ impl Pump {
         };
         self.front.submit_at(tag, operation, data);
         self.slots[tag.slot] = Some(piece);
+        self.reads += usize::from(kind == Kind::Read);
         job.unconfirmed += 1;
         job.started = Some(at + len).filter(|started| *started < job.command.len);
         self.current = job.started.map(|_| key);

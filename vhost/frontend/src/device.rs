@@ -208,10 +208,16 @@ impl FrontEnd {
     /// Hands a request to the device. `tag` is what [`FrontEnd::free_slot`] gave last for the queue.
     pub fn submit(&mut self, tag: Tag, operation: Operation, shape: Shape) {
         assert!(operation.data_len() <= self.options.max_data, "more data than a slot holds");
-        self.publish(tag, self.layout.slot(tag.queue, tag.slot), operation, shape);
+        let place = self.layout.slot(tag.queue, tag.slot);
+        if let Operation::Read { len, .. } = operation {
+            // Data that the device failed to deliver must not look like an earlier, right answer.
+            self.memory.fill(place.data, len, 0xa5);
+        }
+        self.publish(tag, place, operation, shape);
     }
 
     /// Like [`FrontEnd::submit`], with the data at an offset in the data area instead of in the slot's own buffer.
+    /// The buffer of a read keeps its old content until the device fills it.
     pub fn submit_at(&mut self, tag: Tag, operation: Operation, at: usize) {
         let data = self.in_data_area(at, operation.data_len());
         self.publish(tag, SlotPlace { data, ..self.layout.slot(tag.queue, tag.slot) }, operation, Shape::default());
@@ -225,10 +231,6 @@ impl FrontEnd {
         self.memory.write(place.status, &[STATUS_NONE]);
         if let Some(range) = operation.range() {
             self.memory.write(place.range, &range);
-        }
-        if let Operation::Read { len, .. } = operation {
-            // Data that the device failed to deliver must not look like an earlier, right answer.
-            self.memory.fill(place.data, len, 0xa5);
         }
         let head = tag.slot as u16 * SLOT_DESCRIPTORS;
         let mut chain = operation.chain(&self.layout, &place, shape.pieces);
@@ -270,7 +272,7 @@ impl FrontEnd {
         if self.until_notices == 0 {
             self.take_notices()?;
         }
-        if self.drain(done)? {
+        if self.take_completions(done)? {
             return Ok(());
         }
         if self.session.is_none() {
@@ -279,11 +281,11 @@ impl FrontEnd {
         }
         if !self.arm() && !self.wait(timeout)? {
             // Entries that the daemon published before it went are as good as any.
-            self.drain(done)?;
+            self.take_completions(done)?;
             self.lose();
             return Ok(());
         }
-        self.drain(done)?;
+        self.take_completions(done)?;
         Ok(())
     }
 
@@ -406,17 +408,11 @@ impl FrontEnd {
         Ok(())
     }
 
-    fn drain(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
-        self.take_completions(done, usize::MAX)
-    }
-
-    /// Takes up to `most` finished requests off the used rings, without waiting. True if there were any.
-    pub fn take_completions(&mut self, done: &mut Vec<Completion>, most: usize) -> Result<bool> {
+    /// Takes the finished requests off the used rings, without waiting. True if there were any.
+    pub fn take_completions(&mut self, done: &mut Vec<Completion>) -> Result<bool> {
         let before = done.len();
         for index in 0..self.queues.len() {
-            while done.len() - before < most
-                && let Some(used) = self.queues[index].ring.pop_used(&self.memory)?
-            {
+            while let Some(used) = self.queues[index].ring.pop_used(&self.memory)? {
                 done.push(self.finish(index, used.id, used.len)?);
             }
         }
