@@ -11,6 +11,9 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     all.extend(found.into_iter().take(MAX_CONDITIONS));
 }
 
+/// A volume with initiators cannot rejoin, even while it is detached.
+const END_USE: &str = "stop the guests, detach the volumes or remove their iSCSI initiators";
+
 fn worst(group: &ReplicationGroup) -> Option<Condition> {
     let name = &group.name;
     let is = |word, severity, what: &str| {
@@ -21,7 +24,7 @@ fn worst(group: &ReplicationGroup) -> Option<Condition> {
     let force = format!("`levee replication promote {name} --force`");
     if group.role == SiteRole::Superseded {
         let doubled = is(ConditionWord::Doubled, Severity::Error, "has two primaries: the other site was promoted");
-        let doubled = doubled.doing(format!("stop the guests here, detach the volumes, and run {rejoin}"));
+        let doubled = doubled.doing(format!("at this site, {END_USE}, and run {rejoin}"));
         return Some(doubled.doing(format!("or keep this site with {force}, and rejoin the other one")));
     }
     if let Some(why) = &group.suspended {
@@ -36,7 +39,7 @@ fn worst(group: &ReplicationGroup) -> Option<Condition> {
     }
     if group.has_two_primaries {
         let doubled = is(ConditionWord::Doubled, Severity::Error, "has two primaries: the other site is superseded");
-        return Some(doubled.doing("at the other site, stop the guests, detach the volumes, and rejoin the group"));
+        return Some(doubled.doing(format!("at the other site, {END_USE}, and rejoin the group")));
     }
     if group.has_final_point {
         let demoted = is(ConditionWord::Awaited, Severity::Info, "has no primary");

@@ -120,6 +120,9 @@ fn advise_salvage(view: &View<'_>, id: VolumeId, found: &mut Vec<Condition>) {
         (None, Some(clone)) => {
             format!("detach the clones of this deleted volume, such as {clone}, and run `levee volume salvage {clone}`")
         }
+        (None, None) if volume.has_initiators() => format!(
+            "stop its initiators, run `levee volume disallow {name} --all`, and then `levee volume salvage {name}`"
+        ),
         (None, None) => format!("detach it and run `levee volume salvage {name}`"),
     };
     let todo = format!("its remaining copies are too few or damaged: unless a dead disk can return, {steps}");
@@ -140,7 +143,10 @@ fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition
     let (name, gateway) = (&volume.name, view.name(node));
     let severity = if view.is_maintained(node) { Severity::Info } else { Severity::Error };
     let what = format!("volume {name} is offline: node {gateway}, which serves it, is unreachable");
-    let todo = format!("start {gateway}, or detach the volume and attach it to another node");
+    let todo = match volume.has_initiators() {
+        true => format!("start {gateway}, or have an initiator log in at another portal, whose target takes over"),
+        false => format!("start {gateway}, or detach the volume and attach it to another node"),
+    };
     Some(of(name, ConditionWord::Down, severity, what).doing(todo))
 }
 

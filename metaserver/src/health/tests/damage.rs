@@ -4,7 +4,7 @@ use super::*;
 use crate::leader::repair::salvages::Salvages;
 use crate::leader::repair::unused_volumes::Repairs;
 use crate::limits::REPAIR_STALL;
-use levee_meta_state::EndSalvage;
+use levee_meta_state::{Allow, EndSalvage};
 
 impl Scene {
     fn detached() -> Scene {
@@ -109,4 +109,16 @@ fn a_repository_that_is_away_is_told() {
     let all = derive(&scene.view(), &scene.members);
     let found = all.iter().find(|c| c.word == W::Waiting).expect("it is told");
     assert!(found.text.ends_with("the bucket is closed") && found.doing[0].contains("n1"), "{found:?}");
+}
+
+#[test]
+fn a_volume_with_initiators_gets_no_advice_that_they_would_block() {
+    let mut scene = Scene::detached();
+    let (initiator, random) = ("iqn.2026-01.test:a".into(), ChapSecret("a-random-secret".into()));
+    let request = Allow { initiator, settings: AllowInitiator::default(), random, confirms: true };
+    scene.apply(OnVolume { name: "v".into(), request }.into());
+    scene.damage(2, 1);
+    scene.damage(3, 1);
+    let advice = derive(&scene.view(), &scene.members).into_iter().flat_map(|found| found.doing).collect::<String>();
+    assert!(advice.contains("`levee volume disallow v --all`, and then `levee volume salvage v`"), "{advice}");
 }
