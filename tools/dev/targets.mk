@@ -1,6 +1,6 @@
 # Steps of `make test`.
 
-.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups sim-sites
+.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups sim-sites sim-fencing
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -30,6 +30,9 @@ deb-check: build ## Build it twice, compare, read with lintian, install, upgrade
 
 sim-sites: levee-sim ## Simulate SEEDS pairs of clusters that replicate under faults, from seed FROM on
 	$(SIM) --sites --seeds $(SEEDS) --from $(FROM)
+
+sim-fencing: levee-sim ## Simulate SEEDS shared volumes under preemptions and recoveries, from seed FROM on
+	$(SIM) --fencing --seeds $(SEEDS) --from $(FROM)
 
 sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
 	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --release -p levee-backup --lib -- --nocapture no_complete_backup_is_lost

@@ -1,14 +1,43 @@
 //! Many seeds, over all cores.
 
-use crate::run::{Outcome, run};
+use crate::run::Outcome;
 use crate::setup::{Fault, Setup};
 use crate::world::Failure;
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::catch_unwind;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
+
+/// What is simulated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Simulation {
+    Cluster,
+    Sites,
+    Fencing,
+}
+
+impl Simulation {
+    /// Runs a seed, and takes a panic for a failure.
+    pub fn run(self, seed: u64, logging: bool) -> Outcome {
+        let run = match self {
+            Simulation::Cluster => crate::run::run,
+            Simulation::Sites => crate::sites::run,
+            Simulation::Fencing => crate::fencing::run,
+        };
+        catch_unwind(|| run(seed, logging)).unwrap_or_else(|panic| Outcome {
+            seed,
+            failure: Some(Failure { check: "panic", what: message(&*panic) }),
+            trace: 0,
+            answered: 0,
+            polls: 0,
+            time: Duration::ZERO,
+            reached: BTreeMap::new(),
+            events: vec![],
+        })
+    }
+}
 
 /// Seeds to be run.
 #[derive(Clone, Copy, Debug)]
@@ -22,8 +51,7 @@ pub struct Plan {
     pub keep_going: bool,
     /// Seeds without this fault are left out.
     pub only: Option<Fault>,
-    /// The simulation of two sites, instead of that of one cluster.
-    pub is_sites: bool,
+    pub simulation: Simulation,
 }
 
 /// What came of them.
@@ -35,30 +63,6 @@ pub struct Report {
     pub failures: BTreeMap<u64, Failure>,
     pub reached: BTreeMap<&'static str, u64>,
     pub took: Duration,
-}
-
-/// Runs a seed, and takes a panic for a failure.
-pub fn run_caught(seed: u64, logging: bool) -> Outcome {
-    caught(run, seed, logging)
-}
-
-/// The same for the simulation of two sites.
-pub fn run_sites_caught(seed: u64, logging: bool) -> Outcome {
-    caught(crate::sites::run, seed, logging)
-}
-
-fn caught(run: fn(u64, bool) -> Outcome, seed: u64, logging: bool) -> Outcome {
-    let result = catch_unwind(AssertUnwindSafe(|| run(seed, logging)));
-    result.unwrap_or_else(|panic| Outcome {
-        seed,
-        failure: Some(Failure { check: "panic", what: message(&*panic) }),
-        trace: 0,
-        answered: 0,
-        polls: 0,
-        time: Duration::ZERO,
-        reached: BTreeMap::new(),
-        events: vec![],
-    })
 }
 
 fn message(panic: &(dyn Any + Send)) -> String {
@@ -86,7 +90,7 @@ pub fn campaign(plan: Plan, prepare: impl Fn() + Sync, mut tell: impl FnMut(u64,
                     if plan.only.is_some_and(|fault| !Setup::of(plan.from + n).has(fault)) {
                         continue;
                     }
-                    let outcome = caught(if plan.is_sites { crate::sites::run } else { run }, plan.from + n, false);
+                    let outcome = plan.simulation.run(plan.from + n, false);
                     let report = &mut *report.lock().unwrap_or_else(PoisonError::into_inner);
                     stop.fetch_or(outcome.failure.is_some() && !plan.keep_going, Ordering::Relaxed);
                     report.take(outcome);

@@ -10,6 +10,7 @@
 //! - [`guest`]: requests, and whether their answers are possible. [`check`]: what must hold in the end.
 //! - [`snapshots`]: of guests' volumes, what each may show, and clones of them.
 //! - [`sites`]: another simulation, of two clusters and their replicators.
+//! - [`fencing`]: a third one, of the hosts of a shared volume and its targets.
 //! - [`run`]: one run. [`campaign`]: many, and what they [reached](coverage). [`mutants`]: whether deliberate bugs are
 //!   found.
 //!
@@ -34,6 +35,7 @@ pub mod device;
 mod encryption;
 mod failover;
 pub mod faults;
+pub mod fencing;
 pub mod gateway;
 pub mod guest;
 pub mod inventory;

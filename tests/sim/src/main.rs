@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use levee_sim::campaign::{Plan, campaign, run_caught, run_sites_caught};
+use levee_sim::campaign::{Plan, Simulation, campaign};
 use levee_sim::setup::Fault;
 use levee_sim::{coverage, mutants};
 use std::num::NonZero;
@@ -38,6 +38,9 @@ struct Args {
     /// Simulate two sites and their replicators instead of one cluster
     #[arg(long, conflicts_with = "only_packs")]
     sites: bool,
+    /// Simulate the hosts of a shared volume and its iSCSI targets instead
+    #[arg(long, conflicts_with_all = ["only_packs", "sites"])]
+    fencing: bool,
     /// Show what happens (with --seed), and what the code says about it (twice)
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -77,10 +80,15 @@ fn main() -> ExitCode {
 fn run(args: &Args) -> Result<bool> {
     let jobs = args.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, NonZero::get));
     let fault = args.only_packs.then_some(Fault::Pack);
+    let simulation = match (args.sites, args.fencing) {
+        (true, _) => Simulation::Sites,
+        (_, true) => Simulation::Fencing,
+        _ => Simulation::Cluster,
+    };
     if let Some(Command::Mutants { seeds, limit, only, tests }) = &args.command {
-        let limit = limit.map(Duration::from_secs);
+        let (limit, simulation) = (limit.map(Duration::from_secs), Simulation::Cluster);
         return mutants::hunt_all(
-            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only: fault, is_sites: false },
+            Plan { from: args.from, seeds: *seeds, jobs, limit, keep_going: false, only: fault, simulation },
             only,
             tests,
         );
@@ -89,7 +97,7 @@ fn run(args: &Args) -> Result<bool> {
         mutants::switch_on(&name)?;
     }
     match (args.seed, args.seeds) {
-        (Some(seed), None) => Ok(one(seed, args.verbose, args.sites)),
+        (Some(seed), None) => Ok(one(seed, args.verbose, simulation)),
         (None, Some(seeds)) => Ok(many(Plan {
             from: args.from,
             seeds,
@@ -97,19 +105,19 @@ fn run(args: &Args) -> Result<bool> {
             limit: None,
             keep_going: args.keep_going,
             only: fault,
-            is_sites: args.sites,
+            simulation,
         })),
         _ => bail!("say what to run: --seed N, or --seeds COUNT"),
     }
 }
 
-fn one(seed: u64, verbose: u8, is_sites: bool) -> bool {
+fn one(seed: u64, verbose: u8, simulation: Simulation) -> bool {
     if verbose > 0 {
         let level = if verbose > 1 { "debug" } else { "levee_sim=info" };
         let filter = tracing_subscriber::EnvFilter::new(level);
         tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
     }
-    let outcome = if is_sites { run_sites_caught(seed, true) } else { run_caught(seed, true) };
+    let outcome = simulation.run(seed, true);
     if let Some(failure) = &outcome.failure {
         if verbose == 0 {
             outcome.events.iter().for_each(|event| println!("{event}"));
@@ -135,7 +143,7 @@ fn many(plan: Plan) -> bool {
         },
     );
     println!("{} seeds, {} requests, {:.0} seeds a minute", report.seeds, report.answered, report.rate());
-    let missed = if plan.is_sites {
+    let missed = if plan.simulation != Simulation::Cluster {
         report.reached.iter().for_each(|(name, count)| println!("{count:>10}  {name}"));
         Vec::new()
     } else {
@@ -147,7 +155,12 @@ fn many(plan: Plan) -> bool {
         println!("seed {seed} failed: {}: {}", failure.check, failure.what);
     }
     if let Some((seed, _)) = report.failures.first_key_value() {
-        println!("to have it again: levee-sim --seed {seed} --verbose{}", if plan.is_sites { " --sites" } else { "" });
+        let option = match plan.simulation {
+            Simulation::Cluster => "",
+            Simulation::Sites => " --sites",
+            Simulation::Fencing => " --fencing",
+        };
+        println!("to have it again: levee-sim --seed {seed} --verbose{option}");
     }
     report.failures.is_empty() && missed.is_empty()
 }

@@ -2,7 +2,8 @@
 //!
 //! They exist only in builds with the feature `mutants` (`make mutants`); see [`levee_core::probe`].
 
-use crate::campaign::{Plan, campaign};
+use crate::campaign::{Plan, Simulation, campaign};
+use crate::fencing::FENCING_MUTANTS;
 use crate::setup::Fault;
 use crate::sites::SITE_MUTANTS;
 use anyhow::{Result, bail, ensure};
@@ -358,14 +359,14 @@ const SKIPPED_FACTOR: u64 = 8;
 static SWITCHED: AtomicUsize = AtomicUsize::new(0);
 
 fn all() -> impl Iterator<Item = &'static str> {
-    MUTANTS.iter().chain(SITE_MUTANTS).copied()
+    MUTANTS.iter().chain(SITE_MUTANTS).chain(FENCING_MUTANTS).copied()
 }
 
 /// Switches one on.
 pub fn switch_on(name: &str) -> Result<()> {
     ensure!(probe::MUTABLE, "this build has no mutants to switch on: make mutants builds one that has");
     let Some(index) = all().position(|m| m == name) else {
-        bail!("there is no mutant '{name}': one of {MUTANTS:?} or {SITE_MUTANTS:?}");
+        bail!("there is no mutant '{name}': one of {:?}", Vec::from_iter(all()));
     };
     SWITCHED.store(index + 1, Ordering::Relaxed);
     prepare();
@@ -380,6 +381,8 @@ pub fn prepare() {
 
 /// Rounds of seeds: a budget that is the same on every machine, however fast.
 const ROUNDS: u32 = 2;
+/// The seeds within which the other simulations have to find each of their mutants.
+const OTHER_SEEDS: u64 = 10_000;
 /// Seconds. Some bugs make a test wait for ever.
 const TEST_LIMIT: &str = "60";
 /// Campaigns of seeds among the core's tests: those are the simulator's part.
@@ -410,7 +413,7 @@ pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
         }
         plan = Plan { from: plan.from + plan.seeds, seeds: plan.seeds * 2, ..plan };
     }
-    let (of_sites, mut survivors) = crate::sites::hunt_mutants(Plan { from: 0, ..plan }, only)?;
+    let mut survivors = hunt_in_other_simulations(plan, only)?;
     for name in &left {
         let campaigns = CAMPAIGNS.iter().flat_map(|campaign| ["--skip", campaign]);
         match found_by(name, tests, &campaigns.collect::<Vec<_>>())? {
@@ -423,11 +426,25 @@ pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
     }
     println!(
         "{} deliberate bugs, {} not found, {:.0} s",
-        chosen.len() + of_sites,
+        all().filter(|name| name.contains(only)).count(),
         survivors,
         begun.elapsed().as_secs_f64()
     );
     Ok(survivors == 0)
+}
+
+/// Returns how many mutants of replication and of fencing were not found.
+fn hunt_in_other_simulations(plan: Plan, only: &str) -> Result<usize> {
+    let mut survivors = 0;
+    for (simulation, names) in [(Simulation::Sites, SITE_MUTANTS), (Simulation::Fencing, FENCING_MUTANTS)] {
+        for name in names.iter().filter(|name| name.contains(only)) {
+            if !hunt(name, Plan { from: 0, seeds: OTHER_SEEDS, only: None, simulation, ..plan })? {
+                survivors += 1;
+                println!("{name:<46} SURVIVED {OTHER_SEEDS} seeds of the simulation {simulation:?}");
+            }
+        }
+    }
+    Ok(survivors)
 }
 
 /// Whether it is found where it is known to be.
@@ -463,7 +480,7 @@ fn found_by(name: &str, tests: &[PathBuf], which: &[&str]) -> Result<Option<Stri
 }
 
 /// Whether it is found.
-pub(crate) fn hunt(name: &str, plan: Plan) -> Result<bool> {
+fn hunt(name: &str, plan: Plan) -> Result<bool> {
     switch_on(name)?;
     let directed = FOUND_BY_FAULT.iter().find(|(of, _)| *of == name).map(|(_, fault)| Plan {
         from: plan.from * SKIPPED_FACTOR,

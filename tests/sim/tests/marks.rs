@@ -1,6 +1,6 @@
 //! The lists of marks are those that stand in the code.
 
-use levee_sim::{coverage::PLACES, mutants::MUTANTS};
+use levee_sim::{coverage::PLACES, fencing::FENCING_MUTANTS, mutants::MUTANTS, sites::SITE_MUTANTS};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -39,10 +39,10 @@ fn every_rare_branch_is_listed() {
 }
 
 #[test]
-fn every_mutant_of_replication_is_listed() {
+fn every_mutant_of_replication_and_fencing_is_listed() {
     let (here, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), BTreeSet::new());
     for sources in ["../../metaserver/state/src", "../../tools/replication/src"] {
         marks(&here.join(sources), "mutant!(\"", &mut found);
     }
-    assert_eq!(found, levee_sim::sites::SITE_MUTANTS.iter().map(|m| m.to_string()).collect());
+    assert_eq!(found, SITE_MUTANTS.iter().chain(FENCING_MUTANTS).map(|m| m.to_string()).collect());
 }

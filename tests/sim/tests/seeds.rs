@@ -1,6 +1,6 @@
 //! A few seeds of each kind, and that a seed tells everything.
 
-use levee_sim::campaign::run_caught;
+use levee_sim::campaign::Simulation;
 
 /// The seeds that every change must pass.
 const SEEDS: std::ops::Range<u64> = 0..40;
@@ -8,7 +8,7 @@ const SEEDS: std::ops::Range<u64> = 0..40;
 #[test]
 fn clusters_survive_what_happens_to_them() {
     for seed in SEEDS {
-        let outcome = run_caught(seed, false);
+        let outcome = Simulation::Cluster.run(seed, false);
         assert_eq!(outcome.failure, None, "seed {seed}");
         assert!(outcome.answered > 0, "seed {seed}: no request was answered");
     }
@@ -17,17 +17,26 @@ fn clusters_survive_what_happens_to_them() {
 #[test]
 fn a_seed_repeats_exactly_whether_it_is_watched_or_not() {
     for seed in [1, 7, 11] {
-        let (one, other) = (run_caught(seed, false), run_caught(seed, true));
+        let (one, other) = (Simulation::Cluster.run(seed, false), Simulation::Cluster.run(seed, true));
         assert_eq!((one.trace, one.polls, one.answered), (other.trace, other.polls, other.answered), "seed {seed}");
         assert_eq!(one.reached, other.reached);
         assert!(!other.events.is_empty() && one.events.is_empty());
     }
-    assert_ne!(run_caught(1, false).trace, run_caught(2, false).trace);
+    assert_ne!(Simulation::Cluster.run(1, false).trace, Simulation::Cluster.run(2, false).trace);
 }
 
 #[test]
 fn two_sites_survive_what_happens_to_them() {
     for seed in 0..200 {
-        assert_eq!(levee_sim::campaign::run_sites_caught(seed, false).failure, None, "seed {seed}");
+        assert_eq!(Simulation::Sites.run(seed, false).failure, None, "seed {seed}");
+    }
+}
+
+#[test]
+fn fenced_hosts_stay_fenced() {
+    for seed in 0..200 {
+        let outcome = Simulation::Fencing.run(seed, false);
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        assert!(outcome.reached.contains_key("claimed"), "seed {seed}");
     }
 }

@@ -6,6 +6,7 @@
 
 use crate::limits::MAX_INITIATOR_WEIGHT;
 use crate::machine::{Change, ISCSI, IscsiAccess, OnVolume, State, conflict, invalid, no_volume};
+use levee_probe::mutant;
 use levee_proto::VolumeId;
 use levee_proto::api::{
     AllowInitiator, ChapSecret, EventKind, InitiatorAccess, MAX_INITIATORS, Problem, Reservations, SetSharing,
@@ -64,7 +65,8 @@ impl Change for OnVolume<Allow> {
         if let Some(secret) = &settings.secret {
             entry.secret = secret.clone();
         }
-        let is_confirmation = access.unconfirmed.extract_if(.., |other| *confirms && other == initiator).count() > 0;
+        let confirms = *confirms || mutant!("a driver confirms its initiator");
+        let is_confirmation = access.unconfirmed.extract_if(.., |other| confirms && other == initiator).count() > 0;
         if found.is_err() || is_confirmation {
             state.tell(EventKind::Volume, name, format!("may be used by {initiator}"));
         }
@@ -186,7 +188,9 @@ impl State {
     /// The state may be outdated. A host that was fenced in the lost part must not return with its old caches.
     pub(crate) fn suspend_initiators(&mut self, id: VolumeId) {
         // The target may have a newer table of reservations in memory.
-        self.end_target_attachment(id);
+        if !mutant!("a target outlasts a recovery") {
+            self.end_target_attachment(id);
+        }
         if let Some(access) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.iscsi.as_mut()) {
             access.unconfirmed = access.initiators.iter().map(|one| one.name.clone()).collect();
         }

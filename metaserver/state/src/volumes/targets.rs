@@ -9,6 +9,7 @@ use crate::machine::{
     validate_name,
 };
 use core::net::SocketAddr;
+use levee_probe::mutant;
 use levee_proto::api::{
     ClaimForTarget, EventKind, FEATURE_CONFIRMED_READS, Problem, ReleaseFromTarget, SetPortal, SetReservations,
     VolumeInfo,
@@ -58,7 +59,7 @@ impl Change for OnVolume<ClaimForTarget> {
         if id != request.volume || access.initiators.is_empty() || earlier != request.replaces {
             return Err(conflict(format!("volume '{name}' has changed meanwhile: try again")));
         }
-        if !access.unconfirmed.is_empty() {
+        if !access.unconfirmed.is_empty() && !mutant!("unconfirmed initiators are served") {
             return Err(conflict(format!(
                 "the initiators of volume '{name}' may be outdated since the meta servers were recovered: \
                  `levee doctor` shows how to confirm them"
@@ -134,13 +135,15 @@ impl Change for OnVolume<SetReservations> {
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         let (name, SetReservations { tenure, reservations }) = (&self.name, &self.request);
         let (id, access) = state.access_of(name)?;
-        if state.tables.volumes[&id].target_attachment().is_none_or(|user| user.tenure() != *tenure) {
+        let is_current = state.tables.volumes[&id].target_attachment().is_some_and(|user| user.tenure() == *tenure);
+        if !is_current && !mutant!("a replaced target stores reservations") {
             return Err(fenced(format!("this target no longer serves volume '{name}'")));
         }
         if *reservations == access.reservations {
             return Ok(());
         }
-        if access.reservations.revision.checked_add(1) != Some(reservations.revision) {
+        let is_next = access.reservations.revision.checked_add(1) == Some(reservations.revision);
+        if !is_next && !mutant!("a late change of reservations is stored") {
             return Err(conflict(format!("the reservations of volume '{name}' have changed meanwhile")));
         }
         state.store_access(id, IscsiAccess { reservations: reservations.clone(), ..access }).map(drop)

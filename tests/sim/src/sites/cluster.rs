@@ -30,6 +30,26 @@ pub struct Cluster {
     pub changed: Event,
 }
 
+/// That of a node with one disk.
+pub fn registration(number: u128, name: &str, incarnation: u64) -> RegisterNode {
+    let (uuid, path, class) = (Uuid::from_u128(number), "/disk".into(), DiskClass::default());
+    RegisterNode {
+        name: name.into(),
+        incarnation: Uuid::from_u128(incarnation.into()),
+        admin_url: format!("http://{name}:1"),
+        cores: vec![format!("{name}:2")],
+        cluster: None,
+        disks: vec![RegisterDisk { uuid, path, capacity: 1000 * CHUNK_SIZE, shards: 1, class }],
+        zone: None,
+        rack: None,
+        leave_out_removed: false,
+        locks: Vec::new(),
+        missing: Vec::new(),
+        seen: Seen::default(),
+        software: None,
+    }
+}
+
 impl Cluster {
     pub fn new(site: usize) -> Cluster {
         let mut state = State::default();
@@ -49,22 +69,7 @@ impl Cluster {
         self.incarnation.set(self.incarnation.get() + 1);
         self.gateways.borrow_mut().clear();
         for (number, name) in (1..).zip(NODES) {
-            let (uuid, path, class) = (Uuid::from_u128(number), "/disk".into(), DiskClass::default());
-            let node = RegisterNode {
-                name: name.into(),
-                incarnation: Uuid::from_u128(self.incarnation.get().into()),
-                admin_url: format!("http://{name}:1"),
-                cores: vec![format!("{name}:2")],
-                cluster: None,
-                disks: vec![RegisterDisk { uuid, path, capacity: 1000 * CHUNK_SIZE, shards: 1, class }],
-                zone: None,
-                rack: None,
-                leave_out_removed: false,
-                locks: Vec::new(),
-                missing: Vec::new(),
-                seen: Seen::default(),
-                software: None,
-            };
+            let node = registration(number, name, self.incarnation.get());
             self.state.borrow_mut().apply(&node).expect("a node");
         }
         self.changed.notify();

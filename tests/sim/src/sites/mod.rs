@@ -13,7 +13,8 @@ mod operator;
 mod replicator;
 mod world;
 
-use crate::campaign::Plan;
+pub(crate) use cluster::registration;
+
 use crate::run::Outcome;
 use levee_core::ports::Runtime;
 use std::time::Duration;
@@ -44,9 +45,6 @@ pub const SITE_MUTANTS: &[&str] = &[
     "writes look idle",
 ];
 
-/// Within which each must be found.
-const MUTANT_SEEDS: u64 = 10_000;
-
 pub(crate) fn run(seed: u64, logging: bool) -> Outcome {
     let world = World::new(seed, logging);
     let rt = world.rt.clone();
@@ -69,17 +67,4 @@ pub(crate) fn run(seed: u64, logging: bool) -> Outcome {
     rt.abort_all();
     let (failure, reached, events) = (world.failure.take(), world.reached.take(), world.events.take());
     Outcome { seed, failure, trace, answered: world.writes.get(), polls, time, reached, events }
-}
-
-/// Returns how many mutants were chosen, and how many of them were not found.
-pub(crate) fn hunt_mutants(plan: Plan, only: &str) -> anyhow::Result<(usize, usize)> {
-    let (mut chosen, mut survivors) = (0, 0);
-    for name in SITE_MUTANTS.iter().filter(|name| name.contains(only)) {
-        chosen += 1;
-        if !crate::mutants::hunt(name, Plan { seeds: MUTANT_SEEDS, only: None, is_sites: true, ..plan })? {
-            survivors += 1;
-            println!("{name:<46} SURVIVED {MUTANT_SEEDS} seeds of two sites");
-        }
-    }
-    Ok((chosen, survivors))
 }
