@@ -188,7 +188,8 @@ impl<R: Runtime, C: Cluster> ReadConfirmer<R, C> {
             next = probes.next.take();
         });
         let (chunk, slot) = next.expect("a probe is due only if a read needs it");
-        if !chunk.look(slot, |member| member.is_live()) {
+        // The slot may belong to another member by now.
+        if !chunk.look(slot, |member| member.is_live()) || chunk.place(slot).disk != disk {
             return self.end_probe(disk, None);
         }
         let session = self.peers.session_of(&chunk, slot);
