@@ -441,7 +441,7 @@ impl FrontEnd {
         queue.free.push(slot);
         let tag = Tag { queue: index, slot };
         let [status] = self.memory.read_array::<1>(self.layout.slot(index, slot).status);
-        if len > operation.writable() {
+        if !operation.may_report(len, status) {
             bail!("queue {index}: the device says it wrote {len} bytes for {operation:?}");
         }
         if status == STATUS_NONE {

@@ -88,11 +88,13 @@ impl Operation {
         }
     }
 
-    /// Bytes that the device may write: the data of a read, and the status.
-    pub fn writable(&self) -> u32 {
-        match self {
-            Operation::Read { len, .. } => *len as u32 + 1,
-            _ => 1,
+    /// Whether the device may say that it wrote so many bytes, the status included. A short read would pass the old
+    /// content of its buffer off as data.
+    pub fn may_report(&self, written: u32, status: u8) -> bool {
+        match *self {
+            Operation::Read { len, .. } if status == 0 => written as usize == len + 1,
+            Operation::Read { len, .. } => written as usize <= len + 1,
+            _ => written <= 1,
         }
     }
 
@@ -175,7 +177,13 @@ mod tests {
         assert_eq!(write.header()[..12], [1, 0, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0]);
         let zeroes = Operation::WriteZeroes { offset: 4096, len: 8192, unmap: true };
         assert_eq!(zeroes.range().unwrap(), [8, 0, 0, 0, 0, 0, 0, 0, 16, 0, 0, 0, 1, 0, 0, 0]);
-        assert_eq!(zeroes.writable(), 1);
-        assert_eq!(Operation::Read { offset: 0, len: 512 }.writable(), 513);
+    }
+
+    #[test]
+    fn only_a_failed_read_may_be_short_and_nothing_too_long() {
+        let read = Operation::Read { offset: 0, len: 512 };
+        assert_eq!([1, 512, 513, 514].map(|written| read.may_report(written, 0)), [false, false, true, false]);
+        assert_eq!([1, 513, 514].map(|written| read.may_report(written, 1)), [true, true, false]);
+        assert_eq!([1, 2].map(|written| Operation::Flush.may_report(written, 0)), [true, false]);
     }
 }
