@@ -5,6 +5,8 @@
 //! and repeated, and the meta servers are recovered from older states.
 //!
 //! A host that was preempted or removed has outdated caches, so it must not be able to write until it has restarted.
+//! Logins see the current state: a target's older directory and its open sessions are not modelled. A host fetches its
+//! secret only when it starts.
 
 use crate::run::Outcome;
 use crate::sites::registration;
@@ -33,11 +35,19 @@ const HOSTS: usize = 3;
 const STEPS: u64 = 300;
 const STEP: Duration = Duration::from_secs(60);
 
+#[derive(Default)]
 struct Host {
     name: String,
     secret: Option<ChapSecret>,
-    /// It was preempted or removed, and has not restarted since.
-    is_fenced: bool,
+    /// Both last until it restarts.
+    is_preempted: bool,
+    is_removed: bool,
+}
+
+impl Host {
+    fn is_fenced(&self) -> bool {
+        self.is_preempted || self.is_removed
+    }
 }
 
 /// It keeps running after it was replaced.
@@ -85,7 +95,7 @@ impl World {
         let create = CreateVolume { name, size: CHUNK_SIZE, copies: 1, min_copies: 1, class: None, options };
         state.apply(&create).expect("a new volume");
         let volume = state.apply(&on_volume(SetSharing { shared: true })).expect("a shared volume").id;
-        let host = |number| Host { name: format!("iqn.2026-01.test:{number}"), secret: None, is_fenced: false };
+        let host = |number| Host { name: format!("iqn.2026-01.test:{number}"), ..Host::default() };
         World {
             rng: TestRng::new(seed),
             now: Duration::ZERO,
@@ -139,19 +149,21 @@ impl World {
     fn remove(&mut self, host: usize) {
         let initiator = Some(self.hosts[host].name.clone());
         self.state.apply(&on_volume(Disallow { initiator })).expect("an initiator can always be removed");
-        self.hosts[host].is_fenced = true;
+        self.hosts[host].is_removed = true;
         self.note("removed", host);
     }
 
     fn restart(&mut self, host: usize) {
-        (self.hosts[host].secret, self.hosts[host].is_fenced) = (Some(self.allow(host, false)), false);
+        let (secret, name) = (Some(self.allow(host, false)), self.hosts[host].name.clone());
+        self.hosts[host] = Host { name, secret, ..Host::default() };
         self.note("restarted", host);
     }
 
     /// The operator follows the advice of `levee doctor`.
     fn decide(&mut self, host: usize) {
-        let Host { name, is_fenced, .. } = &self.hosts[host];
-        match (self.state.unconfirmed_initiators().any(|(_, names)| names.contains(name)), is_fenced) {
+        let subject = &self.hosts[host];
+        let is_unconfirmed = self.state.unconfirmed_initiators().any(|(_, names)| names.contains(&subject.name));
+        match (is_unconfirmed, subject.is_fenced()) {
             (true, true) => self.remove(host),
             (true, false) => _ = self.allow(host, true),
             (false, _) => {}
@@ -194,7 +206,7 @@ impl World {
         (target.table, target.pending) = (table, None);
         self.acknowledged += 1;
         if let Some(victim) = victim {
-            self.hosts[victim].is_fenced = true;
+            self.hosts[victim].is_preempted = true;
             self.note("preempted", victim);
         }
     }
@@ -207,15 +219,16 @@ impl World {
         }
     }
 
-    /// Only the target that the state names reaches a gateway. It lets registered hosts with the right secret write.
+    /// Only the target that the state names reaches a gateway. A preempted host must have no key there, and a
+    /// removed one no valid secret.
     fn check_fences(&self) -> Result<(), Failure> {
         let tenure = self.attachment().map(|(_, tenure)| tenure);
         let serving = self.targets.iter().filter(|target| Some(target.tenure) == tenure);
         let can_write = |host: &&Host| {
             self.state.iscsi_login(VOLUME, &host.name).is_ok_and(|login| Some(login.secret) == host.secret)
-                && serving.clone().any(|target| is_registered(&target.table, host))
+                && serving.clone().any(|target| host.is_removed || is_registered(&target.table, host))
         };
-        match self.hosts.iter().filter(|host| host.is_fenced).find(can_write) {
+        match self.hosts.iter().filter(|host| host.is_fenced()).find(can_write) {
             Some(host) => Err(Failure { check: "fence", what: format!("{} can write again", host.name) }),
             None => Ok(()),
         }
@@ -237,7 +250,7 @@ fn next_table(table: &Reservations, number: usize, host: &Host) -> (Reservations
     next.revision += 1;
     if is_victim {
         next.registrations.retain(|key| key.initiator != host.name);
-    } else if !host.is_fenced {
+    } else if !host.is_fenced() {
         let (initiator, key) = (host.name.clone(), format!("{:016x}", number + 1));
         next.registrations.push(KeyRegistration { initiator, isid: None, key, holder: false });
     }

@@ -1,6 +1,7 @@
 //! A few seeds of each kind, and that a seed tells everything.
 
 use levee_sim::campaign::Simulation;
+use std::collections::BTreeSet;
 
 /// The seeds that every change must pass.
 const SEEDS: std::ops::Range<u64> = 0..40;
@@ -34,9 +35,13 @@ fn two_sites_survive_what_happens_to_them() {
 
 #[test]
 fn fenced_hosts_stay_fenced() {
+    let mut reached = BTreeSet::new();
     for seed in 0..200 {
         let outcome = Simulation::Fencing.run(seed, false);
         assert_eq!(outcome.failure, None, "seed {seed}");
-        assert!(outcome.reached.contains_key("claimed"), "seed {seed}");
+        reached.extend(outcome.reached.into_keys());
+    }
+    for event in ["preempted", "removed", "recovered from an older state", "allowed by the operator"] {
+        assert!(reached.contains(event), "{event}");
     }
 }
