@@ -12,7 +12,7 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
 }
 
 /// A volume with initiators cannot rejoin, even while it is detached.
-const END_USE: &str = "stop the guests, detach the volumes or remove their iSCSI initiators";
+const END_USE: &str = "stop the guests, detach the volumes, remove any iSCSI initiators";
 
 fn worst(group: &ReplicationGroup) -> Option<Condition> {
     let name = &group.name;
@@ -29,8 +29,8 @@ fn worst(group: &ReplicationGroup) -> Option<Condition> {
     }
     if let Some(why) = &group.suspended {
         let held = is(ConditionWord::Held, Severity::Error, &format!("is suspended: {why}"));
-        let held =
-            held.doing(format!("if the other site has the good data, make it the primary, and run {rejoin} here"));
+        let follow = format!("here, {END_USE}, and run {rejoin}");
+        let held = held.doing(format!("if the other site has the good data, make it the primary; {follow}"));
         let force = match group.role {
             SiteRole::Standby => format!("`levee replication promote {name} --force --content point`"),
             _ => force,

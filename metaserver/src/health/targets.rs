@@ -1,7 +1,8 @@
-//! iSCSI targets that are silent, and initiators that no target can serve.
+//! iSCSI targets that are silent, initiators that no target can serve, and reservations that nobody can release.
 
 use super::condition::{Doing, condition};
 use super::view::View;
+use levee_meta_state::Volume;
 use levee_proto::NodeId;
 use levee_proto::api::*;
 
@@ -32,12 +33,28 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             .doing("stop the applications on these hosts, because the reservations may be outdated too")
             .doing(format!("if {initiator} was fenced or removed, run `levee volume disallow {name} {initiator}`"))
             .doing(format!("otherwise run `levee volume allow {name} {initiator}`; decide so for each initiator"))
+            .doing("give it `--secret-file` if a secret was changed recently: the old one may have returned")
             .doing(format!("then check the keys in `levee volume show {name}`, and preempt the outdated ones"))
     }));
+    let exported = view.state.exported_volumes().filter_map(|exported| view.state.volume(exported.id));
+    all.extend(exported.filter_map(orphaned_reservation).take(MAX_CONDITIONS));
     if view.state.has_initiators() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
         let text = "volumes have iSCSI initiators, but no target can open a volume".to_string();
         let unserved =
             condition(EventKind::Cluster, "targets".to_string(), ConditionWord::Unserved, Severity::Error, text);
         all.push(unserved.doing("start `levee-target` on a node that is up and not drained"));
     }
+}
+
+/// A key outlasts its initiator, and so does its reservation.
+fn orphaned_reservation(Volume { name, iscsi, .. }: &Volume) -> Option<Condition> {
+    let access = iscsi.as_ref()?;
+    let mut holders = access.reservations.registrations.iter().filter(|key| key.holder);
+    let KeyRegistration { initiator, key, .. } = holders.clone().next()?;
+    if holders.any(|holder| access.initiators.iter().any(|allowed| allowed.name == holder.initiator)) {
+        return None;
+    }
+    let text = format!("volume {name} is reserved by {initiator}, which may no longer use it");
+    let reserved = condition(EventKind::Volume, name.clone(), ConditionWord::Awaited, Severity::Warning, text);
+    Some(reserved.doing(format!("preempt the key 0x{key} from another host, or its commands may fail")))
 }

@@ -15,6 +15,8 @@ use std::collections::BTreeSet;
 
 /// Reports that are looked at, at most: many more than are shown.
 const MAX_LOOKED_AT: usize = 10_000;
+/// A volume with initiators cannot be attached.
+const LOG_IN_ELSEWHERE: &str = "have an initiator log in at another portal, whose target takes over";
 
 pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     let mut found = Vec::new();
@@ -66,14 +68,16 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
 }
 
 /// A volume that has used up its failovers.
-fn crashing(Volume { name, .. }: &Volume) -> Condition {
+fn crashing(volume: &Volume) -> Condition {
+    let name = &volume.name;
     let what = format!(
         "volume {name} does not fail over any more: it has done so {MAX_FAILOVERS_IN_A_ROW} times in quick succession, \
          so either a node is unstable or the volume crashes its storage daemon"
     );
+    let elsewhere = if volume.has_initiators() { LOG_IN_ELSEWHERE } else { "attach it elsewhere" };
     let todo = format!(
         "read the logs of the daemons that went down; start its node to serve it there again, or run \
-         `levee volume detach {name} --force` and attach it elsewhere"
+         `levee volume detach {name} --force` and {elsewhere}"
     );
     of(name, ConditionWord::Flapping, Severity::Error, what).doing(todo)
 }
@@ -98,7 +102,8 @@ fn damaged(volume: &Volume, damage: &Damage) -> Condition {
     let what = format!("volume {name} has damaged {copies} on {on} {}", disks.join(", "));
     let todo = match volume.user() {
         Some(_) if damage.is_blocking => {
-            format!("run `levee volume verify {name}` before you detach it: otherwise it would have to be salvaged")
+            let end = if volume.has_initiators() { "its initiators log out" } else { "you detach it" };
+            format!("run `levee volume verify {name}` before {end}: otherwise it would have to be salvaged")
         }
         Some(_) => format!("they are repaired when they are next used; `levee volume verify {name}` does that now"),
         None => format!("they are repaired from the other {copies}"),
@@ -118,10 +123,14 @@ fn advise_salvage(view: &View<'_>, id: VolumeId, found: &mut Vec<Condition>) {
     let steps = match (&volume.trashed, volume.history().deleted.then(|| clone_of(view, id)).flatten()) {
         (Some(trashed), _) => format!("undelete it and run `levee volume salvage {}`", trashed.name),
         (None, Some(clone)) => {
-            format!("detach the clones of this deleted volume, such as {clone}, and run `levee volume salvage {clone}`")
+            format!(
+                "detach the clones of this deleted volume, such as {clone}, remove any iSCSI initiators, and run \
+                 `levee volume salvage {clone}`"
+            )
         }
         (None, None) if volume.has_initiators() => format!(
-            "stop its initiators, run `levee volume disallow {name} --all`, and then `levee volume salvage {name}`"
+            "stop its initiators, run `levee volume disallow {name} --all`, and then `levee volume salvage {name}`; \
+             allow them again afterwards, because this discards their secrets and keys"
         ),
         (None, None) => format!("detach it and run `levee volume salvage {name}`"),
     };
@@ -144,7 +153,7 @@ fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition
     let severity = if view.is_maintained(node) { Severity::Info } else { Severity::Error };
     let what = format!("volume {name} is offline: node {gateway}, which serves it, is unreachable");
     let todo = match volume.has_initiators() {
-        true => format!("start {gateway}, or have an initiator log in at another portal, whose target takes over"),
+        true => format!("start {gateway}, or {LOG_IN_ELSEWHERE}"),
         false => format!("start {gateway}, or detach the volume and attach it to another node"),
     };
     Some(of(name, ConditionWord::Down, severity, what).doing(todo))

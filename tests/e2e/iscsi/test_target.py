@@ -265,8 +265,12 @@ def test_iscsi_recovery(site, tmp_path):
     recover_meta_server(site, tmp_path / "backup")
 
     doctor = [BIN / "levee", "--dir", site.directory, "doctor"]
-    advice = f"nobody has confirmed {a['initiator']}, {b['initiator']}"
-    wait_until("advice", lambda: advice in subprocess.run(doctor, check=False, capture_output=True, text=True).stdout)
+
+    def doctor_says(words):
+        return words in subprocess.run(doctor, check=False, capture_output=True, text=True).stdout
+
+    wait_until("advice", lambda: doctor_says(f"nobody has confirmed {a['initiator']}, {b['initiator']}"))
+    assert doctor_says("--secret-file")
     for session in survivor, victim:
         wait_until("the end of a session", lambda session=session: is_closed(session))
     assert site.allow("a")["secret"] == a["secret"]
@@ -282,7 +286,9 @@ def test_iscsi_recovery(site, tmp_path):
         removal.result()
     with closing(connect(a, target)) as session:
         assert session.read(0, BLOCK) == b"a" * BLOCK
+        assert doctor_says(f"is reserved by {b['initiator']}") and doctor_says(f"0x{0xB:016x}")
         assert session.reserve_out(PREEMPT, REGISTRANTS_WRITE, 0xA, 0xB) == GOOD
+        assert not doctor_says("is reserved by")
 
 
 def test_iscsi_libvirt_schema(site, tmp_path):

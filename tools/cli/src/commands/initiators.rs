@@ -29,11 +29,14 @@ pub async fn allow(meta: &MetaClient, args: &Allow, out: &Output) -> Result<()> 
     if let Some(fields) = report.as_object_mut().filter(|_| file.is_some()) {
         fields.remove("secret");
     }
+    // After a recovery, the volume may still wait for other initiators. The secret must be shown in any case.
+    let status = meta.volume(&args.name).await.map_or("unknown".into(), |volume| volume.status);
     out.result(&report, || {
         let secret = file.map_or(login.secret.0.clone(), |path| format!("in {}", path.display()));
         let (name, target, portals) = (&args.name, &login.target, portals(&login.portals));
         format!(
-            "{} may use volume {name}.\nTarget      {target}, LUN 0\nPortals     {portals}\nCHAP secret {secret}",
+            "{} may use volume {name}.\nStatus      {status}\nTarget      {target}, LUN 0\nPortals     {portals}\n\
+             CHAP secret {secret}",
             login.initiator
         )
     })
