@@ -9,6 +9,11 @@ GUEST_DIR=$TARGET/guest
 CARGO_DENY_VERSION=0.19.0
 CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
 
+# Python compiles each module once, and leaves nothing beside the sources. Without a cache, Cinder and pytest spend most
+# of their start on compiling.
+export PYTHONPYCACHEPREFIX=$TARGET/pycache
+unset PYTHONDONTWRITEBYTECODE
+
 # For guests: no console output before the script's, no search for hardware that is not there, and none of the
 # start-up work that takes seconds when emulated and serves no disk test.
 KERNEL_ARGS='console=ttyS0 quiet loglevel=3 panic=-1 mitigations=off nokaslr tsc=reliable no_timer_check
