@@ -12,10 +12,11 @@ clippy: deps
 	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
 
 # One command each: together they would get each other's features. No other step compiles them without RDMA.
+# With the options of `clippy`, cargo reuses its results wherever the features are the same.
 alone: ## Check that each of the three programs compiles alone, as `cargo install` compiles it
-	$(CARGO) check --locked --release -p levee-tools --no-default-features
-	$(CARGO) check --locked --release -p levee-metaserver --no-default-features
-	$(CARGO) check --locked --release -p levee-dataplane --no-default-features
+	$(CARGO) clippy --locked --release -p levee-tools --no-default-features -- -D warnings
+	$(CARGO) clippy --locked --release -p levee-metaserver --no-default-features -- -D warnings
+	$(CARGO) clippy --locked --release -p levee-dataplane --no-default-features -- -D warnings
 
 unit-build:
 	tools/dev/unit build core $(MARKED_TESTS)
