@@ -159,14 +159,17 @@ impl TestRuntime {
     /// Like [`TestRuntime::block_on`], but gives up with `None` as soon as `stop` says so. It is
     /// asked after every poll. `future` is then dropped, as when its process dies.
     pub fn run_until<T>(&self, future: impl Future<Output = T>, stop: impl Fn() -> bool) -> Option<T> {
-        let mut future = std::pin::pin!(future);
+        let (mut future, mut output) = (std::pin::pin!(future), None);
+        self.run_main(&mut |cx| future.as_mut().poll(cx).map(|value| output = Some(value)), &stop);
+        output
+    }
+
+    /// Not generic, so that it is compiled once and not for each test.
+    fn run_main(&self, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>, stop: &dyn Fn() -> bool) {
         let main = self.place(MAIN);
         let waker = Waker::from(main.clone());
         waker.wake_by_ref();
-        loop {
-            if stop() {
-                return None;
-            }
+        while !stop() {
             let Some(next) = self.next_ready() else {
                 assert!(self.advance(), "deadlock: nothing can run, no timer is set, and the future is not done");
                 continue;
@@ -175,10 +178,31 @@ impl TestRuntime {
                 self.poll_task(&next);
             } else if next.id == main.id {
                 next.queued.store(false, Ordering::Relaxed);
-                if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-                    return Some(value);
+                if poll(&mut Context::from_waker(&waker)).is_ready() {
+                    return;
                 }
             }
+        }
+    }
+
+    fn spawn_job(&self, job: Job) {
+        if self.process.killed.get() {
+            return;
+        }
+        let slot = self.world.free.borrow_mut().pop();
+        let slot = slot.unwrap_or_else(|| {
+            let mut tasks = self.world.tasks.borrow_mut();
+            tasks.push(None);
+            tasks.len() - 1
+        });
+        let place = self.place(slot);
+        let task = Task { place: place.clone(), process: self.process.clone(), job: Some(job) };
+        self.world.tasks.borrow_mut()[slot] = Some(task);
+        let at_once = self.world.rng.borrow_mut().one_in(2);
+        if at_once && !self.process.stopped.get() {
+            self.poll_task(&place);
+        } else {
+            place.wake();
         }
     }
 
@@ -320,24 +344,7 @@ impl Runtime for TestRuntime {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
-        if self.process.killed.get() {
-            return;
-        }
-        let slot = self.world.free.borrow_mut().pop();
-        let slot = slot.unwrap_or_else(|| {
-            let mut tasks = self.world.tasks.borrow_mut();
-            tasks.push(None);
-            tasks.len() - 1
-        });
-        let place = self.place(slot);
-        let task = Task { place: place.clone(), process: self.process.clone(), job: Some(Box::pin(task)) };
-        self.world.tasks.borrow_mut()[slot] = Some(task);
-        let at_once = self.world.rng.borrow_mut().one_in(2);
-        if at_once && !self.process.stopped.get() {
-            self.poll_task(&place);
-        } else {
-            place.wake();
-        }
+        self.spawn_job(Box::pin(task));
     }
 }
 

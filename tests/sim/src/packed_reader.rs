@@ -64,7 +64,9 @@ impl Cluster for Direct {
         self.world.rt().spawn(async move {
             world.rt().sleep(Duration::from_micros(1)).await;
             match world.nodes().iter().find(|n| n.id == node).and_then(|n| n.process.borrow().clone()) {
-                Some(process) => process.handle(core, request, data, move |reply, data| done(Ok((reply, data)))),
+                Some(process) => {
+                    process.handle(core, request, data, Box::new(move |reply, data| done(Ok((reply, data)))))
+                }
                 None => done(Err(LinkDown("the node is down".into()))),
             }
         });

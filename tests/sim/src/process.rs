@@ -103,8 +103,8 @@ impl Process {
         })
     }
 
-    /// Takes a request from a link.
-    pub fn handle(&self, core: u16, request: Request, data: Bytes, reply: impl FnOnce(Reply, Bytes) + 'static) {
+    /// Takes a request from a link. Each type of callback would compile the whole replica service again.
+    pub fn handle(&self, core: u16, request: Request, data: Bytes, reply: Box<dyn FnOnce(Reply, Bytes)>) {
         if let Request::ReadRestoring { volume, index, block, count } = request
             && let Some(gateway) = self.served.borrow().get(&volume).map(|served| served.gateway.clone())
         {

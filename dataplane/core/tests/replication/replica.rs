@@ -114,7 +114,8 @@ fn send<D: Disk>(
 ) -> Answered {
     let answered = Answered::default();
     let answer = answered.clone();
-    service.handle(
+    crate::world::handle(
+        service,
         request,
         data,
         Box::new(move |reply, _| {

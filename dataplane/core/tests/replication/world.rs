@@ -10,12 +10,14 @@ mod links;
 mod meta;
 mod packs;
 
+use levee_buffer::Bytes;
 use levee_core::gateway::{Gateway, Options};
+use levee_core::ports::Disk;
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
 use levee_core::store::{self, Shard};
 use levee_proto::api::{ChunkInfo, DiskState, OpenedVolume, PackInfo, RestoreSource, VolumeVersions};
-use levee_proto::wire::{Request, Status};
+use levee_proto::wire::{Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, Version, View, VolumeId};
 use levee_testing::{CrashStyle, MemDisk, TestRng, TestRuntime};
 use links::TestLinks;
@@ -40,6 +42,16 @@ const SEARCH_STEP: usize = 1 << 20;
 
 pub type TestGateway = Gateway<TestRuntime, TestLinks>;
 type Service = ReplicaService<MemDisk, TestRuntime>;
+
+/// The callback is boxed, because each type of callback would compile the whole service again.
+pub fn handle<D: Disk>(
+    service: &ReplicaService<D, TestRuntime>,
+    request: Request,
+    data: Bytes,
+    reply: Box<dyn FnOnce(Reply, Bytes)>,
+) {
+    service.handle(request, data, reply);
+}
 
 /// What becomes of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

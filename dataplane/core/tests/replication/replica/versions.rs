@@ -36,7 +36,12 @@ async fn get(rt: &TestRuntime, service: &Service, request: Request) -> (Reply, V
     use levee_core::ports::Runtime as _;
     let answered: Rc<RefCell<Option<(Reply, Bytes)>>> = Rc::default();
     let answer = answered.clone();
-    service.handle(request, Bytes::new(), Box::new(move |reply, data| *answer.borrow_mut() = Some((reply, data))));
+    crate::world::handle(
+        service,
+        request,
+        Bytes::new(),
+        Box::new(move |reply, data| *answer.borrow_mut() = Some((reply, data))),
+    );
     rt.sleep(Duration::from_secs(2)).await;
     let (reply, data) = answered.take().expect("answered");
     (reply, data.chunks_exact(BLOCK_SIZE).map(|b| b[0]).collect())

@@ -55,7 +55,7 @@ impl World {
         }
         match fate {
             Fate::Refuse(status) => reply(Reply::error(status, "as the test wants it"), Bytes::new()),
-            _ => service.handle(request, data, Box::new(reply)),
+            _ => super::handle(&service, request, data, Box::new(reply)),
         }
     }
 }

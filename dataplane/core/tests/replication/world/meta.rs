@@ -44,7 +44,7 @@ impl World {
         let steps = (0..Epoch::MAX.0).step_by(MAX_EPOCH_GAP as usize / 2).skip(1).chain([Epoch::MAX.0]);
         for epoch in steps {
             let fence = Request::Fence { volume: id, era: Era(0), epoch: Epoch(epoch), disks: vec![] };
-            services.iter().for_each(|s| s.handle(fence.clone(), Bytes::new(), Box::new(|_, _| {})));
+            services.iter().for_each(|s| super::handle(s, fence.clone(), Bytes::new(), Box::new(|_, _| {})));
         }
         self.0.rt.sleep(Duration::from_secs(1)).await;
     }
