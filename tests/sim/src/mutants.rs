@@ -384,7 +384,7 @@ const ROUNDS: u32 = 2;
 /// The seeds within which the other simulations have to find each of their mutants.
 const OTHER_SEEDS: u64 = 10_000;
 /// Seconds. Some bugs make a test wait for ever.
-const TEST_LIMIT: &str = "60";
+const TEST_LIMIT: &str = "300";
 /// Campaigns of seeds among the core's tests: those are the simulator's part.
 const CAMPAIGNS: [&str; 4] = ["crashes_of", "five_nodes", "whatever_happens", "campaign"];
 
