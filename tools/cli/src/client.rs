@@ -22,6 +22,7 @@ mod qos;
 mod renewal;
 mod replication;
 mod security;
+mod silence;
 mod trash;
 mod versions;
 
@@ -52,6 +53,14 @@ pub struct MetaClient {
     hint: String,
     /// The server that answered last; none: they were not asked yet.
     preferred: Cell<Option<usize>>,
+}
+
+struct Request<'a> {
+    method: Method,
+    path: &'a str,
+    body: Option<Vec<u8>>,
+    /// It goes to the next server as soon as one is silent, although that one may still carry it out.
+    may_duplicate: bool,
 }
 
 impl MetaClient {
@@ -139,7 +148,7 @@ impl MetaClient {
     }
 
     pub async fn resume(&self, name: &str, request: &ResumeVolume) -> Result<VolumeInfo> {
-        self.call(Method::POST, &format!("/v1/volumes/{name}/resume"), Some(request)).await
+        self.call_conditional(Method::POST, &format!("/v1/volumes/{name}/resume"), request).await
     }
 
     pub async fn migrate(&self, name: &str, request: &MigrateVolume) -> Result<VolumeInfo> {
@@ -252,6 +261,17 @@ impl MetaClient {
         self.decode(path, &answer)
     }
 
+    /// For a change that names the state that it replaces, so that a late duplicate does no harm.
+    async fn call_conditional<B: Serialize, T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: &B,
+    ) -> Result<T> {
+        let request = Request { method, path, body: encode(Some(body))?, may_duplicate: true };
+        self.decode(path, &self.send_json(&request, &mut false).await?)
+    }
+
     fn decode<T: DeserializeOwned>(&self, path: &str, answer: &[u8]) -> Result<T> {
         serde_json::from_slice(answer).map_err(|e| self.unexpected(path, e.to_string()))
     }
@@ -269,15 +289,16 @@ impl MetaClient {
         body: Option<&B>,
         repeated: &mut bool,
     ) -> Result<Vec<u8>> {
-        self.send_json(method, path, encode(body)?.as_deref(), repeated).await
+        let may_duplicate = method == Method::GET;
+        self.send_json(&Request { method, path, body: encode(body)?, may_duplicate }, repeated).await
     }
 
     /// Not generic, so that it is compiled once instead of once for each type of request.
-    async fn send_json(&self, method: Method, path: &str, body: Option<&[u8]>, repeated: &mut bool) -> Result<Vec<u8>> {
+    async fn send_json(&self, request: &Request<'_>, repeated: &mut bool) -> Result<Vec<u8>> {
         let started = Instant::now();
-        let key = (method != Method::GET).then(name::new_key);
+        let key = (request.method != Method::GET).then(name::new_key);
         loop {
-            let pause = match self.send_round(&method, path, body, key.as_deref(), repeated).await {
+            let pause = match self.send_round(request, key.as_deref(), repeated).await {
                 Err(error) if started.elapsed() < NO_LEADER_TIMEOUT => match error {
                     error if error.is(ProblemKind::TooMany) => BUSY_PAUSE,
                     error if error.is(ProblemKind::Unavailable) => POLL_PAUSE,
@@ -291,24 +312,23 @@ impl MetaClient {
         }
     }
 
-    async fn send_round(
-        &self,
-        method: &Method,
-        path: &str,
-        body: Option<&[u8]>,
-        key: Option<&str>,
-        repeated: &mut bool,
-    ) -> Result<Vec<u8>> {
+    async fn send_round(&self, request: &Request<'_>, key: Option<&str>, repeated: &mut bool) -> Result<Vec<u8>> {
+        let Request { method, path, body, may_duplicate } = request;
         let mut reasons = Vec::new();
         let mut unavailable = None;
         let first = self.first_to_ask().await;
-        for turn in 0..self.urls.len() {
-            let index = (first + turn) % self.urls.len();
-            let url = &self.urls[index];
+        let urls: Vec<_> = self.urls[first..].iter().chain(&self.urls[..first]).collect();
+        for (turn, &url) in urls.iter().enumerate() {
             self.http.renew_pinned(url, self.project.is_some()).await;
-            match attempt(&self.http.current(), method, &within(format!("{url}{path}"), self.project()), body, key)
-                .await
-            {
+            let (http, address) = (self.http.current(), within(format!("{url}{path}"), self.project()));
+            let outcome = tokio::select! {
+                outcome = attempt(&http, method, &address, body.as_deref(), key) => outcome,
+                silent = silence::until_silent(&http, &urls[turn..]), if *may_duplicate => {
+                    self.forget_server();
+                    Err(silent)
+                }
+            };
+            match outcome {
                 Err(Failure::Refused(problem, id)) if problem.kind == ProblemKind::Unavailable => {
                     *repeated = true;
                     unavailable = Some(answered(url, Failure::Refused(problem, id)));
@@ -319,7 +339,7 @@ impl MetaClient {
                 }
                 Err(Failure::NotTaken(reason) | Failure::Lost(reason)) => reasons.push((url, reason)),
                 answer => {
-                    self.preferred.set(Some(index));
+                    self.preferred.set(Some((first + turn) % urls.len()));
                     return answer.map_err(|failure| answered(&format!("{url}{path}"), failure));
                 }
             }

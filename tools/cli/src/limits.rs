@@ -13,6 +13,8 @@ pub const SURVEY_TIMEOUT: Duration = Duration::from_millis(1000);
 /// For how long they are asked again while they are choosing a leader, and the pause between.
 pub const SURVEY_TIME: Duration = Duration::from_millis(600);
 pub const SURVEY_PAUSE: Duration = Duration::from_millis(200);
+/// How often a meta server is probed while a request waits for its response.
+pub const SILENCE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a request is repeated while the meta servers have no leader.
 pub const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one request for snapshots waits until they are complete; well below [`REQUEST_TIMEOUT`].

@@ -123,7 +123,7 @@ impl MetaClient {
 
 type Asked = JoinSet<(usize, String, Result<ClusterInfo, Failure>)>;
 
-fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, String)>) -> Asked {
+pub(super) fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, String)>) -> Asked {
     let mut asked = JoinSet::new();
     for (index, url) in urls {
         let request = http.get(format!("{url}/v1/cluster")).timeout(SURVEY_TIMEOUT);

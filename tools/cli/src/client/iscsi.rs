@@ -33,12 +33,12 @@ impl MetaClient {
     }
 
     pub async fn claim_for_target(&self, name: &str, request: &ClaimForTarget) -> Result<VolumeInfo> {
-        self.call(Method::POST, &format!("/v1/volumes/{name}/target/claim"), Some(request)).await
+        self.call_conditional(Method::POST, &format!("/v1/volumes/{name}/target/claim"), request).await
     }
 
     pub async fn release_from_target(&self, name: &str, tenure: u64) -> Result<VolumeInfo> {
         let path = format!("/v1/volumes/{name}/target/release");
-        self.call(Method::POST, &path, Some(&ReleaseFromTarget { tenure })).await
+        self.call_conditional(Method::POST, &path, &ReleaseFromTarget { tenure }).await
     }
 
     pub async fn set_reservations(&self, name: &str, request: &SetReservations) -> Result<Reservations> {
