@@ -36,9 +36,9 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             .doing("give it `--secret-file` if a secret was changed recently: the old one may have returned")
             .doing(format!("then check the keys in `levee volume show {name}`, and preempt the outdated ones"))
     }));
-    let exported = view.state.exported_volumes().filter_map(|exported| view.state.volume(exported.id));
-    all.extend(exported.filter_map(orphaned_reservation).take(MAX_CONDITIONS));
-    if view.state.has_initiators() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
+    let exported = || view.state.volumes_with_initiators();
+    all.extend(exported().filter_map(|(_, volume)| orphaned_reservation(volume)).take(MAX_CONDITIONS));
+    if exported().next().is_some() && !view.state.portals().any(|(node, _)| is_usable(view, node)) {
         let text = "volumes have iSCSI initiators, but no target can open a volume".to_string();
         let unserved =
             condition(EventKind::Cluster, "targets".to_string(), ConditionWord::Unserved, Severity::Error, text);
@@ -46,15 +46,19 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     }
 }
 
-/// A key outlasts its initiator, and so does its reservation.
+/// A key outlasts its initiator, and so does its reservation. The initiator does not get it back if it is allowed
+/// again with another setting of `by_name`.
 fn orphaned_reservation(Volume { name, iscsi, .. }: &Volume) -> Option<Condition> {
     let access = iscsi.as_ref()?;
     let mut holders = access.reservations.registrations.iter().filter(|key| key.holder);
     let KeyRegistration { initiator, key, .. } = holders.clone().next()?;
-    if holders.any(|holder| access.initiators.iter().any(|allowed| allowed.name == holder.initiator)) {
+    let is_usable = |key: &KeyRegistration| {
+        access.initiators.iter().any(|allowed| allowed.name == key.initiator && allowed.by_name == key.isid.is_none())
+    };
+    if holders.any(is_usable) {
         return None;
     }
-    let text = format!("volume {name} is reserved by {initiator}, which may no longer use it");
+    let text = format!("volume {name} is reserved by {initiator}, which can no longer use that key");
     let reserved = condition(EventKind::Volume, name.clone(), ConditionWord::Awaited, Severity::Warning, text);
     Some(reserved.doing(format!("preempt the key 0x{key} from another host, or its commands may fail")))
 }

@@ -39,11 +39,15 @@ impl State {
     }
 
     /// All volumes that somebody may log in to.
+    pub fn volumes_with_initiators(&self) -> impl Iterator<Item = (VolumeId, &Volume)> {
+        self.index.iscsi.iter().filter_map(|id| Some((*id, self.volume(*id).filter(|volume| volume.has_initiators())?)))
+    }
+
+    /// The same for targets, with the secrets.
     pub fn exported_volumes(&self) -> impl Iterator<Item = ExportedVolume> + '_ {
-        self.index.iscsi.iter().filter_map(|id| {
-            let volume = self.volume(*id).filter(|volume| volume.has_initiators())?;
+        self.volumes_with_initiators().filter_map(|(id, volume)| {
             let initiators = volume.iscsi.as_ref()?.initiators.clone();
-            Some(ExportedVolume { id: *id, name: volume.name.clone(), target: self.target_name(*id), initiators })
+            Some(ExportedVolume { id, name: volume.name.clone(), target: self.target_name(id), initiators })
         })
     }
 
@@ -70,10 +74,6 @@ impl State {
              `levee volume disallow {0} --all`",
             volume.name
         )))
-    }
-
-    pub fn has_initiators(&self) -> bool {
-        self.index.iscsi.iter().any(|id| self.volume(*id).is_some_and(Volume::has_initiators))
     }
 
     fn target_name(&self, id: VolumeId) -> String {
