@@ -113,4 +113,4 @@ def test_iscsi_kills(cluster):
         pause_s = stop_fio(guest)
         print(f"{rounds} kills: the longest pause was {pause_s:.1f} s")
         assert not guest.kernel_errors()
-    assert pause_s <= float(os.environ.get("MAX_PAUSE_S") or "inf")
+        assert pause_s <= float(os.environ.get("MAX_PAUSE_S") or "inf")

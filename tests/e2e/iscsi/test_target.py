@@ -157,6 +157,14 @@ def test_iscsi_outages(site):
     assert not shown["served"] and first.portal not in shown["portals"]
 
 
+def test_iscsi_dead_daemon(site):
+    """The login arrives before the meta servers know of the death."""
+    login, target = site.allow("a"), site.targets[0]
+    site.levee("down", "node-1", "--kill")
+    with closing(Session(login, target.portal)) as session:
+        assert session.portal != target.portal and session.write(0, b"1" * BLOCK) == GOOD
+
+
 def test_iscsi_health(site, reserve_ports):
     def subjects():
         command = [BIN / "levee", "--dir", site.directory, "--json", "doctor"]
@@ -287,6 +295,8 @@ def test_iscsi_recovery(site, tmp_path):
     with closing(connect(a, target)) as session:
         assert session.read(0, BLOCK) == b"a" * BLOCK
         assert doctor_says(f"is reserved by {b['initiator']}") and doctor_says(f"0x{0xB:016x}")
+        site.allow("b", "--by-name")
+        assert doctor_says(f"is reserved by {b['initiator']}"), "its key belongs to a session, not to the name"
         assert session.reserve_out(PREEMPT, REGISTRANTS_WRITE, 0xA, 0xB) == GOOD
         assert not doctor_says("is reserved by")
 

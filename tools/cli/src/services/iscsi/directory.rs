@@ -60,6 +60,10 @@ impl Watcher {
         self.latest.borrow().clone()
     }
 
+    pub fn is_node_down(&self) -> bool {
+        self.latest().portal_of(&self.node).is_some_and(|own| own.down)
+    }
+
     /// An address on loopback means another target only on the same host.
     pub fn may_redirect_to(&self, other: &Portal) -> bool {
         let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());

@@ -46,9 +46,7 @@ impl Cluster for Placer {
 
     fn locate<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Option<String>> {
         Box::pin(async move {
-            let snapshot = self.watcher.latest();
-            let is_down = snapshot.portal_of(&self.watcher.node).is_some_and(|own| own.down);
-            if snapshot.served.contains_key(&volume.id) && !is_down {
+            if self.watcher.latest().served.contains_key(&volume.id) && !self.watcher.is_node_down() {
                 return Ok(None);
             }
             let turn = timeout(FOLLOW_PATIENCE, self.lookups.lock()).await?;
@@ -118,7 +116,11 @@ impl Placer {
         let replaces = holder.map(|holder| holder.attachment);
         let claim = ClaimForTarget { volume: exported.id, node: node.clone(), replaces };
         match meta.claim_for_target(name, &claim).await {
-            Ok(claimed) => Ok(Ok(Placement::Here(TargetTenure::open(self.watcher.clone(), &claimed).await?))),
+            Ok(claimed) => match TargetTenure::open(self.watcher.clone(), &claimed).await {
+                // The storage daemon had just died. The next attempt redirects the login.
+                Err(error) if self.watcher.is_node_down() => Ok(Err(error)),
+                opened => Ok(Ok(Placement::Here(opened?))),
+            },
             // Another target has just claimed it, or its last target is not known to be dead yet.
             Err(error) if error.is(ProblemKind::Conflict) && meta.volume(name).await?.is_served_by_target() => {
                 Ok(Err(error.into()))

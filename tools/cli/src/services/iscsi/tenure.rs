@@ -104,7 +104,7 @@ impl Tenure for TargetTenure {
         }
         ensure!(latest.served.get(&self.volume) == Some(&self.id), "it is no longer attached to this target");
         let is_stalled = self.disk.get().is_none_or(|disk| disk.link() != Link::Up);
-        ensure!(!is_stalled || latest.portal_of(node).is_none_or(|own| !own.down), "{node} is down");
+        ensure!(!is_stalled || !self.watcher.is_node_down(), "{node} is down");
         // The socket may belong to another user by the time that the daemon is back.
         self.disk.get().inspect(|disk| disk.reconnect_until(latest.asked + RECONNECT_LEASE));
         Ok(())
