@@ -36,6 +36,8 @@ from iscsi.initiator import (
 BLOCK = 4096
 DEPTH = 32
 UNAVAILABLE = 0x0301
+# As in tools/cli/src/limits.rs.
+CLAIM_TIME_S = 10
 
 
 def connect(login, target):
@@ -161,7 +163,13 @@ def test_iscsi_dead_daemon(site):
     """The login arrives before the meta servers know of the death."""
     login, target = site.allow("a"), site.targets[0]
     site.levee("down", "node-1", "--kill")
-    with closing(Session(login, target.portal)) as session:
+    begun = time.monotonic()
+    try:
+        session = Session(login, target.portal)
+    except LoginRefused:
+        assert time.monotonic() - begun >= CLAIM_TIME_S, "the target gave up before its timeout"
+        session = connect(login, target)
+    with closing(session):
         assert session.portal != target.portal and session.write(0, b"1" * BLOCK) == GOOD
 
 

@@ -148,7 +148,7 @@ impl MetaClient {
     }
 
     pub async fn resume(&self, name: &str, request: &ResumeVolume) -> Result<VolumeInfo> {
-        self.call_conditional(Method::POST, &format!("/v1/volumes/{name}/resume"), request).await
+        self.call(Method::POST, &format!("/v1/volumes/{name}/resume"), Some(request)).await
     }
 
     pub async fn migrate(&self, name: &str, request: &MigrateVolume) -> Result<VolumeInfo> {
@@ -261,7 +261,8 @@ impl MetaClient {
         self.decode(path, &answer)
     }
 
-    /// For a change that names the state that it replaces, so that a late duplicate does no harm.
+    /// For a change that names the state that it replaces, so that a late duplicate fences nobody. A late claim may
+    /// still attach an unused volume, which its target then releases.
     async fn call_conditional<B: Serialize, T: DeserializeOwned>(
         &self,
         method: Method,
@@ -317,15 +318,20 @@ impl MetaClient {
         let mut reasons = Vec::new();
         let mut unavailable = None;
         let first = self.first_to_ask().await;
-        let urls: Vec<_> = self.urls[first..].iter().chain(&self.urls[..first]).collect();
-        for (turn, &url) in urls.iter().enumerate() {
-            self.http.renew_pinned(url, self.project.is_some()).await;
-            let (http, address) = (self.http.current(), within(format!("{url}{path}"), self.project()));
+        for turn in 0..self.urls.len() {
+            let index = (first + turn) % self.urls.len();
+            let url = &self.urls[index];
+            let response = async {
+                self.http.renew_pinned(url, self.project.is_some()).await;
+                let address = within(format!("{url}{path}"), self.project());
+                attempt(&self.http.current(), method, &address, body.as_deref(), key).await
+            };
             let outcome = tokio::select! {
-                outcome = attempt(&http, method, &address, body.as_deref(), key) => outcome,
-                silent = silence::until_silent(&http, &urls[turn..]), if *may_duplicate => {
+                outcome = response => outcome,
+                () = self.until_silent(index), if *may_duplicate => {
                     self.forget_server();
-                    Err(silent)
+                    unavailable = Some(answered(url, Failure::Lost("it has stopped responding".into())));
+                    continue;
                 }
             };
             match outcome {
@@ -339,7 +345,7 @@ impl MetaClient {
                 }
                 Err(Failure::NotTaken(reason) | Failure::Lost(reason)) => reasons.push((url, reason)),
                 answer => {
-                    self.preferred.set(Some((first + turn) % urls.len()));
+                    self.preferred.set(Some(index));
                     return answer.map_err(|failure| answered(&format!("{url}{path}"), failure));
                 }
             }

@@ -106,24 +106,26 @@ impl MetaClient {
         if let Some(known) = self.preferred.get() {
             return known;
         }
-        let mut found = 0;
-        if self.urls.len() > 1 {
-            let mut asked = begin(&self.http.current(), self.urls.iter().cloned().enumerate());
-            while let Some(Ok((index, _, answer))) = asked.join_next().await {
-                if answer.is_ok_and(|info| info.leader.is_some()) {
-                    found = index;
-                    break;
-                }
-            }
-        }
+        let found = if self.urls.len() > 1 { self.find_working_server().await.unwrap_or(0) } else { 0 };
         self.preferred.set(Some(found));
         found
+    }
+
+    /// The index of the first server that responds and knows a leader.
+    pub(super) async fn find_working_server(&self) -> Option<usize> {
+        let mut asked = begin(&self.http.current(), self.urls.iter().cloned().enumerate());
+        while let Some(Ok((index, _, answer))) = asked.join_next().await {
+            if answer.is_ok_and(|info| info.leader.is_some()) {
+                return Some(index);
+            }
+        }
+        None
     }
 }
 
 type Asked = JoinSet<(usize, String, Result<ClusterInfo, Failure>)>;
 
-pub(super) fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, String)>) -> Asked {
+fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, String)>) -> Asked {
     let mut asked = JoinSet::new();
     for (index, url) in urls {
         let request = http.get(format!("{url}/v1/cluster")).timeout(SURVEY_TIMEOUT);
@@ -136,7 +138,7 @@ pub(super) fn begin(http: &reqwest::Client, urls: impl Iterator<Item = (usize, S
     asked
 }
 
-async fn ask(http: &reqwest::Client, urls: Vec<String>) -> Vec<Surveyed> {
+pub(super) async fn ask(http: &reqwest::Client, urls: Vec<String>) -> Vec<Surveyed> {
     let answers = begin(http, urls.into_iter().enumerate()).join_all().await;
     answers.into_iter().map(|(_, url, answer)| Surveyed { id: None, url, answer }).collect()
 }

@@ -1,70 +1,85 @@
 //! Notices a meta server that goes silent during a request, long before the request's timeout.
 //!
-//! A slow request proves nothing, so the server is probed. It is given up only if another one responds.
+//! A slow request proves nothing, so the server is probed. It is given up only if another one can serve the request.
 
-use super::group::begin;
+use super::MetaClient;
+use super::group::ask;
 use crate::limits::SILENCE_PROBE_INTERVAL;
 use levee_client::Failure;
 
-/// Completes when the first of `urls` does not respond to a probe, and one of the others does.
-pub(super) async fn until_silent(http: &reqwest::Client, urls: &[&String]) -> Failure {
-    let (current, others) = urls.split_at(1);
-    loop {
-        tokio::time::sleep(SILENCE_PROBE_INTERVAL).await;
-        if !others.is_empty() && !any_responds(http, current).await && any_responds(http, others).await {
-            return Failure::Lost("it has stopped responding".into());
+impl MetaClient {
+    pub(super) async fn until_silent(&self, server: usize) {
+        loop {
+            tokio::time::sleep(SILENCE_PROBE_INTERVAL).await;
+            if self.urls.len() > 1 && self.should_leave(server).await {
+                return;
+            }
         }
     }
-}
 
-async fn any_responds(http: &reqwest::Client, urls: &[&String]) -> bool {
-    let mut probes = begin(http, urls.iter().copied().cloned().enumerate());
-    while let Some(Ok((_, _, response))) = probes.join_next().await {
-        if !matches!(response, Err(Failure::NotTaken(_) | Failure::Lost(_))) {
-            return true;
-        }
+    async fn should_leave(&self, server: usize) -> bool {
+        let probed = ask(&self.http.current(), vec![self.urls[server].clone()]).await;
+        probed.iter().any(|probe| matches!(probe.answer, Err(Failure::NotTaken(_) | Failure::Lost(_))))
+            && self.find_working_server().await.is_some_and(|other| other != server)
     }
-    false
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::client::MetaClient;
-    use crate::limits::{REQUEST_TIMEOUT, SILENCE_PROBE_INTERVAL, SURVEY_TIMEOUT};
-    use axum::routing::any;
-    use reqwest::Method;
-    use std::time::Duration;
+    use super::*;
+    use crate::limits::{REQUEST_TIMEOUT, SURVEY_TIMEOUT};
+    use axum::response::IntoResponse;
+    use axum::{Json, Router, routing::get};
+    use levee_proto::api::{Problem, ProblemKind};
+    use reqwest::{Method, StatusCode};
+    use serde_json::json;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::{Duration, Instant};
     use tokio::time::{sleep, timeout};
 
-    /// How long a server takes for a request and for a probe.
-    type Delays = (Duration, Duration);
+    #[derive(Clone, Copy)]
+    struct Server {
+        delay: Duration,
+        leader: Option<u64>,
+        refuses_once: bool,
+    }
 
-    const LONG: Duration = SILENCE_PROBE_INTERVAL.saturating_add(SURVEY_TIMEOUT).saturating_mul(2);
-    const HEALTHY: Delays = (Duration::ZERO, Duration::ZERO);
-    const SILENT: Delays = (Duration::MAX, Duration::MAX);
-    const STALLED: Delays = (LONG, LONG);
+    const HEALTHY: Server = Server { delay: Duration::ZERO, leader: Some(1), refuses_once: false };
+    const SILENT: Server = Server { delay: Duration::MAX, ..HEALTHY };
+    const STALLED: Server =
+        Server { delay: SILENCE_PROBE_INTERVAL.saturating_add(SURVEY_TIMEOUT).saturating_mul(2), ..HEALTHY };
 
-    /// Each server responds with its index, and the client begins with the first.
-    async fn client_of(servers: &[Delays]) -> MetaClient {
+    /// The server responds to requests with its index.
+    fn routes(index: usize, Server { delay, leader, refuses_once }: Server) -> Router {
+        let probe = move || async move {
+            sleep(delay).await;
+            Json(
+                json!({ "cluster": uuid::Uuid::nil(), "member": index, "leader": leader, "members": [], "applied": 1 }),
+            )
+        };
+        let refuses = Arc::new(AtomicBool::new(refuses_once));
+        Router::new().route("/v1/cluster", get(probe)).fallback(move || async move {
+            sleep(delay).await;
+            let refusal = (StatusCode::SERVICE_UNAVAILABLE, Json(Problem::new(ProblemKind::Unavailable, "no leader")));
+            if refuses.swap(false, Ordering::Relaxed) { refusal.into_response() } else { Json(index).into_response() }
+        })
+    }
+
+    async fn client_of(servers: &[Server]) -> MetaClient {
         let mut urls = Vec::new();
-        for (index, &(request, probe)) in servers.iter().enumerate() {
-            let respond = move || async move {
-                sleep(request).await;
-                index.to_string()
-            };
-            let routes = axum::Router::new().route("/v1/cluster", any(move || sleep(probe))).fallback(respond);
+        for (index, server) in servers.iter().enumerate() {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             urls.push(format!("http://{}", listener.local_addr().unwrap()));
-            tokio::spawn(axum::serve(listener, routes).into_future());
+            tokio::spawn(axum::serve(listener, routes(index, *server)).into_future());
         }
         let client = MetaClient::new(&urls, "", None);
         client.preferred.set(Some(0));
         client
     }
 
-    async fn responder(servers: &[Delays], method: Method) -> usize {
-        let client = client_of(servers).await;
-        before_timeout(client.call(method, "/", None::<&()>)).await
+    async fn responder(servers: &[Server], method: Method) -> usize {
+        before_timeout(client_of(servers).await.call(method, "/", None::<&()>)).await
     }
 
     async fn before_timeout(request: impl Future<Output = crate::client::Result<usize>>) -> usize {
@@ -79,17 +94,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_last_server_of_a_round_is_left_too() {
+        assert_eq!(responder(&[Server { refuses_once: true, ..HEALTHY }, SILENT], Method::GET).await, 0);
+    }
+
+    #[tokio::test]
     async fn other_changes_are_not_sent_twice() {
         assert_eq!(responder(&[STALLED, HEALTHY], Method::POST).await, 0);
     }
 
     #[tokio::test]
-    async fn a_slow_request_stays_at_a_server_that_responds() {
-        assert_eq!(responder(&[(LONG, Duration::ZERO), HEALTHY], Method::GET).await, 0);
+    async fn a_server_is_left_only_after_its_probe_has_timed_out() {
+        let (client, begun) = (client_of(&[Server { leader: None, ..HEALTHY }, HEALTHY]).await, Instant::now());
+        assert!(!client.should_leave(0).await || begun.elapsed() >= SURVEY_TIMEOUT);
     }
 
     #[tokio::test]
-    async fn a_request_waits_if_no_other_server_responds() {
-        assert_eq!(responder(&[STALLED, SILENT], Method::GET).await, 0);
+    async fn a_request_waits_if_no_other_server_can_serve_it() {
+        assert_eq!(responder(&[STALLED, Server { leader: None, ..HEALTHY }, SILENT], Method::GET).await, 0);
     }
 }
