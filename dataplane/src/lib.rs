@@ -57,9 +57,10 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     if args.check_config {
         return Ok(());
     }
+    // Before the first thread, which `place_arenas` starts.
+    RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();
     levee_buffer::create_arenas(args.data.len());
     pinning::place_arenas(&cpus)?;
-    RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();
     // Held to the end: whoever takes it next knows that this process is dead.
     let dir = disks::lock_dir(&args.dir)?;
     control::check(&args)?;

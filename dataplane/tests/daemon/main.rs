@@ -4,6 +4,7 @@ mod changing_disks;
 mod cluster_view;
 mod common;
 mod disks;
+mod malloc;
 mod pinning;
 mod sample;
 mod volumes;
