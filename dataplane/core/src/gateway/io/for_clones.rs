@@ -40,7 +40,7 @@ fn describe(blocks: Range<u32>, bytes: &[u8], cipher: ChunkCipher<'_>) -> (Reply
     let cipher = if crate::mutant!("clones of a backup are sent plaintext") { ChunkCipher::PLAIN } else { cipher };
     let mut data = Vec::with_capacity(bytes.len());
     let entry = |(block, content): (u32, &[u8])| {
-        let (kind, crc) = if content.iter().all(|byte| *byte == 0) {
+        let (kind, crc) = if content == [0; BLOCK_SIZE] {
             (BlockKind::Zero, 0)
         } else {
             let stored = cipher.encrypt(block, Buffer::concat(&[content]).into());

@@ -115,7 +115,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
         }
         let bytes = found.into_bytes();
         let mut wanted = BlockSet::default();
-        let is_zero = |block: &[u8]| block.iter().all(|byte| *byte == 0);
+        let is_zero = |block: &[u8]| block == [0; BLOCK_SIZE];
         let inherited = blocks.clone().zip(bytes.chunks_exact(BLOCK_SIZE)).filter(|(_, block)| !is_zero(block));
         inherited.for_each(|(b, _)| wanted.insert(b));
         if wanted.is_empty() {
