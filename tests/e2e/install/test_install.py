@@ -44,7 +44,7 @@ def use(programs, home, port):
 
 
 def test_package(home, reserve_ports):
-    environment = {**os.environ, "COMPRESSION": "1"}
+    environment = {**os.environ, "COMPRESSION": "none"}
     package = subprocess.check_output([ROOT / "packaging/debian/build", home], env=environment, text=True).strip()
     subprocess.run(["dpkg-deb", "--extract", package, home / "root"], check=True)
     use(home / "root/usr/bin", home, reserve_ports())

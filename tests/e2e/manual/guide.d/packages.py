@@ -13,7 +13,7 @@ def make_packages(root, programs, folder):
     target = folder / "target"
     target.mkdir()
     (target / "release").symlink_to(programs)
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "COMPRESSION": "0"}
+    environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "COMPRESSION": "none"}
     made = run(root / "packaging/debian/build", target / "deb", env=environment).strip()
     run("dpkg-deb", "--raw-extract", made, target / "tree")
     control = target / "tree/DEBIAN/control"
