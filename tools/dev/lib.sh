@@ -8,6 +8,7 @@ BIN=$TARGET/release
 GUEST_DIR=$TARGET/guest
 CARGO_DENY_VERSION=0.19.0
 CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
+UV_VERSION=0.14.0
 
 # Python compiles each module once, and leaves nothing beside the sources. Without a cache, Cinder and pytest spend most
 # of their start on compiling.
@@ -70,8 +71,18 @@ python_tools() {
     have python3 || die "python3 is missing; run: make deps"
     rm -rf "$1"
     python3 -m venv "$1"
-    "$1/bin/pip" install -q --no-compile --disable-pip-version-check -r "$2" || die "pip could not install what $2 names"
+    install_with_uv "$1" "$2" || pip_install "$1" -r "$2" || die "pip could not install what $2 names"
     cp "$2" "$1/made-of"
+}
+
+pip_install() { "$1/bin/pip" install -q --no-compile --disable-pip-version-check "${@:2}"; }
+
+# uv needs a tenth of pip's CPU time. It does not read pip's settings, so it is not used where these name an index.
+install_with_uv() {
+    local prefix=$TARGET/uv-$UV_VERSION
+    [[ $("$1/bin/pip" config list) != *index* ]] || return
+    (flock 8 && { [ -x "$prefix/bin/uv" ] || pip_install "$1" --target "$prefix" "uv==$UV_VERSION"; }) 8>"$prefix.lock" &&
+        "$prefix/bin/uv" pip install -q --no-cache --python "$1/bin/python" ${PIP_NO_DEPS:+--no-deps} -r "$2"
 }
 
 # Ends a test that maps volumes where that is not possible.
