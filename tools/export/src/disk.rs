@@ -3,9 +3,9 @@
 //! Commands wait for as long as the storage daemon is unreachable. Their number is bounded by those who submit them.
 
 use crate::inline;
+use crate::job::{Command, Job, Kind, Outcome};
 use crate::limits::{MAX_PAYLOAD, SECTOR};
 use crate::line::{self, Driver, Line, Link, Route};
-use crate::pump::{Command, Job, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
 use levee_frontend::Identity;
 use nix::errno::Errno;
@@ -134,12 +134,12 @@ impl Disk {
         }
 
         let modified = command.kind.modifies().then(|| self.shared.clone());
-        let done = Box::new(move |outcome| {
+        let done = move |outcome| {
             if let Some(shared) = modified {
                 shared.modifications.fetch_add(1, SeqCst);
             }
             done(outcome);
-        });
+        };
         self.line.push(Job::new(command, self.shared.barrier.swap(false, SeqCst), done));
     }
 

@@ -10,12 +10,13 @@ mod data_area;
 pub mod device;
 mod disk;
 mod inline;
+mod job;
 pub mod limits;
 mod line;
 pub mod nbd;
 mod pump;
 
 pub use disk::Disk;
+pub use job::{Command, Kind, Outcome};
 pub use levee_frontend::Identity;
 pub use line::{Link, Route};
-pub use pump::{Command, Kind, Outcome};

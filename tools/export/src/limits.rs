@@ -6,9 +6,10 @@ use std::time::Duration;
 pub const SECTOR: u64 = 512;
 /// The smallest write that needs no read first, bytes.
 pub const BLOCK: u32 = 4096;
-/// Data buffers that a thread keeps for reuse, and the bytes of the largest.
+/// Data buffers that a process keeps for reuse, their bytes, and the bytes of the largest.
 pub const MAX_SPARE_BUFFERS: usize = 128;
-pub const MAX_SPARE_LEN: usize = 16 << 10;
+pub const MAX_SPARE_BYTES: usize = 8 << 20;
+pub const MAX_SPARE_LEN: usize = 1 << 20;
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
 /// A server receives requests in batches while so many reads are in flight.
@@ -43,8 +44,10 @@ pub const MIN_CHARGE: u32 = 128 << 10;
 pub const MAX_EXTENTS: usize = 2000;
 /// How long a client's resize may take to reach the gateway. Its connection accepts no other request meanwhile.
 pub const RESIZE_TIME: Duration = Duration::from_secs(60);
-/// A connection's buffer for each direction, bytes.
+/// A connection's buffer, bytes.
 pub const STREAM_BUFFER: usize = 128 << 10;
+/// Replies that share one system call.
+pub const MAX_GATHERED: usize = 32;
 /// How long a connection's input must have run dry before its backlog counts as ended. TCP needs time to resume.
 pub const BACKLOG_SETTLE: Duration = Duration::from_millis(250);
 /// More than the socket buffers of a client and the server hold, bytes. Each request counts at least as a [`BLOCK`].

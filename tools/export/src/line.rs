@@ -3,8 +3,9 @@
 //! A route is given up entirely, with its connection and its shared memory, before the next one gets the unfinished
 //! jobs. So a gateway that was left can neither complete a job nor change its data.
 
+use crate::job::Job;
 use crate::limits::{IDLE_POLL, MAX_PAYLOAD, ROUTE_LOOK};
-use crate::pump::{Job, Pump};
+use crate::pump::Pump;
 use anyhow::{Result, ensure};
 use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{FrontEnd, FrontEndOptions, Identity};

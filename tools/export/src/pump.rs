@@ -1,101 +1,21 @@
 //! Turns commands into requests of the front end, splitting only those that are too long, and joins their results.
 //!
-//! Commands start in the order of their arrival. Each is answered exactly once, even if it is dropped.
+//! Commands start in the order of their arrival.
 
 use crate::batching::Step;
 use crate::buffers;
 use crate::data_area::DataArea;
+use crate::job::{Job, Kind};
 use crate::limits::{BLOCK, MAX_PAYLOAD, STALL};
 use anyhow::Result;
 use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{Completion, DeviceConfig, FrontEnd, Operation};
-use nix::errno::Errno;
 use slab::Slab;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The daemon carries out a request in parts of this many bytes, counted from its start.
 const DAEMON_PART: u64 = 128 << 10;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Read,
-    Write,
-    Discard,
-    Zero {
-        unmap: bool,
-    },
-    /// Writes zeros as data. [`Kind::Zero`] frees the space even without `unmap`.
-    Fill,
-    Flush,
-}
-
-impl Kind {
-    pub fn modifies(self) -> bool {
-        !matches!(self, Kind::Read | Kind::Flush)
-    }
-}
-
-/// What a user asks of a disk. There is no FUA flag, because every acknowledged write is durable.
-pub struct Command {
-    pub kind: Kind,
-    pub offset: u64,
-    pub len: u64,
-    /// What is to be written, or has been read.
-    pub data: Vec<u8>,
-}
-
-impl Command {
-    pub fn new(kind: Kind, offset: u64, len: u64) -> Command {
-        Command { kind, offset, len, data: Vec::new() }
-    }
-
-    pub fn write(offset: u64, data: Vec<u8>) -> Command {
-        Command { kind: Kind::Write, offset, len: data.len() as u64, data }
-    }
-}
-
-/// The data of a read; empty for other commands.
-pub type Outcome = Result<Vec<u8>, Errno>;
-
-/// A command on its way. Dropping it gives the answer, which is an error unless all of its pieces have succeeded.
-pub struct Job {
-    pub command: Command,
-    /// It starts only when all earlier jobs have ended.
-    pub is_barrier: bool,
-    /// Bytes that have been handed to the daemon; `None` once all have.
-    started: Option<u64>,
-    /// Pieces that are in flight.
-    unconfirmed: usize,
-    has_failed: bool,
-    done: Option<Box<dyn FnOnce(Outcome) + Send>>,
-}
-
-impl Job {
-    pub fn new(command: Command, is_barrier: bool, done: Box<dyn FnOnce(Outcome) + Send>) -> Job {
-        Job { command, is_barrier, started: Some(0), unconfirmed: 0, has_failed: false, done: Some(done) }
-    }
-
-    /// Ends a job that was carried out whole.
-    pub fn answer(mut self, outcome: Outcome) {
-        if let Some(done) = self.done.take() {
-            done(outcome);
-        }
-    }
-}
-
-impl Drop for Job {
-    fn drop(&mut self) {
-        let Some(done) = self.done.take() else { return };
-        done(match (self.started, self.unconfirmed, self.command.kind) {
-            _ if self.has_failed => Err(Errno::EIO),
-            (None, 0, Kind::Read) => Ok(std::mem::take(&mut self.command.data)),
-            (None, 0, _) => Ok(Vec::new()),
-            // This tells an NBD client that the request may succeed elsewhere.
-            _ => Err(Errno::ESHUTDOWN),
-        });
-    }
-}
 
 #[derive(Clone, Copy)]
 struct Piece {

@@ -1,8 +1,9 @@
 //! A FUSE file system whose root is one file with the content of a disk. Nothing of it is cached.
 
+use crate::buffers;
 use crate::disk::Disk;
+use crate::job::{Command, Kind};
 use crate::limits::{BLOCK, DEVICE_DEPTH, SECTOR};
-use crate::pump::{Command, Kind};
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags, KernelConfig, LockOwner,
     OpenFlags, ReplyAttr, ReplyData, ReplyEmpty, ReplyOpen, ReplyWrite, Request, WriteFlags,
@@ -67,7 +68,10 @@ impl Filesystem for DiskFile {
         reply: ReplyData,
     ) {
         self.0.submit(Command::new(Kind::Read, offset, len.into()), |outcome| match outcome {
-            Ok(data) => reply.data(&data),
+            Ok(data) => {
+                reply.data(&data);
+                buffers::recycle(data);
+            }
             Err(errno) => reply.error(Errno::from_i32(errno as i32)),
         });
     }
@@ -85,7 +89,7 @@ impl Filesystem for DiskFile {
         reply: ReplyWrite,
     ) {
         let len = data.len() as u32;
-        self.0.submit(Command::write(offset, data.to_vec()), move |outcome| match outcome {
+        self.0.submit(Command::write(offset, buffers::copy_of(data)), move |outcome| match outcome {
             Ok(_) => reply.written(len),
             Err(errno) => reply.error(Errno::from_i32(errno as i32)),
         });

@@ -3,9 +3,10 @@
 //! Each tag has a descriptor and a buffer. They are the kernel's from the submission of a fetch to its completion, and
 //! ours from then until the result is committed, which is also the next fetch.
 
+use crate::buffers;
 use crate::disk::Disk;
+use crate::job::{Command, Kind, Outcome};
 use crate::limits::SECTOR;
-use crate::pump::{Command, Kind, Outcome};
 use anyhow::{Context, Result, ensure};
 use bytes::BufMut;
 use io_uring::opcode::{PollAdd, UringCmd16};
@@ -94,7 +95,8 @@ impl Queue {
     }
 
     fn serve(&mut self, disk: &Disk) -> Result<()> {
-        let (sender, finished) = mpsc::channel();
+        // Each tag has at most one result, so a send never blocks.
+        let (sender, finished) = mpsc::sync_channel(self.buffers.len());
         let mut live_tags = self.buffers.len();
         while live_tags > 0 {
             let next = self.ring.completion().next();
@@ -116,7 +118,7 @@ impl Queue {
         Ok(())
     }
 
-    fn start(&self, tag: u16, disk: &Disk, finished: mpsc::Sender<Finished>) {
+    fn start(&self, tag: u16, disk: &Disk, finished: mpsc::SyncSender<Finished>) {
         let buffer = &self.buffers[usize::from(tag)];
         // SAFETY: there are as many descriptors as buffers, and the kernel leaves this one alone until the commit.
         let request = unsafe { self.descriptors.add(tag.into()).read_volatile() };
@@ -129,7 +131,7 @@ impl Queue {
         let unmap = request.operation_and_flags & F_NO_UNMAP == 0;
         let command = match (request.operation_and_flags as u8, buffer.get(..len as usize)) {
             (OP_READ, Some(_)) => Command::new(Kind::Read, offset, len),
-            (OP_WRITE, Some(data)) => Command::write(offset, data.to_vec()),
+            (OP_WRITE, Some(data)) => Command::write(offset, buffers::copy_of(data)),
             (OP_DISCARD, _) => Command::new(Kind::Discard, offset, len),
             (OP_WRITE_ZEROES, _) => Command::new(Kind::Zero { unmap }, offset, len),
             _ => return done(Err(Errno::EOPNOTSUPP)),
@@ -138,10 +140,15 @@ impl Queue {
     }
 
     fn commit(&mut self, (tag, len, outcome): Finished) -> Result<()> {
-        if let Ok(data) = &outcome {
-            self.buffers[usize::from(tag)][..data.len()].copy_from_slice(data);
-        }
-        self.fetch(COMMIT_AND_FETCH, tag, outcome.map_or_else(|errno| -(errno as i32), |_| len as i32))
+        let result = match outcome {
+            Ok(data) => {
+                self.buffers[usize::from(tag)][..data.len()].copy_from_slice(&data);
+                buffers::recycle(data);
+                len as i32
+            }
+            Err(errno) => -(errno as i32),
+        };
+        self.fetch(COMMIT_AND_FETCH, tag, result)
     }
 
     fn fetch(&mut self, operation: u32, tag: u16, result: i32) -> Result<()> {

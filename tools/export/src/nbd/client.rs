@@ -9,9 +9,9 @@ use super::tls;
 use super::transmit::{
     CMD_FLUSH, CMD_READ, CMD_TRIM, CMD_WRITE, CMD_WRITE_ZEROES, NO_HOLE, READ_ONLY, REQUEST_MAGIC, SIMPLE_MAGIC,
 };
+use crate::job::{Command, Job, Kind};
 use crate::limits::{HANDSHAKE_TIME, MAX_OPTION, PEER_RETRY, ROUTE_LOOK, STREAM_BUFFER};
 use crate::line::{Driver, Line, Link, Route};
-use crate::pump::{Command, Job, Kind};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
 use nix::errno::Errno;

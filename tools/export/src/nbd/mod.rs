@@ -9,6 +9,7 @@ mod handshake;
 mod listener;
 mod negotiate;
 pub(crate) mod order;
+mod outbox;
 mod resize;
 mod server;
 mod status;

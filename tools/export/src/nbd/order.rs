@@ -12,8 +12,8 @@
 
 use super::handshake::Stream;
 use crate::disk::Disk;
+use crate::job::{Command, Outcome};
 use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, SLOW_CLIENT, STUCK_CLIENT};
-use crate::pump::{Command, Outcome};
 use anyhow::{Result, ensure};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -225,6 +225,20 @@ impl AsyncWrite for Watched {
         let poll = Pin::new(&mut self.stream).poll_write(cx, buf);
         note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
         poll
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let poll = Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
+        note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
+        poll
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

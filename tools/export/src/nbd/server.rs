@@ -21,16 +21,19 @@ use tokio::time::{sleep, timeout};
 pub async fn serve(listener: Listener, catalog: Rc<dyn Catalog>, max_clients: usize, stop: impl Future<Output = ()>) {
     let exports = Rc::new(Exports::new(catalog));
     let work = async {
+        // In a task of its own, or it would be polled with each batch of requests.
+        let mut accepting = JoinSet::new();
+        accepting.spawn_local(accept(listener, exports.clone(), max_clients));
         tokio::select! {
-            () = accept(listener, &exports, max_clients) => {}
-            () = stop => {}
+            Some(Err(error)) = accepting.join_next() => std::panic::resume_unwind(error.into_panic()),
+            () = stop => accepting.shutdown().await,
         }
         exports.close().await;
     };
     LocalSet::new().run_until(work).await;
 }
 
-async fn accept(listener: Listener, exports: &Rc<Exports>, max_clients: usize) {
+async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
     let (mut handshakes, mut clients, mut strangers) = (JoinSet::new(), JoinSet::<Result<()>>::new(), Vec::new());
     let connections = Rc::new(Connections::default());
     loop {

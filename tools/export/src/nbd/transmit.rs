@@ -5,17 +5,18 @@
 
 use super::handshake::Stream;
 use super::order::{Connection, Watched};
+use super::outbox::{Outbox, Reply};
 use super::resize::Resizer;
 use super::status::Status;
 use crate::buffers;
 use crate::disk::Disk;
+use crate::job::{Command, Kind, Outcome};
 use crate::limits::{MAX_EXTENTS, MAX_PAYLOAD, MIN_CHARGE, STREAM_BUFFER};
-use crate::pump::{Command, Kind, Outcome};
 use anyhow::{Result, ensure};
 use bytes::{Buf, BufMut};
 use nix::errno::Errno;
 use std::rc::Rc;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
@@ -99,7 +100,7 @@ impl Request {
         Some(Command::new(kind, self.offset, self.len.into()))
     }
 
-    fn put_chunk_header(&self, out: &mut Vec<u8>, kind: u16, is_last: bool, len: usize) {
+    fn put_chunk_header(&self, out: &mut impl BufMut, kind: u16, is_last: bool, len: usize) {
         out.put_u32(CHUNK_MAGIC);
         out.put_u16(is_last.into());
         out.put_u16(kind);
@@ -107,22 +108,27 @@ impl Request {
         out.put_u32(len as u32);
     }
 
+    fn reply(&self, outcome: Outcome, structured: bool) -> Reply {
+        let data_len = outcome.as_ref().map(Vec::len).map_err(|errno| *errno);
+        Reply::new(|out| self.put_reply_header(out, data_len, structured), outcome.unwrap_or_default(), self.charge())
+    }
+
     /// Writes what precedes the outcome's data. The protocol's error numbers are those of Linux.
-    fn put_reply_header(&self, out: &mut Vec<u8>, outcome: &Outcome, structured: bool) {
-        match (outcome, self.command) {
+    fn put_reply_header(&self, out: &mut impl BufMut, data_len: Result<usize, Errno>, structured: bool) {
+        match (data_len, self.command) {
             (Ok(_), CMD_BLOCK_STATUS) => {}
-            (Ok(data), CMD_READ) if structured => {
-                self.put_chunk_header(out, CHUNK_DATA, true, 8 + data.len());
+            (Ok(len), CMD_READ) if structured => {
+                self.put_chunk_header(out, CHUNK_DATA, true, 8 + len);
                 out.put_u64(self.offset);
             }
             (Err(errno), _) if structured => {
                 self.put_chunk_header(out, CHUNK_ERROR, true, 6);
-                out.put_u32(*errno as u32);
+                out.put_u32(errno as u32);
                 out.put_u16(0);
             }
             _ => {
                 out.put_u32(SIMPLE_MAGIC);
-                out.put_u32(outcome.as_ref().err().map_or(0, |errno| *errno as u32));
+                out.put_u32(data_len.err().map_or(0, |errno| errno as u32));
                 out.put_u64(self.cookie);
             }
         }
@@ -167,7 +173,7 @@ pub async fn transmit(stream: Box<dyn Stream>, connection: Rc<Connection>, exten
         received
     };
     let sending = async {
-        let sent = send(BufWriter::with_capacity(STREAM_BUFFER, output), structured, &budget, &mut replies).await;
+        let sent = send(output, structured, &budget, &mut replies).await;
         budget.close();
         while replies.recv().await.is_some() {}
         sent
@@ -219,15 +225,15 @@ async fn send(
     budget: &Semaphore,
     replies: &mut UnboundedReceiver<(Request, Outcome)>,
 ) -> Result<()> {
-    let mut header = Vec::new();
+    let mut outbox = Outbox::default();
     while let Some((request, outcome)) = replies.recv().await {
-        header.clear();
-        request.put_reply_header(&mut header, &outcome, structured);
-        output.write_all(&header).await?;
-        let data = outcome.unwrap_or_default();
-        output.write_all(&data).await?;
-        buffers::recycle(data);
-        budget.add_permits(request.charge() as usize);
+        outbox.push(request.reply(outcome, structured));
+        while !outbox.is_empty() {
+            while let Ok((request, outcome)) = replies.try_recv() {
+                outbox.push(request.reply(outcome, structured));
+            }
+            budget.add_permits(outbox.send(&mut output).await?);
+        }
         if replies.is_empty() {
             output.flush().await?;
         }
