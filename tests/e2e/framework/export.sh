@@ -89,16 +89,18 @@ survives_kills() {
 
 fill() { fio --name=fill --thread "$@" --rw=write --bs=1M --iodepth=4 --size=64M >/dev/null; }
 
-# read_iops FIO_OPTION...: random reads of 4 KiB at depth 32.
-read_iops() {
-    fio --name=read --thread "$@" --rw=randread --bs=4k --iodepth=32 --size=64M --time_based --runtime=3 --minimal |
-        awk -F ';' 'NF > 8 { print $8 }'
+# fio_reads FIO_OPTION...: random reads of READ_SIZE (4K) at READ_DEPTH (32). Prints fio's terse result.
+fio_reads() {
+    fio --name=read --thread "$@" --rw=randread --bs="${READ_SIZE:-4K}" --iodepth="${READ_DEPTH:-32}" --size=64M \
+        --time_based --runtime=3 --minimal | awk -F ';' 'NF > 8'
 }
+
+read_iops() { fio_reads "$@" | cut -d ';' -f 8; }
 
 # The same reads from the socket of a volume, which stays attached.
 socket_iops() {
     "$BIN/levee-bench" --socket "$(levee --json volume attach "$1" --node node-1 | jq -r .socket)" \
-        --qd 32 --size 64M --time 3 --json | jq '.iops | floor'
+        --bs "${READ_SIZE:-4K}" --qd "${READ_DEPTH:-32}" --size 64M --time 3 --json | jq '.iops | floor'
 }
 
 # ratio A B: the median and range of column A divided by column B, over the JSON arrays in $WORK/rounds.
