@@ -307,6 +307,10 @@ impl MetaClient {
                     ClientError::NoAnswer { .. } => POLL_PAUSE,
                     error => return Err(error),
                 },
+                // A read has no effect that the user would have to check.
+                Err(ClientError::NoAnswer { url, reason }) if request.method == Method::GET => {
+                    return Err(self.unreachable(&[(&url, reason)]));
+                }
                 outcome => return outcome,
             };
             tokio::time::sleep(pause).await;

@@ -27,6 +27,7 @@ impl MetaClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::ClientError;
     use crate::limits::{REQUEST_TIMEOUT, SURVEY_TIMEOUT};
     use axum::response::IntoResponse;
     use axum::{Json, Router, routing::get};
@@ -34,7 +35,7 @@ mod tests {
     use reqwest::{Method, StatusCode};
     use serde_json::json;
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::{Duration, Instant};
     use tokio::time::{sleep, timeout};
 
@@ -42,27 +43,28 @@ mod tests {
     struct Server {
         delay: Duration,
         leader: Option<u64>,
-        refuses_once: bool,
+        refusals: usize,
     }
 
-    const HEALTHY: Server = Server { delay: Duration::ZERO, leader: Some(1), refuses_once: false };
+    const HEALTHY: Server = Server { delay: Duration::ZERO, leader: Some(1), refusals: 0 };
     const SILENT: Server = Server { delay: Duration::MAX, ..HEALTHY };
     const STALLED: Server =
         Server { delay: SILENCE_PROBE_INTERVAL.saturating_add(SURVEY_TIMEOUT).saturating_mul(2), ..HEALTHY };
 
     /// The server responds to requests with its index.
-    fn routes(index: usize, Server { delay, leader, refuses_once }: Server) -> Router {
+    fn routes(index: usize, Server { delay, leader, refusals }: Server) -> Router {
         let probe = move || async move {
             sleep(delay).await;
             Json(
                 json!({ "cluster": uuid::Uuid::nil(), "member": index, "leader": leader, "members": [], "applied": 1 }),
             )
         };
-        let refuses = Arc::new(AtomicBool::new(refuses_once));
+        let requests = Arc::new(AtomicUsize::new(0));
         Router::new().route("/v1/cluster", get(probe)).fallback(move || async move {
             sleep(delay).await;
             let refusal = (StatusCode::SERVICE_UNAVAILABLE, Json(Problem::new(ProblemKind::Unavailable, "no leader")));
-            if refuses.swap(false, Ordering::Relaxed) { refusal.into_response() } else { Json(index).into_response() }
+            let refuses = requests.fetch_add(1, Ordering::Relaxed) < refusals;
+            if refuses { refusal.into_response() } else { Json(index).into_response() }
         })
     }
 
@@ -95,7 +97,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_server_of_a_round_is_left_too() {
-        assert_eq!(responder(&[Server { refuses_once: true, ..HEALTHY }, SILENT], Method::GET).await, 0);
+        assert_eq!(responder(&[Server { refusals: 1, ..HEALTHY }, SILENT], Method::GET).await, 0);
+    }
+
+    #[tokio::test]
+    async fn a_read_that_gets_no_response_is_not_said_to_have_an_effect() {
+        let client = client_of(&[Server { refusals: usize::MAX, ..HEALTHY }, SILENT]).await;
+        let error = client.call::<(), usize>(Method::GET, "/", None).await.unwrap_err();
+        assert!(!matches!(error, ClientError::NoAnswer { .. }), "{error}");
     }
 
     #[tokio::test]
