@@ -148,6 +148,31 @@ fn an_old_connection_does_not_overtake_a_new_one() {
 }
 
 #[test]
+fn a_deep_queue_delays_a_new_connection_only_by_what_it_has_sent() {
+    // So far beyond what the server accepts that it never waits for the client.
+    const DEPTH: usize = 500;
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "64M", "--copies", "1"]);
+    cluster.ok(&["qos", "set", "vol", "--read-iops", "1000"]);
+    let server = Server::start(&cluster);
+    let (mut old, is_done) = (server.connect(&cluster), AtomicBool::new(false));
+    old.write(0, 1);
+    old.send(&request(READ, 0, &[]).repeat(DEPTH));
+    let reads = std::thread::scope(|scope| {
+        let reading =
+            scope.spawn(|| (0..).take_while(|_| !is_done.load(Ordering::Relaxed)).map(|_| old.read(0)).count());
+        let written = catch_unwind(AssertUnwindSafe(|| server.connect(&cluster).write(8, 2)));
+        is_done.store(true, Ordering::Relaxed);
+        written.unwrap();
+        reading.join().unwrap()
+    });
+    // A backlog that never runs dry ends after 16,384 requests.
+    assert!(reads < 16_000, "the new connection has waited for {reads} reads");
+    old.0.read_exact(&mut vec![0; DEPTH * (16 + SECTOR)]).unwrap();
+    old.write(8, 3);
+}
+
+#[test]
 fn an_export_fails_once_another_user_has_written() {
     let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
     cluster.create("vol", &["--size", "64M", "--copies", "1"]);

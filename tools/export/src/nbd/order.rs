@@ -4,7 +4,8 @@
 //! after the new ones. NBD has no client identity, so the old connection cannot be told from a second one of a working
 //! client, and is not closed. Instead, the first request of a new connection waits until the *backlog* of each older
 //! one has been submitted. A backlog ends when its connection has run dry for [`BACKLOG_SETTLE`], or has delivered more
-//! than buffers hold.
+//! than buffers hold. A client with a deep queue has always sent more by the time that its last requests are submitted,
+//! so the server reads ahead to notice when its stream runs dry.
 //!
 //! A backlog that depends on a stuck client is not waited for, and one of a slow client only for a limited time. If the
 //! new connection writes before that backlog has ended, the old connection is closed at its next write. So the first
@@ -17,12 +18,15 @@ use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, SLOW_CLIEN
 use anyhow::{Result, ensure};
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::ops::Range;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::coop::has_budget_remaining;
+
+type PollRead = Poll<io::Result<()>>;
 
 /// All connections of a server that have chosen an export.
 #[derive(Default)]
@@ -47,9 +51,20 @@ struct Backlog {
     delivered: Cell<u64>,
     /// When the connection first had no more input.
     dry_since: Cell<Option<Instant>>,
+    /// When the last read exhausted the stream. That counts once the requests of that read have been submitted.
+    drained: Cell<Option<Instant>>,
     has_ended: Cell<bool>,
     /// How long the newer connection has waited while this one was blocked on its client.
     waited: Cell<Duration>,
+}
+
+impl Backlog {
+    /// All requests that had arrived at some time in `period` have been submitted.
+    fn note_dry(&self, period: Range<Instant>) {
+        let since = self.dry_since.get().unwrap_or(period.start);
+        self.dry_since.set(Some(since));
+        self.has_ended.update(|has_ended| has_ended || period.end.saturating_duration_since(since) >= BACKLOG_SETTLE);
+    }
 }
 
 #[derive(Default)]
@@ -65,6 +80,8 @@ struct Flow {
     backlogs: Vec<Weak<Backlog>>,
     /// Begins when a newer connection writes before its backlog has ended.
     overtaken: Option<Rc<Backlog>>,
+    /// Was met while reading ahead, and is the result of the next read.
+    read_error: Option<io::Error>,
 }
 
 impl Flow {
@@ -72,17 +89,55 @@ impl Flow {
         self.backlogs.iter().filter_map(Weak::upgrade)
     }
 
+    fn begin_backlog(&mut self) -> Rc<Backlog> {
+        let backlog = Rc::default();
+        self.prune();
+        self.backlogs.push(Rc::downgrade(&backlog));
+        self.settle();
+        backlog
+    }
+
     /// Ends the backlogs that have run dry.
     fn settle(&mut self) {
         let Some(since) = self.read_blocked.filter(|_| !self.is_in_request) else { return };
         for backlog in self.backlogs() {
-            let since = backlog.dry_since.get().unwrap_or(since);
-            backlog.dry_since.set(Some(since));
-            if !self.has_requests || since.elapsed() >= BACKLOG_SETTLE {
-                backlog.has_ended.set(true);
-            }
+            backlog.note_dry(since..Instant::now());
+            backlog.has_ended.update(|has_ended| has_ended || !self.has_requests);
         }
         self.prune();
+    }
+
+    /// Called only when all that was read before has been consumed.
+    fn poll_read(&mut self, stream: &mut dyn Stream, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> PollRead {
+        for backlog in self.backlogs() {
+            if let Some(drained) = backlog.drained.take().filter(|_| !self.is_in_request) {
+                backlog.note_dry(drained..drained);
+            }
+        }
+        let poll = match self.read_error.take() {
+            Some(error) => Poll::Ready(Err(error)),
+            None => Pin::new(&mut *stream).poll_read(cx, buf),
+        };
+        self.settle();
+        self.prune();
+        note(&mut self.read_blocked, &poll);
+        if matches!(poll, Poll::Ready(Ok(()))) && !self.backlogs.is_empty() && self.read_ahead(stream, cx, buf) {
+            self.backlogs().for_each(|backlog| backlog.drained.set(Some(Instant::now())));
+        }
+        poll
+    }
+
+    /// Fills the rest of the buffer with what has arrived. Returns whether the stream has run dry.
+    fn read_ahead(&mut self, stream: &mut dyn Stream, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> bool {
+        let mut filled = 0;
+        while buf.remaining() > 0 && buf.filled().len() > filled {
+            filled = buf.filled().len();
+            match Pin::new(&mut *stream).poll_read(cx, buf) {
+                Poll::Pending => return has_budget_remaining(),
+                Poll::Ready(result) => self.read_error = result.err(),
+            }
+        }
+        false
     }
 
     fn prune(&mut self) {
@@ -104,11 +159,7 @@ pub struct Connection {
 
 impl Connection {
     fn begin_backlog(&self) -> Rc<Backlog> {
-        let (backlog, mut flow) = (Rc::default(), self.flow.borrow_mut());
-        flow.prune();
-        flow.backlogs.push(Rc::downgrade(&backlog));
-        flow.settle();
-        backlog
+        self.flow.borrow_mut().begin_backlog()
     }
 
     /// Older connections whose backlogs have not ended, and these.
@@ -212,11 +263,8 @@ fn note<T>(blocked: &mut Option<Instant>, poll: &Poll<T>) {
 
 impl AsyncRead for Watched {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let poll = Pin::new(&mut self.stream).poll_read(cx, buf);
-        let mut flow = self.connection.flow.borrow_mut();
-        flow.settle();
-        note(&mut flow.read_blocked, &poll);
-        poll
+        let Watched { stream, connection } = &mut *self;
+        connection.flow.borrow_mut().poll_read(&mut **stream, cx, buf)
     }
 }
 
@@ -251,5 +299,64 @@ impl AsyncWrite for Watched {
         let poll = Pin::new(&mut self.stream).poll_shutdown(cx);
         note(&mut self.connection.flow.borrow_mut().write_blocked, &poll);
         poll
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::task::Waker;
+    use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+
+    const BUFFER: usize = 100;
+
+    /// A connection whose client has always sent more when the server reads.
+    struct Busy {
+        flow: Flow,
+        client: DuplexStream,
+        server: DuplexStream,
+    }
+
+    impl Busy {
+        fn new() -> Busy {
+            let (client, server) = duplex(10 * BUFFER);
+            Busy { flow: Flow { has_requests: true, ..Flow::default() }, client, server }
+        }
+
+        async fn receive(&mut self, len: usize) {
+            self.client.write_all(&vec![7; len]).await.unwrap();
+            let mut bytes = [0; BUFFER];
+            let (mut buf, mut cx) = (ReadBuf::new(&mut bytes), Context::from_waker(Waker::noop()));
+            assert!(self.flow.poll_read(&mut self.server, &mut cx, &mut buf).is_ready());
+            assert_eq!(buf.filled(), vec![7; len]);
+        }
+
+        /// Whether a backlog has ended after each of three reads. The first two are far enough apart.
+        async fn ends(&mut self, len: usize) -> [bool; 3] {
+            let (backlog, mut ended) = (self.flow.begin_backlog(), [false; 3]);
+            for (ended, pause) in ended.iter_mut().zip([BACKLOG_SETTLE, Duration::ZERO, Duration::ZERO]) {
+                self.receive(len).await;
+                *ended = backlog.has_ended.get();
+                std::thread::sleep(pause);
+            }
+            ended
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backlog_ends_when_the_requests_of_a_second_exhausting_read_are_submitted() {
+        let mut busy = Busy::new();
+        let _earlier = busy.flow.begin_backlog();
+        busy.receive(28).await;
+        std::thread::sleep(BACKLOG_SETTLE);
+        assert_eq!(busy.ends(28).await, [false, false, true], "a read before the backlog began does not count");
+    }
+
+    #[tokio::test]
+    async fn a_full_buffer_and_a_partial_request_end_no_backlog() {
+        let mut busy = Busy::new();
+        assert_eq!(busy.ends(BUFFER).await, [false; 3]);
+        busy.flow.is_in_request = true;
+        assert_eq!(busy.ends(28).await, [false; 3]);
     }
 }
