@@ -204,6 +204,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("dataplane/src/disks/extents.rs", "an ioctl"),
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
+    ("tools/export/src/buffers.rs", "returns the C allocator's free memory"),
     ("tools/export/src/inline.rs", "descriptors in tokio's event loop"),
     ("tests/harness/src/load/driver.rs", "buffers handed to the user-space block driver"),
     ("tests/harness/src/sites/mod.rs", "a child asks to be killed with its parent"),

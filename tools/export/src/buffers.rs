@@ -1,9 +1,9 @@
-//! Reuses the data buffers of commands. The allocator would return large ones to the kernel, and each new one would then
-//! cost a page fault for every 4 KiB.
+//! Reuses the data buffers of commands. The allocator would return large ones to the kernel, and each new one would
+//! then cost a page fault for every 4 KiB.
 //!
 //! The process has one pool, because a block device's buffer is filled on one thread and released on another.
 
-use crate::limits::{BLOCK, MAX_SPARE_BUFFERS, MAX_SPARE_BYTES, MAX_SPARE_LEN};
+use crate::limits::{BLOCK, MAX_SPARE_BUFFERS, MAX_SPARE_BYTES, MAX_SPARE_LEN, MIN_CHARGE, SPARE_TIME};
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -13,16 +13,18 @@ struct Pool {
     /// The oldest first.
     spare: VecDeque<Vec<u8>>,
     bytes: usize,
+    /// A thread runs [`expire`].
+    expires: bool,
 }
 
 impl Pool {
     const fn new() -> Pool {
-        Pool { spare: VecDeque::new(), bytes: 0 }
+        Pool { spare: VecDeque::new(), bytes: 0, expires: false }
     }
 
-    /// A small command gets no large buffer, because the budgets of connections count lengths.
+    /// A buffer is never larger than what its request counts against a connection's budget.
     fn take(&mut self, len: usize) -> Option<Vec<u8>> {
-        let suitable = len..=2 * len.max(BLOCK as usize);
+        let suitable = len..=(2 * len).clamp(BLOCK as usize, len.max(MIN_CHARGE as usize));
         let index = self.spare.iter().rposition(|buffer| suitable.contains(&buffer.capacity()))?;
         self.spare.remove(index).inspect(|buffer| self.bytes -= buffer.capacity())
     }
@@ -39,9 +41,39 @@ impl Pool {
     }
 }
 
+fn pool() -> MutexGuard<'static, Pool> {
+    POOL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Empties the pool regularly, until it stays empty.
+fn expire() {
+    loop {
+        std::thread::sleep(SPARE_TIME);
+        let mut pool = pool();
+        let expired = std::mem::take(&mut pool.spare);
+        (pool.bytes, pool.expires) = (0, !expired.is_empty());
+        drop(pool);
+        if expired.is_empty() {
+            return;
+        }
+        drop(expired);
+        trim_heap();
+    }
+}
+
+/// By itself, glibc returns only the top of its heap, so one live buffer there would keep the memory of a whole burst.
+#[allow(unsafe_code)]
+fn trim_heap() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: it releases only memory that has been freed.
+    unsafe {
+        nix::libc::malloc_trim(0);
+    }
+}
+
 /// The pool, if it keeps buffers of this length.
 fn pool_for(len: usize) -> Option<MutexGuard<'static, Pool>> {
-    (1..=MAX_SPARE_LEN).contains(&len).then(|| POOL.lock().unwrap_or_else(PoisonError::into_inner))
+    (1..=MAX_SPARE_LEN).contains(&len).then(pool)
 }
 
 /// An empty buffer with room for `len` bytes.
@@ -71,6 +103,7 @@ pub fn recycle(mut buffer: Vec<u8>) {
     if let Some(mut pool) = pool_for(buffer.capacity()) {
         buffer.clear();
         pool.keep(buffer);
+        pool.expires = pool.expires || std::thread::Builder::new().name("buffers".into()).spawn(expire).is_ok();
     }
 }
 
@@ -81,9 +114,9 @@ mod tests {
     #[test]
     fn a_buffer_is_reused_only_for_a_similar_length() {
         let mut pool = Pool::new();
-        [4096, 128 << 10].into_iter().for_each(|len| pool.keep(Vec::with_capacity(len)));
-        let capacities = [8192, 129 << 10, 512, 512, 64 << 10].map(|len| pool.take(len).map(|it| it.capacity()));
-        assert_eq!((capacities, pool.bytes), ([None, None, Some(4096), None, Some(128 << 10)], 0));
+        [4096, 128 << 10, 1 << 20].into_iter().for_each(|len| pool.keep(Vec::with_capacity(len)));
+        let capacities = [8192, 512 << 10, 512, 512, 64 << 10].map(|len| pool.take(len).map(|it| it.capacity()));
+        assert_eq!((capacities, pool.bytes), ([None, None, Some(4096), None, Some(128 << 10)], 1 << 20));
     }
 
     #[test]

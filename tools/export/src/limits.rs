@@ -10,6 +10,8 @@ pub const BLOCK: u32 = 4096;
 pub const MAX_SPARE_BUFFERS: usize = 128;
 pub const MAX_SPARE_BYTES: usize = 8 << 20;
 pub const MAX_SPARE_LEN: usize = 1 << 20;
+/// How often the spare buffers are freed.
+pub const SPARE_TIME: Duration = Duration::from_secs(1);
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
 /// A server receives requests in batches while so many reads are in flight.

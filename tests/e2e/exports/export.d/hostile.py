@@ -67,10 +67,25 @@ def greedy_clients_stall_only_themselves(neighbour):
     assert memory() - before < (len(greedy) + 1) * 32 * MIB
 
 
+def a_burst_leaves_no_memory_behind():
+    """The buffers of the last replies are kept for reuse, and lie above all others in the heap."""
+    before = memory()
+    streams = [opened(SOCKET, b"prey")[0] for _ in range(8)]
+    for stream in streams:
+        assert error_of(stream, request(READ, 0, 65536) * 256) == 0
+    for stream in streams:
+        stream.read(256 * (65536 + 16) - 16)
+    deadline = time.time() + 60
+    while memory() - before > 64 * MIB:
+        assert time.time() < deadline, f"the server has kept {(memory() - before) // MIB} MiB"
+        time.sleep(0.1)
+
+
 def main():
     random.seed(int(os.environ.get("SEED", 1)))
     neighbour, bystander = opened(SOCKET, b"prey")[0], opened(SOCKET, b"disk")[0]
     before = descriptors()
+    a_burst_leaves_no_memory_behind()
     greedy_clients_stall_only_themselves(neighbour)
     for _ in range(int(SESSIONS)):
         attack()
