@@ -11,7 +11,7 @@ pub const MAX_SPARE_BUFFERS: usize = 128;
 pub const MAX_SPARE_BYTES: usize = 8 << 20;
 pub const MAX_SPARE_LEN: usize = 1 << 20;
 /// How often the spare buffers are freed.
-pub const SPARE_TIME: Duration = Duration::from_secs(1);
+pub const SPARE_TIME: Duration = Duration::from_secs(5);
 /// How long a disk's thread sleeps if nothing wakes it.
 pub const IDLE_POLL: Duration = Duration::from_secs(1);
 /// A server receives requests in batches while so many reads are in flight.
@@ -54,6 +54,8 @@ pub const MAX_GATHERED: usize = 32;
 pub const BACKLOG_SETTLE: Duration = Duration::from_millis(250);
 /// More than the socket buffers of a client and the server hold, bytes. Each request counts at least as a [`BLOCK`].
 pub const MAX_BACKLOG: u64 = 64 << 20;
+/// A longer read does not show that a socket has run dry, bytes. It may have been full, with more waiting in a proxy.
+pub const MAX_DRY_READ: usize = 16 << 10;
 /// How often a new connection checks the backlogs of older ones.
 pub const BACKLOG_POLL: Duration = Duration::from_millis(10);
 /// How long a client may pause within a request, or leave its replies unread, before newer connections go ahead.

@@ -56,7 +56,7 @@ fn serve(ours: UnixStream, disk: &Disk) -> Result<()> {
     ours.set_nonblocking(true)?;
     let (runtime, served) = (tokio::runtime::Builder::new_current_thread().enable_all().build()?, disk.clone());
     std::thread::Builder::new().name("nbd".into()).spawn(move || {
-        let connection = Connections::default().join(served.clone().into());
+        let connection = Connections::new(true).join(served.clone().into());
         let serve = async {
             served.drive_here();
             transmit(Box::new(tokio::net::UnixStream::from_std(ours)?), connection, Extensions::default()).await

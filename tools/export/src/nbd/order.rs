@@ -5,7 +5,8 @@
 //! client, and is not closed. Instead, the first request of a new connection waits until the *backlog* of each older
 //! one has been submitted. A backlog ends when its connection has run dry for [`BACKLOG_SETTLE`], or has delivered more
 //! than buffers hold. A client with a deep queue has always sent more by the time that its last requests are submitted,
-//! so the server reads ahead to notice when its stream runs dry.
+//! so the server reads ahead to notice when a unix socket runs dry. With TCP, an empty socket would prove nothing: the
+//! rest of the backlog may wait for the receive window.
 //!
 //! A backlog that depends on a stuck client is not waited for, and one of a slow client only for a limited time. If the
 //! new connection writes before that backlog has ended, the old connection is closed at its next write. So the first
@@ -14,7 +15,7 @@
 use super::handshake::Stream;
 use crate::disk::Disk;
 use crate::job::{Command, Outcome};
-use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, SLOW_CLIENT, STUCK_CLIENT};
+use crate::limits::{BACKLOG_POLL, BACKLOG_SETTLE, BLOCK, MAX_BACKLOG, MAX_DRY_READ, SLOW_CLIENT, STUCK_CLIENT};
 use anyhow::{Result, ensure};
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -29,16 +30,24 @@ use tokio::task::coop::has_budget_remaining;
 type PollRead = Poll<io::Result<()>>;
 
 /// All connections of a server that have chosen an export.
-#[derive(Default)]
-pub struct Connections(RefCell<Vec<Weak<Connection>>>);
+pub struct Connections {
+    all: RefCell<Vec<Weak<Connection>>>,
+    are_local: bool,
+}
 
 impl Connections {
+    /// `are_local`: they come through a unix socket.
+    pub fn new(are_local: bool) -> Connections {
+        Connections { all: RefCell::default(), are_local }
+    }
+
     pub fn join(&self, disk: Rc<Disk>) -> Rc<Connection> {
-        let mut all = self.0.borrow_mut();
+        let mut all = self.all.borrow_mut();
         all.retain(|other| other.strong_count() > 0);
         let older = all.iter().filter_map(Weak::upgrade).filter(|other| Rc::ptr_eq(&other.disk, &disk));
         let ahead = older.map(|other| (Rc::downgrade(&other), other.begin_backlog())).collect();
-        let connection = Rc::new(Connection { disk, ahead: RefCell::new(ahead), flow: RefCell::default() });
+        let flow = RefCell::new(Flow { is_local: self.are_local, ..Flow::default() });
+        let connection = Rc::new(Connection { disk, ahead: RefCell::new(ahead), flow });
         all.push(Rc::downgrade(&connection));
         connection
     }
@@ -69,6 +78,7 @@ impl Backlog {
 
 #[derive(Default)]
 struct Flow {
+    is_local: bool,
     /// From the first request until the end of the input.
     has_requests: bool,
     /// A request has been received in part, or is not submitted yet.
@@ -121,7 +131,8 @@ impl Flow {
         self.settle();
         self.prune();
         note(&mut self.read_blocked, &poll);
-        if matches!(poll, Poll::Ready(Ok(()))) && !self.backlogs.is_empty() && self.read_ahead(stream, cx, buf) {
+        let reads_ahead = self.is_local && !self.backlogs.is_empty() && matches!(poll, Poll::Ready(Ok(())));
+        if reads_ahead && self.read_ahead(stream, cx, buf) {
             self.backlogs().for_each(|backlog| backlog.drained.set(Some(Instant::now())));
         }
         poll
@@ -133,7 +144,7 @@ impl Flow {
         while buf.remaining() > 0 && buf.filled().len() > filled {
             filled = buf.filled().len();
             match Pin::new(&mut *stream).poll_read(cx, buf) {
-                Poll::Pending => return has_budget_remaining(),
+                Poll::Pending => return has_budget_remaining() && filled <= MAX_DRY_READ,
                 Poll::Ready(result) => self.read_error = result.err(),
             }
         }
@@ -308,7 +319,7 @@ mod tests {
     use std::task::Waker;
     use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 
-    const BUFFER: usize = 100;
+    const BUFFER: usize = 2 * MAX_DRY_READ;
 
     /// A connection whose client has always sent more when the server reads.
     struct Busy {
@@ -318,9 +329,9 @@ mod tests {
     }
 
     impl Busy {
-        fn new() -> Busy {
+        fn new(is_local: bool) -> Busy {
             let (client, server) = duplex(10 * BUFFER);
-            Busy { flow: Flow { has_requests: true, ..Flow::default() }, client, server }
+            Busy { flow: Flow { is_local, has_requests: true, ..Flow::default() }, client, server }
         }
 
         async fn receive(&mut self, len: usize) {
@@ -345,7 +356,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_backlog_ends_when_the_requests_of_a_second_exhausting_read_are_submitted() {
-        let mut busy = Busy::new();
+        let mut busy = Busy::new(true);
         let _earlier = busy.flow.begin_backlog();
         busy.receive(28).await;
         std::thread::sleep(BACKLOG_SETTLE);
@@ -353,9 +364,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_buffer_and_a_partial_request_end_no_backlog() {
-        let mut busy = Busy::new();
+    async fn a_read_ends_no_backlog_if_its_sender_may_be_blocked() {
+        assert_eq!(Busy::new(false).ends(28).await, [false; 3], "TCP");
+        let mut busy = Busy::new(true);
         assert_eq!(busy.ends(BUFFER).await, [false; 3]);
+        assert_eq!(busy.ends(MAX_DRY_READ + 1).await, [false; 3]);
         busy.flow.is_in_request = true;
         assert_eq!(busy.ends(28).await, [false; 3]);
     }

@@ -35,7 +35,7 @@ pub async fn serve(listener: Listener, catalog: Rc<dyn Catalog>, max_clients: us
 
 async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
     let (mut handshakes, mut clients, mut strangers) = (JoinSet::new(), JoinSet::<Result<()>>::new(), Vec::new());
-    let connections = Rc::new(Connections::default());
+    let connections = Rc::new(Connections::new(matches!(listener, Listener::Unix(..))));
     loop {
         tokio::select! {
             biased;
