@@ -15,11 +15,13 @@ struct Pool {
     bytes: usize,
     /// A thread runs [`expire`].
     expires: bool,
+    /// A buffer was recycled since its last pass.
+    is_used: bool,
 }
 
 impl Pool {
     const fn new() -> Pool {
-        Pool { spare: VecDeque::new(), bytes: 0, expires: false }
+        Pool { spare: VecDeque::new(), bytes: 0, expires: false, is_used: false }
     }
 
     /// A buffer is never larger than what its request counts against a connection's budget.
@@ -45,15 +47,15 @@ fn pool() -> MutexGuard<'static, Pool> {
     POOL.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Empties the pool regularly, until it stays empty.
+/// Empties the pool regularly, until no buffer is recycled any more.
 fn expire() {
     loop {
         std::thread::sleep(SPARE_TIME);
         let mut pool = pool();
-        let expired = std::mem::take(&mut pool.spare);
-        (pool.bytes, pool.expires) = (0, !expired.is_empty());
+        let fresh = Pool { expires: pool.is_used, ..Pool::new() };
+        let expired = std::mem::replace(&mut *pool, fresh);
         drop(pool);
-        if expired.is_empty() {
+        if !expired.is_used {
             return;
         }
         drop(expired);
@@ -71,14 +73,9 @@ fn trim_heap() {
     }
 }
 
-/// The pool, if it keeps buffers of this length.
-fn pool_for(len: usize) -> Option<MutexGuard<'static, Pool>> {
-    (1..=MAX_SPARE_LEN).contains(&len).then(pool)
-}
-
 /// An empty buffer with room for `len` bytes.
 pub(crate) fn take(len: usize) -> Vec<u8> {
-    let spare = pool_for(len).and_then(|mut pool| pool.take(len));
+    let spare = (1..=MAX_SPARE_LEN).contains(&len).then(|| pool().take(len)).flatten();
     spare.unwrap_or_else(|| Vec::with_capacity(len))
 }
 
@@ -100,10 +97,18 @@ pub fn zeroed(len: usize) -> Vec<u8> {
 
 /// Keeps a buffer for reuse, or frees it.
 pub fn recycle(mut buffer: Vec<u8>) {
-    if let Some(mut pool) = pool_for(buffer.capacity()) {
-        buffer.clear();
+    if buffer.capacity() == 0 {
+        return;
+    }
+    buffer.clear();
+    let mut pool = pool();
+    pool.is_used = true;
+    if !std::mem::replace(&mut pool.expires, true) {
+        // Without the thread, memory is only returned less readily.
+        let _ = std::thread::Builder::new().name("buffers".into()).spawn(expire);
+    }
+    if buffer.capacity() <= MAX_SPARE_LEN {
         pool.keep(buffer);
-        pool.expires = pool.expires || std::thread::Builder::new().name("buffers".into()).spawn(expire).is_ok();
     }
 }
 

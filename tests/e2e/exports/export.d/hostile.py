@@ -67,14 +67,14 @@ def greedy_clients_stall_only_themselves(neighbour):
     assert memory() - before < (len(greedy) + 1) * 32 * MIB
 
 
-def a_burst_leaves_no_memory_behind():
+def a_burst_leaves_no_memory_behind(before):
     """The buffers of the last replies are kept for reuse, and lie above all others in the heap."""
-    before = memory()
     streams = [opened(SOCKET, b"prey")[0] for _ in range(8)]
     for stream in streams:
         assert error_of(stream, request(READ, 0, 65536) * 256) == 0
     for stream in streams:
-        stream.read(256 * (65536 + 16) - 16)
+        rest = 256 * (65536 + 16) - 16
+        assert len(stream.read(rest)) == rest
     deadline = time.time() + 60
     while memory() - before > 64 * MIB:
         assert time.time() < deadline, f"the server has kept {(memory() - before) // MIB} MiB"
@@ -84,8 +84,7 @@ def a_burst_leaves_no_memory_behind():
 def main():
     random.seed(int(os.environ.get("SEED", 1)))
     neighbour, bystander = opened(SOCKET, b"prey")[0], opened(SOCKET, b"disk")[0]
-    before = descriptors()
-    a_burst_leaves_no_memory_behind()
+    before, idle_memory = descriptors(), memory()
     greedy_clients_stall_only_themselves(neighbour)
     for _ in range(int(SESSIONS)):
         attack()
@@ -95,6 +94,7 @@ def main():
     while descriptors() > before + 8:
         assert time.time() < deadline, "the server has kept connections"
         time.sleep(0.1)
+    a_burst_leaves_no_memory_behind(idle_memory)
     is_served(opened(SOCKET, b"prey")[0])
     print(f"    {SESSIONS} hostile sessions; the server uses {memory() // MIB} MiB")
 

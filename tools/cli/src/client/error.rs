@@ -5,7 +5,7 @@ use levee_proto::api::{Problem, ProblemKind};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No server took the request.
+    /// No server took the request, or responded to a read.
     #[error("cannot reach {what}: {reason}; is it running? ({hint})")]
     Unreachable { what: String, reason: String, hint: String },
     /// No server has proven that it belongs to the cluster, so the token was not sent.

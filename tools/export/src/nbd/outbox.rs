@@ -31,6 +31,12 @@ impl Reply {
     }
 }
 
+impl Drop for Reply {
+    fn drop(&mut self) {
+        buffers::recycle(std::mem::take(&mut self.data));
+    }
+}
+
 #[derive(Default)]
 pub struct Outbox {
     replies: VecDeque<Reply>,
@@ -71,7 +77,6 @@ impl Outbox {
         {
             self.sent -= reply.len();
             charges += reply.charge as usize;
-            buffers::recycle(reply.data);
         }
         charges
     }
