@@ -114,7 +114,7 @@ async fn idle<D: Disk, R: Runtime>(inner: &Inner<D, R>, changed: impl Future<Out
 }
 
 fn defragment_at(s: &State) -> Option<Duration> {
-    (s.fragmented.has_due() && s.may_defragment()).then_some(s.defragment_at)
+    (s.index.fragmented.has_due() && s.may_defragment()).then_some(s.defragment_at)
 }
 
 fn decide(s: &mut State, now: Duration) -> Action {

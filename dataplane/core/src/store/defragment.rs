@@ -7,6 +7,7 @@ use super::coalesce::coalesce;
 use super::compact::until_durable;
 use super::inner::Inner;
 use super::limits::*;
+use super::pages;
 use super::queue::Item;
 use super::record::{Moved, Record};
 use super::segments::Pin;
@@ -17,10 +18,11 @@ use levee_buffer::Buffer;
 use levee_proto::{ChunkId, Version, View};
 use std::ops::Range;
 use std::time::Duration;
+use tracing::warn;
 
 /// Rewrites one extent, and sets the time of the next, so that most of the disk's time is left to requests.
 pub async fn step<D: Disk, R: Runtime>(inner: &Inner<D, R>) {
-    let (begun, extent) = (inner.rt.now(), inner.state.borrow_mut().fragmented.take_due());
+    let (begun, extent) = (inner.rt.now(), inner.state.borrow_mut().index.fragmented.take_due());
     if let Some((chunk, blocks)) = extent {
         rewrite(inner, chunk, blocks).await;
     }
@@ -30,12 +32,18 @@ pub async fn step<D: Disk, R: Runtime>(inner: &Inner<D, R>) {
 }
 
 async fn rewrite<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, blocks: Range<u32>) -> Option<()> {
+    load_index(inner, chunk, blocks.clone()).await?;
     let (blocks, _pins) = scattered(&inner.state.borrow(), chunk, blocks, inner.rt.now())?;
     let reads = join_all(blocks.iter().map(|m| inner.disk.read(inner.geometry.block_pos(m.from), BLOCK))).await;
-    let data: Vec<_> = reads.into_iter().collect::<Result<_, _>>().ok()?;
-    let is_intact = data.iter().zip(&blocks).all(|(data, m)| levee_checksum::checksum(data) == m.crc);
+    let data = reads.into_iter().collect::<Result<Vec<_>, _>>();
+    let data = data.inspect_err(|e| warn!(%chunk, "an extent is not defragmented: {e}")).ok()?;
+    let corrupt = blocks.iter().zip(&data).find(|(m, data)| levee_checksum::checksum(data) != m.crc);
+    if let Some((moved, _)) = corrupt.filter(|_| !crate::mutant!("defragmentation copies a bad read")) {
+        warn!(%chunk, block = moved.block, "an extent is not defragmented: a stored block is corrupt");
+        return None;
+    }
     // Requests may have used up the free segments meanwhile, and the reserve is compaction's.
-    if !(is_intact || crate::mutant!("defragmentation copies a bad read")) || !inner.state.borrow().may_defragment() {
+    if !inner.state.borrow().may_defragment() {
         return None;
     }
     crate::reached!("extent defragmented");
@@ -43,6 +51,18 @@ async fn rewrite<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, block
     let ticket = inner.state.borrow_mut().moves.push([item]);
     inner.work.notify();
     until_durable(inner, ticket).await.ok()
+}
+
+/// Unlike [`Inner::bring_back`], this does not give up a page that it cannot read.
+async fn load_index<D: Disk, R: Runtime>(inner: &Inner<D, R>, chunk: ChunkId, blocks: Range<u32>) -> Option<()> {
+    let stored = inner.state.borrow().index.stored(chunk, blocks);
+    for page in &stored {
+        let _pin = inner.state.borrow().segments.pin(inner.geometry.segment_of(page.image.at));
+        let entries = pages::read(&inner.disk, &inner.geometry, &page.image).await?;
+        let s = &mut *inner.state.borrow_mut();
+        s.index.bring_back(page, Some(entries), &mut s.segments);
+    }
+    Some(())
 }
 
 /// The newest entries with data, and pins for their segments, if they are fragmented and not known to be unreadable.

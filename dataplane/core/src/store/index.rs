@@ -11,6 +11,7 @@
 use super::chains::Listed;
 use super::counts::Counts;
 use super::damaged::DamagedReplicas;
+use super::fragmented::Fragmented;
 use super::history::Histories;
 use super::image::{Image, StoredPage};
 use super::limits::*;
@@ -32,6 +33,7 @@ pub struct Index {
     /// Replicas that have adopted no epoch: they are still being filled.
     newcomers: BTreeSet<ChunkId>,
     pub damaged: DamagedReplicas,
+    pub fragmented: Fragmented,
     fences: BTreeMap<VolumeId, Fence>,
     pub histories: Histories,
     counts: Counts,
@@ -173,6 +175,7 @@ impl Index {
             self.by_volume.remove(&(r.volume, chunk));
             self.newcomers.remove(&chunk);
             self.damaged.remove(&r);
+            self.fragmented.forget(chunk);
             self.counts -= *r.chains.counts();
             self.with_open_pages.remove(&chunk);
             r.chains.clear(ledger);

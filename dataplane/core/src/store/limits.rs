@@ -134,8 +134,6 @@ pub const CHECKPOINT_LOG_RATIO: u64 = 4;
 pub const EXTENT_BLOCKS: u32 = 32;
 /// A read is fragmented if it takes so many disk requests. Simulations read few blocks at a time.
 pub const FRAGMENTED_READS: usize = if cfg!(any(test, feature = "mutants")) { 3 } else { 8 };
-/// Fragmented extents that a shard remembers, and as many that are due: 4 GiB of data each.
-pub const MAX_FRAGMENTED: usize = 32 << 10;
 /// After each extent, defragmentation pauses so many times as long as that took.
 pub const DEFRAGMENT_REST: u32 = 3;
 /// A fuller shard is not defragmented: compaction would copy several blocks for each one that is rewritten.

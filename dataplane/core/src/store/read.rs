@@ -56,12 +56,15 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         count: u32,
         view: &View,
     ) -> Result<(ReadEntries, Bytes), StoreError> {
+        self.fetch(chunk, self.load_and_plan(chunk, block, count, view).await?).await
+    }
+
+    async fn load_and_plan(&self, chunk: ChunkId, block: u32, count: u32, view: &View) -> Result<Plan, StoreError> {
         if count == 0 || block.checked_add(count).is_none_or(|end| end > BLOCKS_PER_CHUNK) {
             return Err(StoreError::Invalid("block range of a read"));
         }
         self.load(chunk, block..block + count).await?;
-        let plan = self.plan(chunk, |r, each| r.chains.visible(block..block + count, view, each))?;
-        self.fetch(chunk, plan).await
+        self.plan(chunk, |r, each| r.chains.visible(block..block + count, view, each))
     }
 
     /// Like [`Shard::read`], but `done` gets the result, possibly inside this call. This needs no task if the index
@@ -75,16 +78,16 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     ) {
         let is_valid = !blocks.is_empty() && blocks.end <= BLOCKS_PER_CHUNK;
         if !is_valid || !self.inner().state.borrow().index.stored(chunk, blocks.clone()).is_empty() {
-            return self
-                .in_task(async move |shard| shard.read(chunk, blocks.start, blocks.len() as u32, &view).await, done);
+            let read = async move |shard: &Self| {
+                let plan = shard.load_and_plan(chunk, blocks.start, blocks.len() as u32, &view).await?;
+                shard.fetch(chunk, plan.for_gateway(&view)).await
+            };
+            return self.in_task(read, done);
         }
         match self.plan(chunk, |r, each| r.chains.visible(blocks, &view, each)) {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
-            Ok(plan) => {
-                let plan = Plan { counts_fragments: !is_of_repair(&view), ..plan };
-                self.in_task(async move |shard| shard.fetch(chunk, plan).await, done);
-            }
+            Ok(plan) => self.in_task(async move |shard| shard.fetch(chunk, plan.for_gateway(&view)).await, done),
             Err(e) => done(&self, Err(e)),
         }
     }
@@ -170,8 +173,10 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         let ranges = runs.iter().map(|run| run.location..run.location + run.count).collect();
         let merged =
             coalesce(ranges, self.inner().geometry.segment_blocks(), &self.inner().state.borrow().faulty_segments);
-        if *counts_fragments && merged.len() >= FRAGMENTED_READS {
-            self.inner().state.borrow_mut().fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
+        // The replica may have been deleted since the plan was made.
+        let exists = || self.inner().state.borrow().index.get(chunk).is_some();
+        if *counts_fragments && merged.len() >= FRAGMENTED_READS && exists() {
+            self.inner().state.borrow_mut().index.fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
             self.inner().background.notify();
         }
         let reads = join_all(merged.iter().map(|range| self.read_at(range.start, range.end - range.start))).await;
@@ -250,6 +255,11 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 }
 
 impl Plan {
+    /// A gateway's read counts towards defragmentation, unless it is for a repair: only that hides version 0.
+    fn for_gateway(self, view: &View) -> Plan {
+        Plan { counts_fragments: view.sees(Version(0)), ..self }
+    }
+
     /// Adds a block to the last run if it continues it within the segment, else begins another.
     fn extend(&mut self, g: &ShardGeometry, location: u32, pin: impl FnOnce(u32) -> Pin) {
         let segment = g.segment_of(location);
@@ -264,11 +274,6 @@ impl Plan {
             _ => self.runs.push(Run { location, count: 1, _pin: pin(segment) }),
         }
     }
-}
-
-/// Only a repair's view of a single version hides version 0.
-fn is_of_repair(view: &View) -> bool {
-    !view.sees(Version(0))
 }
 
 /// What was read, in one piece: as it came if it was one.

@@ -421,7 +421,6 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], scan: &Scan, starts: u3
         next_record,
         checkpoint,
         faulty_segments: Default::default(),
-        fragmented: Default::default(),
         defragment_at: Duration::ZERO,
         discard_at: None,
         unreadable: Unreadable::default(),

@@ -1,7 +1,6 @@
 //! The state of a shard, and the decisions about space. No I/O.
 
 use super::error::StoreError;
-use super::fragmented::Fragmented;
 use super::index::Index;
 use super::layout::ShardGeometry;
 use super::limits::*;
@@ -80,7 +79,6 @@ pub struct State {
     pub unreadable: Unreadable,
     /// Segments in which a read has failed. A gap between live blocks there may be a bad sector that was repaired.
     pub faulty_segments: BTreeSet<u32>,
-    pub fragmented: Fragmented,
     /// The next extent is not defragmented before this time.
     pub defragment_at: Duration,
     /// Nothing is discarded before this time. `None`: the disk cannot discard.

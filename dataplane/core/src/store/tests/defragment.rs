@@ -9,8 +9,19 @@ use std::time::Duration;
 
 /// A shard whose first eight blocks lie apart on the disk.
 fn scattered(seed: u64) -> (World, TestShard, Model) {
-    let (w, mut model) = (World::sized(seed, 64), Model::default());
-    let shard = w.open();
+    scatter(World::sized(seed, 64))
+}
+
+fn scattered_and_paged_out() -> (World, TestShard, Model) {
+    let mut w = World::sized(1, 64);
+    w.index = 0;
+    let (w, shard, model) = scatter(w);
+    settle(&w);
+    (w, shard, model)
+}
+
+fn scatter(w: World) -> (World, TestShard, Model) {
+    let (shard, mut model) = (w.open(), Model::default());
     let writes = (0..8).flat_map(|n| [write(2 * n + 1, n as u32, 1), write(2 * n + 2, 100, 12)]);
     for op in [Op::Create(CHUNK, 1)].into_iter().chain(writes) {
         model.apply(&op);
@@ -29,10 +40,14 @@ fn settle(w: &World) {
     w.rt.block_on(w.rt.sleep(Duration::from_secs(1)));
 }
 
+fn note_read(shard: &TestShard) {
+    shard.inner().state.borrow_mut().index.fragmented.note(CHUNK, 0..8);
+    shard.inner().background.notify();
+}
+
 /// Makes the extent due without a read, so that faults meet only the defragmentation.
 fn make_due(shard: &TestShard) {
-    (0..2).for_each(|_| shard.inner().state.borrow_mut().fragmented.note(CHUNK, 0..8));
-    shard.inner().background.notify();
+    (0..2).for_each(|_| note_read(shard));
 }
 
 #[test]
@@ -48,6 +63,51 @@ fn the_second_read_has_an_extent_rewritten_once() {
     assert_eq!([pass(), pass(), pass(), pass()], [(8, false), (16, true), (1, false), (1, false)]);
     w.crash(CrashStyle::LoseAll);
     w.assert_state(&w.open(), &model);
+}
+
+/// The index of a large volume does not fit into memory, so a scan finds every page paged out.
+#[test]
+fn an_extent_whose_index_is_paged_out_is_rewritten() {
+    let ways: [fn(&World, &TestShard); 2] = [|w, shard| read(w, shard, newest()), |_, shard| note_read(shard)];
+    for make_read in ways {
+        let (w, shard, model) = scattered_and_paged_out();
+        let page_out = || {
+            settle(&w);
+            assert!(!shard.inner().state.borrow().index.stored(CHUNK, 0..8).is_empty());
+        };
+        for _ in 0..2 {
+            page_out();
+            make_read(&w, &shard);
+        }
+        page_out();
+        let before = w.disk.reads();
+        read(&w, &shard, newest());
+        assert_eq!(w.disk.reads() - before, 2, "the page and the data");
+        w.crash(CrashStyle::LoseAll);
+        w.assert_state(&w.open(), &model);
+    }
+}
+
+#[test]
+fn an_unreadable_page_of_the_index_is_not_given_up() {
+    let (w, shard, model) = scattered_and_paged_out();
+    let page = shard.inner().state.borrow().index.stored(CHUNK, 0..8)[0].image.at;
+    let pos = shard.inner().geometry.block_pos(page);
+    w.disk.make_unreadable(pos);
+    make_due(&shard);
+    settle(&w);
+    assert!(!shard.inner().state.borrow().index.fragmented.has_due());
+    w.disk.make_readable(pos);
+    w.assert_state(&shard, &model);
+}
+
+#[test]
+fn the_reads_of_a_deleted_replica_are_forgotten() {
+    let (w, shard, _) = scattered(2);
+    note_read(&shard);
+    w.run(&shard, Op::Delete(CHUNK, 1)).expect("works");
+    note_read(&shard);
+    assert!(!shard.inner().state.borrow().index.fragmented.has_due());
 }
 
 #[test]
