@@ -20,13 +20,13 @@ use std::time::Duration;
 const BLOCK: u64 = BLOCK_SIZE as u64;
 
 /// The sector under the block with this stamp goes bad.
-fn spoil(world: &World, node: NodeId, stamp: u64) {
+pub fn spoil(world: &World, node: NodeId, stamp: u64) {
     let at = world.find(node, &content(stamp)).expect("the block is there");
     world.disk(node).make_unreadable(at);
 }
 
 /// Eight blocks, on all three copies.
-async fn filled(world: &World) -> (TestGateway, u64) {
+pub async fn filled(world: &World) -> (TestGateway, u64) {
     let (gateway, number) = world.attach();
     for block in 0..8 {
         put(world, &gateway, block, 100 + block).await;
@@ -36,7 +36,7 @@ async fn filled(world: &World) -> (TestGateway, u64) {
     (gateway, number)
 }
 
-async fn read_error(world: &World, gateway: &TestGateway, block: u64) -> Failure {
+pub async fn read_error(world: &World, gateway: &TestGateway, block: u64) -> Failure {
     within(world, "a read", gateway.read(block * BLOCK, BLOCK_SIZE)).await.expect_err("no copy has it")
 }
 

@@ -16,6 +16,7 @@ mod full_disks;
 mod groups;
 mod grow;
 mod large;
+mod lost_blocks;
 mod lost_pages;
 mod mirrors;
 mod moves;

@@ -25,7 +25,7 @@ fn starve(world: &World, starved: NodeId) {
     });
 }
 
-fn sorted(world: &World) -> Vec<NodeId> {
+pub fn sorted(world: &World) -> Vec<NodeId> {
     let mut members = world.members(0);
     members.sort();
     members
@@ -42,7 +42,7 @@ async fn half_moved(world: &World) -> (TestGateway, u64) {
 }
 
 /// Waits until chunk 0 is on these nodes, all is whole, and the gateway knows.
-async fn until_at(world: &World, gateway: &TestGateway, nodes: &[NodeId]) {
+pub async fn until_at(world: &World, gateway: &TestGateway, nodes: &[NodeId]) {
     let is_done = || gateway.health().degraded == 0 && gateway.leaving_replicas() == 0;
     until(world, "the members", || sorted(world) == nodes && is_done()).await;
 }

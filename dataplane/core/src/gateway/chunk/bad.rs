@@ -1,12 +1,33 @@
 //! Entries that members hold and cannot read. An entry is *lost* when all members are there and none can give it.
 
+use super::leaving::Leaving;
 use super::member::Member;
 use super::slots::Slot;
+use super::state::State;
 use super::{Chunk, Stage};
 use levee_proto::{BLOCKS_PER_CHUNK, Version};
 use std::ops::Range;
 
+impl State {
+    /// The entries that members have failed to read, once for each such member.
+    pub(super) fn unreadable(&self) -> impl Iterator<Item = (u32, Version)> {
+        self.present().flat_map(|(_, m)| m.bad.within(&(0..BLOCKS_PER_CHUNK)))
+    }
+
+    /// Whether a member has failed to read an entry that none of those that stay can give now.
+    pub(super) fn lacks_an_entry(&self, leaving: &Leaving) -> bool {
+        let staying = || self.present().filter(|(_, m)| !leaving.contains(&m.place));
+        self.unreadable().any(|(block, version)| !staying().any(|(_, m)| m.gives(block, version)))
+    }
+}
+
 impl Chunk {
+    /// Whether a member is to move, and an unreadable entry holds that up.
+    pub fn is_move_put_off(&self, leaving: &Leaving) -> bool {
+        let state = self.state.borrow();
+        state.present().any(|(_, m)| leaving.contains(&m.place)) && state.lacks_an_entry(leaving)
+    }
+
     /// A member cannot read one version of a block: it is to be sent it again from another, if one can give it. Returns
     /// whether one can. What the member is to be sent anyway is left alone.
     pub fn mark_corrupt(&self, slot: Slot, block: u32, version: Version) -> bool {

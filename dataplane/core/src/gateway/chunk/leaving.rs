@@ -30,7 +30,12 @@ impl Leaving {
         self.disks.get(&place.disk) == Some(&DiskState::Dead)
     }
 
+    /// Whether its disk is neither dead nor being drained.
+    pub fn is_in_service(&self, place: &ReplicaPlace) -> bool {
+        !self.disks.contains_key(&place.disk)
+    }
+
     pub fn contains(&self, place: &ReplicaPlace) -> bool {
-        self.disks.contains_key(&place.disk) || self.replicas.contains(&place.replica)
+        !self.is_in_service(place) || self.replicas.contains(&place.replica)
     }
 }

@@ -2,11 +2,13 @@
 //!
 //! Invariant: while the number of copies changes, no member leaves that may hold the only readable copy of a block.
 
+use super::Chunk;
+use super::leaving::Leaving;
 use super::member::Member;
 use super::slots::{Slot, Slots};
 use super::state::State;
 use levee_proto::api::NodeDomains;
-use levee_proto::{BLOCKS_PER_CHUNK, NodeId};
+use levee_proto::{DiskId, NodeId};
 use std::collections::BTreeMap;
 
 /// Where nodes are. A gateway knows this only while its volume's class or copies change.
@@ -30,6 +32,31 @@ impl<'a> Topology<'a> {
     }
 }
 
+impl Chunk {
+    /// The newest member, if there are more than `copies`.
+    pub fn surplus(&self, copies: u8) -> Option<Slot> {
+        newest(&self.state.borrow()).filter(|_| self.copies() > usize::from(copies))
+    }
+
+    /// Whether this member is the surplus, and is to leave because of the entries that others cannot read.
+    pub fn can_do_without(&self, slot: Slot, copies: u8, leaving: &Leaving, full: &[DiskId]) -> bool {
+        self.surplus(copies) == Some(slot) && is_of_no_use(&self.state.borrow(), slot, leaving, full)
+    }
+}
+
+/// Whether a member has none of the entries that some member cannot read, and all others can stay as they are.
+pub(super) fn is_of_no_use(state: &State, slot: Slot, leaving: &Leaving, full: &[DiskId]) -> bool {
+    let others: Slots = state.present().map(|(other, _)| other).filter(|other| *other != slot).collect();
+    let can_stay = |m: &Member| leaving.is_in_service(&m.place) && (m.is_good() || !full.contains(&m.place.disk));
+    state.unreadable().all(|(block, version)| state[slot].misses(block, version))
+        && others.iter().all(|other| can_stay(&state[other]))
+        && state.nodes_of(others) == others.len()
+}
+
+pub(super) fn newest(state: &State) -> Option<Slot> {
+    state.present().max_by_key(|(_, m)| m.place.replica).map(|(slot, _)| slot)
+}
+
 /// The member to remove: one of two on a node, else one that is behind, else the newest. With a topology, a stuck
 /// member and then one that shares its zone or rack precede those that are behind, and the local copy comes last.
 pub(super) fn spare(state: &State, stuck: Slots, topology: Option<&Topology<'_>>) -> Option<Slot> {
@@ -45,18 +72,17 @@ pub(super) fn spare(state: &State, stuck: Slots, topology: Option<&Topology<'_>>
 
 /// Whether another member has failed to read a block that this one may be able to supply.
 pub(super) fn may_be_needed(state: &State, slot: Slot) -> bool {
-    let mut unreadable = state.present().flat_map(|(_, m)| m.bad.within(&(0..BLOCKS_PER_CHUNK)));
-    unreadable.any(|(block, version)| !state[slot].bad.contains(block, version))
+    state.unreadable().any(|(block, version)| !state[slot].bad.contains(block, version))
         && !crate::mutant!("the last readable copy leaves as a surplus")
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::Stage;
     use super::super::missing::Sync;
-    use super::super::{Chunk, Leaving, Stage};
     use super::*;
     use levee_proto::api::{ChunkInfo, ReplicaPlace};
-    use levee_proto::{ChunkId, ConfigNo, DiskId, ReplicaId, Version};
+    use levee_proto::{ChunkId, ConfigNo, ReplicaId, Version};
     use std::rc::Rc;
 
     /// A served chunk with replica n on node n, all up to date.

@@ -2,12 +2,15 @@
 //!
 //! A member that is behind on a full disk is *stuck*: it cannot be attested, so it has to leave with the next change
 //! that removes anyone. A newcomer is added and filled first, so that such a change never leaves a single copy.
+//!
+//! While none of the members that would stay can read an entry, moves off disks that are in service are put off: the
+//! old copy may become readable again. A newcomer leaves if it never got the entry, and otherwise stays beside it.
 
 use super::leaving::Leaving;
 use super::member::Member;
 use super::slots::Slots;
 use super::state::State;
-use super::surplus::{Topology, may_be_needed, spare};
+use super::surplus::{Topology, is_of_no_use, may_be_needed, newest, spare};
 use levee_proto::DiskId;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -32,7 +35,9 @@ pub(super) fn wish(
     };
     let present = state.present().count();
     let dead = members(state, |m| leaving.is_dead(&m.place));
-    let moving = members(state, |m| leaving.contains(&m.place));
+    let puts_off = state.lacks_an_entry(leaving) && !crate::mutant!("a move gives a block up");
+    let moving =
+        members(state, |m| if puts_off { !leaving.is_in_service(&m.place) } else { leaving.contains(&m.place) });
     if moving.is_empty() && present == copies {
         return None;
     }
@@ -50,11 +55,18 @@ pub(super) fn wish(
         }
         return Some(Wish { go: Slots::NONE, add: 1, ..replacing(unfit) });
     }
+    let newest = newest(state)?;
+    if puts_off && is_of_no_use(state, newest, leaving, full) {
+        return Some(replacing(Slots::NONE.with(newest)));
+    }
+    let is_put_off = moving.is_empty() && state.present().any(|(_, m)| leaving.contains(&m.place));
+    if is_put_off && stuck.is_empty() {
+        return None;
+    }
     let surplus = moving.iter().next().or_else(|| spare(state, stuck, topology))?;
     if topology.is_some() && dead.is_empty() && may_be_needed(state, surplus) {
         return None;
     }
-    let (newest, _) = state.present().max_by_key(|(_, m)| m.place.replica)?;
     // A move waits for a newcomer that is stuck itself: its replacement might be put on the same disk.
     if stuck.is_empty() || (dead.is_empty() && stuck.contains(newest)) {
         return Some(replacing(Slots::NONE.with(surplus)));
@@ -74,16 +86,23 @@ mod tests {
     use crate::gateway::chunk::missing::Sync;
     use crate::gateway::chunk::slots::Slot;
     use levee_proto::api::{ChunkInfo, DiskState, ReplicaPlace};
-    use levee_proto::{ChunkId, ConfigNo, NodeId, ReplicaId};
+    use levee_proto::{ChunkId, ConfigNo, NodeId, ReplicaId, Version};
     use std::rc::Rc;
+
+    fn chunk_of(members: usize) -> Rc<Chunk> {
+        let replicas = (0..members as u32).map(place).collect();
+        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
+        Chunk::new(&info, true, Rc::default(), Rc::default())
+    }
+
+    fn place(n: u32) -> ReplicaPlace {
+        ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) }
+    }
 
     /// A letter for each member, oldest first: good, moving, stuck, moving and stuck (`x`), or dead.
     /// Returns the letters of those that go, how many join, and the letters of those that are attested.
     fn wish_for(copies: usize, letters: &str) -> Option<(String, u8, String)> {
-        let place = |n: u32| ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) };
-        let replicas = (0..letters.len() as u32).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
-        let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
+        let chunk = chunk_of(letters.len());
         let mut state = chunk.state_mut();
         let all = |of: &'static str| (0..).zip(letters.chars()).filter(move |(_, c)| of.contains(*c)).map(|(n, _)| n);
         for n in all("gm") {
@@ -119,5 +138,26 @@ mod tests {
             let expected = expected.map(|(go, add, attest)| (go.to_string(), add, attest.to_string()));
             assert_eq!(wish_for(copies, letters), expected, "{letters}");
         }
+    }
+
+    #[test]
+    fn a_newcomer_that_may_have_an_unreadable_block_stays_beside_the_old_copy() {
+        // An only copy is moving. The blocks that it cannot read; those that the newcomer misses, and cannot read.
+        let leaver = |old_bad: &[u32], new_missed: &[u32], new_bad: &[u32]| {
+            let (chunk, mut leaving) = (chunk_of(2), Leaving::default());
+            let (mut state, old, new) = (chunk.state_mut(), Slot::new(0), Slot::new(1));
+            state.members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));
+            old_bad.iter().for_each(|block| state[old].bad.insert(*block, Version::FIRST));
+            new_missed.iter().for_each(|block| state[new].miss(*block..block + 1, Version::FIRST));
+            new_bad.iter().for_each(|block| state[new].bad.insert(*block, Version::FIRST));
+            leaving.set_replicas([place(0).replica].into());
+            wish(&state, 1, &leaving, &[], None).and_then(|wish| wish.go.iter().next()).map(|slot| slot.index())
+        };
+        assert_eq!(leaver(&[], &[], &[]), Some(0));
+        assert_eq!(leaver(&[1], &[], &[]), Some(0), "the newcomer can read it");
+        assert_eq!(leaver(&[1], &[1], &[]), Some(1));
+        assert_eq!(leaver(&[1, 2], &[1], &[]), None, "only the newcomer can read block 2");
+        assert_eq!(leaver(&[1], &[], &[1]), None, "either may have the data");
+        assert_eq!(leaver(&[], &[], &[1]), None, "the old copy has become readable");
     }
 }

@@ -142,6 +142,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         self.sessions.borrow().values().cloned().collect()
     }
 
+    /// The disks that have refused data for lack of space a moment ago.
+    pub fn full_disks(&self) -> Vec<DiskId> {
+        let now = self.volume.rt.now();
+        self.sessions.borrow().values().filter(|session| session.is_full(now)).map(|session| session.disk).collect()
+    }
+
     pub fn session_count(&self) -> usize {
         self.sessions.borrow().len()
     }

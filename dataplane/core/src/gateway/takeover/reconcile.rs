@@ -51,10 +51,14 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         // A member that has come back since the listing may be able to read what the others cannot.
         let is_complete = self.are_all_but_given_up(chunk, evidence.iter().map(|e| e.member).collect());
         let unreadable = if is_complete { unreadable } else { Unreadable::new() };
-        plan.sort_by_key(|(_, changes)| changes.len());
+        // The newcomer of a move accepts a loss only if the chunk cannot be served otherwise: it would replace a copy
+        // that may become readable again.
+        let spares = !unreadable.is_empty() && !crate::mutant!("a takeover gives a block up for a move");
+        let spared = chunk.surplus(self.volume.copies()).filter(|_| spares);
+        plan.sort_by_key(|(member, changes)| (spared == Some(*member), changes.len()));
         let mut holders = vec![];
         for (member, changes) in &plan {
-            if nodes(&holders) >= needed && changes.len() > FEW_BLOCKS {
+            if nodes(&holders) >= needed && (changes.len() > FEW_BLOCKS || spared == Some(*member)) {
                 break;
             }
             if self.apply(chunk, *member, changes, &unreadable).await {

@@ -7,6 +7,7 @@ mod compare;
 mod disks;
 mod flatten;
 mod free;
+mod lost_blocks;
 mod packing;
 mod prune;
 mod quarantine;
@@ -34,6 +35,7 @@ use commit::Commits;
 use disks::Disks;
 use flatten::Flattening;
 use free::Freeing;
+use lost_blocks::LostBlocks;
 use packing::Packing;
 use prune::Pruning;
 use reclaim::Reclaiming;
@@ -79,6 +81,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
         let slow = Rc::new(SlowDisks { volume: v(), peers: p(), writer: w(), takeover });
         let resync = Resync { volume: v(), peers: p(), reader: r(), writer: w() };
         let commits = Rc::new(Commits { volume: v(), peers: p() });
+        let lost_blocks = Rc::new(LostBlocks { volume: v(), reader: r(), is_running: false.into() });
         let (of_pruning, of_disks) = (commits.clone(), slow.clone());
         Upkeep {
             volume: v(),
@@ -87,7 +90,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             commits,
             pruning: Rc::new(Pruning { volume: v(), peers: p(), snapshots: snapshots.clone(), commits: of_pruning }),
             reclaiming: Rc::new(Reclaiming { volume: v(), peers: p() }),
-            replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w() }),
+            replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w(), lost_blocks }),
             flattening: Rc::new(Flattening {
                 volume: v(),
                 packs: packs.clone(),

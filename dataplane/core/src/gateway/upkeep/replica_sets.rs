@@ -15,6 +15,7 @@
 //! - Between asking for a change and knowing its outcome, the attested members remain so.
 //! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
 
+use super::lost_blocks::LostBlocks;
 use crate::gateway::chunk::{Chunk, Plan, Topology};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
@@ -41,11 +42,14 @@ const MAX_ATTEST: Duration = Duration::from_millis(500);
 const BATCH: usize = 64;
 /// Chunks that have a member too many at a time, because one is being moved.
 const MAX_MOVES: usize = 16;
+/// Free slots of a chunk that moves leave to repairs. A move that is undone again and again would use up all.
+const REPAIR_SLOTS: usize = 2;
 
 pub struct ReplicaSets<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
     pub peers: Rc<Peers<R, C>>,
     pub writer: Rc<Writer<R, C>>,
+    pub lost_blocks: Rc<LostBlocks<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
@@ -53,6 +57,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
             let changed = self.volume.changed.listen();
+            self.lost_blocks.retry();
             if self.plans().is_empty() {
                 let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
                 timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
@@ -79,8 +84,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         if leaving.is_empty() && moving == 0 && !has_short() {
             return vec![];
         }
-        let now = self.volume.rt.now();
-        let full: Vec<_> = self.peers.sessions().iter().filter(|s| s.is_full(now)).map(|s| s.disk).collect();
+        let (now, full) = (self.volume.rt.now(), self.peers.full_disks());
         chunks.sort_by_key(|chunk| chunk.refused_at.get());
         let told = self.volume.versions.told();
         let topology = told.domains.as_deref().map(|domains| Topology::new(domains, self.volume.node));
@@ -89,7 +93,8 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             let Some(plan) = chunk.plan(copies, &leaving, &full, topology.as_ref()) else { continue };
             // A newcomer beside a stuck or dead member is a repair.
             let is_move = plan.remove.is_empty() && plan.attest.len() == chunk.copies();
-            if (is_move && moves == 0) || !chunk.has_slots(usize::from(plan.add), now) {
+            let slots = usize::from(plan.add) + if is_move { REPAIR_SLOTS } else { 0 };
+            if (is_move && moves == 0) || !chunk.has_slots(slots, now) {
                 continue;
             }
             moves -= usize::from(is_move);

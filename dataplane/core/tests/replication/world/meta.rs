@@ -330,6 +330,11 @@ impl World {
         self.0.fail_lookups.set(fail);
     }
 
+    /// Whether requests for changes of replica sets fail without effect.
+    pub fn fail_changes(&self, fail: bool) {
+        self.0.fail_changes.set(fail);
+    }
+
     /// Whether the answers to changes of replica sets are lost.
     pub fn mute_changes(&self, mute: bool) {
         self.0.mute_changes.set(mute);
@@ -356,6 +361,9 @@ impl World {
 
     pub fn change(&self, id: VolumeId, epoch: Epoch, changes: Vec<ReplicaChange>) -> Result<ChangedReplicas, NotDone> {
         self.check_epoch(id, epoch)?;
+        if self.0.fail_changes.get() {
+            return Err(NotDone::Retry("no leader".into()));
+        }
         let (mut answer, mut refused) = (vec![], None);
         for change in changes {
             let mut volumes = self.0.volumes.borrow_mut();

@@ -1,0 +1,175 @@
+//! A move must not delete the last copy of a block that is unreadable for a while. Chunk 0 is on nodes 2, 3 and 4, and
+//! the copy on node 2 is to move to node 5.
+
+use crate::bad_sectors::{filled, read_error, spoil};
+use crate::cases::{N1, N2, N3, N4, N5, assert_heals, get, pass, put, told};
+use crate::changes::until;
+use crate::moves::{sorted, until_at};
+use crate::world::{Fate, TestGateway, World};
+use levee_core::gateway::Failure;
+use levee_proto::NodeId;
+use levee_proto::api::DiskState;
+use levee_proto::wire::{Request, Scope, Status};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+fn scenario<F: Future<Output = ()>>(story: impl FnOnce(World) -> F) {
+    told(5, 5, 2, story);
+}
+
+/// Node 2 fails to read block 3.
+fn fail_last_copy(node: NodeId, request: &Request) -> Fate {
+    match request {
+        Request::Read { block, count, .. } if node == N2 && (*block..block + count).contains(&3) => {
+            Fate::Refuse(Status::Corrupt)
+        }
+        _ => Fate::Deliver,
+    }
+}
+
+/// Returns when the newcomer has joined. Only node 2 has block 3, and the gateway does not know that yet.
+async fn moving(world: &World) -> TestGateway {
+    let (gateway, _) = filled(world).await;
+    [N3, N4].iter().for_each(|node| spoil(world, *node, 103));
+    world.rule(|_, node, request| match request {
+        Request::Create { .. } => Fate::Slow(200),
+        _ => fail_last_copy(node, request),
+    });
+    gateway.move_replicas(world.move_copy(0, N2, N5));
+    until(world, "a newcomer", || world.members(0).contains(&N5)).await;
+    world.rule(|_, node, request| fail_last_copy(node, request));
+    gateway
+}
+
+async fn assert_move_is_put_off(world: &World, gateway: &TestGateway) {
+    pass(world, 10_000).await;
+    let changes = world.changes();
+    pass(world, 30_000).await;
+    assert_eq!((sorted(world), world.changes()), (vec![N2, N3, N4], changes));
+    assert_eq!((gateway.health().degraded, gateway.report().lost.len()), (0, 1));
+    assert_eq!(read_error(world, gateway, 3).await, Failure::Lost);
+    put(world, gateway, 5, 9).await;
+}
+
+async fn assert_move_ends_with_the_block(world: &World, gateway: &TestGateway) {
+    world.no_rule();
+    until_at(world, gateway, &[N3, N4, N5]).await;
+    assert_eq!((get(world, gateway, 3).await, get(world, gateway, 5).await), (103, 9));
+    assert_heals(world, gateway).await;
+}
+
+#[test]
+fn a_move_is_put_off_until_the_block_is_readable() {
+    scenario(|world| async move {
+        let gateway = moving(&world).await;
+        assert_move_is_put_off(&world, &gateway).await;
+        assert_move_ends_with_the_block(&world, &gateway).await;
+    });
+}
+
+#[test]
+fn the_next_gateway_puts_the_move_off_too() {
+    scenario(|world| async move {
+        let gateway = moving(&world).await;
+        world.fail_changes(true);
+        pass(&world, 5000).await;
+        gateway.stop("another takes over");
+        assert_eq!(sorted(&world), [N2, N3, N4, N5]);
+        world.fail_changes(false);
+        let (next, _) = world.attach();
+        next.move_replicas(world.move_copy(0, N2, N5));
+        assert_move_is_put_off(&world, &next).await;
+        assert_move_ends_with_the_block(&world, &next).await;
+    });
+}
+
+#[test]
+fn a_takeover_does_not_complete_the_move() {
+    scenario(|world| async move {
+        let gateway = moving(&world).await;
+        // Two copies each miss a write, and their first repair fails. So the takeover needs a second attempt, in
+        // which it knows that nobody can read the block.
+        world.rule(|_, node, request| match (node, request) {
+            (N3, Request::Write { block: 6, .. }) | (N4, Request::Write { block: 7, .. }) => Fate::Hold,
+            (_, Request::Repair { .. }) => Fate::Hold,
+            _ => fail_last_copy(node, request),
+        });
+        world.fail_changes(true);
+        put(&world, &gateway, 6, 16).await;
+        put(&world, &gateway, 7, 17).await;
+        gateway.stop("another takes over");
+        let failed = RefCell::new(BTreeSet::new());
+        world.rule(move |_, node, request| match request {
+            Request::Repair { .. } if node != N5 && failed.borrow_mut().insert(node) => Fate::Lose,
+            _ => fail_last_copy(node, request),
+        });
+        world.fail_changes(false);
+        let (next, _) = world.attach();
+        next.move_replicas(world.move_copy(0, N2, N5));
+        assert_move_is_put_off(&world, &next).await;
+        assert_move_ends_with_the_block(&world, &next).await;
+    });
+}
+
+#[test]
+fn a_newcomer_that_has_accepted_the_loss_gets_the_block_before_the_old_copy_leaves() {
+    scenario(|world| async move {
+        let gateway = moving(&world).await;
+        // The newcomer has to become complete while a disk is drained, which ends before that copy is removed.
+        gateway.evacuate(world.set_disk(N3, DiskState::Draining));
+        let has_loss = Rc::new(Cell::new(false));
+        let noted = has_loss.clone();
+        world.rule(move |_, node, request| match request {
+            Request::Repair { scope: Scope::Gone, .. } => {
+                noted.set(true);
+                Fate::Deliver
+            }
+            Request::Adopt { .. } if node == N5 => Fate::Slow(300),
+            _ => fail_last_copy(node, request),
+        });
+        until(&world, "a loss", || has_loss.get()).await;
+        pass(&world, 50).await;
+        gateway.evacuate(world.set_disk(N3, DiskState::InService));
+        pass(&world, 30_000).await;
+        assert_eq!((sorted(&world), gateway.health().degraded), (vec![N2, N3, N4, N5], 0));
+        put(&world, &gateway, 5, 9).await;
+        assert_move_ends_with_the_block(&world, &gateway).await;
+    });
+}
+
+#[test]
+fn an_overwrite_or_a_drain_lets_the_move_go_on() {
+    for is_drained in [false, true] {
+        scenario(|world| async move {
+            let gateway = moving(&world).await;
+            assert_move_is_put_off(&world, &gateway).await;
+            match is_drained {
+                true => gateway.evacuate(world.set_disk(N2, DiskState::Draining)),
+                false => put(&world, &gateway, 3, 10).await,
+            }
+            until_at(&world, &gateway, &[N3, N4, N5]).await;
+            assert_eq!((get(&world, &gateway, 2).await, get(&world, &gateway, 5).await), (102, 9));
+        });
+    }
+}
+
+#[test]
+fn another_copy_is_replaced_while_the_move_is_put_off() {
+    for state in [DiskState::Dead, DiskState::Draining] {
+        scenario(|world| async move {
+            let gateway = moving(&world).await;
+            assert_move_is_put_off(&world, &gateway).await;
+            if state == DiskState::Dead {
+                world.kill(N3);
+            }
+            gateway.evacuate(world.set_disk(N3, state));
+            pass(&world, 30_000).await;
+            let members = sorted(&world);
+            assert!(members == [N1, N2, N4] || members == [N2, N4, N5], "{members:?}");
+            assert_eq!(gateway.health().degraded, 0);
+            world.no_rule();
+            assert_eq!(get(&world, &gateway, 3).await, 103);
+        });
+    }
+}
