@@ -176,7 +176,7 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Volume, Down | Unserved) => "is served, or detached",
         (EventKind::Volume, Stalled) => "its guest's requests are answered again",
         (EventKind::Volume, Waiting) => "has enough copies to be read and written again",
-        (EventKind::Volume, Lost) => "can be read everywhere again",
+        (EventKind::Volume, Lost) => "no longer reports unreadable data",
         (EventKind::Snapshot, Behind) => "is no longer overdue",
         (EventKind::Cluster, Behind) => "no longer has an overdue backup",
         (EventKind::Repair, Held) => "repair resumes",
