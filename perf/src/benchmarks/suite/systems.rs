@@ -75,7 +75,7 @@ impl Systems {
             say("starting a cluster and writing its data");
             systems.levee = Some(Levee::start(program("levee")?, &dir.join("cluster"), port, setup)?);
         }
-        if let Some(program) = options.baseline_program() {
+        if let Some(program) = options.baseline_program().filter(|_| takes_part(BASELINE)) {
             say("starting a cluster of the baseline and writing its data");
             systems.baseline = Some(Levee::start(program, &dir.join(BASELINE), port + BASELINE_PORTS, setup)?);
         }
