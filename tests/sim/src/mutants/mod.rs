@@ -17,7 +17,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// For those in [`FOUND_BY_FAULT`], so many times more seeds are considered. The rarest of the faults is in one seed of eight.
+/// For those in [`FOUND_BY_FAULT`], so many times more seeds are considered. The rarest fault is in one seed of eight.
 const SKIPPED_FACTOR: u64 = 8;
 
 /// One more than the index of the one that is switched on in all threads.
