@@ -263,6 +263,25 @@ fn a_pack_without_a_successor_returns_with_consent_if_its_chunk_is_gone() {
     }
 }
 
+/// An earlier recovery has replaced the state's chunk by a successor, and has kept the old replicas.
+#[test]
+fn a_pack_of_a_later_epoch_than_its_chunk_returns_with_consent() {
+    for index in [0, 5] {
+        let mut scene = Scene::new();
+        scene.write(index);
+        let first = scene.commit(index);
+        let second = scene.commit(index);
+        scene.erase(&first_ids(&first, 6));
+        let pack = second.pack.as_ref().unwrap().id;
+        for held in scene.world.replicas.values_mut().flatten().filter(|held| held.chunk == pack) {
+            held.position.as_mut().unwrap().adopted.0 += 400;
+        }
+        let mut state = scene.assert_blocked();
+        accept(&mut state);
+        assert_eq!(fragments(&chunk(&state, "v", index)), fragments(&second));
+    }
+}
+
 #[test]
 fn a_successor_that_missed_the_takeover_after_a_recovery_returns_with_consent_unless_its_chunk_was_served() {
     // The state knows the chunk at 0, and not that at 5.

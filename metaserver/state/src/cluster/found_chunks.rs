@@ -32,6 +32,7 @@ impl State {
             let place = ReplicaPlace { replica: held.replica, node, disk: held.disk };
             replicas.push(FoundReplica { place, config: held.config, position: held.position });
         }
+        recovery.note_adopted(held);
     }
 
     /// Notes a volume that was created in the lost part.
@@ -52,7 +53,6 @@ impl State {
         recovery.expected.clear();
         recovery.expected_nodes = None;
         recovery.fenced.clear();
-        recovery.adopted.clear();
         for id in std::mem::take(&mut recovery.unknown_volumes) {
             let text = format!(
                 "the volume with id {id} is newer than the recovered state and cannot return: its copies are kept"

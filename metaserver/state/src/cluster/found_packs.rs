@@ -65,6 +65,7 @@ impl State {
         if let Some(spare) = spare.filter(|spare| !fits || spare.replica != fragment.replica) {
             recovery.note_unknown(spare.replica);
         }
+        recovery.note_adopted(held);
     }
 
     /// The pack of a successor that was found, if enough of its fragments were reported to read it.
@@ -104,6 +105,7 @@ impl State {
                 }
             }
         }
+        self.tables.recovery.adopted.clear();
     }
 
     /// The fragment replaces those of its number, and on its disk, unless they were reported too.
@@ -132,13 +134,22 @@ impl State {
     fn keep_orphan(&mut self, id: VolumeId, index: Option<u32>, pack: PackInfo) {
         let Some(volume) = self.volume(id) else { return };
         let unverified = self.tables.recovery.unverified.get(&id);
+        // A gateway packs only a chunk that has adopted its epoch. An earlier recovery has replaced an older one, and
+        // has kept its replicas.
+        let adopted = |id: ChunkId| self.tables.recovery.adopted.get(&id).filter(|epoch| epoch.0 > 0);
+        let is_outdated = |chunk: &Chunk| adopted(chunk.id).is_some_and(|epoch| Some(epoch) < adopted(pack.id));
         let is_needed = |index: &u32| {
             let is_in_place = |chunk: &Chunk| {
-                !self.seems_deleted(volume, chunk) && !chunk.replicas.iter().all(|place| self.is_on_dead_disk(place))
+                !self.seems_deleted(volume, chunk)
+                    && !chunk.replicas.iter().all(|place| self.is_on_dead_disk(place))
+                    && !is_outdated(chunk)
             };
             // It has all that the pack has, and perhaps later writes. The successors that are made here are first.
-            let is_whole =
-                |chunk: &Chunk| !chunk.config.is_first() && chunk.config.is_of_successor() == chunk.pack.is_some();
+            let is_whole = |chunk: &Chunk| {
+                !chunk.config.is_first()
+                    && chunk.config.is_of_successor() == chunk.pack.is_some()
+                    && !is_outdated(chunk)
+            };
             !volume.chunks.get(index).is_some_and(|chunk| chunk.id > pack.id || is_in_place(chunk))
                 && !unverified
                     .and_then(|chunks| chunks.get(index))

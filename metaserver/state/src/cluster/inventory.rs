@@ -173,9 +173,8 @@ impl State {
             let this = ReplicaRef { disk: r.disk, chunk: r.chunk, replica: r.replica };
             let is_given_up = r.config.is_of_successor() && tables.disks[&r.disk].deletes.contains(&this);
             let may_be_newer = recovery.waiting && !is_given_up;
-            if let Some(position) = r.position.filter(|_| is_collecting && indexes.contains_key(&r.chunk)) {
-                let highest = recovery.adopted.entry(r.chunk).or_default();
-                *highest = position.adopted.max(*highest);
+            if is_collecting && indexes.contains_key(&r.chunk) {
+                recovery.note_adopted(r);
             }
             match (volume, indexes.get(&r.chunk)) {
                 // Later, the chunk may have been served without it.

@@ -66,7 +66,7 @@ pub(crate) struct Recovery {
     /// The highest epoch that each volume's disks are fenced at, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub fenced: BTreeMap<VolumeId, Epoch>,
-    /// The highest epoch that each of the state's chunks has adopted, until all have reported.
+    /// The highest epoch that each reported chunk and each unknown pack has adopted, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub adopted: BTreeMap<ChunkId, Epoch>,
     /// Volumes of the lost part that have replicas, until all have reported.
@@ -219,6 +219,13 @@ impl Recovery {
         self.freed.remove(&volume);
         self.late.remove(&volume);
         self.imports.remove(&volume);
+    }
+
+    pub fn note_adopted(&mut self, held: &HeldReplica) {
+        if let Some(position) = held.position {
+            let highest = self.adopted.entry(held.chunk).or_default();
+            *highest = position.adopted.max(*highest);
+        }
     }
 
     pub fn note_unknown(&mut self, replica: ReplicaId) {
