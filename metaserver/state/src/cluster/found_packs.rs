@@ -134,8 +134,8 @@ impl State {
     fn keep_orphan(&mut self, id: VolumeId, index: Option<u32>, pack: PackInfo) {
         let Some(volume) = self.volume(id) else { return };
         let unverified = self.tables.recovery.unverified.get(&id);
-        // A gateway packs only a chunk that has adopted its epoch. An earlier recovery has replaced an older one, and
-        // has kept its replicas.
+        // A gateway packs only a chunk that has adopted its epoch. So one with an older epoch was replaced by an
+        // earlier recovery, which kept its replicas.
         let adopted = |id: ChunkId| self.tables.recovery.adopted.get(&id).filter(|epoch| epoch.0 > 0);
         let is_outdated = |chunk: &Chunk| adopted(chunk.id).is_some_and(|epoch| Some(epoch) < adopted(pack.id));
         let is_needed = |index: &u32| {
