@@ -59,6 +59,14 @@ async fn assert_move_ends_with_the_block(world: &World, gateway: &TestGateway) {
     assert_heals(world, gateway).await;
 }
 
+async fn assert_next_gateway_keeps_the_block(world: &World) {
+    world.fail_changes(false);
+    let (next, _) = world.attach();
+    next.move_replicas(world.move_copy(0, N2, N5));
+    assert_move_is_put_off(world, &next).await;
+    assert_move_ends_with_the_block(world, &next).await;
+}
+
 #[test]
 fn a_move_is_put_off_until_the_block_is_readable() {
     scenario(|world| async move {
@@ -76,11 +84,7 @@ fn the_next_gateway_puts_the_move_off_too() {
         pass(&world, 5000).await;
         gateway.stop("another takes over");
         assert_eq!(sorted(&world), [N2, N3, N4, N5]);
-        world.fail_changes(false);
-        let (next, _) = world.attach();
-        next.move_replicas(world.move_copy(0, N2, N5));
-        assert_move_is_put_off(&world, &next).await;
-        assert_move_ends_with_the_block(&world, &next).await;
+        assert_next_gateway_keeps_the_block(&world).await;
     });
 }
 
@@ -104,11 +108,7 @@ fn a_takeover_does_not_complete_the_move() {
             Request::Repair { .. } if node != N5 && failed.borrow_mut().insert(node) => Fate::Lose,
             _ => fail_last_copy(node, request),
         });
-        world.fail_changes(false);
-        let (next, _) = world.attach();
-        next.move_replicas(world.move_copy(0, N2, N5));
-        assert_move_is_put_off(&world, &next).await;
-        assert_move_ends_with_the_block(&world, &next).await;
+        assert_next_gateway_keeps_the_block(&world).await;
     });
 }
 
