@@ -140,9 +140,12 @@ impl Registers {
                 _ => Err(format!("sector {sector} holds {stamp:#x}, but was never written")),
             };
         };
+        // Zeros are written more than once, so a read that returns them need not have seen a discard that is under way.
+        let overwritten_meanwhile = register.past.iter().rev().take_while(|(_, until)| *until > begun.at);
+        let may_be_past = overwritten_meanwhile.map(|(v, _)| v.stamp).any(|past| past == stamp);
         let newest = register.possible.iter().filter(|v| v.stamp == stamp).map(|v| v.begun.at).max();
         let Some(newest) = newest else {
-            if register.past.iter().any(|(v, until)| v.stamp == stamp && *until > begun.at) {
+            if may_be_past {
                 return Ok(());
             }
             let possible = &register.possible;
@@ -152,10 +155,10 @@ impl Registers {
         };
         // With several writes of one content, it is not known which was seen.
         let oldest = register.possible.iter().filter(|v| v.stamp == stamp).map(|v| v.begun).min_by_key(|b| b.at);
-        let is_over = |v: &Value| v.is_before(begun) || oldest.is_some_and(|seen| v.precedes(seen));
+        let is_over = |v: &Value| v.is_before(begun) || (!may_be_past && oldest.is_some_and(|seen| v.precedes(seen)));
         register.retain(clock, |v| v.stamp == stamp || !is_over(v), |v| v.begun.at < newest);
         let mut seen = register.possible.iter_mut().filter(|v| v.stamp == stamp);
-        if let (Some(only), None) = (seen.next(), seen.next()) {
+        if let (Some(only), None, false) = (seen.next(), seen.next(), may_be_past) {
             only.settled.get_or_insert(clock);
         }
         Ok(())
@@ -264,6 +267,25 @@ mod tests {
         r.saw(0, read, ZERO).unwrap();
         let late = r.begin(1);
         assert!(r.saw(0, late, ZERO).is_err());
+    }
+
+    #[test]
+    fn a_read_of_overwritten_zeros_does_not_settle_a_later_discard() {
+        let mut r = Registers::default();
+        let (read, write) = (r.begin(1), r.begin(1));
+        r.write(0..1, write, 7);
+        r.acknowledge(0..1, write).unwrap();
+        let discard = r.begin(1);
+        r.write(0..1, discard, ZERO);
+        r.saw(0, read, ZERO).unwrap();
+        let mut snapshot = r.frozen();
+        let of_snapshot = snapshot.begin(1);
+        snapshot.saw(0, of_snapshot, 7).unwrap();
+
+        let late = r.begin(1);
+        r.saw(0, late, ZERO).unwrap();
+        let later = r.begin(1);
+        assert!(r.saw(0, later, 7).is_err(), "a read that began after the write can only have seen the discard");
     }
 
     #[test]
