@@ -23,7 +23,8 @@ fn a_move_that_is_killed_at_any_step_continues() {
         let mut fleet = Fleet::begin(sites, 1).unwrap();
         fleet.move_under_load().unwrap();
         for step in Step::UNFINISHED {
-            assert!(fleet.move_with_kill(step).unwrap() >= step);
+            let reached = fleet.move_with_kill(step).unwrap();
+            assert!(reached >= step, "killed at {reached:?}, before {step:?}");
         }
     });
 }

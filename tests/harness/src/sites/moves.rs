@@ -140,7 +140,9 @@ impl<'a> Fleet<'a> {
         };
         let ((source, sender), (target, receiver)) = (look(&self.sites[0])?, look(&self.sites[1])?);
         let is_primary = |group: &Value| group["role"] == "primary";
-        let is_used = |volume: &Value| volume["attachment"]["repair"] == false;
+        // The volume is read before its group, so it may still show the replicator's attachment after the promotion.
+        let is_used =
+            |volume: &Value| volume["attachment"]["repair"] == false && volume["attachment"]["temporary"].is_null();
         Ok(Some(match (source, sender, receiver) {
             (None, None, None) => Step::Done,
             (None, ..) => Step::SourceDeleted,
