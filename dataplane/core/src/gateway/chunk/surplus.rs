@@ -38,19 +38,24 @@ impl Chunk {
         newest(&self.state.borrow()).filter(|_| self.copies() > usize::from(copies))
     }
 
-    /// Whether this member is the surplus, and is to leave because of the entries that others cannot read.
+    /// Whether this member is the surplus, and all others can stay as they are.
     pub fn can_do_without(&self, slot: Slot, copies: u8, leaving: &Leaving, full: &[DiskId]) -> bool {
-        self.surplus(copies) == Some(slot) && is_of_no_use(&self.state.borrow(), slot, leaving, full)
+        self.surplus(copies) == Some(slot) && others_can_stay(&self.state.borrow(), slot, leaving, full)
     }
 }
 
-/// Whether a member has none of the entries that some member cannot read, and all others can stay as they are.
+/// Whether a member never got any of the entries that some member cannot read, and all others can stay as they are.
 pub(super) fn is_of_no_use(state: &State, slot: Slot, leaving: &Leaving, full: &[DiskId]) -> bool {
+    // A member also misses what it has failed to read, but that may become readable again.
+    state[slot].bad.is_empty()
+        && state.unreadable().all(|(block, version)| state[slot].misses(block, version))
+        && others_can_stay(state, slot, leaving, full)
+}
+
+fn others_can_stay(state: &State, slot: Slot, leaving: &Leaving, full: &[DiskId]) -> bool {
     let others: Slots = state.present().map(|(other, _)| other).filter(|other| *other != slot).collect();
     let can_stay = |m: &Member| leaving.is_in_service(&m.place) && (m.is_good() || !full.contains(&m.place.disk));
-    state.unreadable().all(|(block, version)| state[slot].misses(block, version))
-        && others.iter().all(|other| can_stay(&state[other]))
-        && state.nodes_of(others) == others.len()
+    others.iter().all(|other| can_stay(&state[other])) && state.nodes_of(others) == others.len()
 }
 
 pub(super) fn newest(state: &State) -> Option<Slot> {

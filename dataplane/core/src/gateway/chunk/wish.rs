@@ -158,6 +158,20 @@ mod tests {
         assert_eq!(leaver(&[1], &[1], &[]), Some(1));
         assert_eq!(leaver(&[1, 2], &[1], &[]), None, "only the newcomer can read block 2");
         assert_eq!(leaver(&[1], &[], &[1]), None, "either may have the data");
+        assert_eq!(leaver(&[1], &[1], &[1]), None, "the same, if the newcomer failed first and was to be repaired");
         assert_eq!(leaver(&[], &[], &[1]), None, "the old copy has become readable");
+    }
+
+    #[test]
+    fn a_newcomer_refuses_a_loss_whatever_else_is_unreadable() {
+        let (chunk, leaving) = (chunk_of(3), Leaving::default());
+        let [first, second, new] = [0, 1, 2].map(Slot::new);
+        chunk.state_mut().members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));
+        [first, second].into_iter().for_each(|slot| chunk.state_mut()[slot].bad.insert(1, Version::FIRST));
+        chunk.state_mut()[new].miss(1..2, Version::FIRST);
+        for slot in [second, first, new] {
+            chunk.state_mut()[slot].miss_bad(2, Version::FIRST);
+            assert!(chunk.can_do_without(new, 2, &leaving, &[]), "{slot:?}");
+        }
     }
 }

@@ -204,10 +204,10 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     async fn accept_losses(&self, of: &Behind<'_>) -> bool {
         let (chunk, slot) = (of.chunk, of.slot);
         let lost = chunk.lost_to(slot, LOST_AT_A_TIME);
-        let (copies, full) = (self.volume.copies(), self.peers.full_disks());
-        let will_leave = !lost.is_empty() && chunk.can_do_without(slot, copies, &self.volume.leaving.borrow(), &full);
-        // Until it has left, a later gateway must not take it for a complete copy.
-        if will_leave && !crate::mutant!("a surplus copy accepts a loss") {
+        let (copies, leaving) = (self.volume.copies(), &self.volume.leaving);
+        let is_surplus = || chunk.can_do_without(slot, copies, &leaving.borrow(), &self.peers.full_disks());
+        // A later gateway would take it for a complete copy, and delete one that may become readable again.
+        if !lost.is_empty() && is_surplus() && !crate::mutant!("a surplus copy accepts a loss") {
             return false;
         }
         for (block, version) in &lost {
