@@ -29,6 +29,7 @@ mod overcommit;
 mod pack_operations;
 mod pack_recovery;
 mod pack_recovery_walk;
+mod pack_scene;
 mod packs;
 mod placement;
 mod plan;

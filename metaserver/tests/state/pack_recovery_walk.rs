@@ -1,7 +1,7 @@
 //! Random histories of packing, merging and moving, recovered from a backup at a random point.
 
 use crate::common::*;
-use crate::pack_recovery::Scene;
+use crate::pack_scene::Scene;
 use crate::packs::*;
 use crate::recovery::recovered;
 use levee_meta_state::{ConfirmDeleted, State};

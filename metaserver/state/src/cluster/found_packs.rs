@@ -106,6 +106,7 @@ impl State {
             }
         }
         self.tables.recovery.adopted.clear();
+        self.tables.recovery.unknown_epochs.clear();
     }
 
     /// The fragment replaces those of its number, and on its disk, unless they were reported too.
@@ -136,7 +137,7 @@ impl State {
         let unverified = self.tables.recovery.unverified.get(&id);
         // A gateway packs only a chunk that has adopted its epoch. So one with an older epoch was replaced by an
         // earlier recovery, which kept its replicas.
-        let adopted = |id: ChunkId| self.tables.recovery.adopted.get(&id).filter(|epoch| epoch.0 > 0);
+        let adopted = |id: ChunkId| self.tables.recovery.known_epoch(id);
         let is_outdated = |chunk: &Chunk| adopted(chunk.id).is_some_and(|epoch| Some(epoch) < adopted(pack.id));
         let is_needed = |index: &u32| {
             let is_in_place = |chunk: &Chunk| {

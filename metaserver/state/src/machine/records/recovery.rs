@@ -69,6 +69,9 @@ pub(crate) struct Recovery {
     /// The highest epoch that each reported chunk and each unknown pack has adopted, until all have reported.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub adopted: BTreeMap<ChunkId, Epoch>,
+    /// Those of the chunks that have a replica which reports no epoch, such as one that release 0.2.0 has created.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unknown_epochs: BTreeSet<ChunkId>,
     /// Volumes of the lost part that have replicas, until all have reported.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub unknown_volumes: BTreeSet<VolumeId>,
@@ -225,7 +228,14 @@ impl Recovery {
         if let Some(position) = held.position {
             let highest = self.adopted.entry(held.chunk).or_default();
             *highest = position.adopted.max(*highest);
+        } else {
+            self.unknown_epochs.insert(held.chunk);
         }
+    }
+
+    /// The chunk's epoch, if all reported replicas have told theirs and one of them was filled.
+    pub fn known_epoch(&self, chunk: ChunkId) -> Option<Epoch> {
+        self.adopted.get(&chunk).copied().filter(|epoch| epoch.0 > 0 && !self.unknown_epochs.contains(&chunk))
     }
 
     pub fn note_unknown(&mut self, replica: ReplicaId) {
