@@ -1,4 +1,6 @@
 //! Entries that members hold and cannot read. An entry is *lost* when all members are there and none can give it.
+//!
+//! Invariant: such an entry counts as unreadable until it has been read or written, or the replica has lost entries.
 
 use super::leaving::Leaving;
 use super::member::Member;
@@ -6,6 +8,7 @@ use super::slots::Slot;
 use super::state::State;
 use super::{Chunk, Stage};
 use levee_proto::{BLOCKS_PER_CHUNK, Version};
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 impl State {
@@ -91,6 +94,15 @@ impl Chunk {
         state.present().filter(|(_, m)| m.bad.contains(block, version)).map(|(slot, _)| slot).collect()
     }
 
+    pub fn has_unreadable_entries(&self) -> bool {
+        self.state.borrow().present().any(|(_, m)| !m.bad.is_empty())
+    }
+
+    /// The entries that some member has failed to read.
+    pub fn unreadable_entries(&self) -> BTreeSet<(u32, Version)> {
+        self.state.borrow().unreadable().collect()
+    }
+
     /// A member can read it after all.
     pub fn is_good_again(&self, slot: Slot, block: u32, version: Version) {
         let member = &mut self.state_mut()[slot];
@@ -124,10 +136,5 @@ impl Chunk {
             entries.iter().for_each(|(block, version)| state[*slot].miss_bad(*block, *version));
         }
         all.into_iter().map(|(slot, _)| slot).collect()
-    }
-
-    /// Forgets who could not read what: after a while it is worth another try.
-    pub fn forget_bad(&self) {
-        self.state_mut().members.iter_mut().for_each(|m| m.bad = Default::default());
     }
 }

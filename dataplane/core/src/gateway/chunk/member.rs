@@ -177,7 +177,7 @@ impl Member {
     }
 
     /// Whether others may be sent what it holds.
-    pub(super) fn is_source(&self) -> bool {
+    pub fn is_source(&self) -> bool {
         self.is_known() && self.missing().is_none_or(|m| m.replica == Replica::Readable)
     }
 

@@ -62,8 +62,11 @@ impl Chunk {
         if member.is_gone() {
             return false;
         }
-        member.bad = EntrySet::default();
         let is_lost = member.readmit(found, self.is_new);
+        // A restart does not prove that a block is readable again, but a replica that is compared may not hold it.
+        if !member.is_known() || crate::mutant!("a restart makes a block readable") {
+            member.bad = EntrySet::default();
+        }
         let live = member.live;
         if is_lost {
             state.forget_acks(slot);

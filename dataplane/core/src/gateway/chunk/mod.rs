@@ -80,8 +80,10 @@ pub struct Chunk {
     pub touched: Cell<bool>,
     /// Entries that members hold and cannot read, found while the chunk was in doubt.
     pub unreadable: RefCell<BTreeMap<(u32, Version), Slots>>,
-    /// When it was last forgotten who could not read what.
-    pub retried: Cell<Duration>,
+    /// A task retries the entries that members have failed to read.
+    pub is_retrying: Cell<bool>,
+    /// That task is to make another pass.
+    pub is_retry_due: Cell<bool>,
     /// When a write first found that some replica of a new chunk did not exist yet.
     pub creation_awaited_since: Cell<Option<Duration>>,
     /// Blocks were zeroed since it was last looked at whether it still holds data.
@@ -123,7 +125,8 @@ impl Chunk {
             attention,
             touched: Cell::new(false),
             unreadable: RefCell::default(),
-            retried: Cell::default(),
+            is_retrying: Cell::new(false),
+            is_retry_due: Cell::new(false),
             creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
             refused_at: Cell::new(None),

@@ -1,7 +1,7 @@
 //! Blocks that no copy can give although all copies are there.
 
 use super::Reader;
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::PeerError;
 use crate::ports::Runtime;
@@ -51,8 +51,15 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
     /// Has the members that could not read an entry try once more.
     pub async fn retry_bad(&self, chunk: &Rc<Chunk>, block: u32, version: Version) -> Retried {
+        let retried = self.retry_at(chunk, chunk.bad_holders(block, version), block, version).await;
+        let is_lost = retried != Retried::NotLost && chunk.lost(&(block..block + 1)).contains(&(block, version));
+        if is_lost { retried } else { Retried::NotLost }
+    }
+
+    /// Reads an entry from these members, until one succeeds. The result says nothing about the other members.
+    pub(super) async fn retry_at(&self, chunk: &Rc<Chunk>, slots: Vec<Slot>, block: u32, version: Version) -> Retried {
         let mut all_failed = true;
-        for slot in chunk.bad_holders(block, version) {
+        for slot in slots {
             let as_evidence = !chunk.has_adopted(slot);
             match self.read_version(chunk, slot, block..block + 1, version, as_evidence).await {
                 Ok(_) => {
@@ -64,10 +71,6 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
                 Err(PeerError::Lost) => all_failed &= crate::mutant!("a retry without a response counts as failed"),
             }
         }
-        match (chunk.lost(&(block..block + 1)).contains(&(block, version)), all_failed) {
-            (false, _) => Retried::NotLost,
-            (true, false) => Retried::NoResponse,
-            (true, true) => Retried::Lost,
-        }
+        if all_failed { Retried::Lost } else { Retried::NoResponse }
     }
 }

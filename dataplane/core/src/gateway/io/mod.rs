@@ -15,6 +15,7 @@ mod read;
 mod rejoin;
 mod retry;
 mod submit;
+mod unreadable;
 mod write;
 mod zero;
 

@@ -20,6 +20,8 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         if chunk.readmit(slot, found) {
             self.resend_open(chunk, slot);
             self.reader.heal_bad(chunk);
+            // The operator may have repaired the disk.
+            self.reader.retry_unreadable(chunk);
         }
         session.changed.notify();
     }

@@ -30,8 +30,6 @@ const COPY_RUNS: usize = 32;
 const AT_A_TIME: usize = 8;
 /// Before trying again what could not be done.
 const RETRY: Duration = Duration::from_millis(100);
-/// A block that could not be read, and that nobody else gives while some copy is away, is tried again after so long.
-const RETRY_BAD: Duration = Duration::from_secs(5);
 /// Lost entries that are dealt with in one step.
 const LOST_AT_A_TIME: usize = 32;
 
@@ -206,8 +204,9 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
         let lost = chunk.lost_to(slot, LOST_AT_A_TIME);
         let (copies, leaving) = (self.volume.copies(), &self.volume.leaving);
         let is_surplus = || chunk.can_do_without(slot, copies, &leaving.borrow(), &self.peers.full_disks());
+        let never_got = |(block, version): &(u32, Version)| !chunk.bad_holders(*block, *version).contains(&slot);
         // A later gateway would take it for a complete copy, and delete one that may become readable again.
-        if !lost.is_empty() && is_surplus() && !crate::mutant!("a surplus copy accepts a loss") {
+        if lost.iter().any(never_got) && is_surplus() && !crate::mutant!("a surplus copy accepts a loss") {
             return false;
         }
         for (block, version) in &lost {
@@ -222,10 +221,9 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
                 return false;
             }
         }
-        let now = self.volume.rt.now();
-        if lost.is_empty() && now >= chunk.retried.get() + RETRY_BAD {
-            chunk.retried.set(now);
-            chunk.forget_bad();
+        // The only reachable source may become readable again.
+        if lost.is_empty() {
+            self.reader.retry_unreadable(chunk);
         }
         !lost.is_empty()
     }
