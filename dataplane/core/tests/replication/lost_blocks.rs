@@ -35,6 +35,16 @@ fn fail_block_6_too(node: NodeId, request: &Request) -> Fate {
     }
 }
 
+/// Returns when the gateway knows that no copy can read block 3. Nothing moves.
+async fn with_lost_block(world: &World) -> TestGateway {
+    let (gateway, _) = filled(world).await;
+    [N3, N4].iter().for_each(|node| spoil(world, *node, 103));
+    world.rule(|_, node, request| fail_last_copy(node, request));
+    assert_eq!(read_error(world, &gateway, 3).await, Failure::Lost);
+    pass(world, 1000).await;
+    gateway
+}
+
 /// Returns when the newcomer has joined. Only node 2 has block 3, and the gateway does not know that yet.
 async fn moving(world: &World) -> TestGateway {
     let (gateway, _) = filled(world).await;
@@ -205,11 +215,7 @@ fn a_newcomer_that_holds_a_lost_block_does_not_stay_behind() {
 #[test]
 fn a_restart_that_makes_a_block_readable_ends_the_loss() {
     scenario(|world| async move {
-        let (gateway, _) = filled(&world).await;
-        [N3, N4].iter().for_each(|node| spoil(&world, *node, 103));
-        world.rule(|_, node, request| fail_last_copy(node, request));
-        assert_eq!(read_error(&world, &gateway, 3).await, Failure::Lost);
-        pass(&world, 1000).await;
+        let gateway = with_lost_block(&world).await;
         world.kill(N2);
         world.no_rule();
         world.start(N2).await;
@@ -240,11 +246,7 @@ fn a_repair_goes_on_when_its_only_reachable_source_becomes_readable() {
 #[test]
 fn an_unreadable_block_that_hangs_its_disk_is_retried_less_and_less_often() {
     scenario(|world| async move {
-        let (gateway, _) = filled(&world).await;
-        [N3, N4].iter().for_each(|node| spoil(&world, *node, 103));
-        world.rule(|_, node, request| fail_last_copy(node, request));
-        assert_eq!(read_error(&world, &gateway, 3).await, Failure::Lost);
-        pass(&world, 1000).await;
+        let gateway = with_lost_block(&world).await;
         let reads = Rc::new(Cell::new(0));
         let counted = reads.clone();
         world.rule(move |_, node, request| match request {
