@@ -80,6 +80,13 @@ class Browser:
     def log(self, kind):
         return call("POST", f"{self.session}/se/log", {"type": kind})
 
+    def take_console(self):
+        """The console's entries since the last call, each only once."""
+        entries = self.log("browser")
+        # Chromium reports the page's entries again when one reload interrupts another, as a poll does during a logout.
+        self.devtools("Log.clear", {})
+        return entries
+
     def devtools(self, command, parameters):
         return call("POST", f"{self.session}/goog/cdp/execute", {"cmd": command, "params": parameters})
 
