@@ -61,15 +61,17 @@ async fn at_present_gateway(
     bar: &ProgressBar,
 ) -> anyhow::Result<VolumeUsage> {
     let node = &attachment.node_name;
+    let may_wait = matches!(otherwise, IfDetached::Attach { .. });
     match &attachment.report {
         None => anyhow::bail!("{node} has not reported that it serves the volume"),
         Some(report) if report.state != ServeState::Serving => anyhow::bail!("{node} does not serve the volume yet"),
-        Some(report) if report.waiting_chunks > 0 => {
+        // The report is a heartbeat old, and chunks also wait briefly while their replicas are created.
+        Some(report) if report.waiting_chunks > 0 && !may_wait => {
             anyhow::bail!("{} chunks wait for unreachable copies", report.waiting_chunks)
         }
         Some(_) => {}
     }
-    let silence = if matches!(otherwise, IfDetached::Attach { .. }) { USAGE_SILENCE } else { USAGE_GLANCE };
+    let silence = if may_wait { USAGE_SILENCE } else { USAGE_GLANCE };
     count(&find(meta, name).await?, name, silence, bar).await
 }
 

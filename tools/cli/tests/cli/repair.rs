@@ -162,6 +162,25 @@ fn every_condition_is_shown_by_doctor_and_status() {
     }
 }
 
+/// The last heartbeat may have caught new chunks while their replicas were being created.
+#[test]
+fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
+    let usage = json!({"event": "done", "provisioned": GIB, "written": 4096, "exclusive": 4096, "shared": 0,
+                       "stored": 4096, "on_disks": 3 * 4096, "snapshots": []});
+    let mut events = ok(usage);
+    events.body.push('\n');
+    let daemon = Server::start([("POST /v1/volumes/vm1/usage", events)]);
+    let mut seen = Seen::well();
+    seen.nodes[0] = node(1, &daemon.url);
+    seen.volumes = vec![volume(attachment(degraded()))];
+    let server = seen.server();
+
+    let shown = server.run(&["volume", "show", "vm1", "--json"]).expect(0).json();
+    assert_eq!((&shown["usage"], daemon.asked()), (&Value::Null, vec![]), "a plain `show` does not wait for it");
+    let measured = server.run(&["volume", "show", "vm1", "--measure", "--json"]).expect(0).json();
+    assert_eq!(measured["usage"]["written"], 4096, "{measured}");
+}
+
 #[test]
 fn ranges_below_their_copies_are_named_with_their_volume() {
     let mut seen = Seen::well();
