@@ -57,7 +57,9 @@ fn volumes_snapshots_and_clones_say_what_they_take_up() {
     guest.discard(4 * MIB, MIB);
     // The head has 6 MiB, of which 2 are its own alone; `a` has overwritten 0 to 2 alone, `b` 1 to 2.
     assert_eq!(figures(&cluster, "vol"), [6, 2, 4, 11]);
-    assert_eq!(exclusive(&cluster, "vol"), [Some(2), Some(1)]);
+    // Without `--measure`, the figures are unknown while the last heartbeat has new chunks as waiting.
+    let known = cluster.until("the figures are known", |c| exclusive(c, "vol").into_iter().collect::<Option<Vec<_>>>());
+    assert_eq!(known, [2, 1]);
 
     // A clone has nothing itself at first.
     cluster.create("clone", &["--from", "vol@a"]);

@@ -167,9 +167,12 @@ fn every_condition_is_shown_by_doctor_and_status() {
 fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
     let usage = json!({"event": "done", "provisioned": GIB, "written": 4096, "exclusive": 4096, "shared": 0,
                        "stored": 4096, "on_disks": 3 * 4096, "snapshots": []});
-    let mut events = ok(usage);
-    events.body.push('\n');
-    let daemon = Server::start([("POST /v1/volumes/vm1/usage", events)]);
+    let failure = json!({"event": "failed", "detail": "no copy of chunk 5 responds"});
+    let daemon = Server::start([usage, failure].map(|event| {
+        let mut response = ok(event);
+        response.body.push('\n');
+        ("POST /v1/volumes/vm1/usage", response)
+    }));
     let mut seen = Seen::well();
     seen.nodes[0] = node(1, &daemon.url);
     seen.volumes = vec![volume(attachment(degraded()))];
@@ -179,6 +182,8 @@ fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
     assert_eq!((&shown["usage"], daemon.asked()), (&Value::Null, vec![]), "a plain `show` does not wait for it");
     let measured = server.run(&["volume", "show", "vm1", "--measure", "--json"]).expect(0).json();
     assert_eq!(measured["usage"]["written"], 4096, "{measured}");
+    let blocked = server.run(&["volume", "show", "vm1", "--measure", "--json"]).expect(0).json();
+    assert_eq!((&blocked["usage"], &blocked["usage_unknown"]), (&Value::Null, &json!("no copy of chunk 5 responds")));
 }
 
 #[test]
