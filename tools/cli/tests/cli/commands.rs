@@ -333,11 +333,6 @@ fn attach_says_what_the_gateway_reports() {
     assert!(ran.stderr.contains("detached meanwhile"), "{}", ran.stderr);
 }
 
-fn events(lines: &[Value]) -> Response {
-    let body = lines.iter().map(|line| format!("{line}\n")).collect();
-    Response { status: 200, content_type: "application/x-ndjson", body }
-}
-
 fn done(mismatches: Value) -> Value {
     json!({"event": "done", "volume": "vm1", "copies": 3, "chunks": 4, "blocks": 99, "mismatches": mismatches})
 }

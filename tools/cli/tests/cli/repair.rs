@@ -168,11 +168,7 @@ fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
     let usage = json!({"event": "done", "provisioned": GIB, "written": 4096, "exclusive": 4096, "shared": 0,
                        "stored": 4096, "on_disks": 3 * 4096, "snapshots": []});
     let failure = json!({"event": "failed", "detail": "no copy of chunk 5 responds"});
-    let daemon = Server::start([usage, failure].map(|event| {
-        let mut response = ok(event);
-        response.body.push('\n');
-        ("POST /v1/volumes/vm1/usage", response)
-    }));
+    let daemon = Server::start([usage, failure].map(|event| ("POST /v1/volumes/vm1/usage", events(&[event]))));
     let mut seen = Seen::well();
     seen.nodes[0] = node(1, &daemon.url);
     seen.volumes = vec![volume(attachment(degraded()))];

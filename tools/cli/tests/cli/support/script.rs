@@ -71,6 +71,11 @@ pub fn ok(body: Value) -> Response {
     Response::json(200, body)
 }
 
+pub fn events(lines: &[Value]) -> Response {
+    let body = lines.iter().map(|line| format!("{line}\n")).collect();
+    Response { status: 200, content_type: "application/x-ndjson", body }
+}
+
 pub fn problem(status: u16, kind: &str, detail: &str) -> Response {
     let body = json!({"type": "about:blank", "title": "T", "status": status, "detail": detail, "kind": kind});
     Response { content_type: "application/problem+json", ..Response::json(status, body) }
