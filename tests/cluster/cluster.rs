@@ -68,17 +68,24 @@ impl Cluster {
     /// A command as a person gives it, that fails: one line on standard error. Returns it as programs get it.
     #[track_caller]
     pub fn refused(&self, args: &[&str], status: i32) -> String {
-        let ran = Ran::of(command(&self.dir).args(args)).expect(status);
-        assert_eq!(ran.stdout, "", "{args:?}: {}", ran.stderr);
-        let line = ran.stderr.trim_end().to_string();
-        assert!(line.starts_with("levee: ") && !line.contains('\n'), "{args:?}: {line}");
-        // A program gets the same in its document.
-        let document = self.run(args).expect(status).json();
-        let detail = document["error"]["detail"].as_str().unwrap_or_else(|| panic!("{args:?}: {document}"));
         // Advice for a person also names the cluster, so that it can be pasted.
         let plain = |text: &str| without_request(text).replace(&format!(" --dir {}`", self.dir.display()), "`");
-        assert_eq!(plain(detail), plain(&line["levee: ".len()..]), "{args:?}");
-        format!("levee: {detail}")
+        let end = Instant::now() + PATIENCE;
+        loop {
+            let ran = Ran::of(command(&self.dir).args(args)).expect(status);
+            assert_eq!(ran.stdout, "", "{args:?}: {}", ran.stderr);
+            let line = ran.stderr.trim_end();
+            assert!(line.starts_with("levee: ") && !line.contains('\n'), "{args:?}: {line}");
+            // A program gets the same in its document.
+            let document = self.run(args).expect(status).json();
+            let detail = document["error"]["detail"].as_str().unwrap_or_else(|| panic!("{args:?}: {document}"));
+            let (for_program, for_person) = (plain(detail), plain(&line["levee: ".len()..]));
+            if for_program == for_person {
+                return format!("levee: {detail}");
+            }
+            // A heartbeat between the two runs can change the figures in a message.
+            assert!(Instant::now() < end, "{args:?}: {for_program:?} with --json, and {for_person:?} without");
+        }
     }
 
     /// Starts what does not run.
