@@ -76,7 +76,7 @@ fn backups_hold_what_snapshots_held_and_read_only_what_has_changed() {
     assert!(second["read"].as_u64() <= Some(MIB + 8 * BLOCK as u64), "{second}");
     assert_eq!(backup(&["verify"])["wrong"], json!([]));
     drop(guest);
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 
     // It goes back to what it was, and on from there, on a larger disk.
     cluster.ok(&["snapshot", "rollback", "vol@monday"]);

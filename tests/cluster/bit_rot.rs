@@ -86,7 +86,7 @@ fn a_log_whose_last_batch_rotted_is_not_trusted() {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, REQUEST as u64);
     guest.close();
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     // Served by a node that has no copy, so that any of them may be read.
     cluster.ok(&["up", "--detach", "--nodes", "4"]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-4"));

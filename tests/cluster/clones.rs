@@ -1,7 +1,7 @@
 //! Clones: many of one snapshot, clones of clones, what they share and what they do not, and what keeps their parents.
 
 use crate::cluster::Cluster;
-use crate::snapshots::{exported, held, used, with_guest};
+use crate::snapshots::{exported, held, used, used_after_writing, with_guest};
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ fn delete_all(cluster: &Cluster, golden: &[u8], before: u64) {
     cluster.ok(&["volume", "detach", "desk-7"]);
     let line = cluster.refused(&["volume", "delete", "golden"], 1);
     assert!(line.contains("in use") || line.contains("attached"), "{line}");
-    cluster.ok(&["volume", "detach", "golden"]);
+    cluster.detach("golden");
     let line = cluster.refused(&["volume", "delete", "golden"], 1);
     assert!(line.contains("snapshot 'v1':") && line.contains("levee snapshot delete"), "{line}");
     assert!(exported(cluster, "desk-7") == golden);
@@ -50,7 +50,7 @@ fn fifty_clones_go_their_own_ways() {
     });
     cluster.ok(&["snapshot", "create", "golden@v1"]);
     let golden = exported(&cluster, "golden");
-    let before = used(&cluster);
+    let before = used_after_writing(&cluster, 7 * MIB + 1536);
     let made = cluster.ok(&["volume", "create", "desk", "--from", "golden@v1", "--count", "50"]);
     assert_eq!((&made["count"], &made["first"], &made["last"]), (&json!(50), &json!("desk-1"), &json!("desk-50")));
     assert_eq!(snapshot(&cluster, "golden", "v1").unwrap()["clones"], 50);
@@ -82,7 +82,7 @@ fn fifty_clones_go_their_own_ways() {
     golden_guest.close();
     for i in 1..4 {
         cluster.verify_equal(&format!("desk-{i}"));
-        cluster.ok(&["volume", "detach", &format!("desk-{i}")]);
+        cluster.detach(&format!("desk-{i}"));
     }
     assert!(exported(&cluster, "desk-50") == golden);
 
@@ -100,7 +100,7 @@ fn flatten_in_use(cluster: &Cluster, c: &[u8]) -> Vec<u8> {
     assert!(guest.contents(48 * MIB) == c);
     guest.close();
     cluster.verify_equal("c");
-    cluster.ok(&["volume", "detach", "c"]);
+    cluster.detach("c");
     c
 }
 

@@ -65,6 +65,42 @@ impl Cluster {
         self.run(args).expect(0).json()
     }
 
+    /// Like `ok`, but returns `None` if the error contains `transient`, so that `until` can retry the command.
+    #[track_caller]
+    pub fn try_ok(&self, args: &[&str], transient: &str) -> Option<Value> {
+        let ran = self.run(args);
+        if ran.status == 1 && ran.stderr.contains(transient) {
+            return None;
+        }
+        Some(ran.expect(0).json())
+    }
+
+    /// Repeats a `status` or `doctor` command with `--json` until it finds a leader. These commands give a meta server
+    /// only a second to respond.
+    #[track_caller]
+    pub fn with_leader(&self, run: impl Fn() -> Ran) -> Ran {
+        self.until("a response from the leader", |_| {
+            let ran = run();
+            let document = ran.json();
+            // Both commands report `secured` only if there is a leader.
+            let is_leaderless = document["error"].is_null() && document["secured"].is_null();
+            let is_unreachable = document["error"]["kind"] == "unreachable";
+            (!is_leaderless && !is_unreachable).then_some(ran)
+        })
+    }
+
+    /// The document of `levee status`, once there is a leader.
+    #[track_caller]
+    pub fn status(&self) -> Value {
+        self.with_leader(|| self.run(&["status"])).expect(0).json()
+    }
+
+    /// The outcome of `levee doctor`, once there is a leader.
+    #[track_caller]
+    pub fn doctor(&self) -> Ran {
+        self.with_leader(|| self.run(&["doctor"]))
+    }
+
     /// A command as a person gives it, that fails: one line on standard error. Returns it as programs get it.
     #[track_caller]
     pub fn refused(&self, args: &[&str], status: i32) -> String {
@@ -99,9 +135,15 @@ impl Cluster {
 
     /// Attaches a volume; the path of its socket.
     pub fn attach(&self, name: &str, node: &str) -> PathBuf {
-        let served = self.ok(&["volume", "attach", name, "--node", node, "--timeout", "60s"]);
-        assert_eq!(served["node"], node);
-        PathBuf::from(served["socket"].as_str().unwrap())
+        let served = self.daemons.attach_at(name, node).unwrap_or_else(|error| panic!("{error:#}"));
+        assert_eq!(served.node, node);
+        served.socket
+    }
+
+    /// Detaches a volume without `--force`. It counts as in use until a heartbeat reports that its guest has left.
+    #[track_caller]
+    pub fn detach(&self, name: &str) {
+        self.until("the guest's disconnection", |c| c.try_ok(&["volume", "detach", name], "is in use: "));
     }
 
     pub fn volume(&self, name: &str) -> Value {

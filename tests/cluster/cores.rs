@@ -34,7 +34,7 @@ fn volumes_with_congruent_ids_get_different_cores() {
     // These commands have to reach the volume's core.
     cluster.ok(&["snapshot", "create", "v-3@s"]);
     cluster.verify_equal("v-3");
-    cluster.ok(&["volume", "detach", "v-3"]);
+    cluster.detach("v-3");
     cluster.attach("v-5", "node-1");
     assert_eq!(core_of(&cluster, "node-1", "v-5"), second);
 }
@@ -100,7 +100,7 @@ fn backups_that_are_being_restored_get_their_core_by_id() {
     for volume in ["v-2", "v-4"] {
         cluster.ok(&["snapshot", "create", &format!("{volume}@s")]);
         backup(&["create", &format!("{volume}@s")]);
-        cluster.ok(&["volume", "detach", volume]);
+        cluster.detach(volume);
     }
     remove_large_files(dir.path());
     // One core now has three volumes and the other none. A restore takes two ids, so these two differ by three.

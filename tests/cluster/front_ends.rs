@@ -33,6 +33,7 @@ fn a_volume_is_not_taken_from_its_guest() {
     assert_eq!(front_end(&cluster)["connected"], false);
     let mut guest = Guest::connect(&socket);
     guest.fill(0..MIB, 1);
+    cluster.until("the guest is reported", |c| (front_end(c)["started"] == true).then_some(()));
     let line = cluster.refused(&["volume", "detach", "vol"], 1);
     let process = std::process::id();
     assert!(
@@ -50,11 +51,13 @@ fn a_volume_is_not_taken_from_its_guest() {
     let mut second = UnixStream::connect(&socket).unwrap();
     assert_eq!(second.read(&mut [0]).unwrap_or(0), 0);
     guest.fill(0..MIB, 2);
+    cluster.until("the refusal is reported", |c| front_end(c)["last_refusal"].is_string().then_some(()));
     let shown = text(&cluster, &["volume", "show", "vol"]);
     assert!(shown.contains("Rejected    1 connections; the last one: process"), "{shown}");
 
     // The guest goes, and nothing stands in the way any more.
     guest.close();
+    cluster.until("the disconnection is reported", |c| (front_end(c)["connected"] == false).then_some(()));
     cluster.ok(&["volume", "detach", "vol"]);
 
     // Whoever has served it on this host may have the socket for a moment more.
@@ -84,8 +87,11 @@ fn a_guest_does_not_go_on_with_another_content() {
     cluster.ok(&["volume", "detach", "vol", "--force"]);
     cluster.ok(&["snapshot", "rollback", "vol@s"]);
     let socket = cluster.attach("vol", "node-1");
-    assert!(!guest.try_write(A_WHILE), "it wrote to an older content");
-    let why = front_end(&cluster)["last_refusal"].to_string();
+    let why = cluster.until("the refusal is reported", |c| {
+        // The guest reconnects only while it tries to write.
+        assert!(!guest.try_write(A_WHILE), "it wrote to an older content");
+        front_end(c)["last_refusal"].as_str().map(String::from)
+    });
     assert!(why.contains("rolled back") && why.contains("restart the guest"), "{why}");
     let log = std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
     assert!(log.contains("rolled back"), "the log does not say why");
@@ -215,7 +221,7 @@ fn qemu_starts_as_the_readme_says() {
     assert!(qemu.try_wait().unwrap().is_none(), "QEMU has ended");
     qemu.kill().unwrap();
     qemu.wait().unwrap();
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 }
 
 /// Whatever can be created can be used, with its longest name.

@@ -78,9 +78,13 @@ fn what_follows_an_answer_is_in_no_snapshot_without_what_was_answered() {
     let mut bounds = Vec::new();
     for round in rounds {
         journal.progress();
-        let before = journal.written();
         let all = ["data", "log", "unused"].map(|volume| format!("{volume}@{round}"));
-        let taken = cluster.ok(&["snapshot", "create", &all[0], &all[1], &all[2], "--timeout", "60s"]);
+        let create = ["snapshot", "create", &all[0], &all[1], &all[2], "--timeout", "60s"];
+        // Gateways hold writes for only a second, which a busy machine can exceed.
+        let (before, taken) = cluster.until("the group snapshot", |c| {
+            let before = journal.written();
+            c.try_ok(&create, "could not be taken at one point in time").map(|taken| (before, taken))
+        });
         assert!(taken["snapshots"].as_array().unwrap().iter().all(|s| s["state"] == "done"), "{taken}");
         bounds.push((before, journal.written()));
     }

@@ -85,7 +85,7 @@ fn an_import_replaces_everything_when_it_may() {
     let line = cluster.refused(&["volume", "import", text(&raw), "vol", "--overwrite"], 1);
     assert!(line.contains("in use on node-1") && line.contains("detach vol"), "{line}");
     drop(guest);
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     let line = cluster.refused(&["volume", "import", text(&raw), "vol"], 1);
     assert!(line.contains("holds data already") && line.contains("--overwrite"), "{line}");
     cluster.ok(&["volume", "import", text(&raw), "vol", "--overwrite"]);

@@ -30,7 +30,7 @@ fn a_volume_of_more_than_a_tebibyte_is_written_taken_over_and_verified() {
     guest.check(0, REQUEST as u64);
     guest.check(LAST, REQUEST as u64);
     guest.close();
-    cluster.ok(&["volume", "detach", "large"]);
+    cluster.detach("large");
     let mut guest = Guest::connect(&cluster.attach("large", "node-2"));
     guest.check(0, REQUEST as u64);
     guest.check(LAST, REQUEST as u64);

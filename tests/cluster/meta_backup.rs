@@ -132,7 +132,7 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         cluster.kill_all();
         restore(&cluster, &backup, &id, options);
         cluster.ok(&["up", "--detach", "meta-1", "node-1"]);
-        let doctor = || cluster.run(&["doctor"]).expect(1).stdout;
+        let doctor = || cluster.doctor().expect(1).stdout;
         cluster.until("node-1 has reported", |_| (!doctor().contains("node 'node-1' reports")).then_some(()));
         assert!(doctor().contains(reason), "{}", doctor());
         assert!(cluster.run(&["snapshot", "create", "vol@early"]).expect(1).stdout.contains(reason));

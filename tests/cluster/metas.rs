@@ -22,14 +22,17 @@ fn volumes_do_not_need_the_meta_servers_that_die() {
 
     // The leader goes: requests flow on, and what needs the meta servers works as soon as there is another
     // leader. `levee` waits ten seconds for one, so one command is enough.
-    let first = leader(&cluster.ok(&["status"])).expect("there is a leader");
+    let first = leader(&cluster.status()).expect("there is a leader");
     cluster.kill(&first);
     load.progress(500);
     cluster.create("another", &["--size", "1G"]);
-    let status = cluster.ok(&["status"]);
+    // On a busy machine, a running member can also miss the command's timeout.
+    let status = cluster.until("exactly one member is silent", |c| {
+        let status = c.status();
+        let silent = status["members"].as_array().unwrap().iter().filter(|m| m["answers"] == false).count();
+        (silent == 1).then_some(status)
+    });
     assert_ne!(leader(&status), Some(first.clone()), "{status}");
-    let silent: Vec<_> = status["members"].as_array().unwrap().iter().filter(|m| m["answers"] == false).collect();
-    assert_eq!(silent.len(), 1, "{status}");
 
     // A second one goes: there is no majority. Chunks that exist are written and read all the same.
     for meta in METAS {

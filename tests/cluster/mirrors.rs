@@ -2,7 +2,7 @@
 
 use crate::clones::snapshot;
 use crate::cluster::Cluster;
-use crate::snapshots::{exported, used, with_guest};
+use crate::snapshots::{exported, used, used_after_writing, with_guest};
 use serde_json::json;
 
 const MIB: u64 = 1 << 20;
@@ -17,12 +17,12 @@ fn many_clones_have_more_copies_to_read_and_give_them_back() {
         guest.fill(32 * MIB..34 * MIB + 1536, 2);
     });
     cluster.ok(&["snapshot", "create", "golden@v1"]);
-    let (golden, before) = (exported(&cluster, "golden"), used(&cluster));
+    let (golden, before) = (exported(&cluster, "golden"), used_after_writing(&cluster, 6 * MIB + 1536));
     cluster.create("desk", &["--from", "golden@v1", "--count", "64"]);
     cluster.until("a second set of copies", |c| {
         snapshot(c, "golden", "v1").filter(|s| s["read_copies"] == json!(6)).map(drop)
     });
-    assert!(used(&cluster) > before, "copies take space");
+    cluster.until("the copies take space", |c| (used(c) > before).then_some(()));
     let volumes = cluster.ok(&["volume", "list"]);
     assert_eq!(volumes.as_array().unwrap().len(), 65, "it is no volume of the user's");
     for name in ["desk-1", "desk-2", "desk-3"] {

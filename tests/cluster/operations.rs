@@ -47,7 +47,9 @@ fn a_node_is_emptied_removed_and_another_takes_its_share() {
     let load = Load::start(&socket, 64 * MIB, 5, None);
     load.progress(200);
 
-    let plan = cluster.ok(&["node", "drain", "node-3", "--dry-run"]);
+    // The dry run finds no place for some copies, and fails, while another node counts as slow.
+    let dry_run = ["node", "drain", "node-3", "--dry-run"];
+    let plan = cluster.until("a place for every copy", |c| c.try_ok(&dry_run, "add disks or nodes first"));
     let copies = disk_of(&cluster, "node-3")["replicas"].as_u64().unwrap();
     assert!(copies > 0 && plan["copies"] == copies && plan["homeless"] == 0, "{plan}");
     assert_eq!(disk_of(&cluster, "node-3")["state"], "in-service", "only a forecast");
@@ -188,7 +190,9 @@ fn a_rebalance_is_cancelled_and_goes_on_under_another_leader() {
     cluster.ok(&["disk", "add", "node-1", shown(&path), "--format", "--size", "2G"]);
     cluster.until("all disks being reported", |c| disks(c).iter().all(|d| d["used"].is_u64()).then_some(()));
 
-    let begun = cluster.ok(&["rebalance", "run"]);
+    // While node-1 counts as slow, the plan omits its new disk. An empty plan starts nothing.
+    let begun =
+        cluster.until("a plan with moves", |c| Some(c.ok(&["rebalance", "run"])).filter(|run| run["moves"] != 0));
     assert_eq!(begun["state"], "running", "{begun}");
     let cancelled = cluster.ok(&["rebalance", "cancel"]);
     assert!(["cancelled", "done"].contains(&cancelled["state"].as_str().unwrap()), "{cancelled}");
@@ -196,7 +200,7 @@ fn a_rebalance_is_cancelled_and_goes_on_under_another_leader() {
     until_whole(&cluster, "vol");
 
     let again = cluster.ok(&["rebalance", "run"]);
-    let leader = cluster.ok(&["status"])["leader"].as_u64().expect("a leader");
+    let leader = cluster.status()["leader"].as_u64().expect("a leader");
     cluster.kill(&format!("meta-{leader}"));
     if again["state"] == "running" {
         cluster.until("the rebalance being done under another leader", |c| {
@@ -226,7 +230,7 @@ fn nothing_is_repaired_during_maintenance() {
     // Longer than silence is borne otherwise: had it counted, it would have by now.
     std::thread::sleep(std::time::Duration::from_secs(6));
     assert_eq!(disk_of(&cluster, away)["state"], "in-service");
-    let doctor = cluster.run(&["doctor"]).json();
+    let doctor = cluster.doctor().json();
     assert!(doctor["notes"].to_string().contains("maintenance"), "{doctor}");
     cluster.ok(&["maintenance", "stop", "--node", away]);
     cluster.until("its copies being made anew", |c| {

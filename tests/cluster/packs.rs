@@ -87,7 +87,7 @@ fn snapshots_clones_and_incremental_backups_are_the_same_across_a_packing() {
     let packed = cluster.ok(&["volume", "pack", "vol", "--wait"])["cold"].clone();
     assert_eq!((&packed["packs"], &packed["data_bytes"]), (&json!(4), &json!(LEN + MIB)), "{packed}");
     assert!(packed["disk_bytes"].as_u64().unwrap() < (LEN + MIB) * 21 / 10, "{packed}");
-    assert_eq!(cluster.ok(&["status"])["packs"]["on_disks"], packed["disk_bytes"]);
+    assert_eq!(cluster.status()["packs"]["on_disks"], packed["disk_bytes"]);
     assert!(cluster.careful(&["volume", "show", "vol"]).stdout.contains("4 packs with 21 MiB of data"));
     guest.fill(9 * MIB..10 * MIB, 8);
     cluster.ok(&["snapshot", "create", "vol@after"]);
@@ -115,7 +115,7 @@ fn packs_are_read_without_two_nodes_and_become_whole_again() {
     ["node-5", "node-6"].into_iter().for_each(|node| cluster.kill(node));
     guest.check(0, LEN);
     cluster.until("degraded packs", |c| (pack_report(c)["degraded"].as_u64() > Some(0)).then_some(()));
-    assert!(cluster.run(&["doctor"]).stdout.contains("fragments, so reads are slower"));
+    assert!(cluster.doctor().stdout.contains("fragments, so reads are slower"));
     assert!(cluster.metric_values("node-1")["levee_volume_packs_degraded{volume=\"vol\"}"] > 0.0);
 
     cluster.ok(&["maintenance", "stop"]);
@@ -140,7 +140,8 @@ fn a_detached_volume_is_packed_without_a_command() {
     cluster.until("the packs", |c| Some(cold(c)).filter(|cold| cold["packs"] == 4 && cold["packing"] == false));
     cluster.until("the end of the pass", |c| c.volume("vol")["attachment"].is_null().then_some(()));
     cluster.until("the metric", |c| c.metrics(None).contains("\nlevee_packs 4\n").then_some(()));
-    cluster.run(&["doctor"]).expect(0);
+    // On a busy machine, a node can count as slow for a while.
+    cluster.until("all is well", |c| (c.run(&["doctor"]).status == 0).then_some(()));
 
     cluster.ok(&["maintenance", "start", "--for", "1h"]);
     cluster.kill("node-4");

@@ -37,13 +37,16 @@ fn a_project_works_by_plain_names_and_is_metered() {
     assert_eq!(refused("snapshot create v@s"), "over-quota");
     // Writes go on above the quota, and the next leader books them.
     user("volume import DIR/in.raw v --overwrite");
-    cluster.kill(&format!("meta-{}", admin("status")["leader"]));
+    cluster.kill(&format!("meta-{}", cluster.status()["leader"]));
     billed(2);
     assert_eq!(user("project usage")["write_bytes"], 2 * MIB);
     admin("project quota acme --stored none");
 
     assert_eq!(user("volume attach v")["socket"].as_str(), cluster.socket("acme:v").to_str());
-    for shown in [user("volume show v"), admin("volume show acme:v"), admin("volume show v --project acme")] {
+    for name in ["v --token-file DIR/bob", "acme:v", "v --project acme"] {
+        // The usage is unknown while the gateway is slow to respond.
+        let show = format!("volume show {name}");
+        let shown = cluster.until("the usage is known", |_| Some(admin(&show)).filter(|it| !it["usage"].is_null()));
         assert_eq!(shown["usage"]["written"], MIB, "{shown}");
     }
     user("snapshot create v@s");

@@ -89,7 +89,7 @@ fn a_snapshot_is_read_while_its_volume_is_written() {
     reader.close();
 
     // All that only the snapshot had comes back when it has been detached and deleted.
-    cluster.ok(&["volume", "detach", "vol@s"]);
+    cluster.detach("vol@s");
     cluster.ok(&["volume", "detach", "vol@s"]);
     assert_eq!(names(&cluster), ["vol"]);
     assert!(exported(&cluster, "vol@s") == frozen, "exported while the volume is in use");
@@ -98,7 +98,7 @@ fn a_snapshot_is_read_while_its_volume_is_written() {
     assert!(guest.contents(6 * MIB).iter().all(|byte| *byte == 3));
     guest.close();
     cluster.verify_equal("vol");
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     cluster.ok(&["volume", "delete", "vol", "--purge"]);
     cluster.until("nothing is left", |c| (used(c) == 0).then_some(()));
 }

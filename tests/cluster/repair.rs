@@ -43,7 +43,7 @@ fn copies_of_a_lost_node_are_made_anew() {
     guest.write(LEN / 2, LEN);
     wait_until_whole(&cluster, lost, "dead");
     cluster.verify_equal("vol");
-    let doctor = cluster.run(&["doctor"]);
+    let doctor = cluster.doctor();
     assert!(!doctor.stdout.contains("\"degraded\""), "{}", doctor.stdout);
 
     // The new copies are as good as the old: another node may go now.
@@ -78,7 +78,7 @@ fn a_disk_is_drained_under_load_and_while_nobody_uses_the_volume() {
     guest.check(0, LEN / 2 + LEN);
     guest.close();
     cluster.verify_equal("vol");
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 
     drain("node-1", "undrain");
     drain("node-2", "drain");

@@ -13,7 +13,7 @@ fn write_and_detach(cluster: &Cluster, offsets: &[u64]) {
     offsets.iter().for_each(|offset| guest.write(*offset, MIB));
     guest.close();
     cluster.verify_equal("vol");
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 }
 
 fn until_salvage_is_advised(cluster: &Cluster) {
@@ -72,7 +72,7 @@ fn a_volume_comes_back_from_one_of_three_copies_and_regains_the_others() {
         (report["degraded_chunks"] == 0 && report["leaving_replicas"] == 0).then_some(())
     });
     cluster.verify_equal("vol");
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 
     // The lost nodes return with their old data, and the survivor fails.
     cluster.up();

@@ -41,7 +41,7 @@ fn an_open_cluster_is_secured_while_a_guest_writes() {
     cluster.ok(&["down", "meta-3"]);
     let line = cluster.run(&["security", "enable", "--timeout", "1s"]).expect(1).stderr;
     assert!(line.contains("the same command resumes it"), "{line}");
-    assert_eq!(remote(&cluster, &["status"]).expect(0).json()["secured"], false);
+    assert_eq!(cluster.with_leader(|| remote(&cluster, &["status"])).expect(0).json()["secured"], false);
     let first = cluster.ok(&["security", "status"])["signer"].clone();
     cluster.up();
 
@@ -49,7 +49,8 @@ fn an_open_cluster_is_secured_while_a_guest_writes() {
     assert!(first.is_string() && info["signer"] != first && info["authorities"][1].is_null(), "{first} {info}");
     assert_eq!(cluster.ok(&["security", "enable"])["signer"], info["signer"]);
     assert_eq!(refusal(&cluster, &["volume", "list"]), "unauthenticated");
-    assert_eq!(remote(&cluster, &["status", "--token-file", "copy.token"]).expect(0).json()["secured"], true);
+    let status = cluster.with_leader(|| remote(&cluster, &["status", "--token-file", "copy.token"]));
+    assert_eq!(status.expect(0).json()["secured"], true);
     load.progress(200);
     assert_eq!(load.finish().reconnects, 0);
 
@@ -114,7 +115,7 @@ fn rotate(cluster: &Cluster, load: &Load) {
 }
 
 fn revoke_and_rejoin(cluster: &Cluster, load: &Load) {
-    let is_degraded = |c: &Cluster| c.ok(&["status"])["volumes"]["degraded"] == 1;
+    let is_degraded = |c: &Cluster| c.status()["volumes"]["degraded"] == 1;
     cluster.ok(&["security", "revoke", "node/node-3"]);
     cluster.until("the revoked node gets no more writes", |c| is_degraded(c).then_some(()));
     load.progress(200);

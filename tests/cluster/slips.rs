@@ -128,7 +128,7 @@ fn what_is_there(cluster: &Cluster) -> Vec<Value> {
         }
         item["served_by"] =
             if item["attachment"]["repair"] == false { item["attachment"]["node"].clone() } else { Value::Null };
-        for moving in ["attachment", "used", "load", "status", "detail", "tcp_links", "epoch", "job"] {
+        for moving in ["attachment", "used", "load", "status", "condition", "detail", "tcp_links", "epoch", "job"] {
             item.as_object_mut().map(|fields| fields.remove(moving));
         }
     }
@@ -146,7 +146,7 @@ fn furnish(cluster: &Cluster, file: &str) -> Guest {
     let mut guest = Guest::connect(&socket);
     guest.write(0, 1 << 20);
     drop(guest);
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     cluster.ok(&["snapshot", "create", "vol@a", "empty@a"]);
     cluster.ok(&["volume", "resize", "vol", "--size", "512M"]);
     cluster.ok(&["snapshot", "create", "vol@b"]);

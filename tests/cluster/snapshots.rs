@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::tide::{Moment, REACH, ROUND, Tide};
-use levee_harness::guest::Guest;
+use levee_harness::guest::{BLOCK, Guest};
 use serde_json::Value;
 use std::ops::Range;
 
@@ -51,12 +51,18 @@ pub fn used(cluster: &Cluster) -> u64 {
     disks.as_array().unwrap().iter().map(|d| d["used"].as_u64().unwrap_or(u64::MAX / 16)).sum()
 }
 
+/// The same, once heartbeats have reported all copies of `written` bytes. Disks store whole blocks.
+pub fn used_after_writing(cluster: &Cluster, written: u64) -> u64 {
+    let least = COPIES * written.next_multiple_of(BLOCK as u64);
+    cluster.until("the written data is reported", |c| Some(used(c)).filter(|bytes| *bytes >= least))
+}
+
 /// Connects to a volume for a moment.
 pub fn with_guest(cluster: &Cluster, volume: &str, node: &str, work: impl FnOnce(&mut Guest)) {
     let mut guest = Guest::connect(&cluster.attach(volume, node));
     work(&mut guest);
     guest.close();
-    cluster.ok(&["volume", "detach", volume]);
+    cluster.detach(volume);
 }
 
 #[test]
@@ -99,7 +105,7 @@ fn snapshots_under_load_each_show_one_moment() {
     // With nobody writing, and then with nobody there.
     cluster.ok(&["snapshot", "delete", "vol@a"]);
     cluster.until("the space of another comes back", |c| (used(c) < COPIES * (2 * REACH + MIB)).then_some(()));
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     assert!(held(&cluster, "vol@c") == before[2], "vol@c has changed");
     cluster.ok(&["snapshot", "delete", "vol@c"]);
     cluster.until("all space comes back", |c| (used(c) < COPIES * (REACH + MIB)).then_some(()));
@@ -155,7 +161,7 @@ fn a_detached_volume_goes_back_to_its_snapshots() {
     let now = guest.contents(48 * MIB);
     assert!(now[..MIB as usize].iter().all(|b| *b == 4) && now[MIB as usize..] == second[MIB as usize..]);
     guest.close();
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     let line = cluster.refused(&["snapshot", "rollback", "vol@third"], 1);
     assert!(line.contains("no snapshot 'third'") && line.contains("levee snapshot list vol"), "{line}");
 
@@ -214,7 +220,7 @@ fn differences_name_what_was_written_and_nothing_else() {
     assert_eq!(String::from_utf8_lossy(&shown.stdout), format!("{} 4096\n", 10 * MIB));
     assert_eq!(differences(&cluster, "vol@a", "vol@b"), changed);
     guest.close();
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
 
     // After a rollback the volume is what the snapshot is, and nothing of it comes back.
     cluster.ok(&["snapshot", "rollback", "vol@a"]);

@@ -5,8 +5,8 @@ use levee_harness::guest::{Guest, REQUEST};
 use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
-/// Nothing completes for so long: the guest's requests wait. That a slow machine is taken for a full disk
-/// would do no harm: the test then goes on earlier.
+/// The guest is stuck if nothing completes for this long. A busy machine can cause that too, so only the gateway's
+/// report shows that a disk is full.
 const QUIET: Duration = Duration::from_secs(2);
 /// The guest keeps the rest of its queue for discards.
 const MOST_WAITING: usize = 16;
@@ -29,8 +29,14 @@ fn a_full_disk_makes_writes_wait_until_something_is_discarded() {
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     let mut begun = 0;
     for offset in first_chunk() {
-        while guest.in_flight() >= MOST_WAITING && !guest.is_stuck_for(QUIET) {}
-        if guest.in_flight() >= MOST_WAITING {
+        let is_full = cluster.until("a free slot or a full disk", |c| {
+            while guest.in_flight() >= MOST_WAITING && !guest.is_stuck_for(QUIET) {}
+            if guest.in_flight() < MOST_WAITING {
+                return Some(false);
+            }
+            (c.volume("vol")["attachment"]["report"]["full"] == true).then_some(true)
+        });
+        if is_full {
             break;
         }
         guest.begin_write(offset);
@@ -72,7 +78,7 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     cluster.until("the use of space is reported", |c| (used(c) >= 3 * 16 * MIB).then_some(()));
 
     // Chunks come four at a time, and the disks have room for six whole ones.
-    assert!(cluster.run(&["doctor"]).expect(1).stdout.contains("running out of room for new chunks"));
+    assert!(cluster.doctor().expect(1).stdout.contains("running out of room for new chunks"));
     cluster.create("new", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("new", "node-2"));
     guest.begin_write(0);
@@ -81,14 +87,14 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     });
     assert!(detail.contains("wait for new chunks") && detail.contains("add disks or nodes"), "{detail}");
     let told = cluster.until("the stall is told", |c| {
-        let told = c.ok(&["status"])["health"]["conditions"].clone();
+        let told = c.status()["health"]["conditions"].clone();
         told.as_array().unwrap().iter().find(|it| it["word"] == "stalled" && it["subject"] == "new").cloned()
     });
     assert!(told["text"].as_str().unwrap().contains("1 request waits on node-2"), "{told}");
     assert!(told["doing"][0].as_str().unwrap().contains("wait for new chunks"), "{told}");
     assert_eq!(guest.in_flight(), 1);
 
-    cluster.ok(&["volume", "detach", "old"]);
+    cluster.detach("old");
     // It goes to the trash, which gives way to the waiting write.
     cluster.ok(&["volume", "delete", "old"]);
     guest.finish();
@@ -100,7 +106,7 @@ fn without_room_for_chunks_writes_wait_and_a_deleted_volume_makes_room() {
     assert!(disks.as_array().unwrap().iter().all(|d| d["replicas"] == 4), "{disks}");
     guest.close();
 
-    cluster.ok(&["volume", "detach", "new"]);
+    cluster.detach("new");
     cluster.ok(&["volume", "delete", "new", "--purge"]);
     cluster.until("all space is given back", |c| (used(c) == 0).then_some(()));
 }

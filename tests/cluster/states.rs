@@ -10,7 +10,7 @@ const MIB: u64 = 1 << 20;
 
 /// Whether `doctor` names this, and how bad it is.
 fn severity(cluster: &Cluster, word: &str, subject: &str) -> Option<String> {
-    let told = cluster.run(&["doctor"]).json();
+    let told = cluster.doctor().json();
     let all = ["problems", "notes"].into_iter().flat_map(|list| told[list].as_array().cloned().unwrap_or_default());
     let this = all.into_iter().find(|c| c["word"] == word && c["subject"] == subject)?;
     this["severity"].as_str().map(String::from)
@@ -46,7 +46,7 @@ fn a_guest_that_waits_is_seen_by_everybody() {
         stall["requests"].as_u64() > Some(0) && stall["why"].as_str().is_some_and(|w| w.contains("chunks wait")),
         "{stall}"
     );
-    let status = cluster.ok(&["status"]);
+    let status = cluster.status();
     assert_eq!((&status["volumes"]["stalled"], status["health"]["healthy"].as_bool()), (&Value::from(1), Some(false)));
     assert!(cluster.ok(&["top"])["redundancy"]["stalled_volumes"] == 1);
     let text = cluster.metrics(None);

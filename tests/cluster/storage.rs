@@ -84,7 +84,7 @@ fn class_and_copies_change_and_return_under_load_with_a_daemon_killed() {
 #[test]
 fn a_detached_volume_changes_once_its_class_has_nodes_with_room() {
     let cluster = mixed();
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     cluster.ok(&["cluster", "limits", "--warn", "1%"]);
     cluster.create("filler", &["--size", "256M", "--class", "hdd", "--copies", "4"]);
     let mut filler = Guest::connect(&cluster.attach("filler", "node-1"));
@@ -103,7 +103,7 @@ fn a_detached_volume_changes_once_its_class_has_nodes_with_room() {
     cluster.ok(&["cluster", "limits", "--warn", "1%"]);
     cluster.ok(&["maintenance", "stop"]);
     cluster.until("the pause", |c| c.volume("vol")["storage_change"]["paused"].is_string().then_some(()));
-    assert!(cluster.run(&["doctor"]).stdout.contains("the change of class or copies is paused"));
+    assert!(cluster.doctor().stdout.contains("the change of class or copies is paused"));
     assert_eq!(copies(&cluster), [12, 16]);
 
     cluster.ok(&["cluster", "limits", "--warn", "80%"]);
@@ -133,7 +133,7 @@ fn a_change_of_copies_ends_only_when_a_detached_volume_has_them() {
     let cluster = mixed();
     cluster.ok(&["volume", "set", "vol", "--copies", "4"]);
     cluster.until("the new members", |c| (copies(c) == [16, 0]).then_some(()));
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     until_changed(&cluster, [16, 0]);
     let is_filled = |disk: &Value| disk["class"] != "ssd" || disk["used"].as_u64() >= Some(16 * MIB);
     assert!(disks(&cluster).iter().all(is_filled), "{:?}", disks(&cluster));

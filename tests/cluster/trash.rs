@@ -14,7 +14,7 @@ fn write(cluster: &Cluster, volume: &str, length: u64) {
     let mut guest = Guest::connect(&cluster.attach(volume, "node-1"));
     guest.write(0, length);
     guest.close();
-    cluster.ok(&["volume", "detach", volume]);
+    cluster.detach(volume);
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn a_deleted_volume_is_drained_comes_back_and_expires() {
     guest.check(0, 4 * MIB);
     guest.close();
 
-    cluster.ok(&["volume", "detach", "back"]);
+    cluster.detach("back");
     cluster.ok(&["volume", "delete", "vol", "back"]);
     cluster.ok(&["volume", "purge", "vol"]);
     assert_eq!(column(&cluster, "trash", "name"), ["back"]);

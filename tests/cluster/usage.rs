@@ -28,6 +28,13 @@ fn exclusive(cluster: &Cluster, volume: &str) -> Vec<Option<u64>> {
     all.as_array().unwrap().iter().map(|s| s["exclusive"].as_u64().map(|bytes| bytes / MIB)).collect()
 }
 
+/// The same, once all are known. Without `--measure`, they are unknown while the gateway is slow to respond or its last
+/// heartbeat has waiting chunks.
+#[track_caller]
+fn known_exclusive(cluster: &Cluster, volume: &str) -> Vec<u64> {
+    cluster.until("the figures are known", |c| exclusive(c, volume).into_iter().collect::<Option<Vec<_>>>())
+}
+
 /// Its guest has written, and not read.
 fn slowest_are_known(cluster: &Cluster, volume: &str) {
     let shown = cluster.ok(&["volume", "show", volume, "--latency"]);
@@ -57,9 +64,7 @@ fn volumes_snapshots_and_clones_say_what_they_take_up() {
     guest.discard(4 * MIB, MIB);
     // The head has 6 MiB, of which 2 are its own alone; `a` has overwritten 0 to 2 alone, `b` 1 to 2.
     assert_eq!(figures(&cluster, "vol"), [6, 2, 4, 11]);
-    // Without `--measure`, the figures are unknown while the last heartbeat has new chunks as waiting.
-    let known = cluster.until("the figures are known", |c| exclusive(c, "vol").into_iter().collect::<Option<Vec<_>>>());
-    assert_eq!(known, [2, 1]);
+    assert_eq!(known_exclusive(&cluster, "vol"), [2, 1]);
 
     // A clone has nothing itself at first.
     cluster.create("clone", &["--from", "vol@a"]);
@@ -79,9 +84,10 @@ fn volumes_snapshots_and_clones_say_what_they_take_up() {
     cluster.ok(&["snapshot", "delete", "vol@b"]);
     cluster.until("what the snapshot alone had is dropped", |c| (figures(c, "vol")[3] == 10).then_some(()));
     assert_eq!(figures(&cluster, "vol"), [6, 3, 3, 10]);
-    assert_eq!(exclusive(&cluster, "vol"), [Some(4)], "2 that were overwritten, 1 more since `b` is gone, 1 discarded");
+    assert_eq!(known_exclusive(&cluster, "vol"), [4], "2 that were overwritten, 1 more since `b` is gone, 1 discarded");
     cluster.ok(&["snapshot", "delete", "vol@a"]);
-    assert_eq!(snapshot(&cluster, "vol", "a").unwrap()["exclusive"], json!(4 * MIB));
+    let kept = cluster.until("the figure is known", |c| snapshot(c, "vol", "a").unwrap()["exclusive"].as_u64());
+    assert_eq!(kept, 4 * MIB);
     cluster.ok(&["volume", "delete", "clone", "--purge"]);
     cluster.until("nothing but the head is left", |c| (figures(c, "vol") == [6, 6, 0, 6]).then_some(()));
     guest.close();

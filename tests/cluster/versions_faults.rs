@@ -91,7 +91,7 @@ fn snapshots_are_completed_whoever_dies() {
     unchanged("with a copy missing");
     cluster.up();
     cluster.verify_equal("vol");
-    cluster.ok(&["volume", "detach", "vol"]);
+    cluster.detach("vol");
     unchanged("in the end");
     last.check(&exported(&cluster, "vol"));
     cluster.verify_equal("vol");
