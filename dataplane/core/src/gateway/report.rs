@@ -2,7 +2,7 @@
 
 use super::chunk::{Chunk, Leaving, Member, Pack, Stage, Step};
 use super::cluster::Cluster;
-use super::peers::Peers;
+use super::peers::{Peers, Session};
 use super::volume::{Health, Volume};
 use crate::ports::Runtime;
 use levee_proto::api::{
@@ -10,6 +10,10 @@ use levee_proto::api::{
 };
 use levee_proto::{BLOCK_SIZE, DiskId};
 use std::rc::Rc;
+use std::time::Duration;
+
+/// How long a reachable disk may take to create the replica of a new chunk before that is reported.
+const CREATION_TIME: Duration = Duration::from_secs(5);
 
 /// How a volume does.
 #[derive(Clone, Debug, Default)]
@@ -46,13 +50,15 @@ pub struct GatewayReport {
 impl GatewayReport {
     pub(super) fn of<R: Runtime, C: Cluster>(volume: &Volume<R>, peers: &Peers<R, C>) -> GatewayReport {
         let (counters, now) = (&volume.counters, volume.rt.now());
-        let evicted = peers.sessions().into_iter().filter(|s| s.evictions.are_repeated(now));
+        let sessions = peers.sessions();
+        let evicted = sessions.iter().filter(|s| s.evictions.are_repeated(now));
+        let is_new = |chunk: &Chunk| chunk.is_just_allocated() || is_being_created(chunk, &sessions, now);
         GatewayReport {
-            health: volume.health(),
+            health: volume.health_with(is_new),
             leaving_replicas: volume.leaving_replicas() as u32,
             full: counters.without_space.get() > 0,
             backup_problem: peers.backup_problem(),
-            degraded: degraded(volume, |disk| peers.fenced(disk).is_some()),
+            degraded: degraded(volume, is_new, |disk| peers.fenced(disk).is_some()),
             lost: lost_ranges(volume),
             copied_bytes: counters.copied_bytes.get(),
             hedged_reads: counters.hedged_reads.get(),
@@ -66,11 +72,26 @@ impl GatewayReport {
     }
 }
 
+/// Whether a new chunk is still empty, and only lacks replicas that reachable disks are about to create.
+fn is_being_created(chunk: &Chunk, sessions: &[Rc<Session>], now: Duration) -> bool {
+    let is_recent = chunk.creation_began.get().is_some_and(|began| now < began + CREATION_TIME);
+    // A chunk with a pack has data from the start, and its volume must stay attached until the replicas exist.
+    let is_empty = chunk.seqs_used() == 0 && chunk.pack.is_none();
+    if !is_recent || !is_empty || chunk.uncreated().is_empty() {
+        return false;
+    }
+    chunk.members().iter().all(|(_, place)| sessions.iter().any(|s| s.disk == place.disk && s.is_up_or_starting()))
+}
+
 /// The chunks that need it most. A node that is away concerns all chunks of a large volume: only those that are named
 /// are looked at closely.
-fn degraded<R: Runtime>(volume: &Volume<R>, is_fenced: impl Fn(DiskId) -> bool) -> Vec<ChunkReport> {
+fn degraded<R: Runtime>(
+    volume: &Volume<R>,
+    is_new: impl Fn(&Chunk) -> bool,
+    is_fenced: impl Fn(DiskId) -> bool,
+) -> Vec<ChunkReport> {
     let chunks = volume.needing_attention();
-    let is_degraded = |c: &&Rc<Chunk>| !c.is_just_allocated() && (!c.is_served() || volume.is_short(c));
+    let is_degraded = |c: &&Rc<Chunk>| !is_new(c) && (!c.is_served() || volume.is_short(c));
     let degraded = chunks.iter().filter(is_degraded);
     let mut worst: Vec<_> = degraded.map(|c| ((c.is_served(), c.current_members(), c.index), c)).collect();
     if worst.len() > MAX_CHUNK_REPORTS {

@@ -20,6 +20,7 @@ mod lost_blocks;
 mod lost_pages;
 mod mirrors;
 mod moves;
+mod new_chunks;
 mod order;
 mod overload;
 mod pack_repair;

@@ -65,7 +65,7 @@ async fn at_present_gateway(
     match &attachment.report {
         None => anyhow::bail!("{node} has not reported that it serves the volume"),
         Some(report) if report.state != ServeState::Serving => anyhow::bail!("{node} does not serve the volume yet"),
-        // The report is a heartbeat old, and chunks also wait briefly while their replicas are created.
+        // The report is a heartbeat old, and the copies may be back.
         Some(report) if report.waiting_chunks > 0 && !may_wait => {
             anyhow::bail!("{} chunks wait for unreachable copies", report.waiting_chunks)
         }

@@ -84,6 +84,8 @@ pub struct Chunk {
     pub is_retrying: Cell<bool>,
     /// That task is to make another pass.
     pub is_retry_due: Cell<bool>,
+    /// When the gateway began to create the replicas of a new chunk.
+    pub creation_began: Cell<Option<Duration>>,
     /// When a write first found that some replica of a new chunk did not exist yet.
     pub creation_awaited_since: Cell<Option<Duration>>,
     /// Blocks were zeroed since it was last looked at whether it still holds data.
@@ -127,6 +129,7 @@ impl Chunk {
             unreadable: RefCell::default(),
             is_retrying: Cell::new(false),
             is_retry_due: Cell::new(false),
+            creation_began: Cell::new(None),
             creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
             refused_at: Cell::new(None),

@@ -91,7 +91,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         let is_expected = |slot: Slot| {
             let (session, now) = (self.peers.session_of(chunk, slot), rt.now());
             let patience = if session.window.silent_for(now).is_zero() { limit } else { CREATION_GRACE };
-            (session.is_up() || session.generation.get() == 0) && !session.is_bypassed() && now < since + patience
+            session.is_up_or_starting() && !session.is_bypassed() && now < since + patience
         };
         while chunk.uncreated().iter().any(is_expected) {
             timeout(rt, CREATION_GRACE / 4, chunk.changed.listen()).await;

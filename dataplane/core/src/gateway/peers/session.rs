@@ -206,6 +206,11 @@ impl Session {
         self.is_up.get()
     }
 
+    /// Whether it is up, or has never been lost.
+    pub fn is_up_or_starting(&self) -> bool {
+        self.is_up() || self.generation.get() == 0
+    }
+
     /// Whether session number `generation` is still going on.
     pub fn is_live(&self, generation: u64) -> bool {
         self.is_up.get() && self.generation.get() == generation

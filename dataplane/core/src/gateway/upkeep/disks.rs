@@ -122,6 +122,7 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
     }
 
     async fn create(&self, chunk: &Rc<Chunk>) {
+        chunk.creation_began.set(Some(self.volume.rt.now()));
         let sessions = self.peers.sessions_of(chunk);
         join_all(sessions.iter().map(|session| self.resync.run_chunk(chunk, session, session.generation.get()))).await;
         sessions.iter().for_each(|session| session.changed.notify());

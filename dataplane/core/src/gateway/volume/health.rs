@@ -18,9 +18,9 @@ pub struct Health {
     pub short: u32,
     /// Of these: chunks that are served, and too few of whose copies can be reached to acknowledge a write.
     pub unwritable: u32,
-    /// Chunks that wait for a quorum and are not served.
+    /// Chunks that wait for a quorum and are not served, and new ones.
     pub waiting: u32,
-    /// Of these: chunks that were just allocated. It is normal for them, and over in a moment.
+    /// Of these: empty chunks whose replicas are being created. It is normal for them, and over in a moment.
     pub new: u32,
 }
 
@@ -47,12 +47,18 @@ impl<R: Runtime> Volume<R> {
 
     /// Counts chunks by redundancy.
     pub fn health(&self) -> Health {
+        self.health_with(Chunk::is_just_allocated)
+    }
+
+    /// The same for a caller that knows better which chunks are [new](Health::new).
+    pub fn health_with(&self, is_new: impl Fn(&Chunk) -> bool) -> Health {
         let found = self.needing_attention();
         let mut health = Health { healthy: self.chunks.count() - found.len() as u32, ..Health::default() };
         for chunk in found {
-            if !chunk.is_served() {
+            let is_new = is_new(&chunk);
+            if is_new || !chunk.is_served() {
                 health.waiting += 1;
-                health.new += u32::from(chunk.is_just_allocated());
+                health.new += u32::from(is_new);
             } else if chunk.is_healthy() && !chunk.has_degraded_pack() && chunk.copies() >= usize::from(self.copies()) {
                 health.healthy += 1;
             } else {
