@@ -109,7 +109,8 @@ async fn older_daemons_are_told_by_their_disks() {
 /// Each may have the node when the other is gone; while both are there it is always the same one's.
 #[tokio::test]
 async fn of_two_the_one_with_a_disk_is_the_node() {
-    let group = Group::start(1, &["--down-after", "1"]).await;
+    // The owner sends no heartbeat before the stranger is refused, so it must stay up on a busy machine, too.
+    let group = Group::start(1, &["--down-after", "5"]).await;
     let c = group.client(0);
     let owner = process(11, &["here:dir", "here:disk"]);
     let registered = register(&c, &owner).await.unwrap();

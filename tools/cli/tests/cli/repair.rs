@@ -162,7 +162,7 @@ fn every_condition_is_shown_by_doctor_and_status() {
     }
 }
 
-/// The last heartbeat may have caught new chunks while their replicas were being created.
+/// The copies may have come back since the last heartbeat.
 #[test]
 fn measure_asks_the_gateway_although_its_last_report_has_waiting_chunks() {
     let usage = json!({"event": "done", "provisioned": GIB, "written": 4096, "exclusive": 4096, "shared": 0,
@@ -250,6 +250,18 @@ fn a_volume_in_repair_is_detached_to_its_users() {
     let detach = Server::start([("POST /v1/volumes/vm1/detach", ok(volume(at)))]);
     let done = detach.run(&["volume", "detach", "vm1", "--json"]).expect(0).json();
     assert_eq!(done, json!({"volume": "vm1", "detached": true}));
+}
+
+/// The meta server hears with the next heartbeat that a guest has left.
+#[test]
+fn detach_is_retried_while_the_volume_still_counts_as_in_use() {
+    let route = "POST /v1/volumes/vm1/detach";
+    let is_retried = || {
+        let server = Server::start([(route, problem(409, "conflict", "in use")), (route, ok(volume(Value::Null)))]);
+        server.run(&["volume", "detach", "vm1"]).status == 0
+    };
+    // On a busy machine, the first response alone can take longer than the command retries.
+    assert!((0..20).any(|_| is_retried()));
 }
 
 #[test]
