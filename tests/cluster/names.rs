@@ -42,12 +42,13 @@ fn a_second_daemon_is_refused_and_guests_notice_nothing() {
     }
     guest.write(LEN, LEN);
     guest.check(0, 2 * LEN);
-    // On a busy machine, the node can count as slow or down for a while.
+    // On a busy machine, the detail says for a while that the node is slow.
     let told = |value: &Value| value.as_str().unwrap_or_default().contains("second daemon with this name");
     cluster.until("the second daemon's mention", |c| {
         let nodes = c.ok(&["node", "list"]);
         let node = nodes.as_array().unwrap().iter().find(|n| n["name"] == "node-1").unwrap();
-        (node["state"] == "up" && told(&node["detail"])).then_some(())
+        assert_eq!(node["state"], "up", "{node}");
+        told(&node["detail"]).then_some(())
     });
     // The next process of a node is taken, though its predecessor was heard of just now.
     cluster.kill("node-2");
