@@ -1,20 +1,19 @@
 //! Two kinds of marks in the code, for the simulator: [`reached!`](crate::reached) counts that a rare branch was taken,
 //! and [`mutant!`](crate::mutant) is a deliberate bug that can be switched on.
 //!
-//! Neither exists in what ships. Both are compiled in by the feature `mutants`, which only `make sim` and `make
-//! mutants` switch on; anywhere else nothing is counted, and each mutant is the constant `false`. Both belong to the
+//! Neither exists in what ships. Both are compiled in by the feature `mutants`, which the builds for tests and for the
+//! simulator enable; anywhere else nothing is counted, and each mutant is the constant `false`. Both belong to the
 //! thread: simulations on several threads do not meet.
 #![forbid(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-/// Whether branches are counted in this build.
-pub const COUNTING: bool = cfg!(feature = "mutants");
 /// Whether this build has deliberate bugs to switch on.
 pub const MUTABLE: bool = cfg!(feature = "mutants");
 
 thread_local! {
+    static SIMULATED: Cell<bool> = const { Cell::new(false) };
     static COUNTS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     static MUTANT: Cell<Option<&'static str>> = const { Cell::new(None) };
     /// For tests, which do not switch them on themselves.
@@ -25,7 +24,7 @@ thread_local! {
 #[macro_export]
 macro_rules! reached {
     ($name:literal) => {
-        if $crate::COUNTING {
+        if $crate::is_simulated() {
             $crate::hit($name);
         }
     };
@@ -37,6 +36,17 @@ macro_rules! mutant {
     ($name:literal) => {
         ($crate::MUTABLE && $crate::is_mutant($name))
     };
+}
+
+/// Marks this thread as one that runs simulations.
+pub fn set_simulated() {
+    SIMULATED.set(true);
+}
+
+/// Whether this thread runs simulations. Real daemons share the tests' build, and must behave like those that ship.
+#[inline]
+pub fn is_simulated() -> bool {
+    MUTABLE && SIMULATED.get()
 }
 
 /// See [`reached!`](crate::reached).

@@ -100,6 +100,7 @@ impl Wake for Place {
 impl TestRuntime {
     /// An executor whose every choice follows from `seed`, and its first process.
     pub fn new(seed: u64) -> TestRuntime {
+        levee_probe::set_simulated();
         let world = World {
             now: Cell::new(0),
             next_id: Cell::new(1),

@@ -77,5 +77,5 @@ fn scattered(s: &State, chunk: ChunkId, blocks: Range<u32>, now: Duration) -> Op
     let runs = found.iter().map(|m| m.from..m.from + 1).collect();
     let requests = coalesce(runs, s.geometry.segment_blocks(), &s.faulty_segments).len();
     let pins = found.iter().map(|m| s.segments.pin(s.geometry.segment_of(m.from))).collect();
-    (is_readable && requests >= FRAGMENTED_READS).then_some((found, pins))
+    (is_readable && requests >= fragmented_reads()).then_some((found, pins))
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Segments in one request.
 fn batch(s: &State) -> u32 {
-    (MAX_DISCARD / u64::from(s.geometry.segment_size)).max(1) as u32
+    (max_discard() / u64::from(s.geometry.segment_size)).max(1) as u32
 }
 
 /// When the next request is due, if there is anything to discard.
@@ -21,7 +21,7 @@ fn batch(s: &State) -> u32 {
 /// What the log fills between two checkpoints is freed and reused all the time, so twice that much is left alone.
 pub fn due_at(s: &State) -> Option<Duration> {
     let churn = (2 * s.checkpoint_interval() / u64::from(s.geometry.segment_size)) as u32;
-    let kept = if cfg!(any(test, feature = "mutants")) { 0 } else { churn };
+    let kept = if is_scaled_down() { 0 } else { churn };
     let has_surplus = || s.segments.free_list().undiscarded() > kept && s.can_spare(batch(s));
     s.discard_at.filter(|_| !s.closing && has_surplus())
 }

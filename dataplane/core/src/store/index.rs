@@ -262,10 +262,10 @@ impl Index {
         }
     }
 
-    /// Packs pages that have not been written lately, while open ones take more than [`OPEN_MEMORY`], or more than half
+    /// Packs pages that have not been written lately, while open ones take more than [`open_memory`], or more than half
     /// the memory.
     fn settle(&mut self) {
-        let affordable = OPEN_MEMORY.min(self.memory.limit / 2);
+        let affordable = open_memory().min(self.memory.limit / 2);
         let least = if self.memory.limit == 0 { 0 } else { LEAST_OPEN_PAGES };
         while self.counts.open_memory > affordable && self.counts.open_pages > least {
             let behind = self.with_open_pages.range((Bound::Excluded(self.last_settled), Bound::Unbounded)).next();

@@ -2,6 +2,12 @@
 
 use levee_proto::BLOCK_SIZE;
 
+/// Whether the small limits apply, which let simulations reach every mechanism with little data.
+#[inline]
+pub fn is_scaled_down() -> bool {
+    cfg!(test) || levee_probe::is_simulated()
+}
+
 /// Everything on disk is laid out in these.
 pub const BLOCK: usize = BLOCK_SIZE;
 
@@ -81,7 +87,9 @@ pub const EVICT_AT_ONCE: usize = 256;
 pub const SHRINK_PAUSE_US: u64 = 20;
 /// Memory for the pages written last, which are kept so that they can be changed at once: 5 KiB each, and more with
 /// snapshots. Little in simulations, where little is written, so that packing and opening are part of them.
-pub const OPEN_MEMORY: u64 = if cfg!(any(test, feature = "mutants")) { 16 << 10 } else { 20 << 20 };
+pub fn open_memory() -> u64 {
+    if is_scaled_down() { 16 << 10 } else { 20 << 20 }
+}
 /// So many such pages are kept even where there is no memory for them.
 pub const LEAST_OPEN_PAGES: u64 = 4;
 /// Changes of a packed page before it is opened. Together they cost about as much as opening and packing it, which
@@ -133,17 +141,23 @@ pub const CHECKPOINT_LOG_RATIO: u64 = 4;
 /// Blocks that defragmentation puts in order at a time: the largest piece of a guest's read.
 pub const EXTENT_BLOCKS: u32 = 32;
 /// A read is fragmented if it takes so many disk requests. Simulations read few blocks at a time.
-pub const FRAGMENTED_READS: usize = if cfg!(any(test, feature = "mutants")) { 3 } else { 8 };
+pub fn fragmented_reads() -> usize {
+    if is_scaled_down() { 3 } else { 8 }
+}
 /// After each extent, defragmentation pauses so many times as long as that took.
 pub const DEFRAGMENT_REST: u32 = 3;
 /// A fuller shard is not defragmented: compaction would copy several blocks for each one that is rewritten.
 pub const DEFRAGMENT_MAX_PERCENT: u64 = 75;
 
 /// Free space that the segment list names in advance. A start may have to search all of it. Simulations have little.
-pub const LISTED_AHEAD: u32 = if cfg!(any(test, feature = "mutants")) { 4 << 20 } else { 256 << 20 };
+pub fn listed_ahead() -> u32 {
+    if is_scaled_down() { 4 << 20 } else { 256 << 20 }
+}
 
 /// Most bytes in one discard request.
-pub const MAX_DISCARD: u64 = if cfg!(any(test, feature = "mutants")) { 4 << 20 } else { 256 << 20 };
+pub fn max_discard() -> u64 {
+    if is_scaled_down() { 4 << 20 } else { 256 << 20 }
+}
 /// Shortest pause between two discard requests.
 pub const DISCARD_PAUSE_MS: u64 = 100;
 /// After a slow discard request, the pause is so many times as long as it took.

@@ -163,7 +163,7 @@ fn open_segment(s: &mut State, segment: u32) {
 
 /// Lists the free segments that are next in turn.
 async fn extend_list<D: Disk, R: Runtime>(inner: &Inner<D, R>) -> io::Result<()> {
-    let count = (LISTED_AHEAD / inner.geometry.segment_size).max(1) as usize;
+    let count = (listed_ahead() / inner.geometry.segment_size).max(1) as usize;
     let next: Vec<u32> = inner.state.borrow().segments.free_list().in_order().take(count).collect();
     let list = inner.state.borrow().segments.list(&next);
     until_there_is_space(inner, async || list.write(&inner.disk, &inner.geometry).await).await?;

@@ -175,7 +175,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             coalesce(ranges, self.inner().geometry.segment_blocks(), &self.inner().state.borrow().faulty_segments);
         // The replica may have been deleted since the plan was made.
         let exists = || self.inner().state.borrow().index.get(chunk).is_some();
-        if *counts_fragments && merged.len() >= FRAGMENTED_READS && exists() {
+        if *counts_fragments && merged.len() >= fragmented_reads() && exists() {
             self.inner().state.borrow_mut().index.fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
             self.inner().background.notify();
         }

@@ -37,7 +37,7 @@ impl<R: Runtime> Volume<R> {
         let (copies, epoch) = (usize::from(self.copies()), self.epoch());
         let is_quiet = |chunk: &Chunk| chunk.is_quiet(copies, epoch);
         let found = self.chunks.needing_attention(is_quiet);
-        if probe::MUTABLE {
+        if probe::is_simulated() {
             let all = self.chunks.borrow();
             let count = all.iter().flatten().filter(|chunk| !is_quiet(chunk)).count();
             assert_eq!(count, found.len(), "a chunk has changed, and it was not noted");

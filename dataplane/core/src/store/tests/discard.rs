@@ -2,7 +2,7 @@
 
 use super::world::*;
 use crate::ports::Runtime;
-use crate::store::limits::{DISCARD_PAUSE_MS, MAX_DISCARD, ROOT_AREA, SHARDS_START};
+use crate::store::limits::{DISCARD_PAUSE_MS, ROOT_AREA, SHARDS_START, max_discard};
 use levee_proto::ChunkId;
 use levee_testing::CrashStyle;
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn the_space_of_a_deleted_replica_is_returned_at_a_limited_rate_also_after_a_cra
         let (w, mut shard, model) = emptied(2);
         let before = stored(&w);
         w.rt.block_on(w.rt.sleep(Duration::from_millis(3 * DISCARD_PAUSE_MS - 1)));
-        assert!((1..=3 * MAX_DISCARD).contains(&(before - stored(&w))), "{before}, then {}", stored(&w));
+        assert!((1..=3 * max_discard()).contains(&(before - stored(&w))), "{before}, then {}", stored(&w));
         if crashes {
             w.crash(CrashStyle::Random);
             shard = w.open();
