@@ -5,4 +5,4 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
-BIN = TARGET / "release"
+BIN = Path(os.environ.get("LEVEE_PROGRAMS") or TARGET / "release").resolve()

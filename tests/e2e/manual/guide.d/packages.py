@@ -12,8 +12,7 @@ def make_packages(root, programs, folder):
     """Returns two files. They are not compressed, to install faster."""
     target = folder / "target"
     target.mkdir()
-    (target / "release").symlink_to(programs)
-    environment = {**os.environ, "CARGO_TARGET_DIR": str(target), "COMPRESSION": "none"}
+    environment = {**os.environ, "LEVEE_PROGRAMS": str(programs), "COMPRESSION": "none"}
     made = run(root / "packaging/debian/build", target / "deb", env=environment).strip()
     run("dpkg-deb", "--raw-extract", made, target / "tree")
     control = target / "tree/DEBIAN/control"

@@ -4,10 +4,10 @@ set -e -o pipefail
 export NODES=1
 # The guest has its ports to itself, and no Perl to reserve them.
 export BASE_PORT=16600
+export LEVEE_PROGRAMS=/bin
 while read -r module; do insmod "/modules/$module.ko"; done </modules/map
 ip link set lo up
 mount -t tmpfs -o size=80% tmp /tmp
-ln -s /bin /tmp/release
 ln -s /bin /usr/bin
 # Each backend gets a new cluster, because its disks are in memory and grow with what is written.
 for argument in $ARGUMENTS; do
