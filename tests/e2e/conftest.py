@@ -1,6 +1,7 @@
-"""The option --only, and the fixtures of all end-to-end tests."""
+"""The option --only, timeouts, interruptions, and the fixtures of all end-to-end tests."""
 
 import os
+import signal
 import tempfile
 from contextlib import ExitStack
 from pathlib import Path
@@ -10,9 +11,43 @@ from framework import ports, scripts
 from framework.cluster import Cluster, cluster_up
 from framework.paths import TARGET
 
+# Only a hang takes this long, even on an overloaded machine.
+FAST_TIMEOUT_S = 900
+TIMEOUT_S = 3600
+# These variables turn a test into a campaign of any length, which has no timeout.
+CAMPAIGN_VARIABLES = ("ROUNDS", "KILLS", "PACKS_MIB")
+
 
 def pytest_addoption(parser):
     parser.addoption("--only", metavar="NAME", help="run only this test, or the tests of this directory")
+
+
+def pytest_configure():
+    """Makes termination signals raise KeyboardInterrupt, after which pytest tears the fixtures down."""
+    is_interrupted = False
+
+    def interrupt(number, _frame):
+        nonlocal is_interrupted
+        # A second signal must not abort the cleanup.
+        if not is_interrupted:
+            is_interrupted = True
+            raise KeyboardInterrupt(signal.Signals(number).name)
+
+    signal.signal(signal.SIGINT, interrupt)
+    signal.signal(signal.SIGTERM, interrupt)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, interrupt)
+
+
+def pytest_itemcollected(item):
+    """Sets the timeout: that of --timeout, none in a campaign, that of the test's marker, or that of its tier."""
+    seconds = item.config.getoption("timeout")
+    if seconds is None and any(map(os.environ.get, CAMPAIGN_VARIABLES)):
+        seconds = 0
+    if seconds is not None:
+        item.add_marker(pytest.mark.timeout(seconds), append=False)
+    elif not item.get_closest_marker("timeout"):
+        item.add_marker(pytest.mark.timeout(FAST_TIMEOUT_S if item.get_closest_marker("fast") else TIMEOUT_S))
 
 
 def pytest_collection_modifyitems(config, items):
@@ -39,11 +74,14 @@ def reserve_ports():
 
 @pytest.fixture
 def script(request, reserve_ports):
-    """Returns a function that runs a script of the test's directory on free ports."""
+    """Returns a function that runs a script of the test's directory on free ports.
+
+    FAST="1" selects a script's short variant, which has its own directory.
+    """
     port = str(reserve_ports())
 
     def run(name, *arguments, **variables):
-        environment = {**os.environ, "BASE_PORT": port, "PORT": port, **variables}
+        environment = {**os.environ, "BASE_PORT": port, "PORT": port, "FAST": "", **variables}
         scripts.run([request.path.parent / name, *arguments], environment)
 
     return run

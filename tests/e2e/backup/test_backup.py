@@ -6,3 +6,8 @@ import pytest
 @pytest.mark.slow
 def test_backup(script):
     script("demo-backup")
+
+
+@pytest.mark.fast
+def test_backup_fast(script):
+    script("demo-backup", FAST="1")

@@ -39,8 +39,6 @@ def hosts():
     if os.geteuid() != 0 or not all(os.access(path, os.W_OK) for path in ("/dev/fuse", "/dev/loop-control")):
         pytest.skip("this needs root, FUSE and loop devices")
     with ExitStack() as stack:
-        # By default, SIGTERM ends Python without any cleanup.
-        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
 
         def boot(cluster, node):
             # Other users may be unable to enter the source tree or $TMPDIR.

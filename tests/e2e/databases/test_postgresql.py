@@ -124,6 +124,7 @@ def rejoin(former, primary):
 
 
 @pytest.mark.root
+@pytest.mark.devices
 def test_postgresql(cluster, reserve_ports):
     with hosts() as boot:
         clusters = [cluster("--nodes", "1", "--disk-size", "4G") for _ in range(2)]

@@ -125,6 +125,7 @@ def split(writer, other):
 
 
 @pytest.mark.root
+@pytest.mark.devices
 def test_rocksdb(cluster):
     with hosts() as boot:
         started = cluster("--nodes", str(len(NODES)), "--disk-size", "4G")

@@ -120,6 +120,7 @@ def check_restoring_tables(cluster, link):
 
 @pytest.mark.root
 @pytest.mark.parametrize("erased", ["superblock", "tables"])
+@pytest.mark.devices
 def test_devices(cluster, reserve_ports, erased):
     with ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="devices-", dir=TARGET)))
@@ -158,3 +159,26 @@ def test_devices(cluster, reserve_ports, erased):
         assert [node["state"] for node in levee("node", "list")] == ["up"]
         if erased == "tables":
             check_restoring_tables(started, link)
+
+
+@pytest.mark.fast
+@pytest.mark.root
+@pytest.mark.devices
+def test_devices_fast(cluster):
+    with ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="devices-", dir=TARGET)))
+        device = stack.enter_context(loop_device(work / "image"))
+        succeed(BIN / "levee-stored", "format", device)
+        assert table_type(device) == "gpt"
+        started = cluster("--nodes", "1", "--disk-size", "512M")
+        stack.callback(started.destroy)
+        levee = started.levee
+        levee("disk", "add", "node-1", device)
+        check_refused(device, device)
+        levee("disk", "drain", "1", "--wait")
+        data = os.urandom(1 << 20)
+        (work / "in.raw").write_bytes(data)
+        levee("volume", "create", "v", "--size", "1M", "--copies", "1")
+        levee("volume", "import", str(work / "in.raw"), "v")
+        levee("volume", "export", "v", str(work / "out.raw"))
+        assert (work / "out.raw").read_bytes() == data

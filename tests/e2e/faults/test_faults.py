@@ -2,8 +2,10 @@
 
 import os
 import subprocess
+from contextlib import ExitStack
 
 import pytest
+from framework import scripts
 from framework.paths import BIN, TARGET
 
 
@@ -18,8 +20,17 @@ def test_fuzz_ports(reserve_ports):
     def start(target, *options):
         place = ["--dir", TARGET / f"fuzz-{target}", "--base-port", str(reserve_ports())]
         command = [BIN / "levee-fuzz", target, *options, "--seed", os.environ.get("SEED", "1"), *place]
-        return subprocess.Popen(command, stdout=subprocess.DEVNULL)
+        return stack.enter_context(scripts.started(command, stdout=subprocess.DEVNULL))
 
-    runs = {target: start(target) for target in ("link", "admin", "raft", "front-end")}
-    runs["strangers"] = start("strangers", "--time", "24")
-    assert [target for target, run in runs.items() if run.wait() != 0] == []
+    with ExitStack() as stack:
+        runs = {target: start(target) for target in ("link", "admin", "raft", "front-end")}
+        runs["strangers"] = start("strangers", "--time", "24")
+        assert [target for target, run in runs.items() if run.wait() != 0] == []
+
+
+@pytest.mark.fast
+def test_faults_fast(reserve_ports):
+    faults = ["--rounds", "3", "--seed", "1", "--kinds", "kill,all-killed,meta", "--stall-limit", "300"]
+    load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
+    place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-fast", "--base-port", str(reserve_ports())]
+    scripts.run([BIN / "levee-faults", *faults, *load, *place], None)

@@ -10,7 +10,11 @@ start_store() {
     local server
     case $1 in
     moto)
-        python_tools "$TARGET/s3-venv" "$ROOT/tests/e2e/framework/s3/requirements.txt"
+        # Several tests may start at once.
+        (
+            flock 7
+            python_tools "$TARGET/s3-venv" "$ROOT/tests/e2e/framework/s3/requirements.txt"
+        ) 7>"$TARGET/s3-server.lock"
         server=("$TARGET/s3-venv/bin/moto_server" -H 127.0.0.1 -p "$STORE_PORT")
         ;;
     s3s-fs)
@@ -23,7 +27,7 @@ start_store() {
     esac
     "${server[@]}" >>"$CLUSTER_DIR/store.log" 2>&1 &
     store=$!
-    wait_for 60 "the object store on port $STORE_PORT" curl -s -o "$CLUSTER_DIR/answer" "$AWS_ENDPOINT_URL"
+    wait_for 300 "the object store on port $STORE_PORT" curl -s -o "$CLUSTER_DIR/answer" "$AWS_ENDPOINT_URL"
     [ "$1" = s3s-fs ] || curl -sf -o "$CLUSTER_DIR/answer" -X PUT "$AWS_ENDPOINT_URL/backups"
 }
 

@@ -161,8 +161,6 @@ def running(cluster, size):
         pytest.skip("this needs root")
     guests.prepare()
     with ExitStack() as stack:
-        # By default, SIGTERM ends Python without any cleanup.
-        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
         stack.enter_context(own_network())
         started = cluster("--nodes", str(len(HOSTS)), "--disk-size", "4G")
         targets = Targets(started)

@@ -43,6 +43,7 @@ def use(programs, home, port):
         shell("[ ! -e levee-data/cluster.json ] || levee down --kill")
 
 
+@pytest.mark.fast
 def test_package(home, reserve_ports):
     environment = {**os.environ, "COMPRESSION": "none"}
     package = subprocess.check_output([ROOT / "packaging/debian/build", home], env=environment, text=True).strip()
@@ -52,6 +53,7 @@ def test_package(home, reserve_ports):
 
 @pytest.mark.slow
 @pytest.mark.skipif("INSTALL_FROM_GIT" not in os.environ, reason="compiles everything again: run `make install-test`")
+@pytest.mark.timeout(4 * 3600)
 def test_cargo_install(home, reserve_ports):
     """Installs the last commit."""
     command = shlex.split(readme_commands("Install").replace("URL", ROOT.as_uri()))

@@ -68,6 +68,7 @@ def refused(words, function, *arguments):
         function(*arguments)
 
 
+@pytest.mark.fast
 def test_iscsi_access(site):
     first, second, _ = site.targets
     a, b = site.allow("a"), site.allow("b")
@@ -102,6 +103,17 @@ def test_iscsi_access(site):
     after = site.levee("volume", "disallow", "disk", "--all")
     assert not after["iscsi"]["served"] and not after["iscsi"]["reservations"]["registrations"]
     wait_until("the end of a's session", lambda: is_closed(one))
+
+
+@pytest.mark.fast
+def test_iscsi_fencing(site):
+    survivor, victim = (connect(site.allow(host), site.targets[0]) for host in "ab")
+    with closing(survivor), closing(victim):
+        assert survivor.reserve_out(REGISTER_ANYWAY, 0, 0, 1) == victim.reserve_out(REGISTER_ANYWAY, 0, 0, 2) == GOOD
+        assert victim.reserve_out(RESERVE, REGISTRANTS_WRITE, 2) == victim.write(0, b"b" * BLOCK) == GOOD
+        assert survivor.reserve_out(PREEMPT, REGISTRANTS_WRITE, 1, 2) == survivor.write(0, b"a" * BLOCK) == GOOD
+        assert victim.write(0, b"c" * BLOCK) == CONFLICT
+        assert survivor.read(0, BLOCK) == b"a" * BLOCK
 
 
 def test_iscsi_secret_file(site):

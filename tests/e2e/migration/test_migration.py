@@ -5,5 +5,12 @@ import pytest
 
 @pytest.mark.root
 @pytest.mark.guest
+@pytest.mark.devices
 def test_migration(script):
     script("migrate-test")
+
+
+@pytest.mark.fast
+@pytest.mark.guest
+def test_migration_fast(script):
+    script("migrate-test", FAST="1")

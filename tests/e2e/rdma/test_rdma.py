@@ -1,15 +1,37 @@
 """Links over RDMA, on a device that a guest's kernel emulates."""
 
+import json
 import subprocess
 
 import pytest
 from framework.paths import ROOT
 
 
+def output(*command):
+    return subprocess.run(command, check=True, cwd=ROOT, stdout=subprocess.PIPE, text=True).stdout.splitlines()
+
+
+def link_tests(programs):
+    [links] = (program for program in programs if program.rpartition("/")[2].startswith("links-"))
+    return links
+
+
+@pytest.fixture(autouse=True)
+def require_rdma():
+    if "--no-default-features" in output(ROOT / "tools/dev/features"):
+        pytest.skip("this is built without RDMA (tools/dev/features says why)")
+
+
 @pytest.mark.guest
 @pytest.mark.slow
+@pytest.mark.timeout(2 * 3600)  # It may have to compile first.
 def test_rdma(script):
-    command = ["make", "--silent", "--no-print-directory", "-C", ROOT, "unit-paths"]
-    programs = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.splitlines()
-    [links] = (program for program in programs if "/links-" in program)
-    script("guest-rdma", links)
+    build = "cargo test --release --no-run -p levee-rdma -p levee-workspace --test links"
+    messages = map(json.loads, output(*build.split(), "--message-format=json-render-diagnostics"))
+    script("guest-rdma", link_tests(message.get("executable") or "" for message in messages))
+
+
+@pytest.mark.fast
+@pytest.mark.guest
+def test_rdma_fast(script):
+    script("guest-rdma", link_tests(output(ROOT / "tools/dev/unit", "paths")), FAST="1")

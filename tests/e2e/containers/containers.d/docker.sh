@@ -18,10 +18,21 @@ kill_job() {
     wait "$1" 2>/dev/null || true
 }
 
+finish_page() {
+    follow 'Clone a volume' 'Remove volumes'
+    followed_all
+    kill "$dockerd" "$plugin"
+    wait "$dockerd" "$plugin"
+}
+
 start_dockerd --storage-driver=vfs
 tar -C busybox -c . | silently docker import - busybox
 follow 'Start the plugin' 'Use a volume'
 wait_for 60 'the volume to be released' is_detached docker:data
+if [ -n "${FAST:-}" ]; then
+    finish_page
+    return
+fi
 
 step 'wrong requests change nothing'
 silently levee volume create docker:guest --size 16M
@@ -31,7 +42,7 @@ refused "not Docker's" docker volume create --driver levee guest
 refused 'another plugin' levee docker-plugin
 for request in 'Remove {"Name":"guest"}' 'Mount {"Name":"guest"}' 'Create {"Name":"../x"}' 'Create {"Name":"a:b"}' \
     'Mount {"Name":"data","ID":"/../../x"}' 'Get {'; do
-    call "VolumeDriver.${request% *}" "${request#* }" | silently jq -e '.Err | length > 0'
+    call "VolumeDriver.${request% *}" "${request#* }" | silently jq -en 'input.Err | length > 0'
 done
 equal "$(docker volume ls -q)" data
 
@@ -79,7 +90,4 @@ silently levee volume attach docker:data --node node-1
 equal "$(with_data cat /data/log | xargs)" 'one two three'
 wait_for 60 'the volume to be released' is_detached docker:data
 
-follow 'Clone a volume' 'Remove volumes'
-followed_all
-kill "$dockerd" "$plugin"
-wait "$dockerd" "$plugin"
+finish_page

@@ -5,6 +5,10 @@ INSTEAD=([docker://busybox]=tarball:layer.tar)
 
 tar -C busybox -cf layer.tar .
 follow 'Import an image' 'Start a container'
+if [ -n "${FAST:-}" ]; then
+    follow 'Keep the changes in the cluster' 'Clean up'
+    return
+fi
 
 step 'mounts share one device, and do not see the changes of others'
 printf '%s\n' 1 1 2 3 | silently xargs -P 4 -I {} levee image mount busybox 'roots/{}'

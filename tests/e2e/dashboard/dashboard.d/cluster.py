@@ -29,7 +29,11 @@ class Cluster:
         return self.levee("token", "create", name, "--role", role, *options).strip()
 
     def __enter__(self):
-        cluster_up(self.levee, self.port, *self.options, "--disk-size", "1G")
+        try:
+            cluster_up(self.levee, self.port, *self.options, "--disk-size", "1G")
+        except BaseException:
+            self.kill("")
+            raise
         return self
 
     def __exit__(self, *_):

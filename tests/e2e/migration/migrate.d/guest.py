@@ -1,4 +1,4 @@
-"""guest.py BIN CLUSTER [--bench] [ROUNDS]: the guest's part of tests/e2e/migration/migrate-test.
+"""guest.py BIN CLUSTER [--bench|--fast] [ROUNDS]: the guest's part of tests/e2e/migration/migrate-test.
 
 After each migration, the QEMU on the node that has the volume must go on, and the other must get no write through.
 """
@@ -158,7 +158,7 @@ def summary(values):
 
 def main(options):
     is_bench, rounds = "--bench" in options, next((int(word) for word in options if word.isdigit()), None)
-    faults = [NO_FAULT] if is_bench else FAULTS if rounds else FEW_FAULTS
+    faults = [NO_FAULT] if is_bench or "--fast" in options else FAULTS if rounds else FEW_FAULTS
     levee("volume", "create", "vm", "--size", "1G")
     guest, moves, pauses = boot("node-1"), 0, []
     for victim, moment in itertools.cycle(faults) if rounds else faults:

@@ -1,4 +1,5 @@
-# Runs in the guest: makes an RDMA device in software, and has links use it. DO: links, cluster (with ROUNDS of faults) or bench.
+# Runs in the guest: makes an RDMA device in software, and has links use it.
+# DO: links, few-links, cluster (with ROUNDS of faults) or bench.
 HOST=10.9.0.1
 PORT=18400
 CLUSTER=/tmp/faults/cluster
@@ -48,6 +49,18 @@ link_tests() {
     LD_PRELOAD=/faulty-verbs.so links --ignored failed_pool || exit
     links --ignored --nocapture two_hundred_links || exit
     links --ignored device_is_away
+}
+
+few_link_tests() {
+    export LEVEE_TEST_HOST=$HOST RUST_TEST_THREADS=1
+    set -- calls::a_link_uses_rdma_if_there_is_a_device \
+        calls::requests_arrive_in_order_and_late_answers_find_their_callers \
+        failures::a_broken_link_fails_everything_outstanding_once_and_comes_back \
+        secured::data_arrives_whole_with_and_without_encryption
+    [ "$(links --list --exact "$@" | grep -c ': test$')" = $# ] || fail "one of these tests does not exist: $*"
+    links --exact "$@" || exit 1
+    # The tests also pass over TCP if they find no device.
+    [ "$(cat /sys/class/infiniband/rxe0/ports/1/hw_counters/sent_pkts)" -gt 0 ] || fail 'no link has used RDMA'
 }
 
 links_use_rdma() {
@@ -108,6 +121,7 @@ mount -t tmpfs -o size=80% tmp /tmp
 make_device
 case $DO in
 links) link_tests ;;
+few-links) few_link_tests ;;
 cluster) cluster ;;
 bench) bench ;;
 esac

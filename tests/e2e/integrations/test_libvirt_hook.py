@@ -1,0 +1,49 @@
+"""`levee libvirt-hook`, called as libvirt calls it. `libvirt-test` has the real libvirt."""
+
+import os
+import subprocess
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from framework.paths import BIN
+
+
+def disk_socket(domain):
+    return Path(ElementTree.fromstring(domain).find("devices/disk/source").get("path"))
+
+
+@pytest.mark.fast
+def test_libvirt_hook(cluster):
+    started = cluster("--nodes", "3", "--disk-size", "1G")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
+
+    def output(*arguments, text=""):
+        command = [BIN / "levee", "--dir", started.directory, *arguments]
+        return subprocess.check_output(command, env=environment, input=text, text=True)
+
+    def hook(node, operation, domain):
+        call = ["vm", operation, "end" if operation == "release" else "begin", "-"]
+        return output("libvirt-hook", "--sockets", started.directory / "run", "--node", node, "--", *call, text=domain)
+
+    def place():
+        """The volume's node, and the target of its migration."""
+        volume = started.levee("volume", "show", "vm")
+        attachment, migration = volume.get("attachment") or {}, volume.get("migration") or {}
+        return None if attachment.get("repair") else attachment.get("node_name"), migration.get("target")
+
+    started.levee("volume", "create", "vm", "--size", "64M")
+    started.levee("volume", "attach", "vm", "--node", "node-1")
+    source = output("qemu", "vm", "--libvirt")
+    started.levee("volume", "detach", "vm")
+
+    hook("node-1", "prepare", source)
+    hook("node-1", "start", source)
+    assert place() == ("node-1", None) and disk_socket(source).is_socket()
+    target = hook("node-2", "migrate", source)
+    hook("node-2", "prepare", target)
+    assert place() == ("node-1", "node-2") and disk_socket(target).is_socket()
+    hook("node-1", "release", source)
+    assert place() == ("node-2", None)
+    hook("node-2", "release", target)
+    assert place() == (None, None)
