@@ -36,7 +36,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "disk",
         version: Constant("dataplane/core/src/store/superblock.rs", "FORMAT_VERSION"),
-        released: 1,
+        released: 2,
         roots: &[
             Binary("dataplane/core/src/store/"),
             Named("dataplane/core/src/store/superblock.rs", &["MAGIC", "POWER_SAFE_CACHE"]),
@@ -58,7 +58,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "pack",
         version: Fixed(1),
-        released: 0,
+        released: 1,
         roots: &[
             Binary("dataplane/core/src/pack/"),
             Named("dataplane/core/src/pack/header.rs", &["MAGIC"]),
@@ -70,7 +70,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "link",
         version: Constant("common/proto/src/wire/limits.rs", "PROTO_VERSION"),
-        released: 2,
+        released: 4,
         roots: &[
             Binary("common/proto/src/wire/"),
             Binary("rdma/src/"),
@@ -84,7 +84,7 @@ pub const FORMATS: &[Format] = &[
     Format {
         name: "meta",
         version: Constant("metaserver/state/src/machine/level.rs", "LEVEL"),
-        released: 12,
+        released: 13,
         roots: &[
             Named("metaserver/src/raft/batch.rs", &["Batch"]),
             Named("metaserver/src/raft/messages.rs", &["Canvass"]),
@@ -103,7 +103,7 @@ pub const FORMATS: &[Format] = &[
         ],
     },
     in_file!("meta-snapshot", released: 1, "metaserver/src/raft/snapshot_file.rs", ["MAGIC", "TRAILER"]),
-    in_file!("meta-backup", released: 0, "common/proto/src/meta_backup.rs", ["MAGIC", "RawOrigin"]),
+    in_file!("meta-backup", released: 1, "common/proto/src/meta_backup.rs", ["MAGIC", "RawOrigin"]),
     in_file!("credentials", released: 1, "common/trust/src/credentials.rs", ["Credentials"]),
     in_file!("token", released: 1, "common/trust/src/token.rs", ["Token", "PREFIX"]),
     Format {
@@ -129,11 +129,11 @@ pub const FORMATS: &[Format] = &[
             Named("vhost/src/inflight.rs", &["IDENTITY_LEN", "SEEN_AT"]),
         ],
     },
-    in_file!("backup-repository", released: 1, "common/backup/src/description.rs", ["Description", "KIND"]),
+    in_file!("backup-repository", released: 2, "common/backup/src/description.rs", ["Description", "KIND"]),
     Format {
         name: "backup-manifest",
         version: Constant("common/backup/src/manifest.rs", "FORMAT"),
-        released: 1,
+        released: 2,
         roots: &[
             Named("common/backup/src/manifest.rs", &["Backup"]),
             Named("common/backup/src/map.rs", &["Map"]),
@@ -144,14 +144,14 @@ pub const FORMATS: &[Format] = &[
             Named("tools/cli/src/commands/backup/settings.rs", &["Settings"]),
         ],
     },
-    in_file!("backup-catalog", released: 0, "common/backup/src/catalog.rs", ["Catalog", "Entry"]),
-    in_file!("backup-garbage", released: 0, "common/backup/src/clean.rs", ["Garbage"]),
+    in_file!("backup-catalog", released: 1, "common/backup/src/catalog.rs", ["Catalog", "Entry"]),
+    in_file!("backup-garbage", released: 1, "common/backup/src/clean.rs", ["Garbage"]),
     in_file!("backup-lock", released: 1, "common/backup/src/users.rs", ["Mark"]),
     in_file!("diff-stream", released: 1, "tools/cli/src/transfer/stream.rs", ["MAGIC", "Header", "Record", "RECORD"]),
     Format {
         name: "replication",
         version: Constant("tools/replication/src/messages.rs", "FORMAT"),
-        released: 0,
+        released: 1,
         roots: &[
             Named("tools/replication/src/messages.rs", &["Message"]),
             Named("tools/cli/src/services/replicator/link.rs", &["MAGIC", "HEADER"]),
@@ -161,7 +161,7 @@ pub const FORMATS: &[Format] = &[
     in_file!("pid-file", released: 1, "tools/cli/src/local/process.rs", ["Identity"]),
     in_file!("login", released: 1, "tools/cli/src/login/profile.rs", ["Profile"]),
     in_file!("map-record", released: 1, "tools/cli/src/services/map/record.rs", ["Record"]),
-    in_file!("csi-record", released: 1, "tools/csi/src/record.rs", ["Record"]),
+    in_file!("csi-record", released: 2, "tools/csi/src/record.rs", ["Record"]),
 ];
 
 /// `(file, type, why)`: what looks like stored data, but is not a format of Levee's. `*` stands for the whole file.

@@ -107,11 +107,11 @@ killed_first_start() {
     done
 }
 
-# Both versions of `levee` manage the cluster under load. What they create is compared at the end.
+# use_both_tools RELEASE: its `levee` and today's manage the cluster under load. Their data is compared at the end.
 use_both_tools() {
     local version name
     begin_load
-    for version in 0.2.0 "$TODAY"; do
+    for version in "$1" "$TODAY"; do
         name=mixed-$((++seed))
         must "$version" status
         must "$version" version
@@ -135,16 +135,16 @@ switch() {
     check_doctor
 }
 
-# rolling metas|nodes...
+# rolling RELEASE metas|nodes...
 rolling() {
-    local group daemons daemon
-    create_cluster 0.2.0
-    for group in "$@"; do
+    local release=$1 group daemons daemon
+    create_cluster "$release"
+    for group in "${@:2}"; do
         daemons=${NODES[*]}
         [ "$group" = nodes ] || daemons=$(metas_in_order | xargs)
         for daemon in $daemons; do
             switch "$TODAY" "$daemon"
-            [[ $daemons != "$daemon "* ]] || use_both_tools
+            [[ $daemons != "$daemon "* ]] || use_both_tools "$release"
         done
     done
     compare_data
@@ -160,7 +160,7 @@ going_back() {
     # What a leader of today's version writes must be readable by 0.2.0.
     must "$TODAY" meta lead "${first#meta-}"
     switch "$TODAY" node-1
-    use_both_tools
+    use_both_tools 0.2.0
     switch 0.2.0 node-1
     switch 0.2.0 "$second"
     switch 0.2.0 "$first"
@@ -174,5 +174,15 @@ going_back() {
     must "$TODAY" down meta-3
     ! with 0.2.0 up --detach --timeout 10s meta-3 >"$FILES/output" 2>&1 || die '0.2.0 started at a later level'
     start "$TODAY" meta-3
+    compare_data
+}
+
+# going_back_after_upgrade RELEASE: for a release with today's level and features.
+going_back_after_upgrade() {
+    local daemon
+    create_cluster "$1"
+    restart_under_load "$TODAY" "${METAS[@]}" "${NODES[@]}"
+    use_both_tools "$1"
+    for daemon in "${NODES[@]}" "${METAS[@]}"; do switch "$1" "$daemon"; done
     compare_data
 }
