@@ -5,7 +5,10 @@
 
 use super::*;
 
-const RELEASES: [&str; 1] = [include_str!("../../../tests/compatibility/releases/0.2.0/frames.txt")];
+const RELEASES: [&str; 2] = [
+    include_str!("../../../tests/compatibility/releases/0.2.0/frames.txt"),
+    include_str!("../../../tests/compatibility/releases/0.3.0/frames.txt"),
+];
 
 fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -22,27 +25,39 @@ fn line(direction: &str, kind: u16, status: Status, meta: &[u8], data_len: usize
 }
 
 fn all_requests() -> Vec<(Request, usize)> {
-    requests().into_iter().chain(version_requests().into_iter().map(|request| (request, 0))).collect()
+    let after_version_2 = [
+        Request::Hello(Hello { versions: Versions { oldest: 2, newest: 4 }, ..hello() }),
+        Request::Create { target: target(), adopted: true, index: Some(5) },
+    ];
+    requests()
+        .into_iter()
+        .chain(version_requests().into_iter().chain(after_version_2).map(|request| (request, 0)))
+        .collect()
 }
 
 fn all_replies() -> Vec<(u16, Reply, usize)> {
     let errors = (1..100).filter_map(Status::from_code).map(|status| (kind::WRITE, Reply::error(status, "why"), 0));
     let restoring = (kind::READ_RESTORING, Reply::read(vec![entry(1)]), BLOCK_SIZE);
-    replies().into_iter().chain([restoring]).chain(errors).collect()
+    let shards = Some(FencedShards { here: 2, total: 5 });
+    let after_version_2 = [
+        (kind::HELLO, Reply::Hello { max_requests: 1, max_bytes: 2, ticket: Ticket(3), version: 4 }, 0),
+        (kind::FENCE, Reply::Fenced { disks: vec![DiskId(1), DiskId(2)], gaps: vec![DiskId(2)], shards }, 0),
+    ];
+    replies().into_iter().chain([restoring]).chain(errors).chain(after_version_2).collect()
 }
 
-/// Hellos and their responses are listed without extensions, which every release skips.
+/// The hello of version 2 and its response are listed without extensions, as release 0.2.0 sends them.
 fn frames() -> Vec<String> {
     let request = |(request, data_len): (Request, usize)| {
         let mut meta = vec![];
         request.encode(&mut meta);
-        meta.truncate(if request.kind() == HELLO { 44 } else { usize::MAX });
+        meta.truncate(if request == Request::Hello(hello()) { BARE_HELLO_LEN } else { usize::MAX });
         line("request", request.kind(), Status::Ok, &meta, data_len)
     };
     let reply = |(kind, reply, data_len): (u16, Reply, usize)| {
         let mut meta = vec![];
         reply.encode(&mut meta);
-        meta.truncate(if kind == HELLO { 16 } else { usize::MAX });
+        meta.truncate(if matches!(reply, Reply::Hello { version: 2, .. }) { 16 } else { usize::MAX });
         line("response", kind | REPLY_BIT, reply.status(), &meta, data_len)
     };
     let grant = line("grant", GRANT, Status::Ok, b"signed", 0);

@@ -16,7 +16,14 @@ use std::time::{Duration, Instant};
 /// Only a run that fails waits so long.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
-const LOAD_TIME: Duration = Duration::from_millis(200);
+const LOAD_REQUESTS: u64 = 64;
+/// For the secured cluster.
+const FLEET: &str = r#"[[cluster]]
+name = "east"
+meta = ["https://127.0.0.1:{port}"]
+token-file = "levee-data/admin.token"
+labels = { region = "eu" }
+"#;
 /// Fields that come and go with load, repair and heartbeats. The OpenAPI documents have them, except for `slowest`.
 const VOLATILE: [&str; 8] = ["attachment", "hot", "job", "rdma_links", "remark", "since", "slowest", "tcp_links"];
 /// A metric that has samples only now and then.
@@ -33,7 +40,7 @@ pub fn run(programs: &Path, release: Option<&str>) -> Run {
     let cluster = Cluster::start(programs, release);
     let document = |name| Some((name, cluster.meta().get(&format!("/v1/{name}")).ok()?));
     let documents = openapi::DOCUMENTS.into_iter().filter_map(document).collect();
-    let (mut facts, mut since) = (Facts::new(), "0.0.0");
+    let (mut facts, mut since, mut loaded) = (Facts::new(), "0.0.0", None);
     for line in include_str!("steps.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(version) = line.strip_prefix("since ") {
             since = version;
@@ -41,7 +48,8 @@ pub fn run(programs: &Path, release: Option<&str>) -> Run {
         }
         let (unable, step) = line.strip_prefix("not ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", line));
         if release.is_none_or(|version| version != unable && numbers(version) >= numbers(since)) {
-            facts.extend(cluster.step(step));
+            loaded = step.strip_prefix("load ").or(loaded.filter(|_| step.contains(" until ")));
+            facts.extend(cluster.step(step, loaded));
         }
     }
     Run { facts, documents }
@@ -84,6 +92,7 @@ impl<'a> Cluster<'a> {
         let cluster = Cluster { levee, release, dir: dir_of(ports.base), ports };
         fs::create_dir_all(cluster.dir.join("disks")).unwrap();
         fs::write(cluster.dir.join("data"), vec![7; 1 << 16]).unwrap();
+        fs::write(cluster.dir.join("fleet.toml"), cluster.expand(FLEET)).unwrap();
         let open = if release == Some("0.1.0") { "" } else { " --insecure --allow-format {dir}/disks" };
         let up = format!("levee up --detach --nodes 2 --disk-size 8G --base-port {{port}}{open}");
         let output = cluster.command(&up).output().unwrap();
@@ -99,7 +108,8 @@ impl<'a> Cluster<'a> {
         text.replace("{dir}", self.dir.to_str().unwrap()).replace("{port}", &self.ports.base.to_string())
     }
 
-    fn step(&self, line: &str) -> Facts {
+    /// `loaded`: the volume whose load the step waits to see. Rates cover only recent requests, so it is repeated.
+    fn step(&self, line: &str, loaded: Option<&str>) -> Facts {
         let (step, awaited) = line.split_once(" until ").unwrap_or((line, ""));
         let begun = Instant::now();
         loop {
@@ -115,12 +125,15 @@ impl<'a> Cluster<'a> {
                 return facts;
             }
             std::thread::sleep(POLL);
+            if let Some(volume) = loaded {
+                self.load(volume);
+            }
         }
     }
 
     fn load(&self, volume: &str) -> Facts {
         let socket = self.dir.join(format!("levee-data/run/{volume}.sock"));
-        let (pattern, until, area) = (Pattern::Randrw, Until::Elapsed(LOAD_TIME), Some(1 << 16));
+        let (pattern, until, area) = (Pattern::Randrw, Until::Requests(LOAD_REQUESTS), Some(1 << 16));
         let done =
             load::run(&LoadOptions { socket, pattern, block: 4096, depth: 1, queues: 1, rate: None, until, area });
         done.iter().map(|_| format!("load {volume} | is served at run/{volume}.sock")).collect()

@@ -49,6 +49,7 @@ pub fn compare(cluster: &Cluster, disks: &[Disk]) {
     in_parallel(families, |family| family.iter().for_each(|disk| compare_export(cluster, disk)));
 }
 
+/// This also checks the parity of packs.
 pub fn verify_copies(cluster: &Cluster, disks: &[Disk]) {
     cluster.wait_until_healthy();
     in_parallel(volumes(disks), |volume| {

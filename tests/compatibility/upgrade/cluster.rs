@@ -21,16 +21,22 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Cluster {
     /// The top directory of the archive.
     pub root: PathBuf,
-    _lock: TcpListener,
+    /// Of the cluster's directory in `root`.
+    pub name: &'static str,
+    base_port: u16,
+    /// The first cluster of a fixture holds the ports, and owns all of `root`.
+    lock: Option<TcpListener>,
 }
 
 impl Cluster {
     pub fn unpack(archive: &Path) -> Cluster {
         let layout = Ran::of(Command::new("tar").arg("-xOJf").arg(archive).arg("cluster/cluster.json")).expect(0);
-        let base_port = layout.json()["base_port"].as_u64().unwrap();
+        let base_port = u16::try_from(layout.json()["base_port"].as_u64().unwrap()).unwrap();
         let cluster = Cluster {
             root: Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("u{base_port}")),
-            _lock: lock(base_port + u64::from(LOCK_PORT_OFFSET)),
+            name: "cluster",
+            base_port,
+            lock: Some(lock(base_port + LOCK_PORT_OFFSET)),
         };
         cluster.destroy();
         std::fs::create_dir_all(&cluster.root).unwrap();
@@ -39,8 +45,26 @@ impl Cluster {
         cluster
     }
 
+    /// The second site of the same fixture.
+    pub fn standby(&self) -> Cluster {
+        Cluster { root: self.root.clone(), name: "standby", base_port: self.base_port, lock: None }
+    }
+
+    pub fn dir(&self) -> PathBuf {
+        self.root.join(self.name)
+    }
+
+    /// The offset counts from the fixture's base port, at both sites.
+    pub fn address(&self, port_offset: u16) -> String {
+        format!("127.0.0.1:{}", self.base_port + port_offset)
+    }
+
+    pub fn up(&self) {
+        self.ok(&["up", "--detach", "--timeout", "2m"]);
+    }
+
     pub fn start(&self) {
-        self.ok(&["up", "--detach"]);
+        self.up();
         self.wait_until_healthy();
     }
 
@@ -60,7 +84,7 @@ impl Cluster {
 
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = levee(built(), Path::new(env!("CARGO_TARGET_TMPDIR")));
-        command.arg("--dir").arg(self.root.join("cluster")).args(args).stdin(Stdio::null());
+        command.arg("--dir").arg(self.dir()).args(args).stdin(Stdio::null());
         command
     }
 
@@ -78,7 +102,7 @@ impl Cluster {
     }
 
     fn print_logs(&self) {
-        for log in std::fs::read_dir(self.root.join("cluster/log")).into_iter().flatten().flatten() {
+        for log in std::fs::read_dir(self.dir().join("log")).into_iter().flatten().flatten() {
             let text = std::fs::read_to_string(log.path()).unwrap_or_default();
             let lines: Vec<_> = text.lines().collect();
             eprintln!("--- {}\n{}", log.path().display(), lines[lines.len().saturating_sub(20)..].join("\n"));
@@ -86,10 +110,11 @@ impl Cluster {
     }
 
     fn destroy(&self) {
-        for daemon in levee_harness::process::daemons_of(&self.root).unwrap_or_default() {
+        let owned = if self.lock.is_some() { self.root.clone() } else { self.dir() };
+        for daemon in levee_harness::process::daemons_of(&owned).unwrap_or_default() {
             let _ = daemon.kill_and_wait();
         }
-        let _ = std::fs::remove_dir_all(&self.root);
+        let _ = std::fs::remove_dir_all(owned);
     }
 }
 
@@ -102,7 +127,16 @@ impl Drop for Cluster {
     }
 }
 
-fn lock(port: u64) -> TcpListener {
+#[track_caller]
+pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn lock(port: u16) -> TcpListener {
     let begun = Instant::now();
     loop {
         match TcpListener::bind(format!("127.0.0.1:{port}")) {

@@ -31,6 +31,19 @@ pub struct Setting {
     pub value: Value,
 }
 
+pub struct Iscsi {
+    pub volume: String,
+    /// The input of `scsi.py`, and its output with the release's target.
+    pub logins: PathBuf,
+    pub responses: PathBuf,
+}
+
+pub struct MetaBackup {
+    pub cluster_id: String,
+    /// The options that name the repository and its key.
+    pub options: [String; 4],
+}
+
 #[derive(Default)]
 pub struct Contents {
     pub disks: Vec<Disk>,
@@ -43,6 +56,14 @@ pub struct Contents {
     /// Token files, and the only volume that each may see.
     pub tokens: Vec<(String, String)>,
     pub settings: Vec<Setting>,
+    /// A replication group, and the bytes that were written after its newest recovery point.
+    pub group: Option<(String, u64)>,
+    /// The group's volumes, as the primary has them.
+    pub replicated: Vec<Disk>,
+    /// The same at that recovery point.
+    pub point: Vec<Disk>,
+    pub iscsi: Option<Iscsi>,
+    pub meta_backup: Option<MetaBackup>,
 }
 
 impl Contents {
@@ -70,6 +91,19 @@ impl Contents {
                 ["setting", command, pointer, value] => {
                     let value = serde_json::from_str(value).unwrap();
                     all.settings.push(Setting { command: command.into(), pointer: pointer.into(), value });
+                }
+                ["group", name, unsent_bytes] => all.group = Some((name.into(), unsent_bytes.parse().unwrap())),
+                ["replicated", name, model, point] => {
+                    all.replicated.push(disk(Kind::Volume, name, model));
+                    all.point.push(disk(Kind::Volume, name, point));
+                }
+                ["iscsi", volume, logins, responses] => {
+                    let (logins, responses) = (root.join(logins), root.join(responses));
+                    all.iscsi = Some(Iscsi { volume: volume.into(), logins, responses });
+                }
+                ["meta-backup", cluster_id, repository, key] => {
+                    let options = ["--repository".into(), path(repository), "--key-file".into(), path(key)];
+                    all.meta_backup = Some(MetaBackup { cluster_id: cluster_id.into(), options });
                 }
                 _ => panic!("unknown line in the fixture's contents: {line}"),
             }

@@ -5,6 +5,8 @@
 mod checks;
 mod cluster;
 mod contents;
+mod recovery;
+mod services;
 
 use cluster::Cluster;
 use contents::Contents;
@@ -18,6 +20,8 @@ const FIXTURES: &[(&str, &str)] = &[
     ("0.1.0/killed.tar.xz", "7f87805fe786032ea3bd88a6d60b0a6cfabe96875da70e29f94077df58e24d03"),
     ("0.2.0/clean.tar.xz", "5f4def9d43ed1aa5b7f381a7606e8d77fcd2c1d2e0267443bc3affd789766265"),
     ("0.2.0/killed.tar.xz", "8e9afcc375471a8fbd9e8f8b6780db8d61297dfefde33ceee5455102491ea627"),
+    ("0.3.0/clean.tar.xz", "1f45a8b30442e785895aed8da7c247ca2d05d22608d92e08e8cad7ef46beb01e"),
+    ("0.3.0/killed.tar.xz", "2ed9d291ff5d15dd8c3a9ab75a8171dd1adf8c51765bfcdd57fde54221c4350f"),
 ];
 
 fn releases() -> PathBuf {
@@ -27,7 +31,10 @@ fn releases() -> PathBuf {
 fn opens_with_all_data(fixture: &str) {
     let cluster = Cluster::unpack(&releases().join(fixture));
     let contents = Contents::read(&cluster.root);
-    cluster.start();
+    cluster.up();
+    let _target = services::start_target(&cluster, &contents);
+    services::replication(&cluster, &contents);
+    cluster.wait_until_healthy();
 
     checks::attached_volumes(&cluster, &contents);
     checks::settings_and_tokens(&cluster, &contents);
@@ -37,12 +44,26 @@ fn opens_with_all_data(fixture: &str) {
     checks::verify_copies(&cluster, &disks);
     checks::restore_backups(&cluster, &contents);
     checks::import_diffs(&cluster, &contents);
+    services::iscsi(&cluster, &contents);
 
     checks::write(&cluster, &disks);
     cluster.ok(&["down"]);
     cluster.start();
     checks::compare(&cluster, &disks);
     cluster.wait_until_healthy();
+}
+
+fn recovers_from_its_metadata_backup(fixture: &str) {
+    let cluster = Cluster::unpack(&releases().join(fixture));
+    let contents = Contents::read(&cluster.root);
+    recovery::recover(&cluster, contents.meta_backup.as_ref().expect("a metadata backup"));
+
+    checks::settings_and_tokens(&cluster, &contents);
+    checks::attached_volumes(&cluster, &contents);
+    checks::compare(&cluster, &[contents.disks.clone(), checks::undelete(&cluster, &contents)].concat());
+    services::confirm_initiators(&cluster, &contents);
+    let _target = services::start_target(&cluster, &contents);
+    services::iscsi(&cluster, &contents);
 }
 
 #[test]
@@ -63,6 +84,26 @@ fn release_0_2_0_stopped_cleanly() {
 #[test]
 fn release_0_2_0_killed() {
     opens_with_all_data("0.2.0/killed.tar.xz");
+}
+
+#[test]
+fn release_0_3_0_stopped_cleanly() {
+    opens_with_all_data("0.3.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_3_0_killed() {
+    opens_with_all_data("0.3.0/killed.tar.xz");
+}
+
+#[test]
+fn release_0_3_0_stopped_cleanly_and_recovered() {
+    recovers_from_its_metadata_backup("0.3.0/clean.tar.xz");
+}
+
+#[test]
+fn release_0_3_0_killed_and_recovered() {
+    recovers_from_its_metadata_backup("0.3.0/killed.tar.xz");
 }
 
 #[test]
