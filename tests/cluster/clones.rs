@@ -152,7 +152,8 @@ fn parents_stay_for_clones_until_these_are_gone_or_flattened() {
 
     // Nobody needs b's snapshot now, and then b is flattened with nobody there. All that a had is given back.
     cluster.ok(&["snapshot", "delete", "b@s"]);
-    let with_a = used(&cluster);
+    // The data of a, of b, and of the flattened c.
+    let with_a = used_after_writing(&cluster, (8 + 2 + 7) * MIB);
     cluster.ok(&["volume", "flatten", "b", "--timeout", "60s"]);
     assert!(exported(&cluster, "b") == b && exported(&cluster, "c") == c);
     cluster.verify_equal("b");

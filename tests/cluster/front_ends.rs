@@ -11,10 +11,9 @@ use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 const QEMU: &str = "qemu-system-x86_64";
-/// Long enough for many attempts to come back.
-const A_WHILE: Duration = Duration::from_secs(2);
-/// Longer than a socket takes to be closed.
-const A_MOMENT: Duration = Duration::from_millis(500);
+/// Parts of the reasons for which a gateway refuses a returning guest.
+const OTHER_WRITER: &str = "another user has written";
+const OTHER_CONTENT: &str = "the volume has changed";
 
 /// What a person is told.
 fn text(cluster: &Cluster, args: &[&str]) -> String {
@@ -62,11 +61,10 @@ fn a_volume_is_not_taken_from_its_guest() {
 
     // Whoever has served it on this host may have the socket for a moment more.
     let before = cluster.until("the socket is gone", |_| UnixListener::bind(&socket).ok());
-    let leaving = std::thread::spawn(move || {
-        std::thread::sleep(A_MOMENT);
-        drop(before);
-    });
+    // The listener closes once the new gateway has probed it.
+    let leaving = std::thread::spawn(move || drop(before.accept().unwrap()));
     assert_eq!(cluster.attach("vol", "node-2"), socket);
+    cluster.until("the probe of the socket", |_| leaving.is_finished().then_some(()));
     leaving.join().unwrap();
 }
 
@@ -87,11 +85,7 @@ fn a_guest_does_not_go_on_with_another_content() {
     cluster.ok(&["volume", "detach", "vol", "--force"]);
     cluster.ok(&["snapshot", "rollback", "vol@s"]);
     let socket = cluster.attach("vol", "node-1");
-    let why = cluster.until("the refusal is reported", |c| {
-        // The guest reconnects only while it tries to write.
-        assert!(!guest.try_write(A_WHILE), "it wrote to an older content");
-        front_end(c)["last_refusal"].as_str().map(String::from)
-    });
+    let why = assert_refused(&cluster, &mut guest, OTHER_CONTENT);
     assert!(why.contains("rolled back") && why.contains("restart the guest"), "{why}");
     let log = std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
     assert!(log.contains("rolled back"), "the log does not say why");
@@ -104,20 +98,21 @@ fn a_guest_does_not_go_on_with_another_content() {
     cluster.ok(&["volume", "delete", "vol"]);
     cluster.create("vol", &["--size", "64M"]);
     cluster.attach("vol", "node-1");
-    assert!(!guest.try_write(A_WHILE), "it wrote to another volume");
+    assert_refused(&cluster, &mut guest, OTHER_CONTENT);
     drop(guest);
     let mut other = Guest::connect(&socket);
     assert!(other.contents(MIB).iter().all(|byte| *byte == 0));
     other.close();
 }
 
-/// Waits until the volume's present gateway refuses the guest, which then has an unfinished write.
-fn assert_refused(cluster: &Cluster, guest: &mut Guest) {
+/// Waits until the volume's present gateway refuses the guest, which then has an unfinished write. Returns the reason.
+fn assert_refused(cluster: &Cluster, guest: &mut Guest, reason: &str) -> String {
     guest.begin_block(0);
     cluster.until("the former guest is refused", |cluster| {
-        assert!(guest.is_stuck_for(Duration::from_millis(20)), "it wrote over the data of another guest");
-        front_end(cluster)["last_refusal"].as_str().filter(|why| why.contains("another user has written")).map(drop)
-    });
+        // The guest reconnects only while it polls.
+        assert!(guest.is_stuck_for(Duration::from_millis(20)), "it wrote although {reason}");
+        front_end(cluster)["last_refusal"].as_str().filter(|why| why.contains(reason)).map(String::from)
+    })
 }
 
 #[test]
@@ -149,7 +144,7 @@ fn a_guest_is_refused_once_another_has_written() {
     cluster.ok(&["volume", "detach", "vol", "--force"]);
     cluster.up();
     cluster.attach("vol", "node-1");
-    assert_refused(&cluster, &mut first);
+    assert_refused(&cluster, &mut first, OTHER_WRITER);
     second.fill(0..MIB, 4);
 
     // No command at all: another guest comes first after a restart. Its write is known after the next restart.
@@ -157,9 +152,9 @@ fn a_guest_is_refused_once_another_has_written() {
     let mut third = Guest::connect(&socket);
     third.fill(0..MIB, 5);
     restart("node-1");
-    assert_refused(&cluster, &mut second);
+    assert_refused(&cluster, &mut second, OTHER_WRITER);
     restart("node-1");
-    assert_refused(&cluster, &mut reader);
+    assert_refused(&cluster, &mut reader, OTHER_WRITER);
     assert!(third.contents(MIB).iter().all(|byte| *byte == 5));
     third.close();
 }

@@ -215,7 +215,9 @@ fn a_rebalance_is_cancelled_and_goes_on_under_another_leader() {
 
 #[test]
 fn nothing_is_repaired_during_maintenance() {
-    let cluster = Cluster::start(&["--nodes", "4", "--disk-size", "1G", "--repair-after", "2"]);
+    let cluster = Cluster::start(&["--nodes", "5", "--disk-size", "1G", "--repair-after", "2"]);
+    // The control node gets no copies, so that its loss does not affect the volume.
+    cluster.ok(&["node", "drain", "node-5"]);
     cluster.create("vol", &["--size", "256M"]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     guest.write(0, 8 * MIB);
@@ -227,8 +229,9 @@ fn nothing_is_repaired_during_maintenance() {
         let nodes = c.ok(&["node", "list"]);
         nodes.as_array().unwrap().iter().any(|n| n["name"] == away && n["state"] == "down").then_some(())
     });
-    // Longer than silence is borne otherwise: had it counted, it would have by now.
-    std::thread::sleep(std::time::Duration::from_secs(6));
+    // The control node fails later, so without maintenance its disk would be declared dead second.
+    cluster.kill("node-5");
+    cluster.until("the loss of the control node", |c| (disk_of(c, "node-5")["state"] == "dead").then_some(()));
     assert_eq!(disk_of(&cluster, away)["state"], "in-service");
     let doctor = cluster.doctor().json();
     assert!(doctor["notes"].to_string().contains("maintenance"), "{doctor}");

@@ -16,6 +16,24 @@ fn until_limit(cluster: &Cluster, node: &str, volume: &str, holds: impl Fn(Optio
 }
 
 #[test]
+fn a_limit_delays_requests_until_it_is_lifted() {
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
+    cluster.ok(&["type", "create", "slow", "--bandwidth", "1M"]);
+    cluster.ok(&["type", "create", "free"]);
+    cluster.create("vol", &["--size", "64M", "--copies", "1", "--type", "slow"]);
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    until_limit(&cluster, "node-1", "vol", |limit| limit.is_some_and(|limit| limit <= MIB));
+    cluster.until("a delayed request", |c| {
+        guest.write(0, MIB / 2);
+        c.metric_values("node-1").remove("levee_volume_throttled_requests_total{volume=\"vol\"}").filter(|n| *n > 0.0)
+    });
+    cluster.ok(&["volume", "retype", "vol", "free"]);
+    until_limit(&cluster, "node-1", "vol", |limit| limit.is_none());
+    guest.check(0, MIB / 2);
+    guest.close();
+}
+
+#[test]
 fn limits_of_types_and_projects_change_under_a_guest() {
     let cluster = Cluster::start(&["--disk-size", "1G"]);
     let levee = |line: &str| cluster.ok(&line.split(' ').collect::<Vec<_>>());

@@ -1,7 +1,7 @@
 //! Snapshots that are attached for reading.
 
 use crate::cluster::Cluster;
-use crate::snapshots::{exported, used};
+use crate::snapshots::{exported, used, used_after_writing};
 use levee_frontend::Operation;
 use levee_harness::guest::Guest;
 use serde_json::{Value, json};
@@ -37,7 +37,8 @@ fn delete_snapshot(cluster: &Cluster) {
         let disks = c.ok(&["disk", "list"]);
         (is_whole && disks.as_array().unwrap().iter().all(|d| d["used"].is_u64())).then_some(())
     });
-    let before = used(cluster);
+    // The data of the snapshot, and what was written after it.
+    let before = used_after_writing(cluster, (4 + 6) * MIB + 512);
     cluster.ok(&["snapshot", "delete", "vol@s"]);
     let line = cluster.refused(&["volume", "attach", "vol@s"], 1);
     assert!(line.contains("no snapshot 's'"), "{line}");

@@ -8,6 +8,8 @@ use std::ops::Range;
 
 const MIB: u64 = 1 << 20;
 const COPIES: u64 = 3;
+/// Stands for the usage of a disk that has not reported yet.
+const UNREPORTED: u64 = u64::MAX / 16;
 
 /// All bytes of a volume that is not in use.
 pub fn exported(cluster: &Cluster, volume: &str) -> Vec<u8> {
@@ -48,13 +50,13 @@ fn patched(from: &[u8], to: &[u8], parts: &[Range<u64>]) -> Vec<u8> {
 /// Bytes that the disks hold, all copies counted.
 pub fn used(cluster: &Cluster) -> u64 {
     let disks = cluster.ok(&["disk", "list"]);
-    disks.as_array().unwrap().iter().map(|d| d["used"].as_u64().unwrap_or(u64::MAX / 16)).sum()
+    disks.as_array().unwrap().iter().map(|d| d["used"].as_u64().unwrap_or(UNREPORTED)).sum()
 }
 
 /// The same, once heartbeats have reported all copies of `written` bytes. Disks store whole blocks.
 pub fn used_after_writing(cluster: &Cluster, written: u64) -> u64 {
     let least = COPIES * written.next_multiple_of(BLOCK as u64);
-    cluster.until("the written data is reported", |c| Some(used(c)).filter(|bytes| *bytes >= least))
+    cluster.until("the written data is reported", |c| Some(used(c)).filter(|bytes| (least..UNREPORTED).contains(bytes)))
 }
 
 /// Connects to a volume for a moment.
@@ -92,7 +94,8 @@ fn snapshots_under_load_each_show_one_moment() {
     }
 
     // The middle one goes, under load, and takes along what only it had.
-    let full = used(&cluster);
+    // Each of the four versions has its own data, of which discards remove about 1/32.
+    let full = used_after_writing(&cluster, 4 * (REACH - REACH / 16));
     cluster.ok(&["snapshot", "delete", "vol@b"]);
     tide.progress(ROUND);
     cluster.until("the space of a snapshot comes back", |c| (used(c) + COPIES * 8 * MIB < full).then_some(()));

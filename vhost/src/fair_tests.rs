@@ -69,11 +69,14 @@ impl Work for Bytes {
     }
 }
 
-/// Lets as many turns pass as anything here takes.
+/// Waits until no further turn is scheduled, so every piece that has room has begun.
 async fn settle() {
-    for _ in 0..200 {
-        sleep(Duration::from_micros(10)).await;
-    }
+    until(|| CORE.with(|core| core.begun.get() < TURN_BYTES / 4)).await;
+}
+
+/// Waits until the cached count of active volumes has expired.
+async fn expire_count() {
+    until(|| CORE.with(|core| core.users.get().is_none_or(|(at, _)| clock::now() >= at + COUNTED))).await;
 }
 
 fn budget(volume: u64, all: u64) -> Budget {
@@ -122,7 +125,7 @@ fn a_neighbour_finds_room_and_gets_equal_turns() {
         assert_eq!(flood.begun(), 64 * PIECE_LEN, "alone, it has all of its budget");
         let small = Bytes::submit(&quiet, Lane::Read, 4096);
         assert_eq!(small.begun(), 4096);
-        sleep(2 * COUNTED).await;
+        expire_count().await;
         while flood.begun() > CONTESTED_WINDOW / 2 {
             let before = flood.begun();
             flood.done();
@@ -174,7 +177,7 @@ fn time_is_owed_only_while_others_are_used() {
         let (loud, quiet) = (Share::new(budget(1, 10)), Share::new(budget(1, 10)));
         loud.charge(1000, 1 << 20);
         assert_eq!(loud.pause(), None);
-        sleep(2 * COUNTED).await;
+        expire_count().await;
         Bytes::submit(&quiet, Lane::Read, 512);
         loud.charge(1000, 1 << 20);
         assert!(loud.pause().is_some_and(|pause| pause > MAX_OWED));
@@ -242,7 +245,7 @@ fn a_greater_weight_counts_only_while_its_volume_competes() {
         let begin = |share, lane, count| (0..count).filter(|_| Bytes::submit(share, lane, 512).has_begun()).count();
         assert_eq!((begin(&heavy, Lane::Read, 1), begin(&light, Lane::Read, 64)), (1, 64));
         assert_eq!(begin(&heavy, Lane::Write, 64), 64);
-        sleep(2 * COUNTED).await;
+        expire_count().await;
         assert_eq!(begin(&light, Lane::Write, 64) as u64, WEIGHTED_DEPTH / 4);
     });
 }

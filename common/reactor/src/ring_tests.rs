@@ -204,13 +204,20 @@ fn an_event_that_never_blocks_is_waited_for_as_well() {
             let file = Rc::new(event.as_fd().try_clone_to_owned().unwrap());
             let (told, waits) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
             let (tell, begun) = (told.clone(), waits.clone());
+            let (same_ring, same_file) = (ring.clone(), file.clone());
             let waiter = spawn_local(async move {
                 begun.set(true);
                 ring.counted(&file).await.unwrap();
                 assert!(tell.get(), "nobody has written to it yet");
             });
-            glommio::timer::sleep(Duration::from_millis(5)).await;
-            assert!(waits.get());
+            while !waits.get() {
+                turn().await;
+            }
+            // A premature completion would reach the waiter before these later operations have completed.
+            for _ in 0..3 {
+                same_ring.ready(&same_file, true).await.unwrap();
+                turn().await;
+            }
             told.set(true);
             event.write(1).unwrap();
             waiter.await;

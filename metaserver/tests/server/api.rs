@@ -4,7 +4,6 @@ use crate::common::*;
 use levee_proto::api::*;
 use levee_proto::*;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 /// Nodes that send no heartbeats stay up, however slow the machine is.
 const PATIENT: [&str; 2] = ["--down-after", "3600"];
@@ -245,8 +244,9 @@ async fn an_intent_is_waited_for_and_deletions_are_confirmed() {
         let (c, path) = (c.clone(), intent_path(first.revision, MAX_WAIT_MS));
         async move { c.get::<Intent>(&path).await.unwrap() }
     });
-    // Whether it is waiting by now or not, it must see the change.
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    // A later poll expires while this one still waits.
+    assert_eq!(c.get::<Intent>(&intent_path(first.revision, 50)).await.unwrap(), first);
+    assert!(!poll.is_finished(), "the poll returned without a change");
     let at = c.attach("v", None).await.unwrap().attachment.unwrap();
     let woken = poll.await.unwrap();
     assert_eq!(woken.attach[0].attachment, at.attachment);

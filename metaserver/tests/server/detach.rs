@@ -2,7 +2,6 @@
 
 use crate::common::*;
 use levee_proto::api::*;
-use std::time::Duration;
 
 #[tokio::test]
 async fn detaching_waits_to_hear_whether_a_guest_is_connected() {
@@ -16,7 +15,10 @@ async fn detaching_waits_to_hear_whether_a_guest_is_connected() {
         let front_end = FrontEndReport { connected, ..FrontEndReport::default() };
         let volumes = vec![VolumeReport { front_end, ..well(opened.id, opened.epoch) }];
         let report_late = async {
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            // A detach that did not wait would need one commit, and so would complete before these.
+            for i in 0..5 {
+                c.create(&format!("{name}-{i}"), 1).await.unwrap();
+            }
             c.beat(node, &Heartbeat { volumes, ..heartbeat(11) }).await.unwrap();
         };
         let (detached, ()) = tokio::join!(c.detach(name), report_late);

@@ -1,6 +1,7 @@
 //! Members that come, go, move, and lose their folders.
 
 use crate::common::*;
+use levee_meta_state::State;
 use levee_proto::api::*;
 use nix::sys::signal::Signal;
 
@@ -32,14 +33,18 @@ async fn register(c: &Client) {
     patiently("registering a node", async || c.post::<Registered>("/v1/nodes", &request).await.ok()).await;
 }
 
-async fn pinned(c: &Client) {
-    // Folders are noted at level 2 within a second; the members' list tells of the level only.
-    patiently("noting folders", async || {
-        let now = c.get::<Members>("/v1/members").await.ok()?;
-        (now.level >= 2 && now.members.iter().all(|m| m.alive)).then_some(())
-    })
-    .await;
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+/// Waits until every member has recorded the data directories of all. Only a metadata backup exposes them.
+async fn pinned(group: &Group) {
+    for member in &group.members {
+        patiently("recording the data directories", async || {
+            let response = group.http.post(format!("{}/v1/meta-backup", member.url)).send().await.ok()?;
+            let file = response.error_for_status().ok()?.bytes().await.ok()?;
+            let (_, compressed) = levee_proto::meta_backup::parse(&file).unwrap();
+            let state = State::load(zstd::decode_all(compressed).unwrap().as_slice()).unwrap();
+            (1..=group.members.len() as u64).all(|id| state.member_folder(id).is_some()).then_some(())
+        })
+        .await;
+    }
 }
 
 #[tokio::test]
@@ -107,7 +112,7 @@ async fn a_member_that_lost_its_folder_counts_for_nothing_until_it_is_replaced()
     let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
     let c = group.client(0);
     register(&c).await;
-    pinned(&c).await;
+    pinned(&group).await;
     // Each in turn, so that the leader is among them, and the one that sets a new group up.
     for lost in 0..3 {
         group.members[lost].kill();
@@ -140,7 +145,7 @@ async fn an_empty_member_does_not_bring_a_minority_to_a_majority() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
     register(&c).await;
-    pinned(&c).await;
+    pinned(&group).await;
     let leader = usize::try_from(members(&c).await.leader).unwrap() - 1;
     let (lost, gone) = ((leader + 1) % 3, (leader + 2) % 3);
     group.members[lost].kill();
@@ -161,7 +166,7 @@ async fn a_member_that_moved_is_found() {
     let mut group = Group::start(3, &[]).await;
     let c = group.client(0);
     register(&c).await;
-    pinned(&c).await;
+    pinned(&group).await;
     let elsewhere = Member::joining(&group, 9, &[]);
     let address = elsewhere.url.trim_start_matches("http://").to_string();
     group.members[2].kill();
