@@ -241,8 +241,12 @@ fn every_mutant_is_found() {
     let mut missed = vec![];
     for mutant in MUTANTS {
         MUTANT.set(mutant);
-        match (0..parameter("MUTANT_SEEDS", 1000)).find_map(|seed| simulate(seed).err()) {
-            Some(violation) => println!("{mutant}: {violation}"),
+        match (0..parameter("MUTANT_SEEDS", 1000)).find_map(|seed| Some((seed, simulate(seed).err()?))) {
+            Some((seed, violation)) => {
+                println!("{mutant}: {violation}");
+                MUTANT.set("");
+                assert!(simulate(seed).is_ok(), "seed {seed} also fails without the mutant");
+            }
             None => missed.push(mutant),
         }
     }

@@ -186,6 +186,8 @@ fn no_write_lands_late() {
 fn every_mutant_is_found() {
     for mutant in MUTANTS {
         MUTANT.set(mutant);
-        assert!((0..300).any(|seed| simulate(seed).is_err()), "{mutant}");
+        let seed = (0..300).find(|seed| simulate(*seed).is_err()).expect(mutant);
+        MUTANT.set("");
+        assert!(simulate(seed).is_ok(), "seed {seed} also fails without the mutant");
     }
 }
