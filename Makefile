@@ -6,13 +6,9 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 BIN := $(TARGET)/release
 # With RDMA where its libraries are. Looked at when it is used: `deps` may just have installed them.
 FEATURES = $(shell tools/dev/features)
-# The simulator and the core with what it looks for in the code: see common/probe/src/lib.rs. Always both, so that they
-# are built once.
-MARKED := -p levee-core -p levee-sim --features levee-core/mutants,levee-sim/mutants
-# Examples are none: `lint` looks at them.
-MARKED_TESTS := $(MARKED) --lib --bins --tests
-SIM := MIMALLOC_PURGE_DELAY=-1 $(BIN)/levee-sim
-OTHER_TESTS = --workspace --exclude levee-core --exclude levee-sim $(FEATURES)
+SIM := MIMALLOC_PURGE_DELAY=-1 $(TARGET)/sim/levee-sim
+# An interrupted campaign resumes from its record there.
+CAMPAIGN = --seeds $(SEEDS) --from $(FROM) --progress $(TARGET)/campaigns
 
 # The ports stay reserved until the recipe's shell ends.
 FREE_PORTS := --base-port $$(tests/e2e/framework/reserve-ports $$$$)
@@ -21,7 +17,14 @@ FREE_PORTS := --base-port $$(tests/e2e/framework/reserve-ports $$$$)
 SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
 
 # Parameter of `make e2e` and `make bench`: the one test or benchmark to run.
+# For `make test` and `make test-full`: subjects, separated by commas. A wrong one lists the right ones.
 ONLY ?=
+# Parameter of `make test-full`: when to skip the steps that an unfinished run has passed: never, unchanged (if the
+# sources are) or always.
+RESUME ?= unchanged
+# Parameters of `make quick`: a crate, such as core, and parts of the names of its tests.
+CRATE ?=
+FILTER ?=
 # Parameters of `make faults` and `make kill`: how many rounds, and the seed that fixes what happens in each.
 N ?= 200
 SEED ?= 1
@@ -34,10 +37,10 @@ SWEEP ?=
 PEERS ?=
 # Parameter of `make bench` (3 if empty) and of `make bench-failover` (100): how often it is all done.
 ROUNDS ?=
-# Parameter of `make bench`: RELEASE=0.2.0 measures the programs of that release, and writes target/bench/0.2.0.json.
+# Parameter of `make bench`: RELEASE=0.3.0 measures the programs of that release, and writes target/bench/0.3.0.json.
 RELEASE ?=
 # Parameter of `make bench`: a release, or a directory of programs, that takes part in the same rounds; none if empty.
-BASELINE ?= $(if $(RELEASE),,0.2.0)
+BASELINE ?= $(if $(RELEASE),,0.3.0)
 # Parameters of `make bench`: workloads or groups, separated by commas (`levee-bench suite --help` lists them), and
 # whether the timeline of failures is measured (TIMELINE=0 skips it).
 WORKLOADS ?= default
@@ -57,21 +60,21 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help help-all build demo check test lint e2e sim model mutants faults fuzz bench deb docs clean
+.PHONY: help help-all build demo quick check test test-full lint e2e sim model mutants faults fuzz bench deb docs clean
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.*\#\# \(.*\)/\1|\2/p' $(1) | awk -F '|' '{ printf "  %-$(2)s %s\n", $$1, $$2 }'
 
 help: ## This list; `make help-all` adds single benchmarks, long campaigns and steps
 	@echo "Levee: replicated block storage for virtual machines. Targets:"
-	@$(call LIST,Makefile,8)
+	@$(call LIST,Makefile,9)
 
 help-all:
 	@$(call LIST,$(MAKEFILE_LIST),16)
 	@echo "The Makefile describes the parameters."
 
-# BUILT: it was just done.
+# Set BUILT=1 to skip the build.
 build: ## Build the daemons and the tools (target/release)
-	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim $(FEATURES))
+	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim --exclude levee-workspace $(FEATURES))
 
 # Unoptimized and without RDMA, which makes the build a third as long.
 demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
@@ -79,35 +82,35 @@ demo: ## Build the programs, kill daemons under a guest that writes, and check e
 	$(CARGO) build --no-default-features -p levee-tools -p levee-metaserver -p levee-dataplane
 	tests/e2e/demo/demo --unoptimized
 
+quick: deps-check ## Build and test one crate: CRATE=core, and optionally FILTER=part_of_a_name
+	@tools/dev/quick '$(CRATE)' $(FILTER)
+
 # If only Rust source has changed, the lints of scripts and dependencies have nothing new to read.
 CHANGED = $(shell git diff --name-only --no-renames HEAD; git ls-files --others --exclude-standard)
 check: ## Check format and lints, and test the crates that uncommitted changes affect: for use before each commit
 	@$(MAKE) --no-print-directory $(if $(filter-out %.rs,$(or $(CHANGED),none)),lint,format clippy)
-	@tools/dev/test-affected $(FEATURES)
+	@tools/dev/test-affected
 
-test: ## Everything a change must pass: format, lints, tests, a few faults, a short guest round
-	@tools/dev/test
+test: ## What every change must pass: one build, its lints, and a test of each feature
+	@tools/dev/test --only '$(ONLY)'
 
-lint: format deps ## Format, lints and the rules for dependencies, warnings being errors
-	@$(SHELLCHECK) $$(git grep --untracked -l '^#!/bin/bash' -- ':!*.rs' ':!*.md' ':!*.py') \
-		$$(git ls-files -co --exclude-standard '*.sh' ':!*/guest.d/*') tools/integrations/cinder/tests/host
-	@tools/dev/lint-python
-	@tools/dev/deny
-	@tools/dev/check-features
-	@$(MAKE) --no-print-directory clippy
+test-full: ## All tests, with the optimized programs; ONLY=SUBJECT selects, and an interrupted run resumes
+	@tools/dev/test --full --only '$(ONLY)' --resume '$(RESUME)'
+
+lint: format lint-sources clippy ## Format, lints and the rules for dependencies, warnings being errors
 
 e2e: build deps ## Run the end-to-end tests, or ONLY=NAME
 	tests/e2e/run $(if $(ONLY),--only $(ONLY))
 
 sim: levee-sim ## Simulate SEEDS clusters under faults, from seed FROM on
-	$(SIM) --seeds $(SEEDS) --from $(FROM)
+	$(SIM) $(CAMPAIGN)
 
-model: build ## Explore every execution of the protocol within larger bounds than `make test` does (tens of minutes)
+model: build ## Explore every execution of the protocol within larger bounds than the tests do (tens of minutes)
 	$(BIN)/levee-model check --large
 
-mutants: build $(if $(BUILT),,unit-build) ## Switch every rule off in turn: the simulator, the model or a test has to notice
-	$(BIN)/levee-model mutants
-	$(SIM) mutants $$(tools/dev/unit paths core $(MARKED_TESTS) | grep -E '/(levee_core|replication)-' | tac)
+mutants: $(if $(BUILT),,unit-build levee-sim) ## Switch every rule off in turn: the simulator, the model or a test has to notice
+	$(TARGET)/debug/levee-model mutants
+	$(SIM) mutants $$(tools/dev/unit paths | grep -E '/(levee_core|replication)-' | tac)
 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults \

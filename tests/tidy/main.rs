@@ -119,6 +119,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-cluster-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-compatibility-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-tidy", &[]),
+    ("levee-workspace", &[]),
     ("levee-perf", &["levee-client", "levee-faults", "levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-model", &[]),
 ];
@@ -127,7 +128,14 @@ const ARROWS: &[(&str, &[&str])] = &[
 const TEST_ARROWS: &[(&str, &[&str])] = &[
     // Disks that fail, and time that only passes when a test wants it to.
     ("levee-core", &["levee-testing"]),
-    ("levee-dataplane", &["levee-testing"]),
+    ("levee-dataplane", &["levee-test-support", "levee-testing"]),
+    // Finds the optimized programs in `make test-full`.
+    ("levee-metaserver", &["levee-test-support"]),
+    // Only for their features.
+    (
+        "levee-workspace",
+        &["levee-csi", "levee-dataplane", "levee-faults", "levee-metaserver", "levee-rdma", "levee-sim"],
+    ),
     // Its devices are tested with our own front end, too.
     ("levee-vhost", &["levee-frontend"]),
     // Its tests run it as those of real clusters do, and on ports that these leave free.
@@ -185,6 +193,9 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
     ("dataplane/core/src/shared/kept.rs", "HashSet"),
     // What cores share is tested with several.
     ("dataplane/core/src/shared/tests.rs", "std::thread"),
+    // These tests read stored logs and states.
+    ("metaserver/state/tests/state/golden.rs", "std::fs"),
+    ("metaserver/state/tests/state/released_log.rs", "std::fs"),
 ];
 
 /// Files that may contain `unsafe`, and what for.

@@ -4,10 +4,12 @@
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 TARGET=${CARGO_TARGET_DIR:-$ROOT/target}
-BIN=$TARGET/release
+BIN=${LEVEE_PROGRAMS:-$TARGET/release}
 GUEST_DIR=$TARGET/guest
 CARGO_DENY_VERSION=0.19.0
 CARGO_DENY=$TARGET/cargo-deny-$CARGO_DENY_VERSION/bin/cargo-deny
+NEXTEST_VERSION=0.9.132
+NEXTEST=$TARGET/cargo-nextest-$NEXTEST_VERSION/bin/cargo-nextest
 UV_VERSION=0.14.0
 
 # Python compiles each module once, and leaves nothing beside the sources. Without a cache, Cinder and pytest spend most
@@ -40,12 +42,6 @@ has_libclang() {
 
 # Debian keeps mkfs and its like where an ordinary user's PATH does not look.
 PATH=$PATH:/usr/sbin:/sbin
-
-# Of nextest's last run. A test that lacks a program says so and passes.
-list_skipped_tests() {
-    local report=$ROOT/target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
-    sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$report" | sort -u
-}
 
 # Milliseconds since some fixed moment, without starting a process.
 now_ms() {

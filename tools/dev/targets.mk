@@ -1,48 +1,61 @@
-# Steps of `make test`.
+# Steps of `make test` and `make test-full`.
 
-.PHONY: deps format clippy alone unit-build unit deb-check levee-sim unit-paths sim-backups sim-sites sim-fencing
+.PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build unit deb-check levee-sim \
+	guest-image unit-paths sim-backups sim-sites sim-fencing
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
 
+deps-check deps-test: deps-%:
+	@tools/dev/deps $*
+
+guest-image:
+	@tests/e2e/framework/guest/guest-image
+
 format:
 	$(CARGO) fmt --all --check
 
-clippy: deps
-	$(CARGO) clippy --release --workspace --all-targets $(FEATURES) -- -D warnings
+clippy: unit-build
+
+lint-sources: deps-check
+	@$(SHELLCHECK) $$(git grep --untracked -l '^#!/bin/bash' -- ':!*.rs' ':!*.md' ':!*.py') \
+		$$(git ls-files -co --exclude-standard '*.sh' ':!*/guest.d/*') tools/integrations/cinder/tests/host
+	@tools/dev/lint-python
+	@tools/dev/deny
+	@tools/dev/check-features
+
+runner-test:
+	PYTHONPATH=$(CURDIR)/tools/dev/tiers python3 -B -m unittest discover --start-directory tools/dev/tiers/tests
 
 # One command each: together they would get each other's features. No other step compiles them without RDMA.
-# With the options of `clippy`, cargo reuses its results wherever the features are the same.
 alone: ## Check that each of the three programs compiles alone, as `cargo install` compiles it
-	$(CARGO) clippy --locked --release -p levee-tools --no-default-features -- -D warnings
-	$(CARGO) clippy --locked --release -p levee-metaserver --no-default-features -- -D warnings
-	$(CARGO) clippy --locked --release -p levee-dataplane --no-default-features -- -D warnings
+	$(CARGO) clippy --locked -p levee-tools --no-default-features -- -D warnings
+	$(CARGO) clippy --locked -p levee-metaserver --no-default-features -- -D warnings
+	$(CARGO) clippy --locked -p levee-dataplane --no-default-features -- -D warnings
 
-unit-build:
-	tools/dev/unit build core $(MARKED_TESTS)
-	tools/dev/unit build others $(OTHER_TESTS)
+unit-build: deps-check
+	@tools/dev/unit build
 
-unit: $(if $(BUILT),,unit-build) ## The crates' own tests
-	MIMALLOC_PURGE_DELAY=-1 tools/dev/unit run core $(MARKED_TESTS)
-	tools/dev/unit run others $(OTHER_TESTS)
+unit: deps build $(if $(BUILT),,unit-build) ## All of the crates' own tests, with the optimized programs
+	LEVEE_PROGRAMS=$(abspath $(BIN)) tools/dev/unit run
 
 deb-check: build ## Build it twice, compare, read with lintian, install, upgrade and purge on an overlay
 	@packaging/debian/check
 
 sim-sites: levee-sim ## Simulate SEEDS pairs of clusters that replicate under faults, from seed FROM on
-	$(SIM) --sites --seeds $(SEEDS) --from $(FROM)
+	$(SIM) --sites $(CAMPAIGN)
 
 sim-fencing: levee-sim ## Simulate SEEDS shared volumes under preemptions and recoveries, from seed FROM on
-	$(SIM) --fencing --seeds $(SEEDS) --from $(FROM)
+	$(SIM) --fencing $(CAMPAIGN)
 
 sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
-	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --release -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
+	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --profile sim -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
 
 levee-sim:
-	$(CARGO) build --release -q $(MARKED)
+	$(CARGO) build --profile sim -q -p levee-sim --features mutants
 
 unit-paths: $(if $(BUILT),,unit-build)
-	@tools/dev/unit paths others $(OTHER_TESTS)
+	@tools/dev/unit paths
 
 e2e-%: build deps
 	tests/e2e/run --only $*

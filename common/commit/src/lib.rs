@@ -14,7 +14,8 @@ use std::process::Command;
 pub fn commit(_: TokenStream) -> TokenStream {
     let commit = git(&["rev-parse", "--short=8", "HEAD"]);
     // Including these files makes cargo watch them. The reflog grows with every commit and checkout.
-    let watched = ["HEAD", "logs/HEAD"].into_iter().filter_map(git_file);
+    let uses_git = std::env::var_os("LEVEE_COMMIT").is_none();
+    let watched = ["HEAD", "logs/HEAD"].into_iter().filter(|_| uses_git).filter_map(git_file);
     let includes: String = watched.map(|path| format!("const _: &[u8] = include_bytes!({path:?});")).collect();
     format!("{{ {includes} option_env!(\"LEVEE_COMMIT\").or({commit:?}) }}").parse().expect("a valid expression")
 }

@@ -36,9 +36,9 @@ pub fn isolate<'c>(command: &'c mut Command, folder: &Path) -> &'c mut Command {
     command.env("XDG_CONFIG_HOME", folder.join("config"))
 }
 
-/// The `levee` of this build.
+/// The `levee` under test: see [`program`].
 pub fn built() -> &'static Path {
-    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| find(&build_directory().unwrap(), "levee").unwrap());
+    static LEVEE: LazyLock<PathBuf> = LazyLock::new(|| program("levee").unwrap());
     &LEVEE
 }
 
@@ -50,9 +50,14 @@ pub fn program(name: &str) -> Result<PathBuf> {
     }
 }
 
+/// An example program of this build.
+pub fn example(name: &str) -> Result<PathBuf> {
+    find(&build_directory()?.join("examples"), name)
+}
+
 fn find(directory: &Path, name: &str) -> Result<PathBuf> {
     let path = directory.join(name);
-    ensure!(path.is_file(), "cannot find {}: run `make build` first", path.display());
+    ensure!(path.is_file(), "cannot find {}: build the workspace first", path.display());
     Ok(path)
 }
 

@@ -28,7 +28,7 @@ pub fn free_port() -> u16 {
 }
 
 pub fn stored(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_levee-stored"));
+    let mut command = Command::new(levee_test_support::command::program("levee-stored").unwrap());
     command.args(args).stdin(Stdio::null()).env_remove("LEVEE_CLUSTER").env_remove("RUST_LOG");
     command
 }

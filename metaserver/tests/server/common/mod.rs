@@ -23,7 +23,7 @@ use uuid::Uuid;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 pub fn metad(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_levee-metad"));
+    let mut command = Command::new(levee_test_support::command::program("levee-metad").unwrap());
     command.args(args).env_remove("RUST_LOG").stdin(Stdio::null());
     command
 }

@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn requests_stay_within_the_instruction_budget() {
-        let is_release = std::env::current_exe().unwrap().parent().unwrap().ends_with("release/deps");
+        let is_release = levee_harness::command::built().ends_with("release/levee");
         if !is_release || !cfg!(target_arch = "x86_64") {
             eprintln!("skipped: the instruction budget applies to release builds for x86-64");
             return;

@@ -24,7 +24,7 @@ impl Place {
         std::fs::create_dir(&bin).unwrap();
         // Links, not copies: a file that was just written cannot always be executed at once.
         std::fs::hard_link(built(), bin.join("levee")).unwrap();
-        let fake = built().with_file_name("examples").join("fake-daemon");
+        let fake = levee_test_support::command::example("fake-daemon").unwrap();
         for name in ["levee-metad", "levee-stored"] {
             std::fs::hard_link(&fake, bin.join(name)).unwrap_or_else(|e| panic!("{}: {e}", fake.display()));
         }

@@ -3,9 +3,4 @@
 pub mod http;
 pub mod script;
 
-pub use levee_test_support::command::{Ran, careful, levee};
-use std::path::Path;
-
-pub fn built() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_levee"))
-}
+pub use levee_test_support::command::{Ran, built, careful, levee};

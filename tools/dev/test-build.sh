@@ -1,0 +1,24 @@
+# The build that `make quick`, `make check`, `make test` and `make test-full` share; sourced after lib.sh, never run.
+
+PATH=$PATH:${NEXTEST%/*}
+export MIMALLOC_PURGE_DELAY=-1
+
+# test_cargo ARGUMENT...: runs a cargo command on that build. The arguments must select the crate levee-workspace.
+#
+# Clippy is the compiler, so linting needs no second pass. The commit is fixed, so committing recompiles nothing.
+test_cargo() {
+    local features
+    read -ra features <<<"$("$ROOT/tools/dev/features")"
+    RUSTC_WORKSPACE_WRAPPER=clippy-driver LEVEE_COMMIT=test-build \
+        cargo "$@" --features levee-workspace/mutants "${features[@]}"
+}
+
+# listing_skipped COMMAND...: runs a `nextest run`, then lists the tests that passed only because they cannot run here.
+listing_skipped() (
+    # Several runs go on at once, so each needs a report of its own.
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    printf '[profile.default.junit]\npath = "%s"\nstore-success-output = true\n' "$work/junit.xml" >"$work/config.toml"
+    "$@" --tool-config-file "levee:$work/config.toml"
+    sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$work/junit.xml" | sort -u
+)

@@ -1,0 +1,157 @@
+"""Runs a tier of tests. Each step writes its output to target/test/STEP.log, or to target/test-full/STEP.log."""
+
+import argparse
+import fcntl
+import os
+import re
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import catalog
+import scheduler
+from progress import Progress, digest_of_sources
+from scheduler import Outcome, Step
+
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
+TAIL_LINES = 60
+MAX_PANICS = 5
+
+
+class UsageError(Exception):
+    pass
+
+
+def select(steps: list[Step], only: str) -> list[Step]:
+    wanted = set(only.replace(",", " ").replace("_", "-").split())
+    subjects = {subject for step in steps for subject in step.subjects or {step.name}}
+    if unknown := wanted - subjects - {step.name for step in steps}:
+        raise UsageError(f"there is no subject '{min(unknown)}'; choose from: {' '.join(sorted(subjects))}")
+    return [step for step in steps if not wanted or wanted & {step.name, *step.subjects}]
+
+
+def read_log(logs: Path, step: str) -> str:
+    log = logs / f"{step}.log"
+    return log.read_text(errors="replace") if log.exists() else ""
+
+
+def fail(logs: Path, failed: list[str]) -> None:
+    for step in failed:
+        log = read_log(logs, step)
+        # A script prints its reason before the cluster's state, and a Rust test long before the end.
+        tail = log.split("\nThe cluster's state:")[0].splitlines()[-TAIL_LINES:]
+        panics = re.findall(r"panicked at.*(?:\n.*){0,3}", log)[:MAX_PANICS]
+        print(f"\n=== {logs / step}.log:", *tail, *panics, sep="\n")
+    sys.exit(f"failed: {' '.join(failed)}")
+
+
+def prepare(steps: list[Step], logs: Path) -> None:
+    def report(outcome: Outcome) -> None:
+        print(outcome, file=sys.stderr)
+        if not outcome.passed:
+            fail(logs, [outcome.step])
+
+    for step in steps:
+        print(f"{step.name:<32} is running; see {logs / step.name}.log", file=sys.stderr)
+        scheduler.run([step], logs, report)
+
+
+def run(steps: list[Step], logs: Path, progress: Progress, resume: str) -> None:
+    """Runs all steps, even after a failure. A run that passes forgets its progress, so the next one starts over."""
+    pending, failed = [], []
+    for step in steps:
+        if resume != "never" and progress.has_passed(step.name, on_any_sources=resume == "always"):
+            print(f"{step.name:<32} passed earlier" + ("" if progress.has_passed(step.name) else ", on other sources"))
+        else:
+            progress.forget(step.name)
+            pending.append(step)
+
+    def report(outcome: Outcome) -> None:
+        print(outcome)
+        if outcome.passed:
+            progress.add(outcome.step)
+        else:
+            failed.append(outcome.step)
+
+    scheduler.run(pending, logs, report)
+    for step in steps:
+        for line in sorted(set(re.findall(r"SKIPPED(?::| \[\d+\]) .*", read_log(logs, step.name)))):
+            print(f"{step.name}: {line}")
+    if failed:
+        fail(logs, failed)
+    for step in steps:
+        progress.forget(step.name)
+
+
+def built_tests(steps: list[Step], is_full: bool) -> dict[str, list[str]]:
+    """Returns the tests of each step that has any, after checking that the tier is complete."""
+    tests = catalog.rust_tests() | {step.name: [step.name] for step in steps if not catalog.is_rust(step)}
+    if orphans := tests.keys() - {step.name for step in steps}:
+        sys.exit(f"no step runs the tests of: {' '.join(sorted(orphans))}")
+    names = {name for names in tests.values() for name in names}
+    if not is_full and (rows := catalog.missing_feature_tests(catalog.FEATURES.read_text(), names)):
+        sys.exit("\n".join([f"`make test` lacks the tests of these rows of {catalog.FEATURES}:", *rows]))
+    return tests
+
+
+def run_tier(options: argparse.Namespace) -> None:
+    begun = time.monotonic()
+    logs = TARGET / ("test-full" if options.full else "test")
+    logs.mkdir(exist_ok=True)
+    os.environ["LEVEE_PROGRAMS"] = str(TARGET / ("release" if options.full else "debug"))
+    os.environ["NEXTEST_PROFILE"] = "default" if options.full else "fast"
+    os.environ.pop("BUILT", None)
+    progress = Progress(logs, digest_of_sources(Path.cwd()))
+    known = catalog.all_steps(options.full)
+    steps = select(known, options.only)
+    prepare([catalog.make("unit-build")] if options.list else catalog.preparation(steps, options.full), logs)
+    tests = built_tests(known, options.full)
+    steps = [step for step in steps if step.name in tests]
+    if not steps:
+        raise UsageError(f"this tier has no test of '{options.only}'")
+    if options.list:
+        print(*(f"{step.name} {test}" for step in steps for test in tests[step.name]), sep="\n")
+        return
+    # Steps must not build again: cargo would make them wait for each other.
+    os.environ["BUILT"] = "1"
+    run(steps, logs, progress, options.resume or ("unchanged" if options.full else "never"))
+    count, cpu_s = sum(len(tests[step.name]) for step in steps), sum(os.times()[:4])
+    print(f"\nPassed: {count} tests in {time.monotonic() - begun:.0f} s ({cpu_s:.0f} s of CPU)")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="tools/dev/test", description=__doc__)
+    parser.add_argument("--full", action="store_true", help="run all tests, with the optimized programs")
+    parser.add_argument("--only", default="", metavar="SUBJECTS", help="subjects or steps, separated by commas")
+    parser.add_argument("--list", action="store_true", help="print the tests instead of running them")
+    parser.add_argument(
+        "--resume",
+        choices=["never", "unchanged", "always"],
+        help="when to skip the steps that an unfinished run has passed; with --full, if the sources are unchanged",
+    )
+    options = parser.parse_args()
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
+    TARGET.mkdir(parents=True, exist_ok=True)
+    with open(TARGET / "test.lock", "w") as lock:
+        try:
+            # Tests have fixed directories below the target directory.
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            sys.exit(f"tests are already running in {TARGET}")
+        try:
+            run_tier(options)
+        except UsageError as error:
+            parser.error(str(error))
+        except subprocess.CalledProcessError as error:
+            sys.exit(f"{error.output}\n{error}")
+        except KeyboardInterrupt:
+            print("interrupted" + ("; the same command resumes" if options.full else ""), file=sys.stderr)
+            sys.exit(130)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,36 @@
+"""Remembers which steps have passed on which sources, so that an unfinished run can resume."""
+
+import hashlib
+import os
+import subprocess
+from pathlib import Path
+
+
+def digest_of_sources(root: Path) -> str:
+    """Covers every file that git does not ignore, committed or not."""
+    names = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root)
+    digest = hashlib.sha256()
+    for name in sorted(set(names.split(b"\0"))):
+        path = root / os.fsdecode(name)
+        if path.is_file():
+            digest.update(name + bytes([os.access(path, os.X_OK)]) + hashlib.sha256(path.read_bytes()).digest())
+    return digest.hexdigest()
+
+
+class Progress:
+    def __init__(self, directory: Path, sources: str) -> None:
+        self.directory = directory
+        self.sources = sources
+
+    def has_passed(self, step: str, on_any_sources: bool = False) -> bool:
+        record = self._record(step)
+        return record.exists() and (on_any_sources or record.read_text() == self.sources)
+
+    def add(self, step: str) -> None:
+        self._record(step).write_text(self.sources)
+
+    def forget(self, step: str) -> None:
+        self._record(step).unlink(missing_ok=True)
+
+    def _record(self, step: str) -> Path:
+        return self.directory / f"{step}.passed"
