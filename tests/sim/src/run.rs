@@ -55,7 +55,7 @@ pub fn run(seed: u64, logging: bool) -> Outcome {
     let rt = TestRuntime::new(seed);
     let mut world = None;
     let setup = Setup::of(seed);
-    rt.block_on(async { world = Some(World::new(&rt, setup, logging).await) });
+    rt.block_on(async { world = Some(World::create(&rt, setup, logging).await) });
     let world = world.expect("made");
     let writes_for_ever = || rt.polls().is_multiple_of(LOOK_EVERY) && written(&world) > MAX_WRITTEN;
     let is_over = || world.has_failed() || rt.polls() > MAX_POLLS || writes_for_ever();

@@ -18,6 +18,7 @@ use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaI
 use levee_testing::{CrashStyle, MemDisk, Registers, TestRng, TestRuntime};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -78,8 +79,13 @@ struct Inner {
 }
 
 impl World {
-    /// A cluster whose nodes are down.
-    pub async fn new(rt: &TestRuntime, setup: Setup, logging: bool) -> World {
+    /// A cluster whose nodes are down. The future is boxed, or each calling crate would compile the store again.
+    #[inline(never)]
+    pub fn create(rt: &TestRuntime, setup: Setup, logging: bool) -> Pin<Box<dyn Future<Output = World> + '_>> {
+        Box::pin(World::new(rt, setup, logging))
+    }
+
+    async fn new(rt: &TestRuntime, setup: Setup, logging: bool) -> World {
         let seed = setup.seed;
         let meta = Meta::new(seed ^ 1);
         let net = Net::new(rt.clone(), seed ^ 2, setup.network_delay);

@@ -49,7 +49,7 @@ fn a_stopped_gateway_goes_on() {
         let think = Duration::from_millis(if seed % 2 == 0 { 4 } else { 700 });
         let rt = TestRuntime::new(seed);
         rt.block_on(async {
-            let world = World::new(&rt, quiet_setup(seed, think), false).await;
+            let world = World::create(&rt, quiet_setup(seed, think), false).await;
             story(&world).await;
             world.end();
         });
