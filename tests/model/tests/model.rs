@@ -73,6 +73,20 @@ fn every_rule_is_needed() {
     }
 }
 
+/// Otherwise the failure would say nothing about the mutant's own rule.
+#[test]
+fn no_scenario_breaks_while_the_rule_of_its_mutant_is_on() {
+    let pairs = BTreeSet::from_iter(MUTANTS.iter().map(|mutant| (mutant.scenario, mutant.with, mutant.live)));
+    for (name, with, live) in pairs {
+        let scenario = scenario(name).expect("a mutant's scenario exists");
+        // `holds` explores the small scenarios with all rules.
+        if with.is_some() || scenario.large {
+            let outcome = explore(scenario, Rules::without(with.as_slice()), live, THREADS);
+            assert!(outcome.broken.is_none(), "{name} without only {with:?}: {:#?}", outcome.broken);
+        }
+    }
+}
+
 #[test]
 fn every_rule_has_a_mutant() {
     let missing: Vec<_> = Rule::ALL.iter().filter(|r| Mutant::of(**r).is_none()).collect();

@@ -93,7 +93,7 @@ fn run(args: &Args) -> Result<bool> {
             tests,
         );
     }
-    if let Ok(name) = std::env::var("LEVEE_MUTANT") {
+    if let Ok(name) = std::env::var(mutants::VARIABLE) {
         mutants::switch_on(&name)?;
     }
     match (args.seed, args.seeds) {

@@ -83,6 +83,8 @@ pub struct Link {
     noticed: Cell<bool>,
     /// Nothing more is delivered.
     dead: Cell<bool>,
+    /// A later link with the same ends has entered. This is tracked apart from the tickets, in order to check them.
+    superseded: Cell<bool>,
     requests: Pipe<Sent>,
     answers: Pipe<Heard>,
     /// Requests that wait until the hello is answered; none then.
@@ -271,6 +273,7 @@ impl Net {
             broken: Cell::new(false),
             noticed: Cell::new(false),
             dead: Cell::new(false),
+            superseded: Cell::new(false),
             requests: Pipe::new(),
             answers: Pipe::new(),
             waiting: RefCell::new(Some(vec![])),
@@ -320,6 +323,7 @@ impl Net {
                 }
                 Sent::Enter(named) => self.enter(&link, named),
                 Sent::Request(id, request, data) => {
+                    assert!(!link.superseded.get(), "a request of a superseded link is handled: {request:?}");
                     let (net, back) = (self.clone(), link.clone());
                     let reply = Box::new(move |reply: Reply, data: Bytes| {
                         net.answer(&back, Heard::Answer(id, reply, data));
@@ -343,6 +347,10 @@ impl Net {
     /// Ends the older links of the caller, or this one if it is one of them.
     fn enter(&self, link: &Rc<Link>, ticket: Ticket) {
         let entered = link.to.callers.borrow_mut().enter(&link.caller(), link.core, ticket, link.clone());
+        if let Some(group) = self.0.links.borrow().get(&(link.from.number, link.to.node, link.core)) {
+            let older = group.iter().rev().skip_while(|other| !Rc::ptr_eq(other, link)).skip(1);
+            older.for_each(|old| old.superseded.set(true));
+        }
         if mutant!("requests of older links are handled") {
             return;
         }

@@ -156,16 +156,16 @@ pub const MUTANTS: &[&str] = &[
     "write below the fence accepted",
 ];
 
-/// Those that need executions which random faults do not bring about, and the rule that the model checker then finds
-/// broken: `levee-model mutants`, which `make mutants` runs first, fails if it does not.
-pub const FOUND_BY_MODEL: &[(&str, &str)] = &[
-    ("a newcomer trusts old writes", "newcomer-misses-open"),
-    ("requests of older links are handled", "old-links-are-dead"),
-    ("the source of a comparison is whole", "owed-is-doubtful"),
-];
-
 /// Those that random faults seldom bring about, and the core's test that finds them.
 pub const FOUND_BY_TEST: &[(&str, &str)] = &[
+    (
+        "a newcomer trusts old writes",
+        "gateway::chunk::replica_set::tests::a_newcomer_still_misses_the_block_of_an_old_write_that_it_is_sent",
+    ),
+    (
+        "the source of a comparison is whole",
+        "gateway::chunk::missing::tests::an_entry_that_the_source_may_lack_is_copied_although_both_agree",
+    ),
     ("a closed chunk confirms reads", "confirmed::the_members_of_a_chunk_that_may_be_freed_confirm_nothing"),
     ("a flush does not wait for the takeover", "confirmed::a_flush_waits_until_the_earlier_gateway_is_fenced"),
     ("a read is confirmed by one copy too few", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),

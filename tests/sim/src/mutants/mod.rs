@@ -1,6 +1,7 @@
 //! Deliberate bugs: each switches off a rule of the protocol or of the store, and the simulator has to notice.
 //!
-//! They exist only in builds with the feature `mutants` (`make mutants`); see [`levee_core::probe`].
+//! They exist only in builds with the feature `mutants` (`make mutants`); see [`levee_core::probe`]. A failure
+//! counts only if the same test or seed passes without the mutant.
 
 mod list;
 
@@ -9,13 +10,17 @@ pub use list::MUTANTS;
 use crate::campaign::{Plan, Simulation, campaign};
 use crate::fencing::FENCING_MUTANTS;
 use crate::sites::SITE_MUTANTS;
+use crate::world::Failure;
 use anyhow::{Result, bail, ensure};
 use levee_core::probe;
-use list::{FOUND_BY_FAULT, FOUND_BY_MODEL, FOUND_BY_TEST};
-use std::path::PathBuf;
+use list::{FOUND_BY_FAULT, FOUND_BY_TEST};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+
+/// The environment variable that switches a mutant on.
+pub const VARIABLE: &str = "LEVEE_MUTANT";
 
 /// For those in [`FOUND_BY_FAULT`], so many times more seeds are considered. The rarest fault is in one seed of eight.
 const SKIPPED_FACTOR: u64 = 8;
@@ -53,11 +58,13 @@ const TEST_LIMIT: &str = "300";
 /// Campaigns of seeds among the core's tests: those are the simulator's part.
 const CAMPAIGNS: [&str; 4] = ["crashes_of", "five_nodes", "whatever_happens", "campaign"];
 
-/// Has each found: by the test or the model that is known to, or by seeds, all for a few of them, those that are left
+/// Has each found: by the test that is known to, or by seeds, all for a few of them, those that are left
 /// for twice as many. Those that are left then have to be found by any of `tests`: executables of the core's own tests,
 /// which tell single executions step by step in a simulated cluster. Whether all were found.
 pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
     ensure!(probe::MUTABLE, "this build has no mutants: make mutants builds one that has");
+    ensure!(std::env::var_os(VARIABLE).is_none(), "unset {VARIABLE}: each failure is repeated without any mutant");
+    ensure!(all().any(|name| name.contains(only)), "no mutant's name contains '{only}'");
     // What they break is not news.
     std::panic::set_hook(Box::new(|_| {}));
     let begun = Instant::now();
@@ -114,10 +121,6 @@ fn hunt_in_other_simulations(plan: Plan, only: &str) -> Result<usize> {
 
 /// Whether it is found where it is known to be.
 fn is_known(name: &str, tests: &[PathBuf]) -> Result<bool> {
-    if let Some((_, rule)) = FOUND_BY_MODEL.iter().find(|(of, _)| *of == name) {
-        println!("{name:<46}      model  {rule}");
-        return Ok(true);
-    }
     let Some((_, test)) = FOUND_BY_TEST.iter().find(|(of, _)| *of == name) else { return Ok(false) };
     let found = found_by(name, tests, &["--exact", test])?.is_some();
     match found {
@@ -127,21 +130,31 @@ fn is_known(name: &str, tests: &[PathBuf]) -> Result<bool> {
     Ok(found)
 }
 
-/// A test that fails with this one switched on, among those that `which` leaves.
+/// A test that fails with this mutant and passes without it, among those that `which` selects.
 fn found_by(name: &str, tests: &[PathBuf], which: &[&str]) -> Result<Option<String>> {
-    for test in tests {
-        let mut command = Command::new("timeout");
-        let output = command.arg(TEST_LIMIT).arg(test).args(which).env("LEVEE_MUTANT", name).output()?;
-        if !output.status.success() {
-            let text = String::from_utf8_lossy(&output.stdout);
-            let failed = text.lines().find_map(|line| line.strip_suffix(" ... FAILED")?.strip_prefix("test "));
-            // A test that does not end in time proves nothing: the machine may only be slow.
-            if let Some(failed) = failed {
-                return Ok(Some(failed.to_string()));
-            }
+    for program in tests {
+        // A test that does not end in time proves nothing: the machine may only be slow.
+        if let Some(test) = first_with_result("FAILED", test_command(program).args(which).env(VARIABLE, name))? {
+            let passed = first_with_result("ok", test_command(program).args(["--exact", &test]))?;
+            ensure!(passed.is_some(), "the test {test} also fails without the mutant '{name}'");
+            return Ok(Some(test));
         }
     }
     Ok(None)
+}
+
+fn test_command(program: &Path) -> Command {
+    let mut command = Command::new("timeout");
+    command.arg(TEST_LIMIT).arg(program);
+    command
+}
+
+/// Runs a test program, and returns the name of the first test with this result.
+fn first_with_result(result: &str, command: &mut Command) -> Result<Option<String>> {
+    let output = command.output()?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let mut results = text.lines().filter_map(|line| line.strip_prefix("test ")?.split_once(" ... "));
+    Ok(results.find(|(_, it)| *it == result).map(|(test, _)| test.to_string()))
 }
 
 /// Whether it is found.
@@ -155,6 +168,10 @@ fn hunt(name: &str, plan: Plan) -> Result<bool> {
     });
     let report = campaign(directed.unwrap_or(plan), prepare, |_, _: Duration| {});
     let Some((seed, failure)) = report.failures.first_key_value() else { return Ok(false) };
+    probe::set_mutant(None);
+    if let Some(Failure { check, what }) = plan.simulation.run(*seed, false).failure {
+        bail!("seed {seed} of {:?} also fails without the mutant '{name}': {check}: {what}", plan.simulation);
+    }
     println!("{name:<46} {:>5} seeds  {} (seed {seed})", plan.from + report.seeds, failure.check);
     Ok(true)
 }

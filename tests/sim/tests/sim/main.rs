@@ -1,5 +1,19 @@
 //! The simulator's tests. They share one program, so that they are compiled and linked once.
 
 mod marks;
+#[cfg(feature = "mutants")]
+mod mutants;
 mod paused;
 mod seeds;
+
+use std::process::Command;
+
+fn simulator() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_levee-sim"))
+}
+
+/// Returns the exit code, and both outputs as one text.
+fn run(command: &mut Command) -> (Option<i32>, String) {
+    let output = command.output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}

@@ -189,3 +189,21 @@ impl Missing {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Both may lack the same acknowledged write. The member would then count as current, and serve stale data.
+    #[test]
+    fn an_entry_that_the_source_may_lack_is_copied_although_both_agree() {
+        let (mut missing, mut doubtful) = (Missing::unknown(), EntrySet::default());
+        let (stale, newest, renewed) = (0, 1, 2);
+        doubtful.insert_range(0..3, Version::FIRST);
+        missing.renew(renewed..renewed + 1, Version::FIRST);
+        missing.compared(doubtful, &[], &[(newest, Version::FIRST)]);
+        assert_eq!(missing.next_step(), Step::Copy);
+        let to_copy = [stale, newest, renewed].map(|block| missing.dirty.contains(block, Version::FIRST));
+        assert_eq!(to_copy, [true, false, false]);
+    }
+}
