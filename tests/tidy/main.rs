@@ -111,7 +111,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-target", &["levee-export", "levee-proto"]),
     (
         "levee-sim",
-        &["levee-buffer", "levee-core", "levee-meta-state", "levee-proto", "levee-replication", "levee-testing"],
+        &[
+            "levee-buffer",
+            "levee-core",
+            "levee-file",
+            "levee-meta-state",
+            "levee-proto",
+            "levee-replication",
+            "levee-testing",
+        ],
     ),
     ("levee-test-support", &["levee-proto"]),
     ("levee-harness", &["levee-file", "levee-frontend", "levee-proto", "levee-test-support", "levee-trust"]),

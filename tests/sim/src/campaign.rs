@@ -1,14 +1,18 @@
 //! Many seeds, over all cores.
 
+use crate::progress::Progress;
 use crate::run::Outcome;
 use crate::setup::{Fault, Setup};
 use crate::world::Failure;
+use serde::{Deserialize, Serialize};
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::panic::catch_unwind;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
+
+/// How often progress is saved.
+const OBSERVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,13 +59,14 @@ pub struct Plan {
 }
 
 /// What came of them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub seeds: u64,
     pub answered: u64,
     /// By seed.
+    #[serde(skip)]
     pub failures: BTreeMap<u64, Failure>,
-    pub reached: BTreeMap<&'static str, u64>,
+    pub reached: BTreeMap<String, u64>,
     pub took: Duration,
 }
 
@@ -70,50 +75,66 @@ fn message(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("it says nothing").to_string()
 }
 
-/// Runs the plan until a seed fails. `tell` hears now and then how many seeds were run.
-pub fn campaign(plan: Plan, prepare: impl Fn() + Sync, mut tell: impl FnMut(u64, Duration)) -> Report {
-    let begun = Instant::now();
-    let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
-    let report = Mutex::new(Report::default());
+/// What the threads of a campaign share.
+struct Shared<I> {
+    remaining: I,
+    progress: Progress,
+    failed: Vec<Outcome>,
+}
+
+impl<I: Iterator<Item = u64>> Shared<I> {
+    fn begin(&mut self, keep_going: bool) -> Option<u64> {
+        if !keep_going && !self.failed.is_empty() {
+            return None;
+        }
+        self.remaining.next().inspect(|seed| self.progress.begin(*seed))
+    }
+}
+
+/// Runs what `progress` leaves of the plan, until a seed fails. `observe` is called periodically, and at the end.
+pub fn campaign(plan: Plan, progress: Progress, mut observe: impl FnMut(&Progress)) -> Report {
+    let (begun, took_before) = (Instant::now(), progress.passed.took);
+    let remaining = progress.remaining(plan).filter(|seed| plan.only.is_none_or(|fault| Setup::of(*seed).has(fault)));
+    let shared = Mutex::new(Shared { remaining, progress, failed: Vec::new() });
+    let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+    let snapshot = || {
+        let mut progress = lock().progress.clone();
+        progress.passed.took = took_before + begun.elapsed();
+        progress
+    };
     let (done, ended) = mpsc::channel::<()>();
     std::thread::scope(|scope| {
-        for _ in 0..plan.jobs.max(1) {
-            let done = done.clone();
-            let (next, stop, report, prepare) = (&next, &stop, &report, &prepare);
+        for done in vec![done; plan.jobs.max(1)] {
             scope.spawn(move || {
-                prepare();
-                while !stop.load(Ordering::Relaxed) && plan.limit.is_none_or(|limit| begun.elapsed() < limit) {
-                    let n = next.fetch_add(1, Ordering::Relaxed);
-                    if n >= plan.seeds {
-                        break;
+                crate::mutants::prepare();
+                while plan.limit.is_none_or(|limit| begun.elapsed() < limit) {
+                    let Some(seed) = lock().begin(plan.keep_going) else { break };
+                    let outcome = plan.simulation.run(seed, false);
+                    match outcome.failure {
+                        Some(_) => lock().failed.push(outcome),
+                        None => lock().progress.pass(outcome),
                     }
-                    if plan.only.is_some_and(|fault| !Setup::of(plan.from + n).has(fault)) {
-                        continue;
-                    }
-                    let outcome = plan.simulation.run(plan.from + n, false);
-                    let report = &mut *report.lock().unwrap_or_else(PoisonError::into_inner);
-                    stop.fetch_or(outcome.failure.is_some() && !plan.keep_going, Ordering::Relaxed);
-                    report.take(outcome);
                 }
                 drop(done);
             });
         }
-        drop(done);
-        while ended.recv_timeout(Duration::from_secs(10)) == Err(mpsc::RecvTimeoutError::Timeout) {
-            tell(report.lock().unwrap_or_else(PoisonError::into_inner).seeds, begun.elapsed());
+        while ended.recv_timeout(OBSERVE_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+            observe(&snapshot());
         }
     });
-    let mut report = report.into_inner().unwrap_or_else(PoisonError::into_inner);
-    report.took = begun.elapsed();
+    let progress = snapshot();
+    observe(&progress);
+    let mut report = progress.passed;
+    lock().failed.drain(..).for_each(|outcome| report.take(outcome));
     report
 }
 
 impl Report {
-    fn take(&mut self, outcome: Outcome) {
+    pub(crate) fn take(&mut self, outcome: Outcome) {
         self.seeds += 1;
         self.answered += outcome.answered;
         for (name, count) in outcome.reached {
-            *self.reached.entry(name).or_default() += count;
+            *self.reached.entry(name.into()).or_default() += count;
         }
         if let Some(failure) = outcome.failure {
             self.failures.insert(outcome.seed, failure);

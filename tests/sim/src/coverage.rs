@@ -115,13 +115,13 @@ pub const PLACES: &[&str] = &[
 
 /// What was not reached, if there were seeds enough.
 pub fn missed(report: &Report) -> Vec<&'static str> {
-    let all = PLACES.iter().copied().filter(|name| !report.reached.contains_key(name));
+    let all = PLACES.iter().copied().filter(|name| !report.reached.contains_key(*name));
     if report.seeds < ENOUGH { vec![] } else { all.collect() }
 }
 
 /// How often each was.
-pub fn print(reached: &BTreeMap<&'static str, u64>) {
+pub fn print(reached: &BTreeMap<String, u64>) {
     for name in PLACES {
-        println!("  {:>10}  {name}", reached.get(name).copied().unwrap_or(0));
+        println!("  {:>10}  {name}", reached.get(*name).copied().unwrap_or(0));
     }
 }

@@ -12,7 +12,7 @@
 //! - [`sites`]: another simulation, of two clusters and their replicators.
 //! - [`fencing`]: a third one, of the hosts of a shared volume and its targets.
 //! - [`run`]: one run. [`campaign`]: many, and what they [reached](coverage). [`mutants`]: whether deliberate bugs are
-//!   found.
+//!   found. [`progress`]: where an interrupted campaign resumes.
 //!
 //! # Bounds
 //!
@@ -48,6 +48,7 @@ pub mod net;
 mod packed_reader;
 mod packs;
 pub mod process;
+pub mod progress;
 pub mod recreate;
 pub mod restore;
 pub mod rollbacks;

@@ -2,13 +2,16 @@
 
 use anyhow::{Result, bail};
 use clap::Parser;
-use levee_sim::campaign::{Plan, Simulation, campaign};
+use levee_sim::campaign::{Plan, Report, Simulation, campaign};
+use levee_sim::progress::ProgressFile;
 use levee_sim::setup::Fault;
 use levee_sim::{coverage, mutants};
 use std::num::NonZero;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+const PRINT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -26,6 +29,9 @@ struct Args {
     /// The first of them
     #[arg(long, default_value_t = 0)]
     from: u64,
+    /// Save the campaign's progress here, and resume it if the program and the seeds are the same
+    #[arg(long, value_name = "DIRECTORY", requires = "seeds", conflicts_with = "seed")]
+    progress: Option<PathBuf>,
     /// Threads [default: one per core]
     #[arg(long)]
     jobs: Option<usize>,
@@ -98,15 +104,11 @@ fn run(args: &Args) -> Result<bool> {
     }
     match (args.seed, args.seeds) {
         (Some(seed), None) => Ok(one(seed, args.verbose, simulation)),
-        (None, Some(seeds)) => Ok(many(Plan {
-            from: args.from,
-            seeds,
-            jobs,
-            limit: None,
-            keep_going: args.keep_going,
-            only: fault,
-            simulation,
-        })),
+        (None, Some(seeds)) => {
+            let (from, keep_going) = (args.from, args.keep_going);
+            let plan = Plan { from, seeds, jobs, limit: None, keep_going, only: fault, simulation };
+            Ok(print_report(plan, &many(plan, args.progress.as_deref())?))
+        }
         _ => bail!("say what to run: --seed N, or --seeds COUNT"),
     }
 }
@@ -133,22 +135,40 @@ fn one(seed: u64, verbose: u8, simulation: Simulation) -> bool {
     true
 }
 
-fn many(plan: Plan) -> bool {
-    let report = campaign(
-        plan,
-        || {},
-        |seeds, took| {
-            let rate = seeds as f64 * 60.0 / took.as_secs_f64();
-            eprintln!("{seeds} of {} seeds, {rate:.0} a minute", plan.seeds);
-        },
-    );
+fn many(plan: Plan, directory: Option<&Path>) -> Result<Report> {
+    let file = directory.map(|directory| ProgressFile::open(directory, plan)).transpose()?;
+    let saved = file.as_ref().and_then(ProgressFile::load);
+    if let Some(progress) = &saved {
+        eprintln!("resuming: {} of {} seeds have passed", progress.passed.seeds, plan.seeds);
+    }
+    let mut printed = Instant::now();
+    let report = campaign(plan, saved.unwrap_or_default(), |progress| {
+        warn(file.as_ref().map(|file| file.save(progress)));
+        if printed.elapsed() >= PRINT_INTERVAL {
+            printed = Instant::now();
+            eprintln!("{} of {} seeds, {:.0} a minute", progress.passed.seeds, plan.seeds, progress.passed.rate());
+        }
+    });
+    warn(file.filter(|_| report.failures.is_empty()).map(ProgressFile::remove));
+    Ok(report)
+}
+
+/// An error of the progress file does not invalidate the campaign.
+fn warn(result: Option<Result<()>>) {
+    if let Some(Err(error)) = result {
+        eprintln!("levee-sim: {error:#}");
+    }
+}
+
+/// Returns whether the campaign has passed.
+fn print_report(plan: Plan, report: &Report) -> bool {
     println!("{} seeds, {} requests, {:.0} seeds a minute", report.seeds, report.answered, report.rate());
     let missed = if plan.simulation != Simulation::Cluster {
         report.reached.iter().for_each(|(name, count)| println!("{count:>10}  {name}"));
         Vec::new()
     } else {
         coverage::print(&report.reached);
-        coverage::missed(&report)
+        coverage::missed(report)
     };
     missed.iter().for_each(|name| println!("never reached: {name}"));
     for (seed, failure) in &report.failures {

@@ -9,6 +9,7 @@ pub use list::MUTANTS;
 
 use crate::campaign::{Plan, Simulation, campaign};
 use crate::fencing::FENCING_MUTANTS;
+use crate::progress::Progress;
 use crate::sites::SITE_MUTANTS;
 use crate::world::Failure;
 use anyhow::{Result, bail, ensure};
@@ -17,7 +18,7 @@ use list::{FOUND_BY_FAULT, FOUND_BY_TEST};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The environment variable that switches a mutant on.
 pub const VARIABLE: &str = "LEVEE_MUTANT";
@@ -166,7 +167,7 @@ fn hunt(name: &str, plan: Plan) -> Result<bool> {
         only: Some(*fault),
         ..plan
     });
-    let report = campaign(directed.unwrap_or(plan), prepare, |_, _: Duration| {});
+    let report = campaign(directed.unwrap_or(plan), Progress::default(), |_| {});
     let Some((seed, failure)) = report.failures.first_key_value() else { return Ok(false) };
     probe::set_mutant(None);
     if let Some(Failure { check, what }) = plan.simulation.run(*seed, false).failure {

@@ -4,6 +4,7 @@ mod marks;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod paused;
+mod progress;
 mod seeds;
 
 use std::process::Command;
