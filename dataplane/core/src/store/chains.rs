@@ -170,8 +170,8 @@ impl Chains {
         result
     }
 
-    fn change_all(&mut self, change: impl Fn(&mut Page)) {
-        for page in &mut self.pages {
+    fn change_all(&mut self, is_affected: impl Fn(&Page) -> bool, change: impl Fn(&mut Page)) {
+        for page in self.pages.iter_mut().filter(|page| is_affected(page)) {
             self.counts -= counts(page);
             change(page);
             self.counts += counts(page);
@@ -195,17 +195,17 @@ impl Chains {
 
     /// Packs the pages that were not written since this was last tried.
     pub fn settle(&mut self) {
-        self.change_all(Page::settle);
+        self.change_all(Page::is_open, Page::settle);
     }
 
     /// Packs all pages.
     pub fn pack(&mut self) {
-        self.change_all(Page::pack);
+        self.change_all(Page::is_open, Page::pack);
     }
 
     /// Leaves to the log what it has.
     pub fn evict(&mut self) {
-        self.change_all(Page::evict);
+        self.change_all(|page| matches!(page, Page::Packed(_, Some(_))), Page::evict);
     }
 
     /// Whether entries of these blocks are in the log alone.
@@ -335,7 +335,8 @@ impl Chains {
 
     /// The same. What refers to data and is in the log alone is told when it has been read.
     pub fn declare_anew(&mut self, ledger: &mut impl Ledger) {
-        self.change_all(|page| {
+        let has_image = |page: &Page| page.image().is_some();
+        self.change_all(has_image, |page| {
             if let Page::Stored(image) = page {
                 image.counted = false;
             }

@@ -397,7 +397,9 @@ impl Index {
 
     /// The same for some chunks, in turn, until entries take no more memory than they may.
     pub fn evict_some(&mut self) {
-        for _ in 0..EVICT_AT_ONCE {
+        // A second visit evicts nothing, so further whole rounds over the replicas are skipped.
+        let round = self.replicas.len().max(1);
+        for _ in 0..EVICT_AT_ONCE.min(round + 1 + (EVICT_AT_ONCE - 1) % round) {
             if !self.is_too_large() {
                 self.memory.stuck_at = 0;
                 return;

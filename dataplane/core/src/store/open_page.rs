@@ -49,7 +49,8 @@ impl OpenPage {
 
     /// Its entries, if it has any. Its memory serves the next page that is opened.
     pub fn pack(mut self: Box<Self>) -> Option<Packed> {
-        let mut entries: List<_> = self.entries().collect();
+        let mut entries: List<_> = List::new();
+        self.entries().for_each(|entry| entries.push(entry));
         entries.sort_unstable_by_key(|(block, slot)| (Reverse(slot.version), *block));
         if self.slots.len() <= LARGEST_KEPT {
             self.slots.clear();
@@ -101,7 +102,8 @@ impl OpenPage {
 
     /// All entries, by block, of each the newest first.
     pub fn entries(&self) -> impl Iterator<Item = (u32, Slot)> {
-        (0..PAGE_SLOTS as u32).flat_map(|block| self.chain(block).map(move |slot| (block, slot)))
+        let heads = (0..PAGE_SLOTS as u32).zip(&self.slots).filter(|(_, head)| head.place != Place::ABSENT);
+        heads.flat_map(|(block, _)| self.chain(block).map(move |slot| (block, slot)))
     }
 
     /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent.

@@ -186,6 +186,7 @@ impl<'a> Run<'a> {
         wanted.map(move |block| (block, self.slot(block - self.block)))
     }
 
+    #[inline]
     fn slot(&self, at: u32) -> Slot {
         let crc = self.crcs.get(at as usize * 4..).and_then(|c| c.first_chunk()).map_or(0, |c| u32::from_le_bytes(*c));
         Slot::new(self.first.version, self.first.seq(), crc, self.first.place.plus(at))
@@ -237,7 +238,7 @@ fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
 }
 
 /// The next run, if there is one and it is whole.
-#[inline]
+#[inline(always)]
 fn decode<'a>(rest: &mut &'a [u8], last: &mut Last) -> Option<Run<'a>> {
     let tag = varint(rest)?;
     let count = u32::try_from(tag >> 2).ok()?.checked_add(1)?;
@@ -265,7 +266,7 @@ fn put_varint(out: &mut Vec<u8>, mut n: u64) {
     out.push(n as u8);
 }
 
-#[inline]
+#[inline(always)]
 fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (mut n, mut shift) = (0, 0);
     loop {
