@@ -5,7 +5,7 @@
 //! after what came later. What a gateway's end cut short took effect before the next one served the sector, or never
 //! will.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 /// Bytes of a sector, the smallest thing that a guest writes.
@@ -47,33 +47,38 @@ impl Value {
 /// ancestor while thousands of writes are acknowledged.
 const PAST: usize = 4096;
 
-/// One sector.
+/// Adjacent sectors with the same history. Most sectors are only touched by large requests, and share a register.
 #[derive(Clone)]
 struct Register {
+    /// The sector behind the last one.
+    end: u64,
     /// What a read that begins now may return.
     possible: Vec<Value>,
-    /// What was possible, until when: newest last.
-    past: Vec<(Value, u64)>,
+    /// The stamps that were possible, and until when: newest last.
+    past: VecDeque<(u64, u64)>,
 }
 
 impl Register {
-    fn never() -> Register {
-        Register { possible: vec![NEVER], past: vec![] }
-    }
-
     /// Takes values out; those of which `later` says so were overwritten by something that is concurrent to reads under
     /// way, which may still return them.
     fn retain(&mut self, clock: u64, keep: impl Fn(&Value) -> bool, later: impl Fn(&Value) -> bool) {
-        let gone = self.possible.extract_if(.., |v| !keep(v)).filter(|v| later(v));
-        self.past.extend(gone.map(|v| (v, clock)));
-        let excess = self.past.len().saturating_sub(PAST);
-        self.past.drain(..excess);
+        self.possible.retain(|v| {
+            let is_kept = keep(v);
+            if !is_kept && later(v) {
+                if self.past.len() == PAST {
+                    self.past.pop_front();
+                }
+                self.past.push_back((v.stamp, clock));
+            }
+            is_kept
+        });
     }
 }
 
 /// The content that is possible.
 #[derive(Clone, Default)]
 pub struct Registers {
+    /// By first sector. They do not overlap.
     sectors: BTreeMap<u64, Register>,
     clock: u64,
 }
@@ -85,7 +90,8 @@ impl Registers {
         let begun = Begun { at: 0, gateway: 0 };
         let freeze = |r: &Register| Register {
             possible: r.possible.iter().map(|v| Value { begun, ..*v }).collect(),
-            past: vec![],
+            past: VecDeque::new(),
+            end: r.end,
         };
         Registers { sectors: self.sectors.iter().map(|(s, r)| (*s, freeze(r))).collect(), clock: 1 }
     }
@@ -93,9 +99,30 @@ impl Registers {
     /// Something that was begun before it was frozen, and may have been made before, or not.
     pub fn may_hold(&mut self, sectors: Range<u64>, stamp: u64) {
         let value = Value { stamp, begun: Begun { at: 0, gateway: 0 }, settled: None };
-        for s in sectors {
-            self.sectors.entry(s).or_insert_with(Register::never).possible.push(value);
+        self.covering(sectors).for_each(|(_, register)| register.possible.push(value));
+    }
+
+    /// Splits and creates registers so that some cover exactly these sectors, and returns those.
+    fn covering(&mut self, sectors: Range<u64>) -> impl Iterator<Item = (&u64, &mut Register)> {
+        // A reversed range is empty, but a map would reject it.
+        let sectors = sectors.start..sectors.end.max(sectors.start);
+        for at in [sectors.start, sectors.end] {
+            if let Some((_, front)) = self.sectors.range_mut(..at).next_back().filter(|(_, r)| r.end > at) {
+                let back = front.clone();
+                front.end = at;
+                self.sectors.insert(at, back);
+            }
         }
+        let (mut next, mut gaps) = (sectors.start, Vec::new());
+        let present = self.sectors.range(sectors.clone()).map(|(first, register)| (*first, register.end));
+        for (first, end) in present.chain([(sectors.end, sectors.end)]) {
+            if next < first {
+                gaps.push((next, Register { end: first, possible: vec![NEVER], past: VecDeque::new() }));
+            }
+            next = end;
+        }
+        self.sectors.extend(gaps);
+        self.sectors.range_mut(sectors)
     }
 
     /// A request begins.
@@ -106,8 +133,7 @@ impl Registers {
 
     /// It is a write: from now on it may be seen.
     pub fn write(&mut self, sectors: Range<u64>, begun: Begun, stamp: u64) {
-        for s in sectors {
-            let register = self.sectors.entry(s).or_insert_with(Register::never);
+        for (_, register) in self.covering(sectors) {
             register.possible.push(Value { stamp, begun, settled: None });
         }
     }
@@ -116,8 +142,7 @@ impl Registers {
     pub fn acknowledge(&mut self, sectors: Range<u64>, begun: Begun) -> Result<(), String> {
         self.clock += 1;
         let clock = self.clock;
-        for s in sectors {
-            let register = self.sectors.entry(s).or_insert_with(Register::never);
+        for (s, register) in self.covering(sectors) {
             register.retain(clock, |v| v.begun == begun || !(v.is_before(begun) || v.precedes(begun)), |_| true);
             let possible = &mut register.possible;
             let mine = possible.iter_mut().find(|v| v.begun == begun);
@@ -134,15 +159,22 @@ impl Registers {
     pub fn saw(&mut self, sector: u64, begun: Begun, stamp: u64) -> Result<(), String> {
         self.clock += 1;
         let clock = self.clock;
-        let Some(register) = self.sectors.get_mut(&sector) else {
+        let Some((first, mut register)) = self.sectors.range_mut(..=sector).next_back().filter(|(_, r)| r.end > sector)
+        else {
             return match stamp {
                 ZERO => Ok(()),
                 _ => Err(format!("sector {sector} holds {stamp:#x}, but was never written")),
             };
         };
+        if matches!(register.possible[..], [only] if only.stamp == stamp && only.settled.is_some()) {
+            return Ok(());
+        }
+        if register.end - first > 1 {
+            (_, register) = self.covering(sector..sector + 1).next().expect("the sector is covered");
+        }
         // Zeros are written more than once, so a read that returns them need not have seen a discard that is under way.
         let overwritten_meanwhile = register.past.iter().rev().take_while(|(_, until)| *until > begun.at);
-        let may_be_past = overwritten_meanwhile.map(|(v, _)| v.stamp).any(|past| past == stamp);
+        let may_be_past = overwritten_meanwhile.map(|(past, _)| *past).any(|past| past == stamp);
         let newest = register.possible.iter().filter(|v| v.stamp == stamp).map(|v| v.begun.at).max();
         let Some(newest) = newest else {
             if may_be_past {
@@ -166,7 +198,7 @@ impl Registers {
 
     /// Everything that was ever written.
     pub fn sectors(&self) -> Vec<u64> {
-        self.sectors.keys().copied().collect()
+        self.sectors.iter().flat_map(|(first, register)| *first..register.end).collect()
     }
 }
 
@@ -174,10 +206,7 @@ impl Registers {
 pub fn fill(bytes: &mut [u8], first: u64, stamp: u64) {
     for (sector, number) in bytes.chunks_mut(SECTOR).zip(first..) {
         let mark = if stamp == ZERO { 0 } else { number };
-        for words in sector.chunks_exact_mut(16) {
-            words[..8].copy_from_slice(&stamp.to_le_bytes());
-            words[8..].copy_from_slice(&mark.to_le_bytes());
-        }
+        sector.as_chunks_mut().0.fill((u128::from(mark) << 64 | u128::from(stamp)).to_le_bytes());
     }
 }
 
@@ -185,7 +214,7 @@ pub fn fill(bytes: &mut [u8], first: u64, stamp: u64) {
 pub fn stamp_of(sector: &[u8], number: u64) -> Result<u64, String> {
     let stamp = u64::from_le_bytes(sector[..8].try_into().expect("8 bytes"));
     let mark = u64::from_le_bytes(sector[8..16].try_into().expect("8 bytes"));
-    if sector.chunks_exact(16).any(|words| words != &sector[..16]) {
+    if sector[16..] != sector[..sector.len() - 16] {
         return Err(format!("sector {number} is torn: it begins with {stamp:#x}"));
     }
     match mark == if stamp == ZERO { 0 } else { number } {
@@ -306,6 +335,32 @@ mod tests {
         let mut frozen = r.frozen();
         let read = frozen.begin(1);
         assert!(frozen.saw(0, read, ZERO).is_err());
+    }
+
+    #[test]
+    fn sectors_that_share_a_register_are_judged_like_single_ones() {
+        for seed in 0..200 {
+            let mut rng = crate::TestRng::new(seed);
+            let (mut shared, mut single, mut open) = (Registers::default(), Registers::default(), vec![]);
+            for step in 0..60 {
+                let (begun, first, stamp) = (shared.begin(1 + step / 25), rng.below(24), rng.below(3));
+                single.begin(begun.gateway);
+                let range = first..first + rng.below(12);
+                match rng.below(4) {
+                    0 => {
+                        shared.write(range.clone(), begun, stamp);
+                        range.clone().for_each(|s| single.write(s..s + 1, begun, stamp));
+                        open.push((range, begun));
+                    }
+                    1 if !open.is_empty() => {
+                        let (range, begun) = open.swap_remove(rng.index(open.len()));
+                        assert_eq!(shared.acknowledge(range.clone(), begun), single.acknowledge(range, begun));
+                    }
+                    _ => assert_eq!(shared.saw(first, begun, stamp), single.saw(first, begun, stamp)),
+                }
+            }
+            assert_eq!(shared.sectors(), single.sectors());
+        }
     }
 
     #[test]
