@@ -123,14 +123,18 @@ impl Future for Listener {
         if self.event.round.get() != self.round {
             return Poll::Ready(());
         }
-        self.event.waiters.borrow_mut().insert(self.id, cx.waker().clone());
+        let mut waiters = self.event.waiters.borrow_mut();
+        waiters.entry(self.id).and_modify(|waker| waker.clone_from(cx.waker())).or_insert_with(|| cx.waker().clone());
         Poll::Pending
     }
 }
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.event.waiters.borrow_mut().remove(&self.id);
+        // A notification removes all waiters.
+        if self.event.round.get() == self.round {
+            self.event.waiters.borrow_mut().remove(&self.id);
+        }
     }
 }
 

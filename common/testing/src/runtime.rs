@@ -1,14 +1,15 @@
 //! A deterministic executor on one thread with virtual time, and processes that can be killed and stopped.
 
+mod queues;
+
 use super::TestRng;
 use levee_ports::Runtime;
+use queues::{Place, ReadyList, Signal, Timers};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -36,8 +37,8 @@ struct World {
     next_id: Cell<u64>,
     tasks: RefCell<Vec<Option<Task>>>,
     free: RefCell<Vec<usize>>,
-    timers: RefCell<BTreeMap<(u64, u64), Waker>>,
-    ready: Arc<ReadyList>,
+    timers: RefCell<Timers>,
+    ready: ReadyList,
     rng: RefCell<TestRng>,
     polls: Cell<u64>,
     trace: Cell<u64>,
@@ -47,54 +48,16 @@ struct Process {
     killed: Cell<bool>,
     stopped: Cell<bool>,
     /// Woken while the process was stopped.
-    held: RefCell<Vec<Arc<Place>>>,
+    held: RefCell<Vec<Place>>,
     /// How long a million of its seconds take.
     rate: u64,
 }
 
 struct Task {
-    place: Arc<Place>,
+    signal: Arc<Signal>,
     process: Rc<Process>,
     /// Away while it is polled.
-    job: Option<Job>,
-}
-
-/// Wakes a task. Slots are used again, ids are not.
-struct Place {
-    slot: usize,
-    id: u64,
-    queued: AtomicBool,
-    ready: Arc<ReadyList>,
-}
-
-/// Woken tasks, each at most once. A mutex only because wakers must be `Sync`.
-#[derive(Default)]
-struct ReadyList(Mutex<Vec<Arc<Place>>>);
-
-impl ReadyList {
-    fn push(&self, place: Arc<Place>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(place);
-    }
-
-    fn take(&self, rng: &mut TestRng) -> Option<Arc<Place>> {
-        let mut list = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        (!list.is_empty()).then(|| {
-            let i = rng.index(list.len());
-            list.swap_remove(i)
-        })
-    }
-}
-
-impl Wake for Place {
-    fn wake(self: Arc<Self>) {
-        Place::wake_by_ref(&self);
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        if !self.queued.swap(true, Ordering::Relaxed) {
-            self.ready.push(self.clone());
-        }
-    }
+    job: Option<(Job, Waker)>,
 }
 
 impl TestRuntime {
@@ -107,7 +70,7 @@ impl TestRuntime {
             tasks: RefCell::default(),
             free: RefCell::default(),
             timers: RefCell::default(),
-            ready: Arc::default(),
+            ready: ReadyList::new(),
             rng: RefCell::new(TestRng::new(seed)),
             polls: Cell::new(0),
             trace: Cell::new(seed),
@@ -167,7 +130,7 @@ impl TestRuntime {
 
     /// Not generic, so that it is compiled once and not for each test.
     fn run_main(&self, poll: &mut dyn FnMut(&mut Context<'_>) -> Poll<()>, stop: &dyn Fn() -> bool) {
-        let main = self.place(MAIN);
+        let main = self.signal(MAIN);
         let waker = Waker::from(main.clone());
         waker.wake_by_ref();
         while !stop() {
@@ -176,9 +139,9 @@ impl TestRuntime {
                 continue;
             };
             if next.slot != MAIN {
-                self.poll_task(&next);
-            } else if next.id == main.id {
-                next.queued.store(false, Ordering::Relaxed);
+                self.poll_task(next);
+            } else if next == main.place {
+                main.reset();
                 if poll(&mut Context::from_waker(&waker)).is_ready() {
                     return;
                 }
@@ -196,14 +159,15 @@ impl TestRuntime {
             tasks.push(None);
             tasks.len() - 1
         });
-        let place = self.place(slot);
-        let task = Task { place: place.clone(), process: self.process.clone(), job: Some(job) };
-        self.world.tasks.borrow_mut()[slot] = Some(task);
-        let at_once = self.world.rng.borrow_mut().one_in(2);
-        if at_once && !self.process.stopped.get() {
-            self.poll_task(&place);
-        } else {
-            place.wake();
+        let signal = self.signal(slot);
+        let at_once = self.world.rng.borrow_mut().one_in(2) && !self.process.stopped.get();
+        if !at_once {
+            signal.wake_by_ref();
+        }
+        let (place, job) = (signal.place, Some((job, Waker::from(signal.clone()))));
+        self.world.tasks.borrow_mut()[slot] = Some(Task { signal, process: self.process.clone(), job });
+        if at_once {
+            self.poll_task(place);
         }
     }
 
@@ -252,37 +216,36 @@ impl TestRuntime {
         drop(gone);
     }
 
-    fn next_ready(&self) -> Option<Arc<Place>> {
+    fn next_ready(&self) -> Option<Place> {
         self.world.ready.take(&mut self.world.rng.borrow_mut())
     }
 
     /// Jumps to the next timer, if there is one.
     fn advance(&self) -> bool {
-        let Some(((at, _), waker)) = self.world.timers.borrow_mut().pop_first() else { return false };
+        let Some((at, waker)) = self.world.timers.borrow_mut().pop() else { return false };
         self.world.now.set(at.max(self.world.now.get()));
         waker.wake();
         true
     }
 
-    fn poll_task(&self, place: &Arc<Place>) {
-        let (mut job, process) = {
+    fn poll_task(&self, place: Place) {
+        let ((mut job, waker), process) = {
             let mut tasks = self.world.tasks.borrow_mut();
-            let Some(task) = tasks[place.slot].as_mut().filter(|t| t.place.id == place.id) else { return };
+            let Some(task) = tasks[place.slot].as_mut().filter(|t| t.signal.place == place) else { return };
             if task.process.stopped.get() {
-                return task.process.held.borrow_mut().push(place.clone());
+                return task.process.held.borrow_mut().push(place);
             }
-            place.queued.store(false, Ordering::Relaxed);
+            task.signal.reset();
             let Some(job) = task.job.take() else { return };
             (job, task.process.clone())
         };
         self.world.note(place.id);
         self.world.polls.set(self.world.polls.get() + 1);
-        let waker = Waker::from(place.clone());
         let pending = job.as_mut().poll(&mut Context::from_waker(&waker)).is_pending();
         let mut tasks = self.world.tasks.borrow_mut();
-        let task = tasks[place.slot].as_mut().filter(|t| t.place.id == place.id);
+        let task = tasks[place.slot].as_mut().filter(|t| t.signal.place == place);
         match task {
-            Some(task) if pending && !process.killed.get() => task.job = Some(job),
+            Some(task) if pending && !process.killed.get() => task.job = Some((job, waker)),
             Some(_) => {
                 let gone = tasks[place.slot].take();
                 self.world.free.borrow_mut().push(place.slot);
@@ -296,8 +259,8 @@ impl TestRuntime {
         }
     }
 
-    fn place(&self, slot: usize) -> Arc<Place> {
-        Arc::new(Place { slot, id: self.fresh_id(), queued: AtomicBool::new(false), ready: self.world.ready.clone() })
+    fn signal(&self, slot: usize) -> Arc<Signal> {
+        self.world.ready.signal(Place { slot, id: self.fresh_id() })
     }
 
     fn fresh_id(&self) -> u64 {
@@ -315,7 +278,7 @@ impl Process {
     /// From its clock to the world's. Rounded up: who sleeps finds no less passed on its own clock, however short it
     /// was.
     fn real(&self, nanos: u64) -> u64 {
-        (u128::from(nanos) * u128::from(self.rate)).div_ceil(u128::from(MILLION)) as u64
+        (nanos / MILLION).saturating_mul(self.rate).saturating_add((nanos % MILLION * self.rate).div_ceil(MILLION))
     }
 }
 
@@ -335,13 +298,14 @@ impl Runtime for TestRuntime {
         let (now, rate) = (self.world.now.get(), self.process.rate);
         match rate {
             MILLION => Duration::from_nanos(now),
+            _ if now <= u64::MAX / MILLION => Duration::from_nanos(now * MILLION / rate),
             _ => Duration::from_nanos((u128::from(now) * u128::from(MILLION) / u128::from(rate)) as u64),
         }
     }
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> {
         let at = self.world.now.get().saturating_add(self.process.real(nanos(time)));
-        Sleep { world: self.world.clone(), key: (at, self.fresh_id()), set: false }
+        Sleep { world: self.world.clone(), at, id: self.fresh_id(), set: false }
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
@@ -351,7 +315,8 @@ impl Runtime for TestRuntime {
 
 struct Sleep {
     world: Rc<World>,
-    key: (u64, u64),
+    at: u64,
+    id: u64,
     set: bool,
 }
 
@@ -359,10 +324,10 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        if self.world.now.get() >= self.key.0 {
+        if self.world.now.get() >= self.at {
             return Poll::Ready(());
         }
-        self.world.timers.borrow_mut().insert(self.key, cx.waker().clone());
+        self.world.timers.borrow_mut().set(self.at, self.id, cx.waker());
         self.set = true;
         Poll::Pending
     }
@@ -371,7 +336,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if self.set {
-            self.world.timers.borrow_mut().remove(&self.key);
+            self.world.timers.borrow_mut().cancel(self.at, self.id);
         }
     }
 }
