@@ -34,7 +34,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
     ("levee-core", &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-probe", "levee-proto"]),
-    ("levee-testing", &["levee-ports", "levee-probe", "levee-proto"]),
+    ("levee-testing", &["levee-buffer", "levee-ports", "levee-probe", "levee-proto"]),
     ("levee-trust", &["levee-file", "levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),

@@ -40,6 +40,11 @@ pub trait Disk: 'static {
     /// finds out which.
     fn read(&self, pos: u64, len: usize) -> impl Future<Output = io::Result<Self::ReadBuf>>;
 
+    /// A range of what was read. A simulated disk produces only these bytes: recovery ignores most of what it reads.
+    fn part(buf: &mut Self::ReadBuf, range: Range<usize>) -> &[u8] {
+        &buf[range]
+    }
+
     /// Like [`Disk::read`], without a task: `done` gets the result, possibly inside this call. A disk that only has
     /// futures returns `done` unused.
     fn start_read<F: FnOnce(io::Result<Bytes>) + 'static>(&self, _pos: u64, _len: usize, done: F) -> Result<(), F> {

@@ -1,11 +1,16 @@
 //! A disk in memory, with a volatile cache and faults.
 
+mod pages;
 mod state;
 
+pub use pages::ReadBuf;
+
 use crate::{TestRng, TestRuntime};
+use levee_buffer::Bytes;
 use levee_ports::sync::yield_now;
 use levee_ports::{Disk, Runtime};
-use state::{Counts, Faults, Flight, PAGE, Pace, Page, Space, State, paged, strikes};
+use pages::{PAGE, Page, Pages, expand, paged};
+use state::{Counts, Faults, Flight, Pace, Space, State, strikes};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -41,7 +46,7 @@ impl MemDisk {
         assert_eq!(size % PAGE as u64, 0, "size is whole blocks");
         MemDisk(Rc::new(RefCell::new(State {
             size,
-            pages: BTreeMap::new(),
+            pages: Pages::default(),
             bad: BTreeSet::new(),
             unsynced: Vec::new(),
             in_flight: BTreeMap::new(),
@@ -123,7 +128,7 @@ impl MemDisk {
             return;
         }
         for w in landed.iter().rev() {
-            s.put(w.new.first, &w.old);
+            s.pages.put(w.new.first, &w.old);
         }
         if style == CrashStyle::LoseAll {
             return;
@@ -230,8 +235,7 @@ impl MemDisk {
         let mut bytes = s.get(first * PAGE as u64, (last - first) as usize * PAGE);
         let at = (pos - first * PAGE as u64) as usize;
         change(&mut bytes[at..at + len]);
-        let pages = paged(&bytes);
-        s.put(first, &pages);
+        s.pages.put(first, &paged(&[bytes]));
     }
 
     /// The stored bytes, without an operation.
@@ -244,7 +248,7 @@ impl MemDisk {
 
     /// Positions of the pages that are not zero, in order.
     pub fn used_pages(&self) -> Vec<u64> {
-        self.0.borrow().pages.keys().map(|page| page * PAGE as u64).collect()
+        self.0.borrow().pages.used().map(|page| page * PAGE as u64).collect()
     }
 
     /// Reads begun so far.
@@ -325,7 +329,7 @@ impl MemDisk {
 
 impl Disk for MemDisk {
     type WriteBuf = Vec<u8>;
-    type ReadBuf = Vec<u8>;
+    type ReadBuf = ReadBuf;
 
     fn is_thin(&self) -> bool {
         self.0.borrow().faults.space.is_some()
@@ -345,14 +349,21 @@ impl Disk for MemDisk {
     }
 
     async fn write(&self, pos: u64, buf: Vec<u8>) -> io::Result<()> {
-        self.write_pages(pos, paged(&buf)).await
+        let pages = paged(&[buf]);
+        self.write_pages(pos, pages).await
+    }
+
+    async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
+        assert!(pieces.iter().all(Bytes::is_aligned));
+        self.write_pages(pos, paged(&pieces)).await?;
+        if durable { self.sync().await } else { Ok(()) }
     }
 
     async fn write_zeros(&self, pos: u64, len: usize) -> io::Result<()> {
         self.write_pages(pos, vec![None; len / PAGE]).await
     }
 
-    async fn read(&self, pos: u64, len: usize) -> io::Result<Vec<u8>> {
+    async fn read(&self, pos: u64, len: usize) -> io::Result<ReadBuf> {
         let (fail, flip) = {
             let s = &mut *self.0.borrow_mut();
             s.check_range(pos, len)?;
@@ -368,12 +379,17 @@ impl Disk for MemDisk {
         if s.bad.range(pages).next().is_some() {
             return Err(io::Error::from_raw_os_error(EIO));
         }
-        let mut bytes = s.get(pos, len);
+        let mut pages = s.pages.get(pos / PAGE as u64, len / PAGE);
         if flip {
-            let at = s.rng.index(len);
+            let (mut bytes, at) = (expand(&pages), s.rng.index(len));
             bytes[at] ^= 1 << s.rng.below(8);
+            pages = paged(&[bytes]);
         }
-        Ok(bytes)
+        Ok(ReadBuf::new(pages))
+    }
+
+    fn part(buf: &mut ReadBuf, range: Range<usize>) -> &[u8] {
+        buf.part(range)
     }
 
     async fn allocated(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {

@@ -8,7 +8,7 @@ mod disk;
 mod registers;
 mod runtime;
 
-pub use disk::{CrashStyle, MemDisk};
+pub use disk::{CrashStyle, MemDisk, ReadBuf};
 pub use registers::{Begun, Registers, SECTOR, ZERO, fill, stamp_of};
 pub use runtime::TestRuntime;
 
@@ -32,11 +32,15 @@ impl TestRng {
     }
 
     /// A number below `bound` (which must not be 0).
+    #[inline]
     pub fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64() % bound
+        let bits = self.next_u64();
+        // The executor mostly chooses among one or two tasks, and a division is slow.
+        if bound.is_power_of_two() { bits & (bound - 1) } else { bits % bound }
     }
 
     /// True once in `n` times.
+    #[inline]
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }

@@ -32,7 +32,7 @@ fn a_disk_that_works_is_only_counted() {
         disk.write(0, block()).await.unwrap();
         disk.write_gathered(4096, pieces(), true).await.unwrap();
         disk.sync().await.unwrap();
-        assert_eq!(disk.read(4096, BLOCK_SIZE).await.unwrap(), block());
+        assert_eq!(*disk.read(4096, BLOCK_SIZE).await.unwrap(), block());
     });
     assert!(disk.watch().failed().is_none() && !disk.watch().is_busy());
     assert_eq!(disk.watch().read_errors(), 0);

@@ -1,23 +1,15 @@
 //! What a disk in memory holds: its pages, what is not durable yet, and the faults that are armed.
 
+use super::pages::{PAGE, Page, Pages, SECTOR, expand, paged};
 use crate::{TestRng, TestRuntime};
 use levee_ports::Runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::rc::Rc;
 use std::time::Duration;
-
-/// What a disk writes as a whole or not at all.
-const SECTOR: usize = 512;
-pub const PAGE: usize = levee_proto::BLOCK_SIZE;
-
-/// Content of one page; shared with forks until one changes it. `None`: zeros.
-pub type Page = Option<Rc<[u8; PAGE]>>;
 
 pub struct State {
     pub size: u64,
-    /// What is zero is left out.
-    pub pages: BTreeMap<u64, Rc<[u8; PAGE]>>,
+    pub pages: Pages,
     /// Cannot be read until they are written.
     pub bad: BTreeSet<u64>,
     /// Completed, not yet durable, in order of completion.
@@ -90,7 +82,7 @@ impl Faults {
     /// A write of these pages begins.
     pub fn note_write(&mut self, pages: &[Page]) {
         if let Some((skip, matches)) = &mut self.power_at_write
-            && pages.first().is_some_and(|page| matches(&bytes_of(page.as_ref())))
+            && pages.get(..1).is_some_and(|first| matches(&expand(first)))
         {
             self.off |= *skip == 0;
             *skip = skip.saturating_sub(1);
@@ -165,8 +157,8 @@ impl State {
     }
 
     pub fn land(&mut self, id: u64, new: Flight) {
-        let old = new.range().map(|page| self.pages.get(&page).cloned()).collect();
-        self.put(new.first, &new.pages);
+        let old = self.pages.get(new.first, new.pages.len());
+        self.pages.put(new.first, &new.pages);
         if !self.bad.is_empty() {
             self.bad.retain(|page| !new.range().contains(page));
         }
@@ -178,7 +170,7 @@ impl State {
         let mut hole = Flight { first: pos / PAGE as u64, pages: vec![None; len / PAGE] };
         match if self.needs_allocation { 0 } else { self.rng.below(3) } {
             0 => {}
-            1 => hole.pages[..2].fill(Some(Rc::new([0xff; PAGE]))),
+            1 => hole.pages[..2].clone_from_slice(&paged(&[&[0xff; 2 * PAGE][..]])),
             _ => return,
         }
         if let Some(space) = &mut self.faults.space {
@@ -211,8 +203,8 @@ impl State {
         let sectors = (write.pages.len() * PAGE / SECTOR) as u64;
         let front = self.rng.below(sectors + 1);
         for (i, (page, number)) in write.pages.iter().zip(write.range()).enumerate() {
-            let mut torn = bytes_of(self.pages.get(&number));
-            let new = bytes_of(page.as_ref());
+            let mut torn = expand(&self.pages.get(number, 1));
+            let new = expand(std::slice::from_ref(page));
             for at in (0..PAGE).step_by(SECTOR) {
                 let keep = match style {
                     0 => true,
@@ -224,40 +216,12 @@ impl State {
                     torn[at..at + SECTOR].copy_from_slice(&new[at..at + SECTOR]);
                 }
             }
-            self.put(number, &paged(&torn[..]));
+            self.pages.put(number, &paged(&[torn]));
         }
     }
 
     /// Whole pages.
     pub fn get(&self, pos: u64, len: usize) -> Vec<u8> {
-        let mut out = Vec::with_capacity(len);
-        let first = pos / PAGE as u64;
-        for (number, page) in self.pages.range(first..first + (len / PAGE) as u64) {
-            out.resize((number - first) as usize * PAGE, 0);
-            out.extend_from_slice(&page[..]);
-        }
-        out.resize(len, 0);
-        out
+        expand(&self.pages.get(pos / PAGE as u64, len / PAGE))
     }
-
-    pub fn put(&mut self, first: u64, pages: &[Page]) {
-        for (page, number) in pages.iter().zip(first..) {
-            match page {
-                Some(page) => self.pages.insert(number, page.clone()),
-                None => self.pages.remove(&number),
-            };
-        }
-    }
-}
-
-pub fn paged(bytes: &[u8]) -> Vec<Page> {
-    let page = |bytes: &[u8]| -> Page {
-        let content: &[u8; PAGE] = bytes.try_into().ok()?;
-        (*content != [0; PAGE]).then(|| Rc::new(*content))
-    };
-    bytes.chunks(PAGE).map(page).collect()
-}
-
-pub fn bytes_of(page: Option<&Rc<[u8; PAGE]>>) -> [u8; PAGE] {
-    page.map_or([0; PAGE], |p| **p)
 }

@@ -5,7 +5,6 @@ use super::limits::*;
 use super::record::Record;
 use crate::ports::Disk;
 use crate::sync::join_all;
-use std::ops::Deref;
 
 /// Reads a segment front to back in large steps.
 pub struct Window<'a, D: Disk> {
@@ -14,6 +13,8 @@ pub struct Window<'a, D: Disk> {
     pub segment: u32,
     /// Where `bytes` begins in the segment.
     start: u32,
+    /// The length of `bytes`.
+    len: usize,
     bytes: Loaded<D>,
     /// Blocks that could not be read; zeros stand for them.
     pub unreadable: u32,
@@ -23,17 +24,6 @@ pub struct Window<'a, D: Disk> {
 enum Loaded<D: Disk> {
     Whole(D::ReadBuf),
     Pieces(Vec<u8>),
-}
-
-impl<D: Disk> Deref for Loaded<D> {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        match self {
-            Loaded::Whole(bytes) => bytes,
-            Loaded::Pieces(bytes) => bytes,
-        }
-    }
 }
 
 /// A batch whose header, with its records, is whole.
@@ -63,28 +53,31 @@ impl FoundBatch {
 
 impl<'a, D: Disk> Window<'a, D> {
     pub fn new(disk: &'a D, geometry: &'a ShardGeometry, segment: u32) -> Window<'a, D> {
-        Window { disk, geometry, segment, start: 0, bytes: Loaded::Pieces(Vec::new()), unreadable: 0 }
+        Window { disk, geometry, segment, start: 0, len: 0, bytes: Loaded::Pieces(Vec::new()), unreadable: 0 }
     }
 
     /// `len` bytes at `offset`, both whole blocks within the segment.
     pub async fn get(&mut self, offset: u32, len: usize) -> &[u8] {
-        let held = self.start as usize..self.start as usize + self.bytes.len();
+        let held = self.start as usize..self.start as usize + self.len;
         let at = offset as usize;
         if at < held.start || at + len > held.end {
             let want = len.max(RECOVERY_WINDOW).min(self.geometry.segment_size as usize - at);
             self.load(offset, want).await;
         }
         let from = at - self.start as usize;
-        &self.bytes[from..from + len]
+        match &mut self.bytes {
+            Loaded::Whole(bytes) => D::part(bytes, from..from + len),
+            Loaded::Pieces(bytes) => &bytes[from..from + len],
+        }
     }
 
     async fn load(&mut self, offset: u32, len: usize) {
         let pos = self.geometry.segment_pos(self.segment) + u64::from(offset);
-        self.start = offset;
+        (self.start, self.len) = (offset, 0);
         // Before the next is there: a window is large.
         self.bytes = Loaded::Pieces(Vec::new());
         if let Ok(bytes) = self.disk.read(pos, len).await {
-            self.bytes = Loaded::Whole(bytes);
+            (self.bytes, self.len) = (Loaded::Whole(bytes), len);
             return;
         }
         let mut read = Vec::with_capacity(len);
@@ -103,7 +96,7 @@ impl<'a, D: Disk> Window<'a, D> {
                 }
             }
         }
-        self.bytes = Loaded::Pieces(read);
+        (self.bytes, self.len) = (Loaded::Pieces(read), len);
     }
 
     /// The first whole batch at or after `from` whose generation and number `accept` takes, and

@@ -33,7 +33,7 @@ impl Hanging {
 
 impl Disk for Hanging {
     type WriteBuf = Vec<u8>;
-    type ReadBuf = Vec<u8>;
+    type ReadBuf = levee_testing::ReadBuf;
 
     fn alloc(&self, len: usize) -> Vec<u8> {
         self.disk.alloc(len)
@@ -44,7 +44,7 @@ impl Disk for Hanging {
         self.disk.write(pos, buf).await
     }
 
-    async fn read(&self, pos: u64, len: usize) -> io::Result<Vec<u8>> {
+    async fn read(&self, pos: u64, len: usize) -> io::Result<Self::ReadBuf> {
         let counted = if len > BLOCK_SIZE { len } else { 0 };
         self.reading.set(self.reading.get() + counted);
         self.most.set(self.most.get().max(self.reading.get()));
