@@ -14,7 +14,8 @@ pub const MUTABLE: bool = cfg!(feature = "mutants");
 
 thread_local! {
     static SIMULATED: Cell<bool> = const { Cell::new(false) };
-    static COUNTS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+    /// By the address of the name, which is cheaper to compare than its text.
+    static COUNTS: RefCell<BTreeMap<*const str, (&'static str, u64)>> = const { RefCell::new(BTreeMap::new()) };
     static MUTANT: Cell<Option<&'static str>> = const { Cell::new(None) };
     /// For tests, which do not switch them on themselves.
     static NAMED: Option<String> = std::env::var("LEVEE_MUTANT").ok();
@@ -51,12 +52,14 @@ pub fn is_simulated() -> bool {
 
 /// See [`reached!`](crate::reached).
 pub fn hit(name: &'static str) {
-    COUNTS.with_borrow_mut(|counts| *counts.entry(name).or_default() += 1);
+    COUNTS.with_borrow_mut(|counts| counts.entry(name).or_insert((name, 0)).1 += 1);
 }
 
 /// How often each place was reached on this thread since the last call.
 pub fn take_counts() -> BTreeMap<&'static str, u64> {
-    COUNTS.take()
+    let mut by_name = BTreeMap::new();
+    COUNTS.take().into_values().for_each(|(name, count)| *by_name.entry(name).or_default() += count);
+    by_name
 }
 
 /// Switches one deliberate bug on, on this thread, and the others off.

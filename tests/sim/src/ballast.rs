@@ -2,7 +2,7 @@
 
 use crate::process::SimShard;
 use crate::world::{FILLED, FILLER, Node, World};
-use levee_buffer::Bytes;
+use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::store::NewReplica;
@@ -24,6 +24,13 @@ fn shards(node: &Node) -> Vec<SimShard> {
     node.process.borrow().iter().flat_map(|p| p.shards.borrow().values().cloned().collect::<Vec<_>>()).collect()
 }
 
+/// Blocks full of `byte`. They are aligned, so the store does not copy them.
+pub fn filled(byte: u8, blocks: u32) -> Bytes {
+    let mut buffer = Buffer::new(blocks as usize * BLOCK_SIZE);
+    buffer.fill(byte);
+    buffer.into()
+}
+
 /// Fills the node's shards that hold a replica, up to `room` blocks each. It stops at a failure.
 pub async fn fill(node: &Node, room: u64) {
     for shard in shards(node).iter().filter(|s| s.replica(CHUNK).is_none() && !s.all_replicas().is_empty()) {
@@ -34,11 +41,14 @@ pub async fn fill(node: &Node, room: u64) {
         if shard.create_replica(new).await.is_err() {
             return;
         }
-        let all = Bytes::from(vec![1; STEP as usize * BLOCK_SIZE]);
+        let all = filled(1, STEP);
+        let crc = Crcs::of(&all[..BLOCK_SIZE]).iter().next().expect("one block");
         for block in (0..blocks).step_by(STEP as usize) {
             let count = STEP.min(blocks - block);
             let (seq, data) = (Seq::new(Epoch(1), u64::from(block) + 1), all.slice(0..count as usize * BLOCK_SIZE));
-            let write = shard.write(CHUNK, BlockKind::Data, Version::FIRST, seq, block, count, Crcs::of(&data), data);
+            let mut crcs = Crcs::none();
+            (0..count).for_each(|_| crcs.push(crc));
+            let write = shard.write(CHUNK, BlockKind::Data, Version::FIRST, seq, block, count, crcs, data);
             if write.await.is_err() {
                 return;
             }

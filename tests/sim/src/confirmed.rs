@@ -13,11 +13,14 @@ use std::rc::Rc;
 pub struct Confirmed {
     /// For each sector, the newest epoch in which a write to it was acknowledged.
     written: RefCell<BTreeMap<u64, Epoch>>,
+    /// The largest of these epochs.
+    newest: Cell<Epoch>,
     flushed: Cell<Epoch>,
 }
 
 impl Confirmed {
     pub fn note_write(&self, sectors: Range<u64>, epoch: Epoch) {
+        self.newest.set(self.newest.get().max(epoch));
         let mut written = self.written.borrow_mut();
         for sector in sectors {
             written.entry(sector).and_modify(|newest| *newest = epoch.max(*newest)).or_insert(epoch);
@@ -36,7 +39,7 @@ impl Confirmed {
 
     /// Why a read or write that begins now must never complete, if so.
     pub fn forbids(&self, sectors: Range<u64>, epoch: Epoch) -> Option<&'static str> {
-        if self.written.borrow().range(sectors).any(|(_, newest)| *newest > epoch) {
+        if self.newest.get() > epoch && self.written.borrow().range(sectors).any(|(_, newest)| *newest > epoch) {
             return Some("a later gateway had written there");
         }
         (self.flushed.get() > epoch).then_some("a later gateway had completed a flush")

@@ -312,14 +312,16 @@ impl Guest {
             // It takes its place in the order with the first poll.
             let begun = guest.begin(&target, &op);
             let is_checked = guest.0.world.setup().confirms_reads && matches!(op.kind, Kind::Read | Kind::Write);
-            let forbidden = guest.0.confirmed.forbids(op.sectors(), target.epoch).filter(|_| is_checked);
+            let forbidden = if is_checked { guest.0.confirmed.forbids(op.sectors(), target.epoch) } else { None };
             if until(cancelled, guest.make(&target, &op, begun)).await == Some(true) {
                 if let Some(why) = forbidden {
                     let (name, epoch) = (&guest.0.name, target.epoch);
                     guest.0.world.fail("confirmed", &format!("{name}: {op:x?} completed at epoch {epoch}, but {why}"));
                 }
                 if op.kind == Kind::Write {
-                    guest.0.confirmed.note_write(op.sectors(), target.epoch);
+                    if is_checked {
+                        guest.0.confirmed.note_write(op.sectors(), target.epoch);
+                    }
                     guest.0.snapshots.answered(target.epoch, sent, guest.0.world.rt().now());
                 }
                 let done = id.and_then(|id| guest.0.outstanding.borrow_mut().remove(&id));

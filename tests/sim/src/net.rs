@@ -296,15 +296,14 @@ impl Net {
     /// Takes the front of a pipe when it has arrived. `None` when nothing more will.
     async fn next<T>(&self, pipe: &Pipe<T>, from: NodeId, to: NodeId, is_over: impl Fn() -> bool) -> Option<T> {
         loop {
-            let (changed, healed) = (pipe.changed.listen(), self.0.healed.listen());
             if is_over() {
                 return None;
             }
             let front = pipe.queue.borrow().front().map(|(arrival, _)| *arrival);
             match front {
-                None => changed.await,
+                None => pipe.changed.listen().await,
                 Some(arrival) if arrival > self.0.rt.now() => self.0.rt.sleep(arrival - self.0.rt.now()).await,
-                Some(_) if self.is_cut(from, to) => healed.await,
+                Some(_) if self.is_cut(from, to) => self.0.healed.listen().await,
                 Some(_) => return pipe.queue.borrow_mut().pop_front().map(|(_, what)| what),
             }
         }

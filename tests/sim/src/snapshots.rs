@@ -413,11 +413,11 @@ fn check_order(world: &World, guest: &Guest) {
 async fn read(world: &World, volume: VolumeId, view: &View, blocks: &BTreeSet<u64>) -> Vec<(u64, Bytes)> {
     let chunks = world.meta().state().volume(volume).map(|v| v.chunks.clone()).unwrap_or_default();
     let chunks: BTreeMap<u32, ChunkInfo> = chunks.iter().map(|(index, chunk)| (*index, chunk.info(*index))).collect();
-    let (mut seen, mut packed) = (vec![], vec![]);
+    let (nodes, mut seen, mut packed) = (world.nodes(), vec![], vec![]);
     for block in blocks {
         let place: Extent = Geometry::default().locate(block * BLOCK_SIZE as u64, BLOCK_SIZE as u64);
         let Some(chunk) = chunks.get(&place.chunk_index) else {
-            seen.push((*block, Bytes::from(vec![0; BLOCK_SIZE])));
+            seen.push((*block, Bytes::from_static(&[0; BLOCK_SIZE])));
             continue;
         };
         if chunk.pack.is_some() {
@@ -425,7 +425,7 @@ async fn read(world: &World, volume: VolumeId, view: &View, blocks: &BTreeSet<u6
             continue;
         }
         for replica in &chunk.replicas {
-            let node = world.nodes().into_iter().find(|n| n.id == replica.node);
+            let node = nodes.iter().find(|n| n.id == replica.node);
             let Some(process) = node.and_then(|n| n.process.borrow().clone()) else { continue };
             let within = place.offset / BLOCK_SIZE as u32;
             if let Some(bytes) = read_one(world, &process, volume, chunk, replica, view, within).await {
@@ -457,7 +457,7 @@ async fn read_one(
     match answered.flatten()? {
         (Reply::Read { entries, .. }, data) => match entries.first()?.kind {
             BlockKind::Data => encryption::decrypt(world, volume, chunk.index, block, data),
-            _ => Some(Bytes::from(vec![0; BLOCK_SIZE])),
+            _ => Some(Bytes::from_static(&[0; BLOCK_SIZE])),
         },
         _ => None,
     }

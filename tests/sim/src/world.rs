@@ -8,13 +8,12 @@ use crate::meta::Meta;
 use crate::net::Net;
 use crate::process::{Process, SimDisk};
 use crate::setup::Setup;
-use levee_buffer::Bytes;
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::store::{self, NewReplica, RecoveryReport, Shard, Superblock};
 use levee_proto::api::{CreateVolume, RegisterDisk, RegisterNode};
 use levee_proto::wire::{BlockKind, Crcs};
-use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId};
+use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId};
 use levee_testing::{CrashStyle, MemDisk, Registers, TestRng, TestRuntime};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -182,7 +181,7 @@ impl World {
             let replica =
                 NewReplica { volume: FILLER, chunk, replica: ReplicaId(1), config: ConfigNo::FIRST, adopted: Epoch(1) };
             shard.create_replica(replica).await.expect("there is room");
-            let data = Bytes::from(vec![number as u8 + 1; BLOCK_SIZE]);
+            let data = crate::ballast::filled(number as u8 + 1, 1);
             let crcs = Crcs::of(&data);
             for block in 0..FILLED {
                 // One by one: in segments that are partly overwritten later.
