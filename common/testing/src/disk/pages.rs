@@ -26,7 +26,7 @@ pub type Page = Option<Rc<[u8]>>;
 /// Compresses pieces that consist of whole pages.
 pub fn paged(pieces: &[impl Deref<Target = [u8]>]) -> Vec<Page> {
     let mut pages: Vec<Page> = Vec::with_capacity(pieces.iter().map(|piece| piece.len() / PAGE).sum());
-    let (mut encoded, mut previous) = (Vec::with_capacity(1 + PAGE), (&ZEROS[..], None));
+    let (mut encoded, mut previous) = (Vec::with_capacity(2 * SECTOR), (&ZEROS[..], None));
     for bytes in pieces.iter().flat_map(|piece| piece.chunks(PAGE)) {
         assert_eq!(bytes.len(), PAGE, "buffers are whole blocks");
         if bytes != previous.0 {

@@ -187,6 +187,10 @@ impl State {
             return Err(io::Error::other("injected sync error"));
         }
         let durable = |w: &Landed| covered.contains(&w.id) && !w.doomed;
+        if !self.unsynced.iter().any(|w| w.doomed) {
+            self.unsynced.retain(|w| !durable(w));
+            return Ok(());
+        }
         let ranges: Vec<_> = self.unsynced.iter().filter(|w| durable(w)).map(|w| w.new.range()).collect();
         let overwritten = |w: &Landed| {
             let mine = w.new.range();
