@@ -5,6 +5,16 @@ use levee_harness::sites::campaigns::Campaign;
 use levee_harness::sites::moves::{Fleet, Step};
 
 #[test]
+fn a_switch_to_the_second_site_keeps_every_write() {
+    with_sites(|sites| Campaign::begin(sites, 1).unwrap().switch().unwrap());
+}
+
+#[test]
+fn a_volume_moves_to_another_cluster() {
+    with_sites(|sites| Fleet::begin(sites, 1).unwrap().move_detached().unwrap());
+}
+
+#[test]
 fn interruptions_switches_and_forced_promotions_keep_the_order_of_writes() {
     with_sites(|sites| {
         let mut campaign = Campaign::begin(sites, 1).unwrap();

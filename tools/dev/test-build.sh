@@ -13,8 +13,10 @@ test_cargo() {
         cargo "$@" --features levee-workspace/mutants "${features[@]}"
 }
 
-# listing_skipped COMMAND...: runs a `nextest run`, then lists the tests that passed only because they cannot run here.
-listing_skipped() (
+# run_tests COMMAND...: runs a `nextest run`, then lists the tests that passed only because they cannot run here.
+run_tests() (
+    # Short rounds of the property tests, and of the simulations of backups and of the iSCSI target.
+    [ "${NEXTEST_PROFILE:-}" != fast ] || export PROPTEST_CASES=${PROPTEST_CASES:-24} SEEDS=${SEEDS:-20}
     # Several runs go on at once, so each needs a report of its own.
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT

@@ -57,6 +57,9 @@ fn recovers_from_its_metadata_backup(fixture: &str) {
     let cluster = Cluster::unpack(&releases().join(fixture));
     let contents = Contents::read(&cluster.root);
     recovery::recover(&cluster, contents.meta_backup.as_ref().expect("a metadata backup"));
+    // This volume was attached at the time of the backup, and got a further chunk afterwards.
+    cluster.attach("late", "node-2");
+    cluster.ok(&["volume", "detach", "late"]);
 
     checks::settings_and_tokens(&cluster, &contents);
     checks::attached_volumes(&cluster, &contents);

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 # How many steps may use each resource at once. Most tests wait for daemons, so three of them fit on two cores. One step
-# that only computes takes the idle time, at the lowest priority. Loop devices belong to the whole machine, and daemons
+# that only computes takes the idle time, at a lower priority. Loop devices belong to the whole machine, and daemons
 # in an emulated guest time out beside a second guest.
 CAPACITY = {"daemons": 3, "compute": 1, "devices": 1, "guest": 1}
 
@@ -47,7 +47,7 @@ class Job:
 
 def start(step: Step, logs: Path) -> Job:
     supervisor = [sys.executable, str(Path(__file__).with_name("supervise.py")), str(step.timeout_s)]
-    priority = ["nice", "-n", "10"] if "compute" in step.resources else []
+    priority = ["nice", "-n", "3"] if "compute" in step.resources else []
     with open(logs / f"{step.name}.log", "wb") as log:
         command = [*supervisor, *priority, *step.command]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0)

@@ -31,7 +31,9 @@ fn records(state: &State) -> Vec<Value> {
     for event in tables["events"]["kept"].as_array_mut().expect("events") {
         event["text"].take();
     }
-    for remembered in tables["keys"]["by_age"].as_object_mut().expect("keys").values_mut() {
+    // A state without request keys omits their table.
+    let keys = tables.get_mut("keys").map(|keys| keys["by_age"].as_object_mut().expect("keys"));
+    for remembered in keys.into_iter().flat_map(|keys| keys.values_mut()) {
         remembered["outcome"] = remembered["outcome"].get("Ok").is_some().into();
     }
     tables.pointer_mut("/rebalance/last_skip").map(Value::take);

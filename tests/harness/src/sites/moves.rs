@@ -75,6 +75,14 @@ impl<'a> Fleet<'a> {
         Ok(Fleet { sites, history, file, _proxies: proxies })
     }
 
+    /// The guest stops before the command starts.
+    pub fn move_detached(&mut self) -> Result<()> {
+        self.history.write(256);
+        self.history.detach(&self.sites[0])?;
+        self.finish(self.start()?)?;
+        self.history.verify_all()
+    }
+
     /// The guest writes until the command says that the copy has caught up.
     pub fn move_under_load(&mut self) -> Result<Moved> {
         let (command, begun, first) = (self.start()?, Instant::now(), self.history.last());

@@ -3,8 +3,17 @@
 use levee_sim::campaign::Simulation;
 use std::collections::BTreeSet;
 
-/// The seeds that every change must pass.
+/// The seeds of `make test-full`.
 const SEEDS: std::ops::Range<u64> = 0..40;
+
+#[test]
+fn a_few_seeds_of_each_simulation_pass() {
+    for (simulation, count) in [(Simulation::Cluster, 8), (Simulation::Sites, 8), (Simulation::Fencing, 20)] {
+        for seed in 0..count {
+            assert_eq!(simulation.run(seed, false).failure, None, "{simulation:?}, seed {seed}");
+        }
+    }
+}
 
 #[test]
 fn clusters_survive_what_happens_to_them() {
