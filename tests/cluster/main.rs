@@ -1,5 +1,5 @@
 //! Whole clusters of the real daemons, as `levee up` starts them, with verified load on a volume: what an
-//! operator does, does wrong, and lives through. Needs the daemons beside `levee` (`cargo build --release`).
+//! operator does, does wrong, and lives through. Needs the daemons beside `levee` (`make quick` builds them).
 
 mod allocations;
 mod backup_faults;

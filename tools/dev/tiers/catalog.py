@@ -29,9 +29,9 @@ def rust_step_name(crate: str, module: str = "") -> str:
     return "unit-" + crate.removeprefix("levee-")
 
 
-def nextest(name: str, filterset: str, threads: int, resource: str, subjects: set[str]) -> Step:
+def nextest(name: str, filterset: str, threads: int, resource: str, *subjects: str) -> Step:
     command = ["tools/dev/unit", "run", "--test-threads", str(threads), "--filterset", filterset]
-    return Step(name, command, {resource}, subjects)
+    return Step(name, command, {resource}, set(subjects))
 
 
 def crate_steps() -> list[Step]:
@@ -40,23 +40,16 @@ def crate_steps() -> list[Step]:
     for package in sorted(metadata["packages"], key=lambda package: package["name"] not in LONG_CRATES):
         crate = package["name"]
         if crate != CLUSTER_TESTS:
-            directory = Path(package["manifest_path"]).parent.relative_to(metadata["workspace_root"])
-            subjects = {"unit", crate.removeprefix("levee-"), directory.name}
+            directory = Path(package["manifest_path"]).parent.name
             resource = "compute" if crate in COMPUTING_CRATES else "daemons"
-            steps.append(nextest(rust_step_name(crate), f"package(={crate})", 2, resource, subjects))
+            steps.append(nextest(rust_step_name(crate), f"package(={crate})", 2, resource, directory))
     return steps
 
 
 def cluster_steps() -> list[Step]:
     """One for each module, so that it can be a subject."""
     return [
-        nextest(
-            rust_step_name(CLUSTER_TESTS, module),
-            f"package(={CLUSTER_TESTS}) & test(/^{module}::/)",
-            1,
-            "daemons",
-            {"cluster", module.replace("_", "-")},
-        )
+        nextest(rust_step_name(CLUSTER_TESTS, module), f"package(={CLUSTER_TESTS}) & test(/^{module}::/)", 1, "daemons")
         for module in re.findall(r"^mod (\w+);", Path("tests/cluster/main.rs").read_text(), re.MULTILINE)
     ]
 
@@ -65,7 +58,7 @@ def e2e_tests(marker: str) -> dict[str, str]:
     """Returns the directory of each test that has the marker."""
     listing = output("tests/e2e/run", "--collect-only", "--quiet", "-m", marker)
     found = re.findall(r"(\w+)/\w+\.py::(.+)", listing)
-    return {name.removeprefix("test_").replace("_", "-"): directory.replace("_", "-") for directory, name in found}
+    return {name.removeprefix("test_").replace("_", "-"): directory for directory, name in found}
 
 
 def e2e_steps(is_full: bool) -> list[Step]:
@@ -73,12 +66,12 @@ def e2e_steps(is_full: bool) -> list[Step]:
     steps = []
     for name, directory in e2e_tests("" if is_full else "fast").items():
         resources = {"daemons"} | {marker for marker in ("devices", "guest") if name in marked[marker]}
-        steps.append(Step(f"e2e-{name}", ["tests/e2e/run", "--only", name], resources, {"e2e", name, directory}))
+        steps.append(Step(f"e2e-{name}", ["tests/e2e/run", "--only", name], resources, {directory}))
     return sorted(steps, key=lambda step: step.name.removeprefix("e2e-") not in marked["slow"])
 
 
 def all_steps(is_full: bool) -> list[Step]:
-    steps = [make("lint-sources", "compute", "lint"), *crate_steps(), *e2e_steps(is_full), *cluster_steps()]
+    steps = [make("lint-sources", "compute"), *crate_steps(), *e2e_steps(is_full), *cluster_steps()]
     steps.append(make("runner-test", "compute"))
     if is_full:
         steps.append(make("deb-check", "daemons", "package", "packaging"))

@@ -24,17 +24,32 @@ class UsageError(Exception):
     pass
 
 
+def matches(step: Step, subject: str) -> bool:
+    """Whether the subject's words occur in one of the step's names, in the singular or the plural."""
+
+    def words(name: str) -> str:
+        return f"-{name}-".replace("_", "-").replace("s-", "-")
+
+    return any(words(subject) in words(name) for name in (step.name, *step.subjects))
+
+
 def select(steps: list[Step], only: str) -> list[Step]:
-    wanted = set(only.replace(",", " ").replace("_", "-").split())
-    subjects = {subject for step in steps for subject in step.subjects or {step.name}}
-    if unknown := wanted - subjects - {step.name for step in steps}:
-        raise UsageError(f"there is no subject '{min(unknown)}'; choose from: {' '.join(sorted(subjects))}")
-    return [step for step in steps if not wanted or wanted & {step.name, *step.subjects}]
+    wanted = only.replace(",", " ").split()
+    for subject in wanted:
+        if not any(matches(step, subject) for step in steps):
+            names = " ".join(sorted(step.name for step in steps))
+            raise UsageError(f"there is no subject '{subject}'; choose one of these steps, or a word of one: {names}")
+    return [step for step in steps if not wanted or any(matches(step, subject) for subject in wanted)]
 
 
 def read_log(logs: Path, step: str) -> str:
     log = logs / f"{step}.log"
     return log.read_text(errors="replace") if log.exists() else ""
+
+
+def skips(logs: Path, step: str) -> list[str]:
+    """Returns the step's reports of checks that cannot run on this machine."""
+    return sorted(set(re.findall(r"SKIPPED(?::| \[\d+\]) .*", read_log(logs, step))))
 
 
 def fail(logs: Path, failed: list[str]) -> None:
@@ -70,14 +85,14 @@ def run(steps: list[Step], logs: Path, progress: Progress, resume: str) -> None:
 
     def report(outcome: Outcome) -> None:
         print(outcome)
-        if outcome.passed:
-            progress.add(outcome.step)
-        else:
+        if not outcome.passed:
             failed.append(outcome.step)
+        elif not skips(logs, outcome.step):
+            progress.add(outcome.step)
 
     scheduler.run(pending, logs, report)
     for step in steps:
-        for line in sorted(set(re.findall(r"SKIPPED(?::| \[\d+\]) .*", read_log(logs, step.name)))):
+        for line in skips(logs, step.name):
             print(f"{step.name}: {line}")
     if failed:
         fail(logs, failed)
@@ -102,8 +117,10 @@ def run_tier(options: argparse.Namespace) -> None:
     logs.mkdir(exist_ok=True)
     os.environ["LEVEE_PROGRAMS"] = str(TARGET / ("release" if options.full else "debug"))
     os.environ["NEXTEST_PROFILE"] = "default" if options.full else "fast"
-    os.environ.pop("BUILT", None)
-    progress = Progress(logs, digest_of_sources(Path.cwd()))
+    # BUILT=1 would skip the builds, and make also passes it on in MAKEFLAGS.
+    for variable in ("BUILT", "MAKEFLAGS"):
+        os.environ.pop(variable, None)
+    progress = Progress(logs, lambda: digest_of_sources(Path.cwd()))
     known = catalog.all_steps(options.full)
     steps = select(known, options.only)
     prepare([catalog.make("unit-build")] if options.list else catalog.preparation(steps, options.full), logs)
@@ -119,6 +136,8 @@ def run_tier(options: argparse.Namespace) -> None:
     run(steps, logs, progress, options.resume or ("unchanged" if options.full else "never"))
     count, cpu_s = sum(len(tests[step.name]) for step in steps), sum(os.times()[:4])
     print(f"\nPassed: {count} tests in {time.monotonic() - begun:.0f} s ({cpu_s:.0f} s of CPU)")
+    if incomplete := [step.name for step in steps if skips(logs, step.name)]:
+        print(f"These steps skipped checks, as listed above: {' '.join(incomplete)}")
 
 
 def main() -> None:

@@ -3,13 +3,17 @@
 import hashlib
 import os
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
+
+# These environment variables change how much the tests check.
+PARAMETERS = ("FROM", "KILLS", "LEVEE_SEEDS", "PROPTEST_CASES", "ROUNDS", "SEED", "SEEDS")
 
 
 def digest_of_sources(root: Path) -> str:
-    """Covers every file that git does not ignore, committed or not."""
+    """Covers the parameters, and every file that git does not ignore, committed or not."""
     names = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root)
-    digest = hashlib.sha256()
+    digest = hashlib.sha256(repr([os.environ.get(name) for name in PARAMETERS]).encode())
     for name in sorted(set(names.split(b"\0"))):
         path = root / os.fsdecode(name)
         if path.is_file():
@@ -18,16 +22,18 @@ def digest_of_sources(root: Path) -> str:
 
 
 class Progress:
-    def __init__(self, directory: Path, sources: str) -> None:
+    def __init__(self, directory: Path, digest: Callable[[], str]) -> None:
         self.directory = directory
-        self.sources = sources
+        self.digest = digest
+        self.sources = digest()
 
     def has_passed(self, step: str, on_any_sources: bool = False) -> bool:
         record = self._record(step)
         return record.exists() and (on_any_sources or record.read_text() == self.sources)
 
     def add(self, step: str) -> None:
-        self._record(step).write_text(self.sources)
+        # After an edit during the run, the result holds for neither version.
+        self._record(step).write_text(self.sources if self.digest() == self.sources else "mixed")
 
     def forget(self, step: str) -> None:
         self._record(step).unlink(missing_ok=True)

@@ -23,7 +23,7 @@ class Step:
     # Further names that select the step.
     subjects: set[str] = field(default_factory=set)
     # A last resort: nextest and pytest have a shorter timeout for each test.
-    timeout_s: float = 2 * 3600
+    timeout_s: float = 5 * 3600
 
 
 @dataclass

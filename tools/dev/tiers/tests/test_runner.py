@@ -30,7 +30,7 @@ class Runner(unittest.TestCase):
         Path("ran").write_text("")
         error = None
         try:
-            main.run(steps, self.directory, Progress(self.directory, sources), resume)
+            main.run(steps, self.directory, Progress(self.directory, lambda: sources), resume)
         except SystemExit as ended:
             error = ended.code
         return "".join(sorted(Path("ran").read_text().split())), error
@@ -97,12 +97,23 @@ class Runner(unittest.TestCase):
         ]
         self.assertEqual(self.run_steps(steps), ("abc", None))
 
-    def test_subjects_select_steps(self):
-        steps = [self.step("a", subjects={"bit-rot"}), self.step("b"), self.step("c")]
+    def test_a_step_that_skipped_a_check_runs_again(self):
+        steps = [self.step("a", "echo 'SKIPPED: needs root'"), self.step("b", "false")]
+        self.run_steps(steps)
+        self.assertEqual(self.run_steps(steps)[0], "ab")
+
+    def test_a_pass_during_an_edit_counts_for_neither_version(self):
+        Progress(self.directory, iter(["old", "new"]).__next__).add("a")
+        self.assertFalse(Progress(self.directory, lambda: "old").has_passed("a"))
+        self.assertFalse(Progress(self.directory, lambda: "new").has_passed("a"))
+
+    def test_subjects_select_steps_by_whole_words(self):
+        steps = [self.step("ocfs2", subjects={"guest_iscsi"}), self.step("e2e-csi-fast"), self.step("cluster-backups")]
         self.assertEqual(main.select(steps, ""), steps)
-        self.assertEqual(main.select(steps, "bit_rot,b"), steps[:2])
-        with self.assertRaisesRegex(main.UsageError, "no subject 'd'.*bit-rot"):
-            main.select(steps, "b,d")
+        self.assertEqual(main.select(steps, "iscsi"), steps[:1])
+        self.assertEqual(main.select(steps, "csi,backup"), steps[1:])
+        with self.assertRaisesRegex(main.UsageError, "no subject 'back'.*cluster-backups"):
+            main.select(steps, "csi,back")
 
     def test_a_feature_without_its_test_is_reported(self):
         rows = ["| feature | test |", "| --- | --- |", "| `x` | `a` |", "| y | `a`, `b` |", "| z | none |"]
