@@ -34,6 +34,11 @@ fn feed(bytes: &[u8], step: usize, hold: usize, lent: bool) -> Result<Vec<(usize
     feed_to(RecvBuffer::new(MAX_FRAME), bytes, (step, hold, lent), |_| {})
 }
 
+/// Compares slices, which is fast even without optimization.
+fn is_filled_with(bytes: &[u8], value: u8) -> bool {
+    bytes.chunks(4096).all(|chunk| chunk == &[value; 4096][..chunk.len()])
+}
+
 fn feed_to(
     mut buf: RecvBuffer,
     bytes: &[u8],
@@ -59,7 +64,7 @@ fn feed_to(
         while let Some(frame) = buf.next_frame()? {
             let id = frame.header.id.get();
             assert_eq!(id, seen.len() as u64);
-            assert!(frame.meta.iter().all(|b| *b == id as u8));
+            assert!(is_filled_with(&frame.meta, id as u8));
             look(&frame);
             seen.push((frame.meta.len(), frame.data.len()));
             held.push_back((id, frame.data));
@@ -68,7 +73,7 @@ fn feed_to(
             }
         }
         // What is held must not be overwritten by what arrives.
-        assert!(held.iter().all(|(id, data)| data.iter().all(|b| *b == !(*id as u8))));
+        assert!(held.iter().all(|(id, data)| is_filled_with(data, !(*id as u8))));
     }
     assert!(!buf.is_partial());
     Ok(seen)
