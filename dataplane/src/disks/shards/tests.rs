@@ -113,7 +113,9 @@ fn a_file_lists_what_is_allocated_and_never_written() {
         disk.allocate(mib(200), mib(8) as usize).await.unwrap();
         disk.discard(mib(202), mib(1) as usize).await.unwrap();
         match disk.allocated(mib(201)..mib(220)).await {
-            Err(e) if e.kind() == std::io::ErrorKind::Unsupported => eprintln!("skipped: the file system has no FIEMAP"),
+            Err(e) if e.kind() == std::io::ErrorKind::Unsupported => {
+                eprintln!("skipped: the file system has no FIEMAP")
+            }
             listed => {
                 let listed = listed.unwrap();
                 let is_allocated = |n: &u64| listed.iter().any(|extent| extent.contains(&mib(*n)));
