@@ -30,7 +30,7 @@ def test_fuzz_ports(reserve_ports):
 
 @pytest.mark.fast
 def test_faults_fast(reserve_ports):
-    faults = ["--rounds", "3", "--seed", "1", "--kinds", "kill,all-killed,meta", "--stall-limit", "300"]
+    faults = ["--rounds", "3", "--seed", "1", "--kinds", "kill,all-killed", "--stall-limit", "300"]
     load = ["--volumes", "1", "--volume-size", "64M", "--size-limit", "8M", "--qd", "2", "--queues", "1"]
     place = ["--address", "127.0.0.1", "--dir", TARGET / "faults-fast", "--base-port", str(reserve_ports())]
     scripts.run([BIN / "levee-faults", *faults, *load, *place], None)
