@@ -1,7 +1,7 @@
 # Steps of `make test` and `make test-full`.
 
 .PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build unit deb-check levee-sim \
-	guest-image sim-backups sim-sites sim-fencing
+	guest-image unit-paths sim-backups sim-sites sim-fencing
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -53,6 +53,9 @@ sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM 
 
 levee-sim:
 	$(CARGO) build --profile sim -q -p levee-sim --features mutants
+
+unit-paths: $(if $(BUILT),,unit-build)
+	@tools/dev/unit paths
 
 e2e-%: build deps
 	tests/e2e/run --only $*

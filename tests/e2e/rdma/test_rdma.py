@@ -31,7 +31,13 @@ def test_rdma(script):
     script("guest-rdma", link_tests(message.get("executable") or "" for message in messages))
 
 
+@pytest.fixture
+def unoptimized_link_tests():
+    return link_tests(output("make", "--silent", "--no-print-directory", "unit-paths"))
+
+
 @pytest.mark.fast
 @pytest.mark.guest
-def test_rdma_fast(script):
-    script("guest-rdma", link_tests(output(ROOT / "tools/dev/unit", "paths")), FAST="1")
+@pytest.mark.timeout(func_only=True, timeout=900)  # Its fixture may have to compile first.
+def test_rdma_fast(script, unoptimized_link_tests):
+    script("guest-rdma", unoptimized_link_tests, FAST="1")
