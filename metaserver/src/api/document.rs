@@ -5,6 +5,9 @@
 
 use super::middleware::access::role_of;
 use super::middleware::scope_rules::Rule;
+use axum::body::Bytes;
+use axum::http::header::CONTENT_TYPE;
+use axum::routing::{MethodRouter, get};
 use levee_meta_state::limits::{MAX_ALLOCATE, MAX_CHANGES, MAX_COPIES, MAX_DELETES, MAX_KEY, MAX_REASON};
 use levee_proto::api::{
     DATA_FRAGMENTS, IDEMPOTENCY_HEADER, MAX_COLD_AFTER_S, MAX_FAMILY, MAX_INVENTORY, MAX_MAINTENANCE_S, MAX_NAME,
@@ -14,6 +17,7 @@ use levee_proto::api::{
 use levee_proto::units::MAX_VOLUME_SIZE;
 use serde_json::{Map, Value, json};
 use std::ops::RangeInclusive;
+use std::sync::{Arc, LazyLock};
 use utoipa::openapi::OpenApi;
 
 /// The tag of what storage daemons ask.
@@ -49,21 +53,24 @@ pub fn complete(document: &OpenApi) -> Value {
     document
 }
 
-/// The document for users, and the one for daemons.
-pub fn split(document: &Value) -> (Value, Value) {
-    let part = |for_daemons: bool| {
-        let mut part = document.clone();
-        for methods in part["paths"].as_object_mut().into_iter().flat_map(|paths| paths.values_mut()) {
-            let Some(methods) = methods.as_object_mut() else { continue };
-            methods.retain(|_, operation| (operation["tags"][0] == FOR_DAEMONS) == for_daemons);
-        }
-        if let Some(paths) = part["paths"].as_object_mut() {
-            paths.retain(|_, methods| methods.as_object().is_some_and(|methods| !methods.is_empty()));
-        }
-        drop_unused_schemas(&mut part);
-        part
-    };
-    (part(false), part(true))
+/// Serves the part for daemons, or the one for users.
+pub fn route<S: Clone + Send + Sync + 'static>(document: Arc<Value>, for_daemons: bool) -> MethodRouter<S> {
+    // Axum clones a handler for each layer and each request, so the handler must not own the document.
+    let body = Arc::new(LazyLock::new(move || Bytes::from(part(&document, for_daemons).to_string())));
+    get(move || std::future::ready(([(CONTENT_TYPE, "application/json")], Bytes::clone(&body))))
+}
+
+fn part(document: &Value, for_daemons: bool) -> Value {
+    let mut part = document.clone();
+    for methods in part["paths"].as_object_mut().into_iter().flat_map(|paths| paths.values_mut()) {
+        let Some(methods) = methods.as_object_mut() else { continue };
+        methods.retain(|_, operation| (operation["tags"][0] == FOR_DAEMONS) == for_daemons);
+    }
+    if let Some(paths) = part["paths"].as_object_mut() {
+        paths.retain(|_, methods| methods.as_object().is_some_and(|methods| !methods.is_empty()));
+    }
+    drop_unused_schemas(&mut part);
+    part
 }
 
 /// Keeps the schemas that the paths refer to, directly or through other schemas.

@@ -53,10 +53,10 @@ pub use middleware::authenticate::{Door, Port};
 
 use crate::app::App;
 use crate::error::Error;
+use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{from_fn, from_fn_with_state, map_request};
 use axum::routing::{get, post};
-use axum::{Json, Router};
 use levee_proto::api::{Problem, ProblemKind};
 use middleware::{access, audit, authenticate, forward, limit, scope, trace, validate};
 use std::sync::Arc;
@@ -93,7 +93,7 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
     let old_fields = Arc::new(deprecated::document(&mut document));
     let rules = Arc::new(validate::Rules::of(&document));
     let guard = Arc::new(authenticate::Guard { app: app.clone(), door, needs: access::Needs::of(&document) });
-    let (for_users, for_daemons) = document::split(&document);
+    let document = Arc::new(document);
     let confine = from_fn_with_state(app.clone(), scope::confine);
     let by_leader = by_leader
         .merge(deprecated::routes())
@@ -103,8 +103,8 @@ pub fn router(app: Arc<App>, door: Door, raft: Router) -> Router {
         .merge(by_any.merge(local).route_layer(confine))
         .route_layer(from_fn_with_state(rules, validate::check))
         .route_layer(from_fn_with_state(old_fields, deprecated::add_fields))
-        .route("/v1/openapi.json", get(move || std::future::ready(Json(for_users.clone()))))
-        .route("/v1/openapi-daemons.json", get(move || std::future::ready(Json(for_daemons.clone()))))
+        .route("/v1/openapi.json", document::route(document.clone(), false))
+        .route("/v1/openapi-daemons.json", document::route(document, true))
         .route(access::RELAY, get(relay::relay).post(relay::relay))
         .route(audit::RECORD, post(audit::accept))
         .route("/", get(dashboard::page))
