@@ -19,7 +19,7 @@ use levee_testing::{Begun, Registers, SECTOR, TestRng, ZERO, fill, stamp_of};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
@@ -313,7 +313,7 @@ impl Guest {
             let begun = guest.begin(&target, &op);
             let is_checked = guest.0.world.setup().confirms_reads && matches!(op.kind, Kind::Read | Kind::Write);
             let forbidden = if is_checked { guest.0.confirmed.forbids(op.sectors(), target.epoch) } else { None };
-            if until(cancelled, guest.make(&target, &op, begun)).await == Some(true) {
+            if until(cancelled, pin!(guest.make(&target, &op, begun))).await == Some(true) {
                 if let Some(why) = forbidden {
                     let (name, epoch) = (&guest.0.name, target.epoch);
                     guest.0.world.fail("confirmed", &format!("{name}: {op:x?} completed at epoch {epoch}, but {why}"));
@@ -438,9 +438,9 @@ impl Guest {
     }
 }
 
-/// What comes of `work`, unless `end` comes first: then it is dropped.
-async fn until<T>(end: Listener, work: impl Future<Output = T>) -> Option<T> {
-    let (mut end, mut work) = (pin!(end), pin!(work));
+/// The output of `work`, unless `end` completes first. The caller pins the future, which is too large to move.
+async fn until<T>(end: Listener, mut work: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+    let mut end = pin!(end);
     std::future::poll_fn(|cx| match work.as_mut().poll(cx) {
         Poll::Pending => end.as_mut().poll(cx).map(|()| None),
         done => done.map(Some),

@@ -143,7 +143,7 @@ pub async fn read(world: &World, volume: VolumeId, view: &View, blocks: &[u64]) 
             _ => break,
         };
         let place = geometry.locate(at, BLOCK_SIZE as u64);
-        let plain = match stored.iter().all(|byte| *byte == 0) {
+        let plain = match *stored == [0; BLOCK_SIZE] {
             true => Some(stored),
             false => encryption::decrypt(world, volume, place.chunk_index, place.offset / BLOCK_SIZE as u32, stored),
         };

@@ -20,7 +20,7 @@ const GROUP: usize = 64;
 static ZEROS: [u8; PAGE] = [0; PAGE];
 
 /// `None` for zeros. Otherwise one byte with a bit for each sector that repeats a pattern, followed by each sector's
-/// pattern or bytes.
+/// pattern or bytes. Trailing zeros are left out.
 pub type Page = Option<Rc<[u8]>>;
 
 /// Compresses pieces that consist of whole pages.
@@ -48,7 +48,8 @@ fn compress(page: &[u8], encoded: &mut Vec<u8>) -> Rc<[u8]> {
             encoded.extend_from_slice(sector);
         }
     }
-    Rc::from(&encoded[..])
+    let padding = encoded.as_rchunks().1.iter().rev().take_while(|unit| **unit == [0; PATTERN]).count();
+    Rc::from(&encoded[..encoded.len() - padding * PATTERN])
 }
 
 /// Overwrites `out`, which is as long as the pages.
@@ -60,11 +61,14 @@ fn expand_into(pages: &[Page], out: &mut [u8]) {
         };
         for (n, sector) in out.as_chunks_mut::<SECTOR>().0.iter_mut().enumerate() {
             if repeats & (1 << n) != 0 {
-                sector.as_chunks_mut::<PATTERN>().0.fill(*rest.first_chunk().expect("a pattern"));
-                rest = &rest[PATTERN..];
+                let (pattern, after) = rest.split_first_chunk().unwrap_or((&[0; PATTERN], rest));
+                sector.as_chunks_mut().0.fill(*pattern);
+                rest = after;
             } else {
-                sector.copy_from_slice(&rest[..SECTOR]);
-                rest = &rest[SECTOR..];
+                let (bytes, padding) = sector.split_at_mut(rest.len().min(SECTOR));
+                bytes.copy_from_slice(&rest[..bytes.len()]);
+                padding.fill(0);
+                rest = &rest[bytes.len()..];
             }
         }
     }
