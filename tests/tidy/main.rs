@@ -114,14 +114,14 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "levee-buffer",
             "levee-core",
-            "levee-file",
             "levee-meta-state",
             "levee-proto",
             "levee-replication",
+            "levee-test-support",
             "levee-testing",
         ],
     ),
-    ("levee-test-support", &["levee-proto"]),
+    ("levee-test-support", &["levee-file", "levee-proto"]),
     ("levee-harness", &["levee-file", "levee-frontend", "levee-proto", "levee-test-support", "levee-trust"]),
     ("levee-faults", &["levee-buffer", "levee-frontend", "levee-harness", "levee-proto", "levee-trust"]),
     ("levee-cluster-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
@@ -135,6 +135,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// Which more they may have in tests.
 const TEST_ARROWS: &[(&str, &[&str])] = &[
     // Disks that fail, and time that only passes when a test wants it to.
+    ("levee-backup", &["levee-test-support"]),
     ("levee-core", &["levee-testing"]),
     ("levee-dataplane", &["levee-test-support", "levee-testing"]),
     // Finds the optimized programs in `make test-full`.
@@ -222,6 +223,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("dataplane/src/disks/block_device.rs", "ioctls"),
     ("dataplane/src/disks/extents.rs", "an ioctl"),
     ("dataplane/src/watchdog.rs", "a signal that wakes an executor"),
+    ("tests/sim/src/allocator.rs", "stacks of free blocks"),
     ("vhost/frontend/src/memory.rs", "guest memory shared with the device"),
     ("tools/export/src/buffers.rs", "returns the C allocator's free memory"),
     ("tools/export/src/inline.rs", "descriptors in tokio's event loop"),

@@ -49,7 +49,8 @@ sim-fencing: levee-sim ## Simulate SEEDS shared volumes under preemptions and re
 	$(SIM) --fencing $(CAMPAIGN)
 
 sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
-	SEEDS=$(SEEDS) FROM=$(FROM) $(CARGO) test --profile sim -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
+	SEEDS=$(SEEDS) FROM=$(FROM) LEVEE_PROGRESS=$(abspath $(TARGET))/campaigns \
+		$(CARGO) test --profile sim -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
 
 levee-sim:
 	$(CARGO) build --profile sim -q -p levee-sim --features mutants

@@ -1,4 +1,5 @@
-//! What the command line's tests share with those of whole clusters: running `levee`, and reserving ports.
+//! What the tests of several crates share: running `levee`, reserving ports, and resuming campaigns.
 
 pub mod command;
 pub mod ports;
+pub mod progress;

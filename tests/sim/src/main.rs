@@ -1,11 +1,14 @@
 //! `levee-sim`: runs simulations.
 
+mod allocator;
+
 use anyhow::{Result, bail};
 use clap::Parser;
 use levee_sim::campaign::{Plan, Report, Simulation, campaign};
-use levee_sim::progress::ProgressFile;
+use levee_sim::progress::Progress;
 use levee_sim::setup::Fault;
 use levee_sim::{coverage, mutants};
+use levee_test_support::progress::ProgressFile;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,7 +17,7 @@ use std::time::{Duration, Instant};
 const PRINT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 /// Simulates whole clusters under faults, each from one seed.
 #[derive(Parser)]
@@ -136,7 +139,7 @@ fn one(seed: u64, verbose: u8, simulation: Simulation) -> bool {
 }
 
 fn many(plan: Plan, directory: Option<&Path>) -> Result<Report> {
-    let file = directory.map(|directory| ProgressFile::open(directory, plan)).transpose()?;
+    let file = directory.map(|directory| Progress::file(directory, plan)).transpose()?;
     let saved = file.as_ref().and_then(ProgressFile::load);
     if let Some(progress) = &saved {
         eprintln!("resuming: {} of {} seeds have passed", progress.passed.seeds, plan.seeds);

@@ -12,12 +12,15 @@ mod model;
 mod world;
 
 use futures_lite::future::or;
+use levee_test_support::progress::ProgressFile;
 use model::Run;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use world::{CLOCKS, DAY, Faults, HOUR, World};
 
 const ROUNDS: usize = 14;
+/// Seeds after which a campaign saves its progress.
+const SAVE_INTERVAL: u64 = 100;
 
 /// Each switches off one rule.
 const MUTANTS: [&str; 15] = [
@@ -214,13 +217,21 @@ fn parameter(name: &str, default: u64) -> u64 {
 #[test]
 fn no_complete_backup_is_lost() {
     let (from, seeds) = (parameter("FROM", 0), parameter("SEEDS", 300));
-    let (mut successes, mut violations) = (BTreeMap::<_, u64>::new(), vec![]);
-    for seed in from..from + seeds {
+    let name = format!("backups-{seeds}-from-{from}");
+    let file = std::env::var_os("LEVEE_PROGRESS").map(|it| ProgressFile::open(it.as_ref(), &name).unwrap());
+    let saved = file.as_ref().and_then(ProgressFile::load).inspect(|(next, _)| println!("resuming at seed {next}"));
+    let (next, mut successes) = saved.unwrap_or((from, BTreeMap::<String, u64>::new()));
+    let mut violations = vec![];
+    for seed in next..from + seeds {
+        if let Some(file) = file.as_ref().filter(|_| violations.is_empty() && seed.is_multiple_of(SAVE_INTERVAL)) {
+            file.save(&(seed, successes.clone())).unwrap();
+        }
         match simulate(seed) {
-            Ok(counts) => counts.into_iter().for_each(|(kind, count)| *successes.entry(kind).or_default() += count),
+            Ok(counts) => counts.into_iter().for_each(|(kind, n)| *successes.entry(kind.into()).or_default() += n),
             Err(violation) => violations.push(violation),
         }
     }
+    file.filter(|_| violations.is_empty()).map(ProgressFile::remove).transpose().unwrap();
     println!("{seeds} seeds; commands that succeeded: {successes:?}");
     assert!(
         violations.is_empty(),

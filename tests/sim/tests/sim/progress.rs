@@ -2,7 +2,7 @@
 
 use crate::{run, simulator};
 use levee_sim::campaign::{Plan, Simulation, campaign};
-use levee_sim::progress::{Progress, ProgressFile};
+use levee_sim::progress::Progress;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -47,20 +47,20 @@ fn a_killed_campaign_resumes() {
         assert!(begun.elapsed() < Duration::from_secs(120), "no progress is saved");
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(ProgressFile::open(dir.path(), Plan { from: 0, seeds, ..PLAN }).is_err(), "the file is locked");
+    assert!(Progress::file(dir.path(), Plan { from: 0, seeds, ..PLAN }).is_err(), "the file is locked");
     drop(first);
     let expected = format!("resuming: {} of {seeds} seeds have passed", passed().unwrap());
     let mut second = Running(fencing(dir.path(), seeds).stderr(Stdio::piped()).spawn().unwrap());
     assert_eq!(BufReader::new(second.0.stderr.take().unwrap()).lines().next().unwrap().unwrap(), expected);
     drop(second);
-    let other_program = ProgressFile::open(dir.path(), Plan { from: 0, seeds, ..PLAN }).unwrap();
+    let other_program = Progress::file(dir.path(), Plan { from: 0, seeds, ..PLAN }).unwrap();
     assert!(other_program.load().is_none());
 }
 
 #[test]
 fn progress_is_valid_only_for_the_same_parameters() {
     let dir = tempfile::tempdir().unwrap();
-    let file = ProgressFile::open(dir.path(), PLAN).unwrap();
+    let file = Progress::file(dir.path(), PLAN).unwrap();
     file.save(&Progress::default()).unwrap();
     assert!(file.load().is_some());
     for other in [
@@ -69,7 +69,7 @@ fn progress_is_valid_only_for_the_same_parameters() {
         Plan { simulation: Simulation::Sites, ..PLAN },
         Plan { only: Some(levee_sim::setup::Fault::Pack), ..PLAN },
     ] {
-        assert!(ProgressFile::open(dir.path(), other).unwrap().load().is_none(), "{other:?}");
+        assert!(Progress::file(dir.path(), other).unwrap().load().is_none(), "{other:?}");
     }
 }
 
