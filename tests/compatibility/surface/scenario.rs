@@ -97,6 +97,10 @@ impl<'a> Cluster<'a> {
         let up = format!("levee up --detach --nodes 2 --disk-size 8G --base-port {{port}}{open}");
         let output = cluster.command(&up).output().unwrap();
         assert!(output.status.success(), "{up}: {}", String::from_utf8_lossy(&output.stderr));
+        // The leader enables features a moment after the nodes have joined.
+        if release.is_none_or(|version| numbers(version) >= numbers("0.3.0")) {
+            cluster.step("GET /v1/members until .features[] string", None);
+        }
         cluster
     }
 

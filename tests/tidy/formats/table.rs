@@ -166,6 +166,7 @@ pub const FORMATS: &[Format] = &[
 
 /// `(file, type, why)`: what looks like stored data, but is not a format of Levee's. `*` stands for the whole file.
 pub const NOT_STORED: &[(&str, &str, &str)] = &[
+    ("common/test-support/src/progress.rs", "*", "only the same program reads it"),
     ("tools/cli/src/commands/initiators.rs", "*", "prints JSON, and saves only a secret as plain text"),
     ("tools/export/src/device/ublk.rs", "*", "structures of the kernel"),
     ("tools/export/src/device/ublk_queue.rs", "*", "structures of the kernel"),
