@@ -6,12 +6,11 @@ use crate::document::{self, Versions};
 use crate::key::Key;
 use crate::limits::MAX_DESCRIPTION;
 use crate::repository::{Repository, is_damage};
-use crate::store::DESCRIPTION;
+use crate::store::{DESCRIPTION, DESCRIPTION_COPY as COPY};
 use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-const COPY: &str = "levee.json.copy";
 const KIND: &str = "levee-backups";
 /// Of new repositories. Those of version 1 keep it, so that daemons of 0.2.0 can finish their restores.
 const FORMAT: u32 = 2;

@@ -34,6 +34,7 @@ macro_rules! mutant {
 mod backups;
 mod catalog;
 mod clean;
+mod confirm;
 mod crew;
 mod description;
 mod document;

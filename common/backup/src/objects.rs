@@ -19,6 +19,7 @@ pub const DATA: &str = "data/";
 /// An object that is in the repository now.
 pub struct Put {
     pub name: Hash,
+    pub path: String,
     /// Bytes that were uploaded: none if it was there.
     pub added: u64,
 }
@@ -29,23 +30,23 @@ pub async fn compute<T: Send + 'static>(len: usize, work: impl FnOnce() -> T + S
 }
 
 impl Repository {
-    async fn is_reusable(&self, path: &str, rewrite: bool) -> Result<bool> {
+    pub(crate) async fn has_object(&self, path: &str) -> Result<bool> {
         // A crash of a file server leaves empty files.
-        Ok(!rewrite && self.store.stat(path).await?.is_some_and(|found| found.len > 0))
+        Ok(self.store.stat(path).await?.is_some_and(|found| found.len > 0))
     }
 
     async fn upload(&self, path: &str, name: Hash, stored: Vec<u8>) -> Result<Put> {
         let added = stored.len() as u64;
         self.store.write(path, stored.into()).await?;
-        Ok(Put { name, added })
+        Ok(Put { name, path: path.into(), added })
     }
 
     pub(crate) async fn put_data(&self, content: bytes::Bytes, rewrite: bool) -> Result<Put> {
         let (key, copy) = (self.key.clone(), content.clone());
         let named = compute(content.len(), move || Named::of(key.as_deref(), &copy)).await??;
         let (name, path, key) = (named.name, format!("{DATA}{}", named.name), self.key.clone());
-        if self.is_reusable(&path, rewrite).await? {
-            return Ok(Put { name, added: 0 });
+        if !rewrite && self.has_object(&path).await? {
+            return Ok(Put { name, path, added: 0 });
         }
         let stored = compute(content.len(), move || named.encode(key.as_deref(), &content)).await??;
         self.upload(&path, name, stored).await
@@ -65,8 +66,8 @@ impl Repository {
         let content = map.encode()?;
         let name = key::name(self.key.as_deref(), &content)?;
         let path = format!("{MAPS}{name}");
-        if self.is_reusable(&path, rewrite).await? {
-            return Ok(Put { name, added: 0 });
+        if !rewrite && self.has_object(&path).await? {
+            return Ok(Put { name, path, added: 0 });
         }
         self.put_unframed(&path, name, content.into()).await
     }

@@ -53,7 +53,14 @@ pub struct Written {
     repository: Repository,
     user: User,
     backup: Backup,
-    /// The damaged objects that it has written again.
+    objects: Objects,
+}
+
+#[derive(Default)]
+struct Objects {
+    /// Those that a backup has written or found, by path. Those of its base are not among them.
+    put: BTreeMap<String, Hash>,
+    /// The damaged ones that it has written again.
     healed: BTreeSet<Hash>,
 }
 
@@ -66,8 +73,9 @@ impl Written {
     }
 
     async fn publish(&self) -> Result<()> {
-        let Written { repository, user, backup, healed } = self;
+        let Written { repository, user, backup, objects: Objects { put, healed } } = self;
         repository.store.sync().await?;
+        repository.confirm_objects(put, healed).await?;
         repository.record_objects(Event::Healed, &Vec::from_iter(healed.iter().copied())).await?;
         repository.check_undamaged(backup).await?;
         if !mutant!("a backup outlives its lock") {
@@ -79,6 +87,7 @@ impl Written {
             repository.delete(&backup.name).await.context("the backup has lost its lock, and must be deleted")?;
             bail!("the backup has lost its lock on the repository: try again");
         }
+        repository.confirm_manifest(backup).await?;
         // The backup is safe without this: its name was recorded with the lock.
         let _ = repository.expect(&backup.name).await;
         Ok(())
@@ -111,13 +120,16 @@ struct Progress {
     maps: BTreeMap<u64, Map>,
     read: u64,
     added: u64,
-    healed: BTreeSet<Hash>,
+    objects: Objects,
 }
 
 impl Progress {
     fn count(&mut self, put: &Put, damaged: &BTreeSet<Hash>) {
         self.added += put.added;
-        self.healed.extend(damaged.get(&put.name).filter(|_| put.added > 0 || mutant!("damaged objects are reused")));
+        self.objects.put.insert(put.path.clone(), put.name);
+        self.objects
+            .healed
+            .extend(damaged.get(&put.name).filter(|_| put.added > 0 || mutant!("damaged objects are reused")));
     }
 
     fn take(&mut self, stored: Stored, damaged: &BTreeSet<Hash>) {
@@ -139,7 +151,7 @@ impl Repository {
         let rewrite = new.rewrite || !catalog.damaged.is_empty() && !mutant!("damaged objects are reused");
         let uploads = Arc::new(Uploads { repository: self.clone(), rewrite, damaged: catalog.damaged });
         match self.store_all(&uploads, new, since, changes).await {
-            Ok((backup, healed)) => Ok(Written { repository: self.clone(), user, backup, healed }),
+            Ok((backup, objects)) => Ok(Written { repository: self.clone(), user, backup, objects }),
             Err(e) => {
                 user.leave().await;
                 Err(e)
@@ -153,7 +165,7 @@ impl Repository {
         new: NewBackup,
         since: Option<&Backup>,
         mut changes: Receiver<Change>,
-    ) -> Result<(Backup, BTreeSet<Hash>)> {
+    ) -> Result<(Backup, Objects)> {
         if let Some(since) = since.filter(|_| !mutant!("a deleted backup may be a base")) {
             // From here on nobody cleans up. What it consists of may have gone before.
             let is_there = self.find(&since.name).await?.as_ref() == Some(since);
@@ -185,8 +197,8 @@ impl Repository {
                 maps.insert(number, put.name);
             }
         }
-        let (since, Progress { read, added, healed, .. }) = (since.map(|backup| backup.name.clone()), progress);
-        Ok((Backup { name, disk, since, read, added, owner, settings, maps }, healed))
+        let (since, Progress { read, added, objects, .. }) = (since.map(|backup| backup.name.clone()), progress);
+        Ok((Backup { name, disk, since, read, added, owner, settings, maps }, objects))
     }
 
     async fn map_of(&self, backup: Option<&Backup>, number: u64) -> Result<Map> {

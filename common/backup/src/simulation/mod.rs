@@ -1,8 +1,8 @@
 //! Backups, deletions, retention, clean-ups, verifications and restores at the same time, on a store with faults.
 //!
-//! The store fails requests, loses responses, skips and delays listings, damages files and fills up. Commands are
-//! killed and suspended, and one clock jumps. A backup that was reported as complete must be restorable unless the
-//! damage has hit it, and `verify` must name exactly those that are not. `SEEDS` and `FROM` choose the seeds.
+//! The store fails requests, loses responses and writes, skips and delays listings, damages files and fills up.
+//! Commands are killed and suspended, and one clock jumps. A backup that was reported as complete must be restorable
+//! unless damage has hit it, and `verify` must name exactly those that are not. `SEEDS` and `FROM` choose the seeds.
 //!
 //! Not simulated: two wrong clocks, a store without conditional writes, a catalog that is damaged while listings are
 //! wrong, and a process that is suspended between checking its lock and its next request.
@@ -23,7 +23,7 @@ const ROUNDS: usize = 14;
 const SAVE_INTERVAL: u64 = 100;
 
 /// Each switches off one rule.
-const MUTANTS: [&str; 15] = [
+const MUTANTS: [&str; 16] = [
     "a backup outlives its lock",
     "a deleted backup may be a base",
     "a restore may begin after the deletion",
@@ -39,6 +39,7 @@ const MUTANTS: [&str; 15] = [
     "the store's clock decides alone",
     "there is no grace period",
     "unreadable backups count as deleted",
+    "written objects are not confirmed",
 ];
 
 thread_local!(static MUTANT: Cell<&'static str> = const { Cell::new("") });
@@ -55,6 +56,7 @@ impl Run {
         let faults = Faults {
             failure: world.pick(&[0, 0, 3, 15]),
             lost_response: world.pick(&[0, 0, 3, 15]),
+            lost_write: world.pick(&[0, 0, 0, 30]),
             slow_request: world.pick(&[0, 10, 40]),
             skip: listings(&[0, 50, 500, 900]),
             listing_lag_ms: listings(&[0, 0, 1000, 2 * DAY]),

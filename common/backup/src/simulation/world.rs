@@ -23,6 +23,8 @@ pub const STORE_CLOCK: usize = 0;
 pub struct Faults {
     pub failure: u64,
     pub lost_response: u64,
+    /// An object goes to a bare mount point.
+    pub lost_write: u64,
     pub slow_request: u64,
     /// For each entry of a listing.
     pub skip: u64,
@@ -80,6 +82,9 @@ impl State {
 
     fn write(&mut self, path: &str, bytes: Bytes) -> Result<()> {
         ensure!(self.capacity.is_none_or(|capacity| self.used() + bytes.len() <= capacity), "the store is full");
+        if (path.starts_with("data/") || path.starts_with("maps/")) && self.chance(self.faults.lost_write) {
+            return Ok(());
+        }
         let created_ms = self.files.get(path).map_or(self.now_ms, |file| file.created_ms);
         self.files.insert(path.into(), File { bytes, modified_ms: self.clock(STORE_CLOCK), created_ms });
         self.first_written_ms.entry(path.into()).or_insert(self.now_ms);

@@ -20,7 +20,7 @@ const DEFAULT_REGION: &str = "us-east-1";
 /// `text` is the location as it appears in messages.
 pub fn connect(location: &Location<'_>, text: &str) -> Result<Arc<dyn Store>> {
     Ok(match location {
-        Location::Folder(path) => Arc::new(Directory(path.clone())),
+        Location::Folder(path) => Arc::new(Directory::new(path.clone())),
         Location::ObjectStore(protocol, bucket, prefix) => {
             let operator = object_store(*protocol, bucket, &format!("/{prefix}"))?;
             Arc::new(Remote::new(operator, text, false, OBJECT_STORE_REQUESTS))

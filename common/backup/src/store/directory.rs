@@ -3,27 +3,60 @@
 //! New files get the owner and permissions of `levee.json`. So a repository is private from the start, a `chmod -R` or
 //! `chown -R` lasts, and root leaves no files that the usual user cannot read.
 
-use super::{Call, DESCRIPTION, Damaged, Entry, Extent, Stat, Store, UNNAMED};
+use super::{Call, DESCRIPTION, DESCRIPTION_COPY, Damaged, Entry, Extent, Stat, Store, UNNAMED};
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use nix::fcntl::{AT_FDCWD, OFlag, RenameFlags, renameat2};
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use uuid::Uuid;
 
-pub struct Directory(pub PathBuf);
+pub struct Directory(Arc<Root>);
+
+struct Root {
+    path: PathBuf,
+    /// A request has seen the description, so a directory without one is a bare mount point.
+    is_initialized: AtomicBool,
+}
+
+impl Root {
+    /// Runs a request with a path that stays on the checked file system, even if that is unmounted meanwhile.
+    fn pinned<T>(&self, work: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+        let handle = if_found(File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(&self.path))?;
+        let pinned = handle.as_ref().map(|handle| PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd())));
+        let root = pinned.as_ref().filter(|path| path.exists()).unwrap_or(&self.path);
+        let was_initialized = self.is_initialized.load(Relaxed);
+        // Either is enough, since the other may be on a bad sector.
+        if [DESCRIPTION, DESCRIPTION_COPY].iter().any(|name| root.join(name).exists()) {
+            self.is_initialized.store(true, Relaxed);
+        } else if was_initialized {
+            return Err(io::Error::other(format!("the repository's {DESCRIPTION} is not accessible: is it mounted?")));
+        }
+        work(root)
+    }
+}
 
 impl Directory {
+    pub fn new(path: PathBuf) -> Directory {
+        Directory(Arc::new(Root { path, is_initialized: AtomicBool::new(false) }))
+    }
+
     fn run<T: Send + 'static>(
         &self,
         path: &str,
         work: impl FnOnce(&Path, &Path) -> io::Result<T> + Send + 'static,
     ) -> Call<'static, T> {
-        let (root, path) = (self.0.clone(), self.0.join(path));
-        let work = move || work(&root, &path).with_context(|| path.display().to_string());
+        let (root, path) = (self.0.clone(), path.to_string());
+        let work = move || {
+            root.pinned(|root| work(root, &root.join(&path)))
+                .with_context(|| root.path.join(&path).display().to_string())
+        };
         Box::pin(async move { tokio::task::spawn_blocking(work).await? })
     }
 }
@@ -35,7 +68,7 @@ impl Store for Directory {
             call.await.map_err(|error| {
                 let code = error.downcast_ref().and_then(io::Error::raw_os_error).map(Errno::from_raw);
                 let is_lost = matches!(code, Some(Errno::EIO | Errno::EUCLEAN | Errno::EBADMSG));
-                let file = self.0.join(path).display().to_string();
+                let file = self.0.path.join(path).display().to_string();
                 if is_lost { anyhow!(Damaged { file, how: "cannot be read (I/O error)" }) } else { error }
             })
         })
@@ -147,7 +180,7 @@ impl Access {
 }
 
 fn put(root: &Path, path: &Path, bytes: &[u8], name: fn(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
-    // Only `init` creates the root: otherwise a disk that was unmounted meanwhile would be replaced by its mount point.
+    // Only `init` creates the root.
     if path.ends_with(DESCRIPTION) && !root.exists() {
         fs::create_dir_all(root.parent().unwrap_or(root))?;
         DirBuilder::new().mode(0o700).create(root)?;

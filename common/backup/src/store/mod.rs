@@ -19,6 +19,7 @@ use std::pin::Pin;
 pub const UNNAMED: &str = ".unnamed/";
 /// The file that marks a repository.
 pub const DESCRIPTION: &str = "levee.json";
+pub const DESCRIPTION_COPY: &str = "levee.json.copy";
 
 pub type Call<'a, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 'a>>;
 
@@ -78,6 +79,11 @@ pub trait Store: Send + Sync {
 
     /// Makes earlier changes durable.
     fn sync(&self) -> Call<'_, ()>;
+
+    /// Whether an unmounted disk can break the rule that requests see all earlier writes.
+    fn is_file_system(&self) -> bool {
+        true
+    }
 }
 
 /// A file is lost: unlike after other errors, a retry will not help.

@@ -202,6 +202,10 @@ impl Store for Remote {
     fn sync(&self) -> Call<'_, ()> {
         Box::pin(async { Ok(()) })
     }
+
+    fn is_file_system(&self) -> bool {
+        self.shows_parts
+    }
 }
 
 /// Counts as one for as long as it lives.

@@ -159,3 +159,40 @@ async fn an_unopenable_catalog_stops_clean_ups_but_no_restore() {
         assert!(restore.is_ok());
     }
 }
+
+/// Hides a directory behind an empty one while `work` runs. Also returns how many files the empty one has got.
+async fn unmounted<T>(path: &Path, work: impl Future<Output = T>) -> (T, usize) {
+    let away = path.with_extension("away");
+    fs::rename(path, &away).unwrap();
+    fs::create_dir(path).unwrap();
+    let result = (work.await, fs::read_dir(path).unwrap().count());
+    fs::remove_dir_all(path).unwrap();
+    fs::rename(away, path).unwrap();
+    result
+}
+
+#[tokio::test]
+async fn a_bare_mount_point_is_neither_written_nor_taken_for_damage() {
+    let Place { dir, repository } = &place().await;
+    let (root, model) = (dir.path().join("backups"), Model::from([(5, 5)]));
+    let first = back_up(repository, "a@1", &model).await;
+    let written = write(repository, "a@2", disk(2, SIZE), None, changes(&model, Some(0..REGION))).await;
+    let (committed, strays) = unmounted(&root, written.commit()).await;
+    assert!(format!("{:#}", committed.unwrap_err()).contains("is it mounted?"));
+    assert_eq!(strays, 0);
+    assert!(format!("{:#}", unmounted(&root, repository.data(&first)).await.0.unwrap_err()).contains("is it mounted?"));
+    assert!(read(repository, &first).await == model);
+}
+
+#[tokio::test]
+async fn a_backup_fails_if_its_objects_went_to_a_mount_point() {
+    for directory in ["backups/data", "backups/maps"] {
+        let Place { dir, repository } = &place().await;
+        let (first, model) = (back_up(repository, "a@1", &[(5, 5)].into()).await, Model::from([(6, 6)]));
+        let writing = write(repository, "b@1", disk(1, SIZE), None, changes(&model, Some(0..REGION)));
+        let (written, _) = unmounted(&dir.path().join(directory), writing).await;
+        assert!(written.commit().await.unwrap_err().to_string().contains("was written, but is not there"));
+        assert_eq!(backups(repository).await, [first]);
+        assert!(read(repository, &back_up(repository, "b@1", &model).await).await == model);
+    }
+}
