@@ -10,7 +10,7 @@ use crate::raft::Contact;
 use levee_meta_state::State;
 use levee_proto::api::{AddMember, Hello, Members, Problem, ProblemKind};
 use openraft::{BasicNode, RaftMetrics};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -58,7 +58,7 @@ pub async fn found(app: Arc<App>, members: BTreeMap<u64, String>) {
 /// Tells the group that this member is there: a new one that would like in, or one that has moved.
 /// `at`: members to ask, if the group is not known yet.
 pub async fn announce(app: Arc<App>, at: Vec<String>, told_url: bool) {
-    let mut told = None;
+    let mut logged = BTreeMap::new();
     loop {
         let metrics = app.raft.metrics().borrow().clone();
         let recorded = metrics.membership_config.membership().get_node(&app.id).map(|node| node.addr.clone());
@@ -67,18 +67,16 @@ pub async fn announce(app: Arc<App>, at: Vec<String>, told_url: bool) {
         if joined && !moved {
             return;
         }
-        let leader = metrics.current_leader.and_then(|id| app.directory().url(id, None));
-        let ask = if joined { leader.into_iter().collect() } else { at.clone() };
-        for url in ask {
-            match ask_in(&app, &url).await {
-                Ok(()) => told = None,
-                Err(why) if told != Some(why.to_string()) => {
-                    tracing::warn!("the group at {url} has not accepted this member yet: {why}");
-                    told = Some(why.to_string());
-                }
-                Err(_) => continue,
+        // A member that has moved hears no leader, so it tries everybody. Any member forwards the request.
+        let others = metrics.membership_config.membership().nodes().filter(|(id, _)| **id != app.id);
+        let known = others.map(|(_, node)| node.addr.clone()).chain(app.directory().others().into_values());
+        let own = (metrics.current_leader == Some(app.id)).then(|| app.url.clone());
+        let urls: BTreeSet<String> = known.filter(|_| joined).chain(at.clone()).collect();
+        for url in urls.into_iter().chain(own) {
+            let Err(why) = ask_in(&app, &url).await else { break };
+            if logged.insert(url.clone(), why.to_string()) != Some(why.to_string()) {
+                tracing::warn!("the group at {url} has not accepted this member yet: {why}");
             }
-            break;
         }
         sleep(JOIN_RETRY).await;
     }

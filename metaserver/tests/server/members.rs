@@ -167,17 +167,24 @@ async fn a_member_that_moved_is_found() {
     let c = group.client(0);
     register(&c).await;
     pinned(&group).await;
-    let elsewhere = Member::joining(&group, 9, &[]);
-    let address = elsewhere.url.trim_start_matches("http://").to_string();
-    group.members[2].kill();
-    group.members[2].change_args("--listen", &["--listen", &address, "--url", &elsewhere.url]);
-    group.members[2].url = elsewhere.url.clone();
-    group.members[2].start();
-    patiently("moving", async || {
-        let now = c.get::<Members>("/v1/members").await.ok()?;
-        now.members.iter().any(|m| m.id == 3 && m.url == elsewhere.url && m.alive).then_some(())
-    })
-    .await;
+    // A follower, then the leader, which does not learn who has succeeded it.
+    let leader = members(&c).await.leader as usize - 1;
+    let stays = group.client((leader + 2) % 3);
+    for moved in [(leader + 1) % 3, leader] {
+        let url = Member::joining(&group, 9, &[]).url.clone();
+        let member = &mut group.members[moved];
+        member.kill();
+        stays.create_in_the_end(&format!("without-{moved}"), 1).await;
+        member.change_args("--listen", &["--listen", url.trim_start_matches("http://"), "--url", &url]);
+        member.url = url.clone();
+        member.start();
+        patiently("moving", async || {
+            let now = stays.get::<Members>("/v1/members").await.ok()?;
+            let is_found = |m: &MemberStatus| m.id == moved as u64 + 1 && m.url == url && m.alive;
+            now.members.iter().any(|m| is_found(m) && m.matched == Some(now.last)).then_some(())
+        })
+        .await;
+    }
     group.members[1].kill();
     group.client(0).create_in_the_end("v", 1).await;
 }
