@@ -27,7 +27,7 @@ pub(super) async fn heed(call: &Call, request: &mut RegisterNode) -> Result<(), 
     call.barrier.pass().await?;
     if call.replicated.is_older_than(&request.seen.state) {
         tracing::error!("node '{}' has seen a newer state than the meta servers have", request.name);
-        call.propose(Recover { at_ms: now_ms() }).await?;
+        call.propose(Recover::after(&request.seen.state, now_ms())?).await?;
     }
     Ok(())
 }

@@ -126,3 +126,21 @@ async fn a_group_is_rebuilt_from_a_backup() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_recovery_ends_although_an_earlier_one_had_a_clock_that_was_ahead() {
+    let group = Group::start(1, &[]).await;
+    let (c, mut request) = (group.client(0), node(1, 11));
+    c.register(1, 11).await;
+    let generation = async || c.get::<RecoveryInfo>("/v1/recovery").await.unwrap().generation;
+    request.seen.state.generation = u64::MAX;
+    assert_eq!(c.post::<Registered>("/v1/nodes", &request).await.unwrap_err().kind, ProblemKind::Invalid);
+    assert_eq!(generation().await, 0);
+
+    request.seen.state.generation = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 + 1_800_000;
+    c.post::<Registered>("/v1/nodes", &request).await.unwrap();
+    let first = generation().await;
+    c.post::<Registered>("/v1/nodes", &request).await.unwrap();
+    assert!(first > request.seen.state.generation);
+    assert_eq!(generation().await, first);
+}

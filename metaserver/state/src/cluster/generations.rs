@@ -36,6 +36,21 @@ pub struct Recover {
     pub at_ms: u64,
 }
 
+impl Recover {
+    /// Begins a generation above one that a daemon has seen, which may have begun by a clock that was ahead.
+    pub fn after(seen: &StateMark, now_ms: u64) -> Result<Recover, Problem> {
+        if seen.generation < now_ms {
+            return Ok(Recover { at_ms: now_ms });
+        }
+        // The time does not bound how many ids that generation has given out.
+        let at_ms = seen.generation.saturating_add(RECOVERY_IDS / RECOVERY_IDS_PER_MS);
+        if at_ms > (MAX_SEEN_ID - RECOVERY_IDS) / RECOVERY_IDS_PER_MS {
+            return Err(invalid(format!("the daemon has seen generation {}, which is out of range", seen.generation)));
+        }
+        Ok(Recover { at_ms })
+    }
+}
+
 impl Change for Recover {
     type Answer = ();
     const LEVEL: u32 = CALLERS;
