@@ -16,6 +16,11 @@ pub fn path(folder: &Path, name: &str, volume: VolumeId, is_second: bool) -> Pat
     }
 }
 
+/// The socket of a command or a service, which learns the path from the volume's report. No name begins with `_`.
+pub fn private(folder: &Path, volume: VolumeId) -> PathBuf {
+    folder.join(format!("_{}.sock", volume.0))
+}
+
 /// The shortest path that a volume's socket may have.
 fn numbered(folder: &Path, volume: VolumeId, is_second: bool) -> PathBuf {
     folder.join(format!("{}{}.sock", if is_second { '+' } else { '@' }, volume.0))

@@ -98,6 +98,9 @@ pub struct AttachIntent {
     /// The node is the target of a migration, and has to claim the volume for each request.
     #[serde(default)]
     pub borrowed: bool,
+    /// The attachment belongs to a command or a service, so its socket must not be where guests expect it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private_socket: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -19,9 +19,17 @@ pub const FEATURE_SET_COPIES: &str = "set-copies";
 pub const FEATURE_PACK_1: &str = "pack-1";
 /// Gateways can confirm their reads. A daemon without it would ignore that a volume needs this.
 pub const FEATURE_CONFIRMED_READS: &str = "confirmed-reads";
+/// Daemons obey [`super::AttachIntent::private_socket`]. An upgrade from one without it would move the socket.
+pub const FEATURE_PRIVATE_SOCKETS: &str = "private-sockets";
 /// The features of this build.
-pub const FEATURES: &[&str] =
-    &[FEATURE_LINK_2, FEATURE_DISK_2, FEATURE_SET_COPIES, FEATURE_PACK_1, FEATURE_CONFIRMED_READS];
+pub const FEATURES: &[&str] = &[
+    FEATURE_LINK_2,
+    FEATURE_DISK_2,
+    FEATURE_SET_COPIES,
+    FEATURE_PACK_1,
+    FEATURE_CONFIRMED_READS,
+    FEATURE_PRIVATE_SOCKETS,
+];
 
 /// The subject of the condition about mixed versions.
 pub const VERSIONS: &str = "versions";

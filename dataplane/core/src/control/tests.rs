@@ -18,6 +18,7 @@ fn want(volume: u64, attachment: u64, versions: u64) -> AttachIntent {
         versions,
         tenure: Default::default(),
         borrowed: false,
+        private_socket: false,
     }
 }
 

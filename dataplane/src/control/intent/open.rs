@@ -42,7 +42,10 @@ impl Follower {
         if opened.restore.is_some() {
             self.assign_default_core(want.volume).await;
         }
-        let socket = sockets::path(&self.node.args.sockets, &want.name, want.volume, want.tenure.second_socket);
+        let socket = match want.private_socket {
+            true => sockets::private(&self.node.args.sockets, want.volume),
+            false => sockets::path(&self.node.args.sockets, &want.name, want.volume, want.tenure.second_socket),
+        };
         let (serve, volume) = (self.serve_options((!want.repair).then_some(socket)), Box::new(opened));
         let taken = self.ask_core(want.volume, |done| Command::Open { volume, want: want.clone(), serve, done }).await;
         if taken.is_err() && is_new {

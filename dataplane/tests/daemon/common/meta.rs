@@ -188,6 +188,7 @@ async fn intent(State(told): State<Shared>, Query(query): Query<BTreeMap<String,
         versions: 0,
         tenure: Default::default(),
         borrowed: false,
+        private_socket: false,
     };
     let attach = told.volume.iter().map(attachment).collect();
     Json(Intent { revision: 1, attach, peers: Some(peers), ..Intent::default() })

@@ -2,6 +2,7 @@
 
 use crate::limits::MAX_DELETES;
 use crate::machine::{Change, Disk, State};
+use levee_probe::mutant;
 use levee_proto::NodeId;
 use levee_proto::api::{AttachIntent, EvacuateDisk, Intent, PeerDisk, PeerInfo, Problem, ReplicaRef, StateMark};
 use serde::{Deserialize, Serialize};
@@ -82,6 +83,8 @@ impl State {
                     versions,
                     tenure,
                     borrowed,
+                    private_socket: volume.has_private_socket()
+                        || volume.is_receiving() && !mutant!("a standby has its usual socket"),
                 })
             })
             .collect()

@@ -4,8 +4,8 @@ use crate::cluster::features::{software_weight, validate_software};
 use crate::cluster::generations::validate_seen;
 use crate::limits::*;
 use crate::machine::{
-    Answer, CALLERS, Change, Disk, NODE_FEATURES, Node, State, Thing, conflict, fenced, invalid, no_space, one_changed,
-    unavailable, validate_address, validate_name,
+    Answer, CALLERS, Change, Disk, NODE_FEATURES, Node, REINSTALLS, State, Thing, conflict, fenced, invalid, no_space,
+    one_changed, unavailable, validate_address, validate_name,
 };
 use levee_proto::api::{DiskClass, EventKind, FULL_WEIGHT, Problem, RegisterDisk, RegisterNode, Registered, ThingKind};
 use levee_proto::{DiskId, NodeId};
@@ -83,6 +83,7 @@ impl Change for RegisterNode {
 
         state.heed(&self.seen, &self.name);
         let node = known.unwrap_or_else(|| state.add_node(self));
+        state.cancel_removal(node);
         let disks: Vec<DiskId> =
             present.into_iter().map(|disk| state.upsert_disk(node, disk, self.seen.disks.get(&disk.uuid))).collect();
         state.await_node(node);
@@ -154,9 +155,13 @@ impl State {
         known: Option<NodeId>,
         request: &'a RegisterNode,
     ) -> Result<(Vec<&'a RegisterDisk>, Vec<&'a RegisterDisk>), Problem> {
-        if known.and_then(|id| self.tables.nodes.get(&id)).is_some_and(|node| node.removed) {
+        if known
+            .and_then(|id| self.tables.nodes.get(&id))
+            .is_some_and(|node| node.removed && !self.is_reinstalled(node, request))
+        {
             return Err(conflict(format!(
-                "node '{}' was removed from the cluster, and its copies are being re-replicated: stop its daemon",
+                "node '{}' was removed from the cluster, and its copies are being re-replicated: stop its daemon, or \
+                 add the host again with empty disks",
                 request.name
             )));
         }
@@ -170,6 +175,21 @@ impl State {
             ))),
             _ => Ok((removed, present)),
         }
+    }
+
+    /// Without a spare node, the removal can end only if this host takes the copies.
+    fn is_reinstalled(&self, node: &Node, request: &RegisterNode) -> bool {
+        self.level() >= REINSTALLS
+            && request.incarnation != node.incarnation
+            && !request.disks.is_empty()
+            && request.disks.iter().all(|disk| !self.index.disk_by_uuid.contains_key(&disk.uuid))
+    }
+
+    /// The old disks of a reinstalled node still leave once their copies are replaced.
+    fn cancel_removal(&mut self, id: NodeId) {
+        let Some(node) = self.tables.nodes.get_mut(&id).filter(|node| node.removed) else { return };
+        (node.removed, node.drain, node.portal) = (false, None, None);
+        self.tell(EventKind::Node, self.node_name(id), "has joined the cluster again, with new disks");
     }
 
     fn check_disk(&self, node: Option<NodeId>, disk: &RegisterDisk) -> Result<(), Problem> {

@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The newest level that this program knows.
-pub const LEVEL: u32 = 13;
+pub const LEVEL: u32 = 14;
 
 /// From this one on gateways are known by what is never given again, and daemons tell what they have seen.
 pub const CALLERS: u32 = 3;
@@ -103,6 +103,15 @@ pub const REPLICATION: u32 = 13;
 
 /// From this one on volumes can be served over iSCSI.
 pub const ISCSI: u32 = 13;
+
+/// From this one on commands and iSCSI targets have private sockets.
+pub const PRIVATE_SOCKETS: u32 = 14;
+
+/// From this one on a reinstalled host can take the name of a removed node whose copies are not replaced yet.
+pub const REINSTALLS: u32 = 14;
+
+/// From this one on replicas that have returned to a volume do not count as unknown.
+pub const RETURNED_REPLICAS: u32 = 14;
 
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;

@@ -1,7 +1,7 @@
 //! The state as a whole, and what every subject asks of it.
 
 use crate::machine::index::Index;
-use crate::machine::level::Level;
+use crate::machine::level::{Level, RETURNED_REPLICAS};
 use crate::machine::records::security::Security;
 use crate::machine::records::tables::Tables;
 use crate::machine::refusals::{conflict, invalid, not_found};
@@ -73,7 +73,20 @@ impl State {
 
     /// A batch of this level is in the log: everybody knows it.
     pub fn raise_level(&mut self, level: u32) {
-        self.tables.level = self.tables.level.max(Level(level));
+        if level > self.level() {
+            self.tables.level = Level(level);
+            self.forget_returned_replicas();
+        }
+    }
+
+    /// Removes the members of chunks and packs from the unknown replicas of a recovery.
+    pub(crate) fn forget_returned_replicas(&mut self) {
+        if self.level() < RETURNED_REPLICAS || self.tables.recovery.unknown.is_empty() {
+            return;
+        }
+        for (_, place) in self.tables.volumes.values().flat_map(|volume| volume.places()) {
+            self.tables.recovery.unknown.remove(&place.replica);
+        }
     }
 
     /// Whether the cluster has a certificate authority.

@@ -3,11 +3,11 @@
 //! An attachment says which node should serve a volume. A *job* is a mark that a command sets on a volume before it
 //! begins, and takes away when it is done: see [`crate::volumes::jobs`].
 
-use crate::machine::level::MOBILITY;
+use crate::machine::level::{MOBILITY, PRIVATE_SOCKETS};
 use crate::machine::records::volumes::{Migration, VolumeAttachment};
 use crate::machine::refusals::{conflict, fenced};
 use crate::machine::state::State;
-use levee_proto::api::{AttachmentId, JobKind, Problem, VolumeJob};
+use levee_proto::api::{AttachmentId, FEATURE_PRIVATE_SOCKETS, JobKind, Problem, VolumeJob};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeSet;
 
@@ -29,6 +29,14 @@ impl State {
             volume.attachment = Some(attachment);
             self.index.attach(node, id, repair);
             self.touch(node);
+        }
+    }
+
+    /// For a new attachment of a command or a service: a guest that waits at the usual socket must not get the volume.
+    pub(crate) fn make_socket_private(&mut self, id: VolumeId) {
+        let is_enabled = self.level() >= PRIVATE_SOCKETS && self.tables.features.contains(FEATURE_PRIVATE_SOCKETS);
+        if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|volume| is_enabled && !volume.read_only) {
+            volume.private_socket = volume.user().map(VolumeAttachment::tenure);
         }
     }
 

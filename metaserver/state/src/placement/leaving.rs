@@ -6,8 +6,8 @@
 
 use crate::limits::MAX_REMOVED_DISKS;
 use crate::machine::{
-    Answer, Change, Decider, Decision, NODE_FEATURES, Node, OnNode, State, Thing, conflict, no_disk, no_node,
-    one_changed, validate_reason,
+    Answer, Change, Decider, Decision, NODE_FEATURES, Node, OnNode, REINSTALLS, State, Thing, conflict, no_disk,
+    no_node, one_changed, validate_reason,
 };
 use levee_proto::api::{ChangeKind, DiskInfo, EventKind, NodeInfo, Problem, SetNodeState, Severity, ThingKind};
 use levee_proto::units::counted;
@@ -27,6 +27,10 @@ impl Change for OnNode<SetNodeState> {
         let OnNode { node: id, request } = self;
         let id = *id;
         let decision = Decision { by: Decider::Operator, reason: request.reason.clone() };
+        if !request.drain && state.level() >= REINSTALLS && state.node_mut(id)?.removed {
+            let name = state.node_name(id);
+            return Err(conflict(format!("node '{name}' was removed: add its host again with empty disks")));
+        }
         let node = state.node_mut(id)?;
         let changed = node.drain.is_some() != request.drain;
         node.drain = request.drain.then(|| decision.clone());

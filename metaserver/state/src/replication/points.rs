@@ -175,7 +175,7 @@ impl State {
     /// Detaches a volume if a replicator has attached it.
     pub(super) fn drop_own_attachment(&mut self, id: VolumeId) {
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        if volume.temporary_use().is_some_and(|used| Some(used.owner) == volume.replication) {
+        if volume.is_receiving() {
             volume.temporary = None;
             self.drop_attachment(id);
         }

@@ -56,6 +56,10 @@ impl Attach {
             }
         } else {
             state.free_node(&self.name, Some(id), self.node.as_deref(), &self.alive)?;
+            if let Some(node) = current.filter(|_| state.tables.volumes[&id].has_private_socket()) {
+                state.check_not_migrating(id, "attached")?;
+                state.set_attachment(id, node, false);
+            }
         }
         // Otherwise the leader would detach the volume when it cleans up after the command.
         state.tables.jobs.remove(&id);

@@ -116,7 +116,7 @@ impl State {
         let (volume, name) = (&self.tables.volumes[&id], &self.tables.volumes[&id].name);
         volume.check_unprotected("deleted")?;
         self.check_no_initiators(id, "deleted")?;
-        let is_received = volume.temporary_use().is_some_and(|used| Some(used.owner) == volume.replication);
+        let is_received = volume.is_receiving();
         if let Some(user) = volume.user().filter(|_| !is_received) {
             return Err(conflict(format!(
                 "volume '{name}' is attached to node '{}': detach it first",

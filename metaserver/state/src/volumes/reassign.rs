@@ -105,8 +105,11 @@ impl Change for Reassign {
 }
 
 impl State {
-    /// Gives an attachment to a new user. Its gateway stays open, so the path of its socket must not change.
+    /// Gives an attachment to a new user. Unless its socket is private, its gateway stays open and the path stays.
     fn begin_tenure_in_place(&mut self, id: VolumeId, old: &VolumeAttachment) {
+        if self.tables.volumes[&id].has_private_socket() {
+            return self.set_attachment(id, old.node, false);
+        }
         self.set_tenure(id, None, None);
         // Members of an earlier release must compute the same state.
         if self.level() < WRITERS {

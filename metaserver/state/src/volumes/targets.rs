@@ -67,6 +67,7 @@ impl Change for OnVolume<ClaimForTarget> {
         }
         state.check_claimable(id, node)?;
         state.set_attachment(id, node, false);
+        state.make_socket_private(id);
         state.tables.jobs.remove(&id);
         let Some(volume) = state.tables.volumes.get_mut(&id) else { return state.volume_info(id) };
         (volume.seizures, volume.temporary) = (Some(volume.seizures.unwrap_or(0).wrapping_add(1)), None);

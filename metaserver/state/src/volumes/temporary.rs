@@ -35,6 +35,7 @@ impl Change for AttachTemporarily {
         let id = self.attach.attach_if_free(state, !self.temporary.movable)?.id;
         if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_taken) {
             volume.temporary = volume.user().map(|user| Box::new((user.tenure(), self.temporary)));
+            state.make_socket_private(id);
         }
         state.volume_named(&self.attach.name)
     }

@@ -196,3 +196,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_target_has_a_private_socket() {
+    let mut state = exported();
+    state.apply(&EnableFeature { feature: FEATURE_PRIVATE_SOCKETS.into() }).unwrap();
+    let node = claim(&mut state, "n1").unwrap().attachment.unwrap().node;
+    assert!(state.intent(node, 0).unwrap().attach[0].private_socket);
+}

@@ -183,3 +183,27 @@ fn a_decision_is_answered_with_what_it_came_to() {
     refused(&mut state, &Command::SetDiskWeight(SetDiskWeight { disk: DiskId(77), weight: 1 }), "no disk 77");
     refused(&mut state, &Command::RemoveNode(RemoveNode { node: NodeId(77), force: true }), "no node 77");
 }
+
+#[test]
+fn a_reinstalled_host_takes_the_name_and_the_copies_of_a_removed_node() {
+    let mut state = cluster(&[100, 100, 100]);
+    create(&mut state, "v", 1 << 40, 3).unwrap();
+    attach(&mut state, "v", Some("n1")).unwrap();
+    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    allocate(&mut state, "v", epoch, &[0, 1]).unwrap();
+    drain(&mut state, 3, true);
+    state.apply(&RemoveNode { node: NodeId(3), force: true }).unwrap();
+    let undrain = OnNode { node: NodeId(3), request: SetNodeState { drain: false, reason: None } };
+    refused(&mut state, &undrain.into(), "was removed");
+    let (old, new) = ((1003, 100), (1903, 100));
+    for (incarnation, disks) in [(999, &[][..]), (999, &[old]), (999, &[old, new]), (103, &[new])] {
+        refused(&mut state, &node_named("n3", incarnation, disks).into(), "was removed");
+    }
+
+    let joined = register(&mut state, &node_named("n3", 999, &[new])).unwrap();
+    assert!(state.takes_volumes(joined.node));
+    replace_all(&mut state, 3);
+    assert!(state.disk(DiskId(3)).is_none() && state.node(joined.node).is_some());
+    assert_eq!(state.disk(joined.disks[0]).unwrap().live(), 2);
+    state.check().unwrap();
+}

@@ -383,3 +383,18 @@ fn an_uncommitted_pack_does_not_displace_an_unverified_chunk() {
     accept(&mut state);
     assert!(scene.has(&state, &old), "{:?}", chunk(&state, "v", 5));
 }
+
+#[test]
+fn fragments_that_return_with_consent_are_not_unknown() {
+    let mut scene = Scene::new();
+    let successor = scene.pack(0);
+    scene
+        .world
+        .unreadable
+        .extend(everyone(&scene.lost).into_iter().rfind(|node| successor.replicas.iter().all(|at| at.node != *node)));
+    let mut state = scene.assert_blocked();
+    assert!(state.recovery_info().unknown_replicas > 0);
+    accept(&mut state);
+    assert!(chunk(&state, "v", 0).pack.is_some());
+    assert_eq!(state.recovery_info().unknown_replicas, 0);
+}

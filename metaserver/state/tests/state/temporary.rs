@@ -1,7 +1,7 @@
 //! Attachments that commands make for their own work.
 
 use crate::common::*;
-use levee_meta_state::{Attach, AttachTemporarily, Detach, DetachOwned, OnVolume, State};
+use levee_meta_state::{Attach, AttachTemporarily, Detach, DetachOwned, EnableFeature, OnVolume, State};
 use levee_proto::api::*;
 
 fn unused() -> State {
@@ -66,5 +66,25 @@ fn a_transfer_is_not_moved_and_an_import_is_not_taken_over() {
         assert_eq!(state, before);
         let taken = attach(&mut state, "golden", None).map(|volume| volume.job);
         assert_eq!(taken.ok(), (job == JobKind::Export).then_some(None));
+    }
+}
+
+#[test]
+fn only_a_user_gets_the_usual_socket() {
+    for (movable, is_enabled) in [(false, true), (true, true), (false, false)] {
+        let (mut state, name) = (cluster(&[]), "v");
+        let node = RegisterNode { software: Some(Software::current()), ..node_named("n1", 101, &[(1001, 100)]) };
+        let node = register(&mut state, &node).unwrap().node;
+        if is_enabled {
+            state.apply(&EnableFeature { feature: FEATURE_PRIVATE_SOCKETS.into() }).unwrap();
+        }
+        create(&mut state, name, 1 << 30, 1).unwrap();
+        borrow(&mut state, name, 1, movable);
+        let before = state.intent(node, 0).unwrap().attach.remove(0);
+        attach(&mut state, name, None).unwrap();
+        let after = state.intent(node, 0).unwrap().attach.remove(0);
+        assert_eq!((before.private_socket, after.private_socket), (is_enabled, false));
+        assert_eq!(before.attachment != after.attachment, is_enabled, "a socket moves only with a new attachment");
+        assert_eq!(release(&mut state, name, 1).as_deref(), Some("n1"));
     }
 }

@@ -150,39 +150,30 @@ rolling() {
     compare_data
 }
 
+# going_back RELEASE
 going_back() {
-    local order first second last
-    create_cluster 0.2.0
+    local release=$1 order first second last
+    create_cluster "$release"
     order=$(metas_in_order | xargs)
     read -r first second last <<<"$order"
     switch "$TODAY" "$first"
     switch "$TODAY" "$second"
-    # What a leader of today's version writes must be readable by 0.2.0.
+    # What a leader of today's version writes must be readable by the release.
     must "$TODAY" meta lead "${first#meta-}"
     switch "$TODAY" node-1
-    use_both_tools 0.2.0
-    switch 0.2.0 node-1
-    switch 0.2.0 "$second"
-    switch 0.2.0 "$first"
+    use_both_tools "$release"
+    switch "$release" node-1
+    switch "$release" "$second"
+    switch "$release" "$first"
     compare_data
 
-    # Disks keep their format while any node runs 0.2.0.
+    # Disks keep their format while any node runs the release.
     restart_under_load "$TODAY" "${METAS[@]}" node-1 node-2
-    switch 0.2.0 node-2
+    switch "$release" node-2
 
-    # The level has risen, so 0.2.0 refuses a meta server's directory, and leaves it usable.
+    # The level has risen, so the release refuses a meta server's directory, and leaves it usable.
     must "$TODAY" down meta-3
-    ! with 0.2.0 up --detach --timeout 10s meta-3 >"$FILES/output" 2>&1 || die '0.2.0 started at a later level'
+    ! with "$release" up --detach --timeout 10s meta-3 >"$FILES/output" 2>&1 || die "$release started at a later level"
     start "$TODAY" meta-3
-    compare_data
-}
-
-# going_back_after_upgrade RELEASE: for a release with today's level and features.
-going_back_after_upgrade() {
-    local daemon
-    create_cluster "$1"
-    restart_under_load "$TODAY" "${METAS[@]}" "${NODES[@]}"
-    use_both_tools "$1"
-    for daemon in "${NODES[@]}" "${METAS[@]}"; do switch "$1" "$daemon"; done
     compare_data
 }

@@ -114,6 +114,7 @@ fn volumes(world: &World, at: usize, ledger: &mut Ledger, group: Option<&GroupPr
             });
             continue;
         };
+        world.ensure(!cluster.has_usual_socket(id), "no guest reaches a standby", || name.clone());
         let Some(expected) = ledger.sites[at].expected.remove(&id) else { continue };
         let newest = group.points.last().and_then(|point| Some((point.id, point.snapshot(member.key)?)));
         let is_kept = newest.is_some_and(|(point, snapshot)| {

@@ -123,4 +123,11 @@ impl Cluster {
         let view = self.state.borrow().volume(id)?.history().snapshots.get(&version)?.view(version);
         Some(self.content(id, &view))
     }
+
+    /// Whether a guest that is started with its usual command would get the volume.
+    pub fn has_usual_socket(&self, id: VolumeId) -> bool {
+        let state = self.state.borrow();
+        let intent = state.volume(id).and_then(|volume| state.intent(volume.user()?.node, 0));
+        intent.is_some_and(|intent| intent.attach.iter().any(|want| want.volume == id && !want.private_socket))
+    }
 }

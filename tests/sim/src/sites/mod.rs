@@ -31,6 +31,7 @@ pub const SITE_MUTANTS: &[&str] = &[
     "a replaced session goes on",
     "a salvage suspends nothing",
     "a session keeps its attachments",
+    "a standby has its usual socket",
     "a standby is attached",
     "a transfer ignores its base",
     "a writer does not check its session",

@@ -2,13 +2,13 @@
 
 use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
-use super::lease::Lease;
+use super::lease::{Lease, Revoked};
 use super::redundancy;
 use crate::client::{AdminClient, MetaClient};
 use crate::signals::Signals;
 use anyhow::Context;
 use indicatif::ProgressBar;
-use levee_proto::api::{JobKind, NodeInfo};
+use levee_proto::api::{JobKind, NodeInfo, VolumeInfo};
 use std::time::Duration;
 
 /// The daemon that serves a volume.
@@ -22,20 +22,39 @@ pub struct Gateway {
 /// What came of it, and whether the volume is free again if it was.
 pub type Outcome<T> = (T, anyhow::Result<()>);
 
-/// Signals end the work. If the volume was attached for this, it is detached again, unless a user has
-/// attached it meanwhile. The error is [`Revoked`](super::lease::Revoked) if somebody else ends the attachment.
+/// Signals end the work. If the volume was attached for this, it is detached again. If a user attaches it meanwhile,
+/// the work starts again at the user's gateway. The error is [`Revoked`] if the attachment ends in another way.
 pub async fn at_gateway<T>(
     meta: &MetaClient,
     name: &str,
     timeout: Duration,
     bar: &ProgressBar,
+    work: impl AsyncFn(Gateway) -> anyhow::Result<T>,
+) -> anyhow::Result<Outcome<T>> {
+    let before = meta.volume(name).await?;
+    let outcome = attempt(meta, name, &before, timeout, bar, &work).await;
+    if outcome.as_ref().is_err_and(|error| error.is::<Revoked>())
+        && let Ok(now) = meta.volume(name).await
+        && now.id == before.id
+        && redundancy::lasting_user(&now).is_some()
+    {
+        return attempt(meta, name, &now, timeout, bar, &work).await;
+    }
+    outcome
+}
+
+async fn attempt<T>(
+    meta: &MetaClient,
+    name: &str,
+    before: &VolumeInfo,
+    timeout: Duration,
+    bar: &ProgressBar,
     work: impl AsyncFnOnce(Gateway) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let mut signals = Signals::install()?;
-    let before = meta.volume(name).await?;
-    let is_free = redundancy::user(&before).is_none();
+    let is_free = redundancy::user(before).is_none();
     let marked = match is_free {
-        true => Marked::begin(meta, &before, JobKind::Export).await,
+        true => Marked::begin(meta, before, JobKind::Export).await,
         false => Ok(None),
     };
     let lease = match &marked {

@@ -39,6 +39,9 @@ pub struct Volume {
     /// The tenure to which [`Tenure::second_socket`] applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub second_socket: Option<u64>,
+    /// The tenure whose socket guests must not find.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub private_socket: Option<u64>,
     /// By position in the volume.
     pub chunks: BTreeMap<u32, Chunk>,
     /// What it was cloned from: blocks that it has not written are there.
@@ -177,6 +180,7 @@ impl Volume {
             last_migration: None,
             moved_by: None,
             second_socket: None,
+            private_socket: None,
             chunks: BTreeMap::new(),
             parent: None,
             history: None,
@@ -253,6 +257,16 @@ impl Volume {
     pub(crate) fn temporary_use(&self) -> Option<TemporaryUse> {
         let (tenure, temporary) = **self.temporary.as_ref()?;
         (self.user()?.tenure() == tenure).then_some(temporary)
+    }
+
+    /// Whether a replicator has attached this standby.
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.temporary_use().is_some_and(|used| Some(used.owner) == self.replication)
+    }
+
+    /// If so, a user cannot take the attachment over, and needs a new one.
+    pub(crate) fn has_private_socket(&self) -> bool {
+        self.user().is_some_and(|user| Some(user.tenure()) == self.private_socket)
     }
 
     /// The disks that are given up, while it is being salvaged.

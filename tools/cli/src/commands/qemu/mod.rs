@@ -76,7 +76,7 @@ fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
         !is_shared && !volume.is_served_by_target(),
         "volume '{name}' is used over iSCSI: give --initiator"
     );
-    let Some(attachment) = redundancy::user(volume) else {
+    let Some(attachment) = redundancy::user(volume).filter(|user| user.temporary.is_none() || volume.read_only) else {
         anyhow::bail!("volume '{name}' is not attached: `levee volume attach {name} --node NODE` serves it");
     };
     let node = attachment.node_name.as_str();
