@@ -291,5 +291,9 @@ pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
 pub const REPORT_LOOK: Duration = Duration::from_millis(10);
 /// The age at which the last metadata backup is overdue. A daily backup that is a little late stays below it.
 pub const META_BACKUP_OVERDUE_S: u64 = 26 * 3600;
+/// How long before its expiry a token or certificate is reported.
+pub const EXPIRY_NOTICE_MS: u64 = 14 * 86_400_000;
+/// Expiring tokens that are reported at a time, and as many certificates.
+pub const MAX_EXPIRING: usize = 10;
 /// Metadata backups that a member encodes at a time. Each occupies a thread, and memory for the whole file.
 pub const MAX_META_BACKUPS: usize = 1;

@@ -27,6 +27,7 @@ tests:
       - { series: 'levee_schedule_overdue{schedule="s"}', values: 0+0x40 }
       - { series: 'levee_schedule_uncovered_volumes{schedule="s"}', values: 0+0x40 }
       - { series: 'levee_meta_backup_age_seconds', values: 90000+0x40 }
+      - { series: 'levee_credential_expiry_seconds{kind="token"}', values: 1300000+0x40 }
       - { series: 'levee_meta_volumes', values: 1+0x40 }
       - { series: 'levee_meta_keys_failing', values: 0+0x40 }
       - { series: 'levee_meta_leader', values: 1+0x40 }
@@ -77,6 +78,7 @@ tests:
       - { series: 'levee_condition{kind="snapshot",subject="s",condition="failed",severity="warning"}', values: 1+0x40 }
       - { series: 'levee_schedule_uncovered_volumes{schedule="s"}', values: 1+0x40 }
       - { series: 'levee_meta_backup_age_seconds', values: 94000+0x40 }
+      - { series: 'levee_credential_expiry_seconds{kind="token"}', values: 1200000+0x40 }
       - { series: 'levee_meta_volumes', values: 1+0x40 }
       - { series: 'levee_meta_keys_failing', values: 1+0x40 }
       - { series: 'levee_meta_leader', values: 0+0x40 }
@@ -99,6 +101,7 @@ tests:
           - { labels: '{alertname="LeveeClocksDiffer"}', value: 1 }
           - { labels: '{alertname="LeveeClusterFillsUp"}', value: 1 }
           - { labels: '{alertname="LeveeClusterFull"}', value: 1 }
+          - { labels: '{alertname="LeveeCredentialExpires"}', value: 1 }
           - { labels: '{alertname="LeveeDaemonUnreachable"}', value: 1 }
           - { labels: '{alertname="LeveeDiskAlmostFull"}', value: 1 }
           - { labels: '{alertname="LeveeDiskFailed"}', value: 1 }

@@ -281,6 +281,15 @@ groups:
 
   - name: levee-meta
     rules:
+      - alert: LeveeCredentialExpires
+        expr: min by (kind) (levee_credential_expiry_seconds) < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A {{ $labels.kind }} expires in {{ $value | humanizeDuration }}"
+          description: The service or daemon that uses it stops working then. `levee doctor` names it.
+          page: security.md
+
       - alert: LeveeKeysFailing
         expr: levee_meta_keys_failing > 0
         for: 5m

@@ -107,7 +107,11 @@ impl<R> Gateway<R> {
     {
         let Gateway { mut call, calling, name, request } = self;
         let look = |state: &State, seen: &Observed, now| {
-            (nodes(seen, state, now), seen.full_disks(state), free_space::for_placement(state, seen, demand, now))
+            let mut nodes = nodes(seen, state, now);
+            if let Some(volume) = calling.volume.and_then(|id| state.volume(id)) {
+                nodes = seen.reachable(nodes, state, volume, now);
+            }
+            (nodes, seen.full_disks(state), free_space::for_placement(state, seen, demand, now))
         };
         let (alive, full, space) = call.observed(|seen, now| call.replicated.read(|state| look(state, seen, now)));
         let outcome = calling.propose(&mut call, Placing { name, request, alive, full, space }).await;

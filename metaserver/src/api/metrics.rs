@@ -47,6 +47,9 @@ fn cluster(app: &App) -> String {
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
             volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
+            let expiries = health::credentials::seconds_left(view, &members).into_iter();
+            let rows = expiries.map(|(kind, seconds)| (format!("{{kind=\"{kind}\"}}"), seconds));
+            family(&mut text, "levee_credential_expiry_seconds", "gauge", rows);
             conditions(&health::derive(view, &members), &mut text);
         });
         let held = u64::from(app.repair_held().is_some());

@@ -8,6 +8,7 @@
 mod clocks;
 mod condition;
 mod copies;
+pub mod credentials;
 mod evictions;
 mod keys;
 mod links;
@@ -60,6 +61,7 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     packs::derive(view, &mut all);
     volumes::derive(view, &mut all);
     keys::derive(view, &mut all);
+    credentials::derive(view, members, &mut all);
     operations::derive(view, &mut all);
     schedules::derive(view, &mut all);
     replication::derive(view, &mut all);

@@ -2,7 +2,7 @@
 
 use super::condition::{Doing, condition, copies_of};
 use super::view::View;
-use super::words::without_advice;
+use super::words::{is_absent, without_advice};
 use crate::observed::reports::is_full;
 use levee_meta_state::{Decider, Disk};
 use levee_proto::api::*;
@@ -97,10 +97,11 @@ pub fn derive_disks(view: &View<'_>, all: &mut Vec<Condition>) {
     for (id, disk) in view.state.disks() {
         all.extend(of_disk(view, id, disk));
     }
-    let unknown = view.state.recovery_info().unknown_replicas;
-    if unknown > 0 {
+    let RecoveryInfo { unknown_replicas: unknown, held, .. } = view.state.recovery_info();
+    // Until then, they may return to their volumes.
+    if unknown > 0 && held.is_empty() && !view.state.is_recovering() {
         let what = format!("{} on disks belong to no known volume", copies_of(unknown));
-        let kept = "the meta servers lost track of them; they are kept, and reformatting the disk frees the space";
+        let kept = "the meta servers lost track of them in a recovery; they are kept, and only take space";
         all.push(condition(EventKind::Disk, "all", ConditionWord::Unknown, Severity::Info, what).doing(kept));
     }
 }
@@ -132,6 +133,11 @@ fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
         DiskState::Dead => {
             let doing = format!("it holds no data that is still needed: replace it, or run `levee disk remove {id}`");
             Some(of(ConditionWord::Dead, Severity::Info, "is dead".into()).doing(doing))
+        }
+        _ if left > 0 && failure.is_none() && is_absent(view, id, disk.node) => {
+            let doing = format!("if it is gone for good, `levee disk fail {id}` re-replicates its {}", copies_of(left));
+            let missing = of(ConditionWord::Down, Severity::Warning, "is missing".into());
+            Some(missing.doing(format!("{node} runs without it: start its daemon with the disk")).doing(doing))
         }
         DiskState::Draining if !of_its_own => None,
         DiskState::Draining if left > 0 => {

@@ -3,9 +3,9 @@
 //! What has been told is part of the state ([`levee_meta_state`]): a new leader compares with it what it finds. It ends
 //! nothing before it can have heard of everybody.
 
-use super::derive;
 use super::packs::PACKS;
 use super::view::View;
+use super::{credentials, derive};
 use crate::limits::{LINK_PATIENCE, SETTLE};
 use crate::observed::reports::one_line;
 use levee_meta_state::limits::{MAX_NOTES, MAX_TOLD};
@@ -113,7 +113,8 @@ fn began(condition: &Condition) -> Option<Note> {
     let why = doing.first().filter(|_| explained).map(|why| format!(": {why}")).unwrap_or_default();
     // The event names its subject before its text.
     let group = subject.strip_prefix(REPLICATION_SUBJECT).map(|name| format!("replication group {name}"));
-    let text = group.and_then(|group| text.strip_prefix(&group)).unwrap_or(text);
+    let prefix = group.or_else(|| credentials::is_subject(subject).then(|| subject.clone()));
+    let text = prefix.and_then(|prefix| text.strip_prefix(&prefix)).unwrap_or(text);
     let names = ["node", "volume", "disk", "meta server", "cluster"].map(|what| format!("{what} {subject}"));
     let text = text.strip_prefix("the trash").unwrap_or(text);
     let rest =
@@ -140,6 +141,7 @@ fn ended(view: &View<'_>, key: &ConditionKey) -> Option<Note> {
             let is_current = view.state.replication_group(group, view.now_ms).is_ok_and(|group| !group.is_behind);
             (*word == ConditionWord::Behind && is_current).then_some("has caught up")
         }
+        None if credentials::is_subject(subject) => None,
         None if is_of_packs => over_for_packs(*word),
         None => is_there.then(|| over(*kind, *word)).flatten(),
     }?;
@@ -167,7 +169,7 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Node, Slow) => "answers in time again",
         (EventKind::Node, Flapping) => "is stable again",
         (EventKind::Link, Cut) => "the two reach each other again",
-        (EventKind::Disk, Failed) => "works again, or was declared dead",
+        (EventKind::Disk, Failed | Down) => "works again, or was declared dead",
         (EventKind::Cluster, Running) => "are equal again",
         (EventKind::Cluster, Unfit) => "are compatible again",
         (EventKind::Cluster, Failed) => "can be unwrapped again",

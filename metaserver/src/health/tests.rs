@@ -14,11 +14,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use uuid::Uuid;
 
+mod credentials;
 mod damage;
 mod disks;
 mod failover;
 mod local_copies;
 mod packs;
+mod reachability;
 mod schedules;
 mod space;
 mod storage;
@@ -44,6 +46,10 @@ fn apply(state: &mut State, command: Command) -> Answer {
 }
 
 fn register(state: &mut State, node: u32, incarnation: u128) {
+    apply(state, registration(node, incarnation).into());
+}
+
+fn registration(node: u32, incarnation: u128) -> RegisterNode {
     let disk = RegisterDisk {
         uuid: Uuid::from_u128(100 + u128::from(node)),
         path: format!("/d{node}"),
@@ -51,7 +57,7 @@ fn register(state: &mut State, node: u32, incarnation: u128) {
         shards: 1,
         class: DiskClass::default(),
     };
-    let request = RegisterNode {
+    RegisterNode {
         name: format!("n{node}"),
         incarnation: Uuid::from_u128(incarnation),
         admin_url: "http://h:1".into(),
@@ -65,8 +71,7 @@ fn register(state: &mut State, node: u32, incarnation: u128) {
         missing: vec![],
         seen: Default::default(),
         software: None,
-    };
-    apply(state, Command::RegisterNode(request));
+    }
 }
 
 fn beat(node: u32) -> Heartbeat {
@@ -315,7 +320,7 @@ const STATES: &[(EventKind, W, Severity, bool, Step)] = {
         (Disk, W::Full, Warning, true, |s| {
             s.beats.get_mut(&2).expect("it is there").disks[0].used = CHUNKS * CHUNK_SIZE;
         }),
-        (Disk, W::Unknown, Info, false, |s| s.recover(ChunkId(55), VolumeId(77))),
+        (Disk, W::Unknown, Info, false, disks::recover_with_unknown_copy),
         (Capacity, W::Filling, Info, true, |s| {
             s.beats.values_mut().for_each(|beat| beat.disks[0].used = CHUNKS * CHUNK_SIZE / 100 * 85);
         }),

@@ -60,7 +60,7 @@ pub fn without_advice(text: &str) -> String {
 }
 
 /// Whether its node runs without it.
-fn is_absent(view: &View<'_>, disk: DiskId, node: NodeId) -> bool {
+pub fn is_absent(view: &View<'_>, disk: DiskId, node: NodeId) -> bool {
     view.is_up(node) && view.state.node(node).is_some_and(|n| !n.disks.contains(&disk))
 }
 

@@ -7,5 +7,6 @@ pub mod io_shares;
 pub mod load_history;
 pub mod node_condition;
 pub mod packs;
+mod reachability;
 pub mod reports;
 pub mod successor;

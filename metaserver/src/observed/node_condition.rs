@@ -5,6 +5,7 @@
 //! - *Slow*: half of the other nodes wait long for it, or one of its disks does not answer.
 //! - *Flapping*: it went away and came back again and again, and has not stayed for long since.
 
+use super::reachability::Links;
 use super::reports::{Heard, Observed};
 use crate::limits::{FLAP_REST, FLAP_WINDOW, FLAPS, LINK_PATIENCE, LINK_WORD, SLOW_DISK, SLOW_LINK};
 use levee_proto::NodeId;
@@ -56,14 +57,13 @@ impl Observed {
     }
 
     pub fn partition(&self, node: NodeId, now: Instant) -> Option<String> {
-        let views = self.views_of(node, now);
-        let all = views.len();
         match self.node_state(node, now) {
             _ if self.is_stopped(node) => None,
             // Right after it has died others have heard it more lately than the meta servers.
             NodeState::Down if self.silence(node, now) < self.down_after() + LINK_PATIENCE => None,
             NodeState::Down => {
-                let up = views.iter().filter(|(_, link)| link.up).count();
+                let views = self.views_of(node, now);
+                let (up, all) = (views.iter().filter(|(_, link)| link.up).count(), views.len());
                 (up > 0).then(|| {
                     format!(
                         "{up} of {all} other nodes reach it, the meta servers do not: a network between them is cut"
@@ -71,12 +71,11 @@ impl Observed {
                 })
             }
             NodeState::Up => {
-                let up = views.iter().filter(|(from, link)| link.up || !self.is_cut(*from, node, now)).count();
-                (all >= 2 && up * 2 < all).then(|| {
-                    format!(
-                        "the meta servers hear it, but only {up} of {all} other nodes reach it: its data network is cut"
-                    )
-                })
+                let inbound = |it: Links| format!("only {} of {} other nodes reach it", it.working, it.all);
+                let outbound = |it: Links| format!("it reaches only {} of {} other nodes", it.working, it.all);
+                let cut =
+                    self.cut_inbound(node, now).map(inbound).or_else(|| self.cut_outbound(node, now).map(outbound))?;
+                Some(format!("the meta servers hear it, but {cut}: its data network is cut"))
             }
             NodeState::Unknown => None,
         }

@@ -64,7 +64,7 @@ pub(crate) struct Heard {
     /// Its disks that work.
     pub holds: BTreeSet<DiskId>,
     /// The nodes that it says something of.
-    watched: Vec<NodeId>,
+    pub watched: Vec<NodeId>,
     pub damaged: Vec<DamagedCopy>,
 }
 

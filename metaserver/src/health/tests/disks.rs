@@ -2,6 +2,12 @@
 
 use super::*;
 
+pub fn recover_with_unknown_copy(scene: &mut Scene) {
+    scene.recover(ChunkId(55), VolumeId(77));
+    assert_eq!(scene.found(), [(EventKind::Volume, W::Held, Severity::Error)], "a blocked volume may need the copy");
+    scene.apply(levee_meta_state::AcceptLoss { name: "v".into() }.into());
+}
+
 #[test]
 fn a_failed_disk_that_works_again_can_be_returned_to_service() {
     let mut scene = Scene::well();
@@ -29,4 +35,20 @@ fn a_disk_that_is_evicted_repeatedly_is_named() {
     scene.report().evicted_disks.clear();
     scene.pass(DOWN);
     assert_eq!(slow(&scene), None);
+}
+
+#[test]
+fn a_missing_disk_is_a_problem_even_if_no_volume_is_attached() {
+    let mut scene = Scene::well();
+    scene.apply(Detach { name: "v".into() }.into());
+    scene.apply(RegisterNode { disks: vec![], ..registration(2, 22) }.into());
+    scene.beats.get_mut(&2).unwrap().disks.clear();
+    scene.pass(DOWN);
+    assert_eq!(scene.found(), [(EventKind::Disk, W::Down, Severity::Warning)]);
+    for state in [DiskState::Draining, DiskState::Dead, DiskState::InService] {
+        scene.set_disk(2, state);
+        assert!(!health(&scene.view(), &scene.members).healthy, "{state:?}");
+    }
+    register(&mut scene.state, 2, 23);
+    assert_eq!(scene.found(), []);
 }
