@@ -58,13 +58,16 @@ pub async fn found(app: Arc<App>, members: BTreeMap<u64, String>) {
 /// Tells the group that this member is there: a new one that would like in, or one that has moved.
 /// `at`: members to ask, if the group is not known yet.
 pub async fn announce(app: Arc<App>, at: Vec<String>, told_url: bool) {
-    let mut logged = BTreeMap::new();
+    let (mut logged, mut has_moved) = (BTreeMap::new(), false);
     loop {
         let metrics = app.raft.metrics().borrow().clone();
         let recorded = metrics.membership_config.membership().get_node(&app.id).map(|node| node.addr.clone());
         let joined = recorded.is_some();
         let moved = told_url && recorded.is_some_and(|url| url != app.url);
-        if joined && !moved {
+        has_moved |= moved;
+        // A former leader can have the new address in an entry that the group never commits.
+        let applied = app.replicated.membership().membership().get_node(&app.id).map(|node| node.addr.clone());
+        if joined && !moved && (!has_moved || applied.as_ref() == Some(&app.url)) {
             return;
         }
         // A member that has moved hears no leader, so it tries everybody. Any member forwards the request.

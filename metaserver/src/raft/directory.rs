@@ -68,12 +68,13 @@ impl Directory {
         self.notes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where the member is; `otherwise` if nothing else is known.
-    pub fn url(&self, id: u64, otherwise: Option<&str>) -> Option<String> {
+    /// Where the member is. `logged` is its address in the log, which after a restart is applied only by a new leader.
+    pub fn url(&self, id: u64, logged: Option<&str>) -> Option<String> {
         let membership = self.replicated.membership();
-        let recorded = membership.membership().get_node(&id).map(|node| node.addr.as_str()).or(otherwise);
-        let given = self.peers.get(&id).map(String::as_str).filter(|url| Some(*url) != recorded);
-        let urls: Vec<&str> = recorded.into_iter().chain(given).collect();
+        let recorded = membership.membership().get_node(&id).map(|node| node.addr.as_str());
+        let given = self.peers.get(&id).map(String::as_str);
+        let mut urls: Vec<&str> = [logged, recorded, given].into_iter().flatten().collect();
+        urls.dedup();
         let turn = self.notes().get(&id).map_or(0, |note| note.failures);
         urls.get(turn % urls.len().max(1)).map(|url| url.to_string())
     }

@@ -30,7 +30,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// `url`: where it is if nothing else is known.
+    /// `url`: its address in the log.
     pub fn peer(&self, target: u64, url: &str) -> Peer {
         Peer { target, recorded: url.into(), http: self.http.clone(), directory: self.directory.clone() }
     }

@@ -167,10 +167,14 @@ async fn a_member_that_moved_is_found() {
     let c = group.client(0);
     register(&c).await;
     pinned(&group).await;
-    // A follower, then the leader, which does not learn who has succeeded it.
+    // A follower, then the leader, whose successor is that follower.
     let leader = members(&c).await.leader as usize - 1;
     let stays = group.client((leader + 2) % 3);
     for moved in [(leader + 1) % 3, leader] {
+        if moved == leader {
+            let path = format!("/v1/members/{}/lead", (leader + 1) % 3 + 1);
+            patiently("handing over", async || stays.post::<Members>(&path, &()).await.ok()).await;
+        }
         let url = Member::joining(&group, 9, &[]).url.clone();
         let member = &mut group.members[moved];
         member.kill();
@@ -185,8 +189,10 @@ async fn a_member_that_moved_is_found() {
         })
         .await;
     }
-    group.members[1].kill();
-    group.client(0).create_in_the_end("v", 1).await;
+    // After a restart, the new addresses are only in the part of the log that is not applied yet.
+    group.members.iter_mut().for_each(Member::kill);
+    [leader, (leader + 1) % 3].into_iter().for_each(|moved| group.members[moved].start());
+    group.client(leader).create_in_the_end("v", 1).await;
 }
 
 #[tokio::test]
