@@ -135,7 +135,11 @@ fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
             Some(of(ConditionWord::Dead, Severity::Info, "is dead".into()).doing(doing))
         }
         _ if left > 0 && failure.is_none() && is_absent(view, id, disk.node) => {
-            let doing = format!("if it is gone for good, `levee disk fail {id}` re-replicates its {}", copies_of(left));
+            let doing = format!(
+                "otherwise run `levee disk fail {id}`; keep the disk until all is well, since some of its {} may be \
+                 the last",
+                copies_of(left)
+            );
             let missing = of(ConditionWord::Down, Severity::Warning, "is missing".into());
             Some(missing.doing(format!("{node} runs without it: start its daemon with the disk")).doing(doing))
         }

@@ -36,22 +36,19 @@ impl Observed {
         Links::if_mostly_cut(links.filter(|(to, _)| self.cut_inbound(*to, now).is_none()).map(|(_, is_cut)| is_cut))
     }
 
-    /// Those of the nodes on which the volume's gateway can create copies. Nodes that most others cannot reach are left
-    /// out too, unless writes need them.
-    pub fn reachable(
-        &self,
-        mut nodes: BTreeSet<NodeId>,
-        state: &State,
-        volume: &Volume,
-        now: Instant,
-    ) -> BTreeSet<NodeId> {
+    /// Leaves out the nodes that the volume's gateway, or most other nodes, cannot reach, unless writes need them.
+    pub fn reachable(&self, nodes: BTreeSet<NodeId>, state: &State, volume: &Volume, now: Instant) -> BTreeSet<NodeId> {
         let Some(gateway) = volume.attachment.as_ref().filter(|_| !self.cuts.is_empty()) else { return nodes };
-        nodes.retain(|node| !self.is_cut(gateway.node, *node, now));
+        let linked: BTreeSet<NodeId> =
+            nodes.iter().copied().filter(|to| !self.is_cut(gateway.node, *to, now)).collect();
         let is_cut_off = |node: &NodeId| self.troubled.contains(node) && self.cut_inbound(*node, now).is_some();
-        let preferred: BTreeSet<NodeId> = nodes.iter().copied().filter(|node| !is_cut_off(node)).collect();
+        let preferred: BTreeSet<NodeId> = linked.iter().copied().filter(|node| !is_cut_off(node)).collect();
         let disks = state.disks().map(|(_, disk)| disk).filter(|disk| disk.state() == DiskState::InService);
         let fitting = disks.filter(|disk| volume.class.is_none_or(|class| class == disk.class));
         let storing: BTreeSet<NodeId> = fitting.map(|disk| disk.node).collect();
-        if preferred.intersection(&storing).count() >= usize::from(volume.min_copies) { preferred } else { nodes }
+        let suffices =
+            |nodes: &BTreeSet<NodeId>| nodes.intersection(&storing).count() >= usize::from(volume.min_copies);
+        // With too few, writes wait either way, but a refusal would count as a lack of space.
+        [preferred, linked].into_iter().find(suffices).unwrap_or(nodes)
     }
 }

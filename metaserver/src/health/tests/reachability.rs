@@ -23,6 +23,7 @@ fn nodes_with_a_blocked_port_get_no_copies() {
     assert_eq!(judge(7, |_, to| to > 3), (vec![1, 2, 3], vec![4, 5, 6, 7]), "even if they are the majority");
     assert_eq!(judge(4, |_, to| to == 1), (vec![2, 3, 4], vec![1]), "nor does the gateway's own node");
     assert_eq!(judge(3, |_, to| to < 3), (vec![1, 3], vec![1, 2]), "unless writes need it");
+    assert_eq!(judge(3, |_, to| to > 1), (vec![1, 2, 3], vec![2, 3]), "and the cluster does not count as full");
 }
 
 #[test]

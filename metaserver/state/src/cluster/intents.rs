@@ -83,6 +83,7 @@ impl State {
                     versions,
                     tenure,
                     borrowed,
+                    // A replicator looks up the path for each connection, so it need not wait for the feature.
                     private_socket: volume.has_private_socket()
                         || volume.is_receiving() && !mutant!("a standby has its usual socket"),
                 })

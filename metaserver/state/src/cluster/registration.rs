@@ -165,6 +165,12 @@ impl State {
                 request.name
             )));
         }
+        if known.and_then(|id| self.node(id)).is_some_and(|node| self.is_replaced(node, request)) {
+            let name = &request.name;
+            return Err(conflict(format!(
+                "each disk of this daemon was removed, and node '{name}' has others: stop it"
+            )));
+        }
         let (removed, present): (Vec<_>, Vec<_>) =
             request.disks.iter().partition(|disk| self.tables.removed_disks.contains(&disk.uuid));
         match removed.first() {
@@ -183,6 +189,15 @@ impl State {
             && request.incarnation != node.incarnation
             && !request.disks.is_empty()
             && request.disks.iter().all(|disk| !self.index.disk_by_uuid.contains_key(&disk.uuid))
+    }
+
+    /// Whether the daemon has only disks that are leaving, as the old host has after a reinstall.
+    fn is_replaced(&self, node: &Node, request: &RegisterNode) -> bool {
+        let is_leaving = |id: &DiskId| self.disk(*id).is_some_and(|disk| disk.removed);
+        self.level() >= REINSTALLS
+            && !node.disks.iter().all(is_leaving)
+            && !request.disks.is_empty()
+            && request.disks.iter().all(|disk| self.index.disk_by_uuid.get(&disk.uuid).is_some_and(is_leaving))
     }
 
     /// The old disks of a reinstalled node still leave once their copies are replaced.

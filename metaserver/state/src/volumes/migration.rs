@@ -47,7 +47,7 @@ impl Change for BeginMigration {
             )));
         }
         state.check_filled(id)?;
-        let source = match volume.user().filter(|user| user.home.is_none()) {
+        let source = match volume.user().filter(|user| user.home.is_none() && !volume.has_private_socket()) {
             Some(user) if user.node != node => Party { node: user.node, tenure: user.tenure() },
             Some(_) => return Err(conflict(format!("volume '{name}' is on node '{to}' already: name another node"))),
             None => return Err(conflict(format!("volume '{name}' has no user: run `levee volume attach` instead"))),

@@ -202,6 +202,7 @@ fn a_reinstalled_host_takes_the_name_and_the_copies_of_a_removed_node() {
 
     let joined = register(&mut state, &node_named("n3", 999, &[new])).unwrap();
     assert!(state.takes_volumes(joined.node));
+    refused(&mut state, &node_named("n3", 1000, &[old]).into(), "was removed");
     replace_all(&mut state, 3);
     assert!(state.disk(DiskId(3)).is_none() && state.node(joined.node).is_some());
     assert_eq!(state.disk(joined.disks[0]).unwrap().live(), 2);

@@ -1,7 +1,9 @@
 //! Attachments that commands make for their own work.
 
 use crate::common::*;
-use levee_meta_state::{Attach, AttachTemporarily, Detach, DetachOwned, EnableFeature, OnVolume, State};
+use levee_meta_state::{
+    Attach, AttachTemporarily, BeginMigration, Detach, DetachOwned, EnableFeature, OnVolume, State,
+};
 use levee_proto::api::*;
 
 fn unused() -> State {
@@ -80,6 +82,8 @@ fn only_a_user_gets_the_usual_socket() {
         }
         create(&mut state, name, 1 << 30, 1).unwrap();
         borrow(&mut state, name, 1, movable);
+        let migration = BeginMigration { name: name.into(), node: "n1".into(), alive: everyone(&state) };
+        assert_eq!(state.apply(&migration).unwrap_err().detail.contains("has no user"), is_enabled);
         let before = state.intent(node, 0).unwrap().attach.remove(0);
         attach(&mut state, name, None).unwrap();
         let after = state.intent(node, 0).unwrap().attach.remove(0);

@@ -81,7 +81,7 @@ impl Host {
                     }
                     "restore" => self.serve(&volume).await,
                     // An offline migration moves only the definition.
-                    _ if redundancy::user(&volume).is_none() => Ok(socket.to_string()),
+                    _ if redundancy::lasting_user(&volume).is_none() => Ok(socket.to_string()),
                     _ => {
                         migrating.push(volume.name.clone());
                         migrate::prepare(&self.meta, &volume.name, &self.node, self.timeout).await
