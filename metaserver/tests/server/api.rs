@@ -237,15 +237,21 @@ async fn an_intent_is_waited_for_and_deletions_are_confirmed() {
     let intent_path =
         |after: u64, wait_ms: u64| format!("/v1/nodes/{}/intent?after={after}&wait_ms={wait_ms}", node.node);
     let first: Intent = c.get(&format!("/v1/nodes/{}/intent", node.node)).await.unwrap();
-    let same: Intent = c.get(&intent_path(first.revision, 1)).await.unwrap();
-    assert_eq!(same, first, "nothing moved: the same intent after the wait");
+    let assert_unchanged = async |wait_ms| {
+        let later: Intent = c.get(&intent_path(first.revision, wait_ms)).await.unwrap();
+        // The leader logs its own events at any time, so the log's position may advance.
+        assert!(later.state >= first.state && later.state.generation == first.state.generation);
+        assert_eq!(Intent { state: first.state, ..later }, first);
+    };
+    assert_unchanged(1).await;
+    c.create("unrelated", 1).await.unwrap();
 
     let poll = tokio::spawn({
         let (c, path) = (c.clone(), intent_path(first.revision, MAX_WAIT_MS));
         async move { c.get::<Intent>(&path).await.unwrap() }
     });
     // A later poll expires while this one still waits.
-    assert_eq!(c.get::<Intent>(&intent_path(first.revision, 50)).await.unwrap(), first);
+    assert_unchanged(50).await;
     assert!(!poll.is_finished(), "the poll returned without a change");
     let at = c.attach("v", None).await.unwrap().attachment.unwrap();
     let woken = poll.await.unwrap();
