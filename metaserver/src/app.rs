@@ -1,23 +1,24 @@
 //! What request handlers work with.
 
 use crate::args::Args;
+use crate::clock;
 use crate::keys::ProjectKeys;
-use crate::observed::load_history::History;
-use crate::observed::reports::Observed;
-use crate::policy::Policy;
 use crate::raft::Barrier;
 use crate::raft::Proposer;
 use crate::raft::{Contact, Directory, Network, Raft, Replicated};
 use crate::traffic::counts::Requests;
 use crate::traffic::rates::Limiter;
 use levee_client::DaemonHttp;
+use levee_leader::Moment;
+use levee_leader::observed::load_history::History;
+use levee_leader::observed::reports::Observed;
+use levee_leader::policy::Policy;
 use levee_proto::VolumeId;
 use levee_proto::api::Roster;
 use openraft::RaftMetrics;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
 use tokio::sync::watch;
 
 /// One member.
@@ -91,7 +92,7 @@ impl App {
             held_failovers: Mutex::default(),
             held: Mutex::default(),
             history: Mutex::default(),
-            observed: Mutex::new(Observed::new(0, Instant::now(), policy.down_after)),
+            observed: Mutex::new(Observed::new(0, clock::moment(), policy.down_after)),
         }
     }
 
@@ -147,9 +148,9 @@ impl App {
     }
 
     /// Works with the observations of this term. `work` must be quick.
-    pub fn observed<T>(&self, work: impl FnOnce(&mut Observed, Instant) -> T) -> T {
+    pub fn observed<T>(&self, work: impl FnOnce(&mut Observed, Moment) -> T) -> T {
         let term = self.term();
-        let now = Instant::now();
+        let now = clock::moment();
         // A heartbeat is stored whole or not at all: a poisoned lock guards usable observations.
         let mut observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
         observed.enter(term, now);

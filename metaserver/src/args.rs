@@ -3,9 +3,9 @@
 use crate::error::Error;
 use crate::keys::ProviderArgs;
 use crate::limits::{CHANGE_RATE, CLIENT_RATE};
-use crate::policy::Policy;
 use crate::traffic::rates::Rates;
 use clap::Parser;
+use levee_leader::policy::Policy;
 use levee_meta_state::{FIRST_LEVEL, LEVEL};
 use levee_proto::api::ProblemKind;
 use levee_proto::units::{parse_rate, parse_seconds};

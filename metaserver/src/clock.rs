@@ -6,11 +6,12 @@ mod tests;
 
 use crate::limits::PROBATION_STEP_MS;
 use guard::{Guard, Reading, Status};
+use levee_leader::Moment;
 use levee_meta_state::limits::CLOCK_SLACK_MS;
 use levee_meta_state::{CLOCK_CORRECTION, CorrectClock, State};
 use nix::time::{ClockId, clock_gettime};
 use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 static GUARD: LazyLock<Mutex<Guard>> = LazyLock::new(|| Mutex::new(Guard::new(read(), None)));
 
@@ -19,6 +20,12 @@ pub fn read() -> Reading {
     // Unlike `Instant`, this clock includes the time of a suspend.
     let boot = clock_gettime(ClockId::CLOCK_BOOTTIME).expect("Linux has CLOCK_BOOTTIME");
     Reading { wall_ms: epoch_ms(SystemTime::now()), boot_ms: millis(boot.into()) }
+}
+
+/// Reads the monotonic clock.
+pub fn moment() -> Moment {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    Moment(START.elapsed())
 }
 
 pub fn epoch_ms(time: SystemTime) -> u64 {

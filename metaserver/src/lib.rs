@@ -3,8 +3,7 @@
 //! - [`raft`]: consensus. The log and the vote are in one redb file, and snapshots in files beside it. The replicated
 //!   state is `levee-meta-state`, kept in memory and rebuilt from snapshot and log at start. [`raft::Proposer`] packs
 //!   requests that wait into one entry; [`raft::Barrier`] shares one leadership check among the reads that wait.
-//! - [`observed`]: what daemons report. In the leader's memory only: it is worthless after seconds.
-//! - [`health`]: every state that an operator should know of, derived once from both.
+//! - [`leader`]: runs [`levee_leader`], which observes daemons, derives health and decides on background work.
 //! - [`api`]: HTTP. Any member takes requests; those that are not the leader pass them on.
 #![forbid(unsafe_code)]
 
@@ -12,7 +11,6 @@ pub mod admin_token;
 mod api;
 mod app;
 pub mod args;
-mod calendar;
 pub mod check;
 mod clock;
 mod error;
@@ -23,10 +21,8 @@ mod keys;
 mod leader;
 mod limits;
 mod members;
-mod observed;
 mod oidc;
 mod origin;
-mod policy;
 mod raft;
 pub mod recover;
 pub mod server;

@@ -1,5 +1,6 @@
 //! Every bound of the meta server.
 
+pub use levee_leader::limits::*;
 use std::time::Duration;
 
 /// Bytes of one API request's body.
@@ -25,8 +26,6 @@ pub const MAX_BATCH: usize = 256;
 pub const MAX_BATCH_WEIGHT: usize = 1 << 20;
 /// Volumes of a batch that one command creates, where each stands for itself.
 pub const BATCH_PIECE: usize = 1000;
-/// Volumes that one node serves: its intent names each, and so do its reports.
-pub const MAX_SERVED: usize = 10_000;
 /// Requests that wait to be proposed, and reads that wait for the leadership check.
 pub const MAX_QUEUE: usize = 4096;
 /// Jobs that wait for the database's writer thread.
@@ -63,48 +62,8 @@ pub const OPEN_WAIT: Duration = Duration::from_secs(5);
 /// Pause between two looks at whether they are.
 pub const OPEN_LOOK: Duration = Duration::from_millis(10);
 
-/// Time between two moments of volumes' loads that are remembered, how many of them, and of how many volumes each.
-pub const HISTORY_STEP: Duration = Duration::from_secs(10);
-pub const HISTORY_LENGTH: usize = 60;
-pub const MAX_HISTORY_VOLUMES: usize = 200;
-
 /// Changes that are remembered for those who follow them.
 pub const MAX_CHANGES_KEPT: usize = 50_000;
-
-/// Pause between two looks at what has to be repaired.
-pub const REPAIR_TICK: Duration = Duration::from_secs(1);
-/// Unused volumes that are repaired at a time, in the whole cluster.
-pub const MAX_REPAIRS: usize = 4;
-/// Unused volumes that are opened at a time to complete snapshots, drop what no snapshot needs, or flatten them.
-pub const MAX_CHORES: usize = 8;
-/// Unused volumes that are packed at a time, in the whole cluster. They take no slot of repairs or chores.
-pub const MAX_PACK_PASSES: usize = 2;
-/// The shortest delay before a failed pass over an unused volume is repeated.
-pub const PACK_PASS_RETRY: Duration = Duration::from_secs(600);
-/// Chunks that one look at unused volumes goes through, about: commits wait meanwhile.
-pub const REPAIR_SCAN: usize = 20_000;
-/// In this time every unused volume has its turn to be scrubbed: a week, as of those in use.
-pub const SCRUB_PERIOD_MINUTES: u64 = 7 * 24 * 60;
-/// Unused volumes that are scrubbed at a time, in the whole cluster.
-pub const MAX_SCRUBS: usize = 2;
-/// Of those whose turn it was, so many wait. Others wait for their next turn.
-pub const MAX_SCRUBS_DUE: usize = 4096;
-/// How long an unused volume must be whole before its repair ends.
-pub const REPAIR_SETTLED: Duration = Duration::from_secs(2);
-/// How long a repair may get nowhere before others have their turn.
-pub const REPAIR_STALL: Duration = Duration::from_secs(120);
-/// How long nothing may be heard of a command before others may work on its volume, and before what it has left is
-/// cleaned up.
-pub const JOB_HOLD: Duration = Duration::from_millis(3 * levee_proto::api::JOB_RENEWAL_MS);
-pub const JOB_PATIENCE: Duration = Duration::from_secs(60);
-/// How long what comes and goes must last to be told.
-pub const SETTLE: Duration = Duration::from_secs(3);
-/// How long a volume is left alone after a repair.
-pub const REPAIR_REST: Duration = Duration::from_secs(30);
-/// Pause between two changes of the nodes' background rate.
-pub const RATE_REST: Duration = Duration::from_secs(5);
-/// Bytes per second that a node may always spend on background work: copying must end some day.
-pub const MIN_NODE_RATE: u64 = 1 << 20;
 
 /// Raft: milliseconds between heartbeats (rounded up to ticks of one and a half of them), also the time that one append
 /// may take.
@@ -160,29 +119,6 @@ pub const SNAPSHOT_CHUNK_MS: u64 = 10_000;
 /// Bytes of database pages kept in memory.
 pub const DATABASE_CACHE: usize = 8 << 20;
 
-/// A node that came back so often within [`FLAP_WINDOW`] flaps, until it has stayed for [`FLAP_REST`].
-pub const FLAPS: usize = 3;
-pub const FLAP_WINDOW: Duration = Duration::from_secs(600);
-pub const FLAP_REST: Duration = Duration::from_secs(120);
-/// Returns of a node that are remembered.
-pub const MAX_FLAPS: usize = 32;
-/// For how long it is told that a second daemon with a node's name was refused.
-pub const STRANGER_WORD: Duration = Duration::from_secs(60);
-/// For how long a node's word about its links counts.
-pub const LINK_WORD: Duration = Duration::from_secs(5);
-/// For how long one node must not reach another one before that is worth a word: both may just have started.
-pub const LINK_PATIENCE: Duration = Duration::from_secs(3);
-/// A node is slow when half of the others wait so long for it,
-pub const SLOW_LINK: Duration = Duration::from_millis(200);
-/// or when one of its disks has not answered for so long.
-pub const SLOW_DISK: Duration = Duration::from_secs(3);
-/// For how long no silence counts when most nodes have been down: they come back one after the other.
-pub const HOLD_REST: Duration = Duration::from_secs(30);
-/// A node whose disks were declared dead is given more time each time it happens again within this; up to so many
-/// doublings.
-pub const GIVEN_UP_WINDOW: Duration = Duration::from_secs(3600);
-pub const MAX_DOUBLINGS: u32 = 4;
-
 /// How long daemons may take to say how large their replicas are.
 pub const SIZES_WAIT: Duration = Duration::from_secs(20);
 /// How long a plan waits for disks that are not measured yet, and the pause between two looks.
@@ -190,8 +126,6 @@ pub const DISKS_WAIT: Duration = Duration::from_secs(5);
 pub const DISKS_LOOK: Duration = Duration::from_millis(100);
 /// How far above the mean a disk may stay if the request does not say, percent.
 pub const DEFAULT_TOLERANCE: u8 = 3;
-/// A move that is under way for so long gets nowhere.
-pub const MOVE_STALL: Duration = Duration::from_secs(1800);
 /// Moves of one command; larger plans are cut off.
 pub const MAX_PLAN: usize = 20_000;
 
@@ -214,23 +148,6 @@ pub const METER_REST: u32 = 20;
 /// How long a node may take to say how much it has read and written.
 pub const IO_WAIT: Duration = Duration::from_secs(2);
 
-/// Time between the warning and the first early purge from the trash, while writes or repairs wait for space.
-pub const TRASH_URGENT_NOTICE: Duration = Duration::from_secs(5);
-/// The same while the cluster only counts as full.
-pub const TRASH_NOTICE: Duration = Duration::from_secs(60);
-/// Time without a lack of space after which another warning has to be given.
-pub const TRASH_WARNING_LIFE: Duration = Duration::from_secs(600);
-/// How long a lack of space must last, also after copies were deleted, before more is purged.
-pub const TRASH_PAUSE: Duration = Duration::from_secs(3);
-/// The longest wait for the deletion of copies before more is purged.
-pub const TRASH_PATIENCE: Duration = Duration::from_secs(30);
-/// How long a refused request for places counts. Gateways repeat it every two seconds at least, and it has to be
-/// forgotten within [`TRASH_PAUSE`].
-pub const DEMAND_LIFE: Duration = Duration::from_millis(2800);
-
-/// A run of a schedule is overdue this long after its time, milliseconds.
-pub const RUN_OVERDUE_MS: u64 = 5 * 60_000;
-
 /// Longest call of a key provider. Making a key takes two.
 pub const PROVIDER_WAIT: Duration = Duration::from_secs(4);
 /// Calls of one key provider at a time.
@@ -248,13 +165,6 @@ pub const KEY_CONFIRM_WAIT: Duration = Duration::from_secs(5);
 pub const KEY_REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two looks for new, rotated and deleted keys.
 pub const KEY_LOOK: Duration = Duration::from_millis(500);
-
-/// A node's demand for I/O is forgotten when it has sent no heartbeat for so long.
-pub const DEMAND_AGE: Duration = Duration::from_secs(3);
-/// After a change of leader or of a limit, it takes so long until all nodes have reported what they use now.
-pub const DEMAND_DELAY: Duration = Duration::from_secs(1);
-/// The pause between two divisions of I/O limits, for each volume that takes part. It bounds their processor time.
-pub const DIVISION_PAUSE: Duration = Duration::from_micros(40);
 
 /// How long a recovery from a backup waits for unknown nodes: twice a daemon's longest pause between retries.
 pub const REGISTRATION_GRACE: Duration = Duration::from_secs(2);
@@ -280,8 +190,6 @@ pub const WITNESS_LIFE_MS: u64 = 5 * 60_000;
 pub const FROZEN_DATE_MS: u64 = 3000;
 /// Nodes whose clocks a member reads.
 pub const MAX_NODE_WITNESSES: usize = 16;
-/// Wrong clocks that a condition names.
-pub const MAX_NAMED_CLOCKS: usize = 3;
 
 /// How often the leader looks for volumes whose node is down.
 pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
@@ -289,11 +197,5 @@ pub const FAILOVER_TICK: Duration = Duration::from_millis(100);
 pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
 /// How often detaching looks whether that node has reported.
 pub const REPORT_LOOK: Duration = Duration::from_millis(10);
-/// The age at which the last metadata backup is overdue. A daily backup that is a little late stays below it.
-pub const META_BACKUP_OVERDUE_S: u64 = 26 * 3600;
-/// How long before its expiry a token or certificate is reported.
-pub const EXPIRY_NOTICE_MS: u64 = 14 * 86_400_000;
-/// Expiring tokens that are reported at a time, and as many certificates.
-pub const MAX_EXPIRING: usize = 10;
 /// Metadata backups that a member encodes at a time. Each occupies a thread, and memory for the whole file.
 pub const MAX_META_BACKUPS: usize = 1;

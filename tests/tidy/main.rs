@@ -39,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-client", &["levee-proto", "levee-trust"]),
     ("levee-listener", &["levee-proto", "levee-trust"]),
     ("levee-meta-state", &["levee-format", "levee-probe", "levee-proto"]),
+    ("levee-leader", &["levee-meta-state", "levee-probe", "levee-proto"]),
     ("levee-reactor", &["levee-buffer", "levee-ports"]),
     ("levee-vhost", &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
@@ -70,6 +71,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-features",
             "levee-file",
             "levee-format",
+            "levee-leader",
             "levee-listener",
             "levee-meta-state",
             "levee-options",
@@ -114,6 +116,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "levee-buffer",
             "levee-core",
+            "levee-leader",
             "levee-meta-state",
             "levee-proto",
             "levee-replication",
@@ -160,6 +163,7 @@ const PURE: &[&str] = &[
     "levee-core",
     "levee-testing",
     "levee-meta-state",
+    "levee-leader",
     "levee-replication",
 ];
 

@@ -2,10 +2,10 @@
 
 use crate::app::App;
 use crate::error::Error;
-use crate::observed::fullness;
 use crate::origin::Origin;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use levee_leader::observed::fullness;
 use levee_meta_state::{Change, Command, State};
 use levee_proto::NodeId;
 use levee_proto::api::{CapacityLevel, DiskClass, Problem, ProblemKind, Scope};

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body};
 use crate::error::Error;
-use crate::observed::fullness::info;
+use levee_leader::observed::fullness::info;
 use levee_proto::api::*;
 
 fn current(call: &Call) -> CapacityInfo {

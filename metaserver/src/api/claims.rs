@@ -2,13 +2,14 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Path};
+use crate::clock;
 use crate::error::Error;
 use crate::health::{View, with_view};
 use crate::limits::{FAILOVER_TICK, VERDICT_WAIT};
+use levee_leader::Moment;
 use levee_meta_state::{MOBILITY, Reassign, Reassignment, Sight, State, VolumeAttachment};
 use levee_proto::api::{Problem, ProblemKind, ResumeVolume, VolumeInfo, shown_name};
 use levee_proto::{NodeId, VolumeId};
-use std::time::Instant;
 
 /// Follow a volume after a failover
 ///
@@ -37,9 +38,11 @@ pub async fn resume(
 
 /// Precedes an attachment: takes the volume from a node that is down, or claims it after a failover.
 pub(super) async fn seize(call: &Call, name: &str, node: Option<&str>) -> Result<(), Problem> {
-    let asked = Instant::now();
+    let asked = clock::moment();
     let mut refused = None;
-    while asked.elapsed() < VERDICT_WAIT && call.replicated.read(State::level) >= MOBILITY {
+    while clock::moment().saturating_duration_since(asked) < VERDICT_WAIT
+        && call.replicated.read(State::level) >= MOBILITY
+    {
         match with_view(call, |view| verdict(view, name, node, asked))? {
             Verdict::Leave => return Ok(()),
             Verdict::Wait => {}
@@ -62,7 +65,7 @@ enum Verdict {
     Take(Reassign),
 }
 
-fn verdict(view: &View<'_>, name: &str, node: Option<&str>, asked: Instant) -> Result<Verdict, Problem> {
+fn verdict(view: &View<'_>, name: &str, node: Option<&str>, asked: Moment) -> Result<Verdict, Problem> {
     let Ok(Some((id, user))) = user_of(view.state, name) else { return Ok(Verdict::Leave) };
     let take = |to, why| Ok(Verdict::Take(Reassign::new(id, user, to, why)));
     let connected = view.observed.report(view.state, id).map(|report| report.front_end.connected);

@@ -5,9 +5,10 @@ use super::extract::{Answer, Body, Path, Query};
 use crate::app::App;
 use crate::error::Error;
 use crate::leader::data_keys;
-use crate::observed::free_space;
-use crate::observed::reports::{Demand, Observed};
 use axum::extract::{FromRequest, FromRequestParts, Request};
+use levee_leader::Moment;
+use levee_leader::observed::free_space;
+use levee_leader::observed::reports::{Demand, Observed};
 use levee_meta_state::{CALLERS, Change, Command, OnVolume, Placing, State, lacks_room};
 use levee_proto::api::*;
 use levee_proto::{Epoch, NodeId, VolumeId};
@@ -15,7 +16,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Instant;
 use utoipa::IntoParams;
 
 /// What a gateway is known by: names and epochs are given again, these are not. Daemons that are older give neither.
@@ -98,7 +98,7 @@ impl<R> Gateway<R> {
     /// The same where copies may be placed, on these nodes. The trash gives way if there is no room for them.
     async fn ask_for_places(
         self,
-        nodes: impl Fn(&Observed, &State, Instant) -> BTreeSet<NodeId>,
+        nodes: impl Fn(&Observed, &State, Moment) -> BTreeSet<NodeId>,
         demand: Demand,
         refusal: fn(&<Placing<R> as Change>::Answer) -> Option<&str>,
     ) -> Result<Answer<<Placing<R> as Change>::Answer>, Error>

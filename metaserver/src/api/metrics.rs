@@ -7,9 +7,9 @@ use crate::app::App;
 use crate::clock::{self, now_ms};
 use crate::health::{self, View, words};
 use crate::members;
-use crate::observed::fullness;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use levee_leader::observed::fullness;
 use levee_meta_state as state;
 use levee_proto::api::{
     CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,

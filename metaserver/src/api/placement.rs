@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body};
 use crate::error::Error;
-use crate::leader::repair::planning;
+use crate::leader::planning;
 use levee_proto::api::*;
 
 /// Get the placement policy

@@ -3,10 +3,11 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Path};
 use super::volumes::change;
+use crate::clock;
 use crate::error::Error;
 use crate::health::{self, View, salvage};
 use levee_proto::api::*;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How long a request waits for nodes to report, and how often it checks.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,9 +45,9 @@ pub async fn status(call: Call, Path(name): Path<String>) -> Result<Answer<Salva
 
 /// Waits until each node has reported anew or is down: one that has just died still looks up, with working disks.
 async fn await_heartbeats(call: &Call) -> Result<(), Error> {
-    let asked = Instant::now();
+    let asked = clock::moment();
     let is_known = |view: &View<'_>, node| view.is_down(node) || view.observed.is_heard_after(node, asked);
-    while asked.elapsed() < HEARTBEAT_TIMEOUT
+    while clock::moment().saturating_duration_since(asked) < HEARTBEAT_TIMEOUT
         && !health::with_view(call, |view| view.state.node_ids().all(|node| is_known(view, node)))
     {
         tokio::time::sleep(HEARTBEAT_POLL).await;

@@ -2,11 +2,11 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Created, Path};
-use crate::calendar::Times;
 use crate::clock::now_ms;
 use crate::error::Error;
 use crate::health;
 use axum::http::StatusCode;
+use levee_leader::calendar::Times;
 use levee_meta_state::{DeleteSchedule, ReportBackups, Scheduled, State};
 use levee_proto::api::*;
 

@@ -3,7 +3,7 @@
 use super::call::Call;
 use super::extract::{Answer, Body, Path};
 use crate::error::Error;
-use crate::leader::repair::planning;
+use crate::leader::planning;
 use levee_meta_state::{Change, SetTypeStorage};
 use levee_proto::api::*;
 

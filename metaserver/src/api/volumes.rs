@@ -6,6 +6,7 @@ use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
 use super::keys;
 use super::labels::Labelled;
 use super::storage;
+use crate::clock;
 use crate::error::Error;
 use crate::health;
 use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
@@ -17,7 +18,6 @@ use levee_meta_state::{
 use levee_proto::NodeId;
 use levee_proto::api::*;
 use serde::Deserialize;
-use std::time::Instant;
 use utoipa::IntoParams;
 use uuid::Uuid;
 
@@ -328,7 +328,7 @@ pub struct Forced {
 /// The volume, once its node has said who uses it. A new leader or a new gateway has no report yet, although a guest
 /// may be connected. A node that is alive reports before it would count as down.
 async fn once_reported(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
-    let asked = Instant::now();
+    let asked = clock::moment();
     loop {
         let (volume, is_awaited) = health::with_view(call, |view| {
             let mut volume = view.state.volume_named(name)?;
@@ -339,7 +339,7 @@ async fn once_reported(call: &Call, name: &str) -> Result<VolumeInfo, Problem> {
             let is_awaited = may_be_used
                 .is_some_and(|user| view.observed.node_state(user.node, view.now) != NodeState::Down)
                 && view.observed.report(view.state, volume.id).is_none()
-                && asked.elapsed() < view.policy.down_after.min(VERDICT_WAIT);
+                && clock::moment().saturating_duration_since(asked) < view.policy.down_after.min(VERDICT_WAIT);
             Ok::<_, Problem>((volume, is_awaited))
         })?;
         if !is_awaited {

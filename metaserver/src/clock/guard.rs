@@ -11,6 +11,7 @@ use crate::limits::{
     CLOCK_GAP_MS, CLOCK_HOLD_MS, CLOCK_TOLERANCE_MS, FROZEN_DATE_MS, MAX_PROBATION_MS, PROBATION_DIVISOR,
     WITNESS_LIFE_MS,
 };
+pub use levee_leader::health::ClockStatus as Status;
 use levee_meta_state::limits::CLOCK_SLACK_MS;
 use levee_trust::clock::Estimate;
 use std::collections::BTreeMap;
@@ -79,23 +80,6 @@ enum Basis {
 impl Basis {
     fn unconfirmed(now: Reading) -> Basis {
         Basis::Unconfirmed { since_ms: now.boot_ms, credit_ms: 0 }
-    }
-}
-
-/// What health and metrics show.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
-    pub is_unconfirmed: bool,
-    /// How far this host's wall clock is ahead; 0 within the tolerance.
-    pub own_error_ms: i64,
-    /// The same for each witness that is outside the tolerance.
-    pub errors_ms: Vec<(String, i64)>,
-}
-
-impl Status {
-    /// Whether data may be deleted because its time has come.
-    pub fn allows_expiry(&self) -> bool {
-        !self.is_unconfirmed && self.own_error_ms == 0
     }
 }
 

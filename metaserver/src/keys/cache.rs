@@ -5,11 +5,11 @@
 
 use super::provider::ProviderArgs;
 use crate::limits::{KEY_WAIT, PROVIDER_CHECK};
+pub use levee_leader::health::KeyReport;
 use levee_meta_state::{ProjectKey, ProviderKey};
 use levee_proto::api::{Problem, ProblemKind};
 use levee_trust::WrappingKey;
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -22,17 +22,6 @@ struct Entry {
     key: Option<WrappingKey>,
     /// Why the last call of the provider has failed.
     problem: Option<String>,
-}
-
-/// The results of a member's last provider calls, as it reports them to the leader.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct KeyReport {
-    /// Fingerprints of the keys that its providers unwrap.
-    pub usable: BTreeSet<String>,
-    /// Projects with a key that they do not unwrap.
-    pub failing: BTreeSet<String>,
-    /// The error for the first of these projects.
-    pub reason: Option<String>,
 }
 
 pub struct ProjectKeys {

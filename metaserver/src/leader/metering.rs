@@ -4,7 +4,7 @@
 //! leader continues without a gap. Clusters that use neither projects nor quotas are not measured.
 
 use crate::app::App;
-use crate::leader::repair::planning::sizes_at;
+use crate::leader::planning::sizes_at;
 use crate::limits::{IO_WAIT, METER_PAUSE, METER_REST, SIZES_WAIT};
 use crate::origin::Origin;
 use levee_client::DaemonHttp;

@@ -3,5 +3,6 @@
 pub mod data_keys;
 pub mod failover;
 pub mod metering;
+pub mod planning;
 pub mod repair;
 pub mod sampling;

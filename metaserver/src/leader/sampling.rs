@@ -3,7 +3,7 @@
 use crate::app::App;
 use crate::clock::now_ms;
 use crate::limits::HISTORY_STEP;
-use crate::observed::load_history;
+use levee_leader::observed::load_history;
 use std::sync::Arc;
 
 /// Runs as long as the member.

@@ -11,7 +11,7 @@ WRONG_USAGE = 2
 TIMEOUT_S = 120
 # Where the advice of `levee doctor` is written.
 SOURCES = [
-    *(path for path in (ROOT / "metaserver/src/health").glob("*.rs") if path.name != "tests.rs"),
+    *(path for path in (ROOT / "metaserver/leader/src/health").glob("*.rs") if path.name != "tests.rs"),
     ROOT / "common/proto/src/api/recovery.rs",
     ROOT / "metaserver/state/src/machine/volume_users.rs",
     *(ROOT / f"tools/cli/src/commands/{name}.rs" for name in ("doctor", "group", "version")),

@@ -9,7 +9,7 @@ from scheduler import Step
 
 CLUSTER_TESTS = "levee-cluster-tests"
 # Their tests use neither real time nor the programs.
-COMPUTING_CRATES = {"levee-core", "levee-erasure", "levee-meta-state", "levee-model", "levee-sim", "levee-tidy"}
+COMPUTING_CRATES = {f"levee-{name}" for name in ("core", "erasure", "leader", "meta-state", "model", "sim", "tidy")}
 # Their tests take longest, so they start first.
 LONG_CRATES = {"levee-compatibility-tests", "levee-core", "levee-dataplane", "levee-metaserver"}
 FEATURES = Path("docs/internals/feature-tests.md")

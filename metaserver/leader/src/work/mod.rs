@@ -1,0 +1,94 @@
+//! The commands that the leader proposes without a request. Gateways do the work.
+//!
+//! Nothing here outlives a term, so a new leader starts its waits again.
+
+mod abandoned_jobs;
+pub(crate) mod auto_rebalance;
+mod background_rate;
+mod features;
+pub(crate) mod local_copies;
+mod lost_disks;
+pub(crate) mod packs;
+mod replicators;
+pub(crate) mod salvages;
+mod schedules;
+mod scrubs;
+mod stalled_moves;
+pub(crate) mod storage_changes;
+mod trash;
+pub(crate) mod unused_volumes;
+
+use crate::Moment;
+use crate::health::{ClockStatus, View};
+use crate::limits::DEMAND_LIFE;
+use crate::observed::reports::Observed;
+use crate::policy::Policy;
+use levee_meta_state::{Command, State};
+use levee_proto::api::DiskClass;
+
+/// What is remembered from one tick to the next, within a term.
+#[derive(Default)]
+pub struct Leader {
+    disks: lost_disks::Absences,
+    volumes: unused_volumes::Repairs,
+    salvages: salvages::Salvages,
+    rate: background_rate::Shares,
+    moves: stalled_moves::Moves,
+    passes: local_copies::Passes,
+    packs: packs::Sweep,
+    storage: storage_changes::Changes,
+    balancer: auto_rebalance::Balancer,
+    jobs: abandoned_jobs::Jobs,
+    schedules: schedules::Schedules,
+    trash: trash::Trash,
+}
+
+/// The clocks at a tick.
+pub struct Time {
+    pub now: Moment,
+    /// Milliseconds since 1970.
+    pub now_ms: u64,
+    pub clock: ClockStatus,
+}
+
+/// The result of a tick.
+#[derive(Default)]
+pub struct Decisions {
+    /// To be proposed in any order. Those that are refused or lost are decided again.
+    pub commands: Vec<Command>,
+    /// Why silent disks are not declared dead.
+    pub held: Option<String>,
+    /// The class for which a rebalance is to be planned.
+    pub rebalance: Option<DiskClass>,
+}
+
+impl Leader {
+    /// To be called every [`REPAIR_TICK`](crate::limits::REPAIR_TICK).
+    pub fn tick(&mut self, state: &State, observed: &mut Observed, policy: Policy, time: Time) -> Decisions {
+        let Time { now, now_ms, clock } = time;
+        observed.excuse(state.node_ids().filter(|node| state.node_is_maintained(*node, now_ms)));
+        observed.look(now);
+        observed.unmet.retain(|_, at| now.saturating_duration_since(*at) < DEMAND_LIFE);
+        let (mut view, mut commands) = (View::new(state, observed, policy, now, now_ms), Vec::new());
+        view.clock = clock;
+        let held = self.disks.judge(&view, &mut commands);
+        self.trash.tend(&view, &mut commands);
+        self.volumes.tend(&view, &mut commands);
+        let survey = self.packs.tend(&view, self.volumes.free_pass_slots(), &mut commands);
+        self.salvages.tend(&view, &mut commands);
+        self.rate.share(&view, &mut commands);
+        self.moves.watch(&view, &mut commands);
+        self.jobs.tend(&view, &mut commands);
+        self.schedules.run(&view, &mut commands);
+        features::tend(&view, &mut commands);
+        replicators::tend(&view, &mut commands);
+        self.passes.tend(&view, &mut commands);
+        let is_repairing = self.passes.is_repairing(&view);
+        self.storage.tend(&view, is_repairing, &mut commands);
+        let rebalance = self.balancer.due(&view, is_repairing);
+        if let Some(survey) = survey {
+            observed.packs = survey;
+        }
+        Decisions { commands, held, rebalance }
+    }
+}
