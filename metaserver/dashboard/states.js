@@ -25,9 +25,10 @@ function volumeState(volume) {
   const ofNode = status === "its node is down" ? conditionOf("node", attachment.node_name) : null;
   const condition = conditionOf("volume", volume.name) ?? ofNode;
   const behind = report?.degraded[0]?.behind[0];
-  if (condition || !behind) return stateOf(condition, report?.detail, status.startsWith("serving"));
-  const chunks = `${plural(report.degraded_chunks, "chunk is", "chunks are")} degraded.`;
-  return { colour: "warn", why: `${chunks} Disk ${behind.disk} of ${nodeOf(behind.node)}: ${behind.doing}.` };
+  const degraded = volume.redundancy?.degraded_chunks;
+  if (condition || !degraded) return stateOf(condition, report?.detail, status.startsWith("serving"));
+  const cause = behind ? ` Disk ${behind.disk} of ${nodeOf(behind.node)}: ${behind.doing}.` : "";
+  return { colour: "warn", why: `${plural(degraded, "chunk is", "chunks are")} degraded.${cause}` };
 }
 
 const stateTag = (thing, state) => tag(thing.status, state.colour);

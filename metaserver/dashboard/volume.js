@@ -41,12 +41,13 @@ function coldFacts(volume, report) {
   ];
 }
 
-function copiesFact(volume, report) {
-  const wanted = `${volume.copies}, writes need ${volume.min_copies}`;
-  if (!report) return wanted;
-  const chunks = plural(report.healthy_chunks + report.degraded_chunks, "chunk");
-  const degraded = report.degraded_chunks && `${count(report.degraded_chunks)} of ${chunks} degraded`;
-  return `${wanted}; ${degraded || "all up to date"}`;
+function copiesFact({ copies, min_copies, redundancy: known }) {
+  const wanted = `${copies}, writes need ${min_copies}`;
+  if (!known) return wanted;
+  const kinds = ["degraded", "damaged", "crowded"].filter((kind) => known[`${kind}_chunks`]);
+  const flaws = kinds.map((kind) => `${count(known[`${kind}_chunks`])} of ${plural(known.chunks, "chunk")} ${kind}`);
+  if (known.unconfirmed) flaws.push("not confirmed to be complete");
+  return `${wanted}; ${flaws.join(", ") || "all up to date"}`;
 }
 
 function parentFact({ volume, snapshot }) {
@@ -70,7 +71,7 @@ function volumeFacts(volume) {
   return facts([
     ["State", stateFact(volume, volumeState(volume))],
     ["Size", `${size(volume.size)}, ${plural(volume.chunks, "chunk")} allocated`],
-    ["Copies", copiesFact(volume, report)],
+    ["Copies", copiesFact(volume)],
     ["Attached to", attachment ? nodeLink(attachment.node_name) : "no node"],
     ["Socket", report?.socket && el("code", report.socket)],
     ["Guest", report && guestFact(report)],

@@ -19,3 +19,8 @@ pub fn with_view<T>(app: &App, look: impl FnOnce(&View<'_>) -> T) -> T {
         })
     })
 }
+
+/// Brings the census up to date, which is otherwise as old as the last tick.
+pub fn recount(app: &App) {
+    app.observed(|observed, now| app.replicated.read(|state| count_copies(state, observed, app.policy, now, now_ms())));
+}

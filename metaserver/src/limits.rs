@@ -199,3 +199,6 @@ pub const VERDICT_WAIT: Duration = Duration::from_secs(8);
 pub const REPORT_LOOK: Duration = Duration::from_millis(10);
 /// Metadata backups that a member encodes at a time. Each occupies a thread, and memory for the whole file.
 pub const MAX_META_BACKUPS: usize = 1;
+
+/// How long a request for health waits for the first heartbeats to a new leader, or of a new daemon.
+pub const FIRST_REPORT_WAIT: Duration = Duration::from_secs(1);

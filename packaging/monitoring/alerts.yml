@@ -61,11 +61,11 @@ groups:
   - name: levee-redundancy
     rules:
       - alert: LeveeRedundancyLost
-        expr: levee_condition{kind="repair",condition="degraded",severity!="info"} == 1
+        expr: levee_condition{kind="repair",condition=~"degraded|unknown|unfit",severity!="info"} == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Chunks have been degraded for 15 minutes
+          summary: Chunks have been degraded, crowded or unconfirmed for 15 minutes
           description: That is longer than a restart takes. They are repaired once the node is back or its disks are declared dead; `levee doctor` shows the progress.
           page: repair.md
 

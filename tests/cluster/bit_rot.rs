@@ -14,7 +14,7 @@ const BLOCKS: u64 = SIZE / BLOCK as u64;
 const EVERY: u64 = 50;
 
 /// Flips a bit in each of the blocks where the disk holds them.
-fn flip_bits(disk: &Path, blocks: impl Iterator<Item = u64>) {
+pub fn flip_bits(disk: &Path, blocks: impl Iterator<Item = u64>) {
     let file = OpenOptions::new().read(true).write(true).open(disk).unwrap();
     let wanted: BTreeSet<u64> = blocks.collect();
     let mut hit = BTreeSet::new();

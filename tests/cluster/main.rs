@@ -28,6 +28,7 @@ mod packs;
 mod projects;
 mod qos;
 mod readers;
+mod redundancy;
 mod repair;
 mod replication;
 mod resize;

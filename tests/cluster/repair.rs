@@ -7,7 +7,7 @@ use serde_json::Value;
 const MIB: u64 = 1 << 20;
 const LEN: u64 = 8 * MIB;
 
-fn disk_of(cluster: &Cluster, node: &str) -> Value {
+pub fn disk_of(cluster: &Cluster, node: &str) -> Value {
     let path = cluster.disk(node);
     let disks = cluster.ok(&["disk", "list"]);
     let found = disks.as_array().unwrap().iter().find(|d| d["path"].as_str() == path.to_str());

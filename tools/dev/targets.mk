@@ -1,7 +1,7 @@
 # Steps of `make test` and `make test-full`.
 
 .PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build unit deb-check levee-sim \
-	guest-image unit-paths sim-backups sim-sites sim-fencing
+	guest-image unit-paths sim-backups sim-sites sim-fencing sim-repair
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -47,6 +47,9 @@ sim-sites: levee-sim ## Simulate SEEDS pairs of clusters that replicate under fa
 
 sim-fencing: levee-sim ## Simulate SEEDS shared volumes under preemptions and recoveries, from seed FROM on
 	$(SIM) --fencing $(CAMPAIGN)
+
+sim-repair: levee-sim ## Simulate SEEDS clusters whose leader repairs detached volumes, from seed FROM on
+	$(SIM) --repair $(CAMPAIGN)
 
 sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM on
 	SEEDS=$(SEEDS) FROM=$(FROM) LEVEE_PROGRESS=$(abspath $(TARGET))/campaigns \

@@ -4,7 +4,7 @@
 //! time need not be told every time. Every node could watch every other one, but that makes hundreds of links for each
 //! of hundreds of nodes.
 
-use levee_proto::api::{FrontEndReport, Heartbeat, HeartbeatAck, VolumeLoad, VolumeReport};
+use levee_proto::api::{Findings, FrontEndReport, Heartbeat, HeartbeatAck, VolumeLoad, VolumeReport};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -79,6 +79,7 @@ fn without_figures(report: &VolumeReport) -> VolumeReport {
         load: VolumeLoad::default(),
         copied_bytes: 0,
         scrubbed_blocks: 0,
+        findings: report.findings.as_deref().map(|it| Box::new(Findings { scrub_next: 0, ..it.clone() })),
         front_end: FrontEndReport { seconds: 0, ..report.front_end.clone() },
         ..report.clone()
     }

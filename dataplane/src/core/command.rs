@@ -6,8 +6,8 @@ use crate::volume::{ServeOptions, VolumeStatus};
 use levee_core::control::{Holdings, Leaving};
 use levee_core::store::{LargestIds, Superblock};
 use levee_proto::api::{
-    AttachIntent, DataMap, DiffEvent, DiffVolume, IoShare, IoTotals, LinkReport, LinkTest, OpenedVolume, PeerInfo,
-    ReplicaRef, ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency,
+    AttachIntent, DataMap, DiffEvent, DiffVolume, Findings, IoShare, IoTotals, LinkReport, LinkTest, OpenedVolume,
+    PeerInfo, ReplicaRef, ReplicaSize, ScrubEvent, StandbyIntent, UsageEvent, VerifyEvent, VolumeEra, VolumeLatency,
     VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
@@ -88,7 +88,7 @@ pub enum Command {
     },
     Close {
         volume: VolumeId,
-        done: Reply<()>,
+        done: Reply<Option<Findings>>,
     },
     Delete {
         replicas: Vec<ReplicaRef>,

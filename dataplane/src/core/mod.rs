@@ -19,8 +19,8 @@ use levee_core::control::Holdings;
 use levee_core::shared::SharedBlocks;
 use levee_core::store::Superblock;
 use levee_proto::api::{
-    AttachIntent, DiffEvent, IoShare, IoTotals, LinkTest, OpenedVolume, ReplicaRef, ReplicaSize, StandbyIntent,
-    UsageEvent, VerifyEvent,
+    AttachIntent, DiffEvent, Findings, IoShare, IoTotals, LinkTest, OpenedVolume, ReplicaRef, ReplicaSize,
+    StandbyIntent, UsageEvent, VerifyEvent,
 };
 use levee_proto::{Caller, ChunkId, DiskId, NodeId, VolumeId};
 use levee_rdma::{Callers, ClientLimits, Identity, Mesh, MeshEndpoint, Security, Server, ServerLimits};
@@ -203,7 +203,7 @@ impl Core {
         if let Some(old) = self.volumes.borrow_mut().insert(id, volume) {
             warn!(volume = %old.name(), "opened again");
             old.add_io(&mut self.closed_io.borrow_mut());
-            spawn(async move { old.close("the volume was opened again").await });
+            spawn(async move { drop(old.close("the volume was opened again").await) });
         }
         Ok(())
     }
@@ -216,16 +216,16 @@ impl Core {
         Ok(())
     }
 
-    fn close(self: Rc<Self>, id: VolumeId, done: Reply<()>) {
+    fn close(self: Rc<Self>, id: VolumeId, done: Reply<Option<Findings>>) {
         let (volume, standby) = (self.volumes.borrow_mut().remove(&id), self.standby.borrow_mut().remove(&id));
         spawn(answer(done, async move {
             if let Some(standby) = standby {
                 standby.close().await;
             }
-            if let Some(volume) = volume {
-                volume.close("the volume was detached").await;
-                volume.add_io(&mut self.closed_io.borrow_mut());
-            }
+            let volume = volume?;
+            let findings = volume.close("the volume was detached").await;
+            volume.add_io(&mut self.closed_io.borrow_mut());
+            Some(findings)
         }));
     }
 

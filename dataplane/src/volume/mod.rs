@@ -14,8 +14,8 @@ use levee_buffer::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{
-    AttachIntent, Claimed, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume, REPOSITORY_FAILS,
-    STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
+    AttachIntent, Claimed, Findings, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume,
+    REPOSITORY_FAILS, STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
 };
 use levee_proto::wire::Reply;
 use levee_proto::{NodeId, VolumeId};
@@ -216,14 +216,14 @@ impl Volume {
     }
 
     /// Answers what is in flight, closes the socket, and stops the gateway.
-    pub async fn close(&self, why: &str) {
+    pub async fn close(&self, why: &str) -> Findings {
         let server = self.shut();
         self.enter(State::Closing);
         self.0.endpoint.close().await;
         if let Some(server) = server {
             server.stop().await;
         }
-        self.0.gateway.stop(why);
+        self.0.gateway.close(why).await
     }
 
     /// See [`Gateway::read_for_clone`].
@@ -244,41 +244,25 @@ impl Volume {
             detail = what_waits(&gateway);
         }
         let stall = self.stall(&gateway);
-        // A copy is being moved: there is one more until it is.
-        let one_more = gateway.health.degraded - gateway.health.short;
-        let socket = self.0.options.socket.as_ref().filter(|_| state == ServeState::Serving);
-        let report = VolumeReport {
-            volume: self.0.id,
-            epoch: self.0.opened.epoch,
-            state,
-            socket: socket.map(|path| path.display().to_string()),
-            detail,
-            healthy_chunks: gateway.health.healthy + one_more,
-            degraded_chunks: gateway.health.short + gateway.health.waiting - gateway.health.new,
-            waiting_chunks: waiting(&gateway),
-            leaving_replicas: gateway.leaving_replicas.max(one_more),
-            full: gateway.full,
-            copied_bytes: gateway.copied_bytes,
-            scrubbed_blocks: gateway.scrubbed_blocks,
-            scrub_passes: gateway.scrub_passes,
-            versions_progress: self.0.gateway.versions_progress(),
-            degraded: gateway.degraded,
-            lost: gateway.lost,
-            load: VolumeLoad { throttled: self.0.qos.borrow().throttled(), ..self.0.stats.load() },
-            front_end: match &*self.0.state.borrow() {
-                State::Serving(Some(server)) => front_end(server.front_end()),
-                _ => front_end(self.0.endpoint.front_end()),
-            },
-            stall,
-            evicted_disks: gateway.evicted_disks,
-            packs: gateway.packs.map(Box::new),
-        };
         let counts = Counts {
             hedged_reads: gateway.hedged_reads,
             evictions: gateway.evictions,
             scrubbed_blocks: gateway.scrubbed_blocks,
             bad_blocks: gateway.bad_blocks,
             longest_cut: self.0.longest_cut.get(),
+        };
+        let socket = self.0.options.socket.as_ref().filter(|_| state == ServeState::Serving);
+        let report = VolumeReport {
+            socket: socket.map(|path| path.display().to_string()),
+            detail,
+            versions_progress: self.0.gateway.versions_progress(),
+            load: VolumeLoad { throttled: self.0.qos.borrow().throttled(), ..self.0.stats.load() },
+            front_end: match &*self.0.state.borrow() {
+                State::Serving(Some(server)) => front_end(server.front_end()),
+                _ => front_end(self.0.endpoint.front_end()),
+            },
+            stall,
+            ..gateway.into_report(self.0.id, self.0.opened.epoch, state)
         };
         let stopped = state == ServeState::Failed && self.0.gateway.stopped().is_some();
         let (limits, demand) = self.qos_status();
@@ -383,15 +367,9 @@ fn front_end(front_end: FrontEnd) -> FrontEndReport {
     }
 }
 
-/// Chunks that cannot be written, or not even be read, before more copies can be reached.
-fn waiting(gateway: &GatewayReport) -> u32 {
-    let health = &gateway.health;
-    health.waiting - health.new + health.unwritable
-}
-
 /// What a volume that is served waits for: human-readable.
 fn what_waits(gateway: &GatewayReport) -> Option<String> {
-    let chunks = waiting(gateway);
+    let chunks = gateway.waiting_chunks();
     let copies = (chunks > 0).then(|| {
         let nodes = unreached(gateway);
         format!("{chunks} chunks wait for copies that cannot be reached{nodes}")

@@ -22,12 +22,16 @@ pub const MAX_PACK_PASSES: usize = 2;
 pub const PACK_PASS_RETRY: Duration = Duration::from_secs(600);
 /// Chunks that one look at unused volumes goes through, about: commits wait meanwhile.
 pub const REPAIR_SCAN: usize = 20_000;
-/// In this time every unused volume has its turn to be scrubbed: a week, as of those in use.
-pub const SCRUB_PERIOD_MINUTES: u64 = 7 * 24 * 60;
+/// The same after a disk has come or gone, until all were counted again.
+pub const URGENT_SCAN: usize = 100_000;
+/// Unused volumes that are opened at a time to compare their copies.
+pub const MAX_CHECKS: usize = 16;
+/// How long a gateway may take to open or close a complete volume before its copies count as unconfirmed.
+pub const CONFIRM_WAIT: Duration = Duration::from_secs(3);
+/// How long a stall lowers the priority of a volume.
+pub const STALL_MEMORY: Duration = Duration::from_secs(1800);
 /// Unused volumes that are scrubbed at a time, in the whole cluster.
 pub const MAX_SCRUBS: usize = 2;
-/// Of those whose turn it was, so many wait. Others wait for their next turn.
-pub const MAX_SCRUBS_DUE: usize = 4096;
 /// How long an unused volume must be whole before its repair ends.
 pub const REPAIR_SETTLED: Duration = Duration::from_secs(2);
 /// How long a repair may get nowhere before others have their turn.
@@ -38,7 +42,7 @@ pub const JOB_HOLD: Duration = Duration::from_millis(3 * levee_proto::api::JOB_R
 pub const JOB_PATIENCE: Duration = Duration::from_secs(60);
 /// How long what comes and goes must last to be told.
 pub const SETTLE: Duration = Duration::from_secs(3);
-/// How long a volume is left alone after a repair.
+/// How long a volume is left alone after its first stall.
 pub const REPAIR_REST: Duration = Duration::from_secs(30);
 /// Pause between two changes of the nodes' background rate.
 pub const RATE_REST: Duration = Duration::from_secs(5);

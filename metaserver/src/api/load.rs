@@ -92,8 +92,13 @@ fn gather(view: &View<'_>, scope: Scope<'_>) -> ClusterLoad {
     let mut load = ClusterLoad::default();
     let mut nodes: BTreeMap<NodeId, BusyNode> = state.node_ids().map(|id| (id, idle(view, id))).collect();
     let is_own = |id| state.volume(id).is_some_and(|volume| scope.covers(&volume.name));
-    for (id, report) in observed.reports(state).filter(|(id, _)| is_own(*id)) {
+    for (id, report) in view.reports().filter(|(id, _)| is_own(*id)) {
         add_volume(&mut load, &mut nodes, view, id, report);
+    }
+    for (_, unserved) in view.at_risk().iter().filter(|(id, _)| is_own(*id) && view.report(*id).is_none()) {
+        load.redundancy.healthy_chunks += u64::from(unserved.chunks - unserved.degraded_chunks);
+        load.redundancy.degraded_chunks += u64::from(unserved.degraded_chunks);
+        load.redundancy.waiting_chunks += u64::from(unserved.waiting_chunks);
     }
     // The load of disks and nodes includes that of other projects.
     if scope != Scope::CLUSTER {

@@ -13,9 +13,10 @@ use levee_leader::observed::fullness;
 use levee_meta_state as state;
 use levee_proto::api::{
     CapacityInfo, ClassCapacity, Condition, DiskState, NodeState, ProjectInfo, ProjectUsage, ReplicationGroup,
-    Resource, Scope, VolumeReport,
+    Resource, Scope, VolumeRedundancy, VolumeReport,
 };
 use openraft::{BasicNode, RaftMetrics};
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 use std::sync::atomic::Ordering;
 
@@ -46,7 +47,8 @@ fn cluster(app: &App) -> String {
             replication(&state.replication_groups(view.now_ms), &mut text);
             family(&mut text, "levee_volumes_failed_over", "gauge", [(String::new(), state.failed_over().len())]);
             capacity(&fullness::info(state, observed), &mut text);
-            volumes(state, &observed.reports(state).collect::<Vec<_>>(), &mut text);
+            redundancy(view, &mut text);
+            volumes(state, &view.reports().collect::<Vec<_>>(), &mut text);
             let expiries = health::credentials::seconds_left(view, &members).into_iter();
             let rows = expiries.map(|(kind, seconds)| (format!("{{kind=\"{kind}\"}}"), seconds));
             family(&mut text, "levee_credential_expiry_seconds", "gauge", rows);
@@ -154,7 +156,7 @@ fn nodes_and_disks(view: &View<'_>, text: &mut String) {
         (labels, u64::from(words::is_serving(view, id, disk)))
     });
     family(text, "levee_disk_serving", "gauge", serving);
-    let replicas = state.disks().map(|(id, disk)| (format!("{{disk=\"{id}\"}}"), disk.live()));
+    let replicas = state.disks().map(|(id, disk)| (format!("{{disk=\"{id}\"}}"), disk.needed()));
     family(text, "levee_disk_replicas", "gauge", replicas);
 }
 
@@ -252,12 +254,29 @@ fn replication(groups: &[ReplicationGroup], text: &mut String) {
     }
 }
 
+type OfCopies = fn(&VolumeRedundancy) -> u32;
+
+/// Detached volumes have rows only while something is wrong with them, since there may be a million.
+fn redundancy(view: &View<'_>, text: &mut String) {
+    let served = view.reports().map(|(id, _)| (id, view.redundancy(id)));
+    let all: BTreeMap<_, _> = served.chain(view.at_risk()).collect();
+    let numbers: [(&str, OfCopies); 5] = [
+        ("levee_chunks_below_copies", |it| it.degraded_chunks),
+        ("levee_chunks_waiting", |it| it.waiting_chunks),
+        ("levee_chunks_damaged", |it| it.damaged_chunks),
+        ("levee_chunks_crowded", |it| it.crowded_chunks),
+        ("levee_volume_unconfirmed", |it| it.unconfirmed.into()),
+    ];
+    for (name, number) in numbers {
+        let row = |(id, it): (&_, _)| Some((format!("{{volume=\"{}\"}}", view.state.volume(*id)?.name), number(it)));
+        family(text, name, "gauge", all.iter().filter_map(row));
+    }
+}
+
 type Number = fn(&VolumeReport) -> u64;
 
 fn volumes(state: &state::State, reports: &[(levee_proto::VolumeId, &VolumeReport)], text: &mut String) {
-    let numbers: [(&str, &str, Number); 7] = [
-        ("levee_chunks_below_copies", "gauge", |r| r.degraded_chunks.into()),
-        ("levee_chunks_waiting", "gauge", |r| r.waiting_chunks.into()),
+    let numbers: [(&str, &str, Number); 5] = [
         ("levee_repair_leaving_replicas", "gauge", |r| r.leaving_replicas.into()),
         ("levee_repair_copied_bytes", "gauge", |r| r.copied_bytes),
         ("levee_volume_full", "gauge", |r| r.full.into()),

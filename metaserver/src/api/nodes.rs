@@ -9,7 +9,7 @@ use crate::health;
 use levee_leader::observed::reports::Observed;
 use levee_leader::observed::successor;
 use levee_meta_state::limits::MAX_DELETES;
-use levee_meta_state::{ConfirmDeleted, NODE_FEATURES, Note, validate_locks, validate_software};
+use levee_meta_state::{ConfirmDeleted, NODE_FEATURES, Note, RecordFindings, State, validate_locks, validate_software};
 use levee_proto::api::*;
 use levee_proto::{DiskId, NodeId};
 use serde::Deserialize;
@@ -159,8 +159,12 @@ pub async fn heartbeat(
         call.replicated.read(|state| beat.volumes.retain(|report| state.serves(node, report.volume)));
     }
     let is_whole = beat.volumes.len() == reported;
+    let findings: Vec<_> = beat.closed.drain(..).map(|findings| (node, findings)).collect();
     let shares = io_shares(&call, node, &beat.demands);
     let is_enough = call.observed(|observed, now| observed.heartbeat(node, beat, now)) && is_whole;
+    if !findings.is_empty() && call.replicated.read(State::records_findings) {
+        call.propose(RecordFindings { findings, is_final: true }).await?;
+    }
     if call.replicated.read(|state| state.awaits_deletion(node, &deleted)) {
         call.propose(ConfirmDeleted { node, replicas: deleted }).await?;
     }

@@ -64,7 +64,7 @@ pub async fn remove_node(
     Query(removal): Query<Removal>,
 ) -> Result<Answer<NodeInfo>, Error> {
     let is_up = call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
-    let holds = call.replicated.read(|state| state.disks().any(|(_, disk)| disk.node == node && disk.live() > 0));
+    let holds = call.replicated.read(|state| state.disks().any(|(_, disk)| disk.node == node && disk.needed() > 0));
     if removal.force && is_up && holds {
         return Err(Error::new(
             ProblemKind::Conflict,

@@ -40,7 +40,7 @@ fn fill_one(call: &Call, volume: &mut VolumeInfo) {
     fill(call, std::slice::from_mut(volume));
     if let Some(change) = &mut volume.storage_change {
         // New copies are members before they are filled.
-        let filling = volume.attachment.as_ref().and_then(|it| it.report.as_ref()).map_or(0, |it| it.degraded_chunks);
+        let filling = volume.redundancy.map_or(0, |it| it.degraded_chunks);
         change.chunks_left = Some(call.replicated.read(|state| state.unsettled_chunks(volume.id)).max(filling));
     }
 }

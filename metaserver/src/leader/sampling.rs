@@ -2,6 +2,7 @@
 
 use crate::app::App;
 use crate::clock::now_ms;
+use crate::health::with_view;
 use crate::limits::HISTORY_STEP;
 use levee_leader::observed::load_history;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub async fn run(app: Arc<App>) {
         if app.leader() != Some(app.id) {
             continue;
         }
-        let points = app.observed(|observed, _| app.replicated.read(|state| load_history::points(state, observed)));
+        let points = with_view(&app, |view| load_history::points(view.reports()));
         app.history(|history| {
             history.enter(term);
             history.note(now_ms(), points);

@@ -20,6 +20,7 @@ use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
 use crate::placement::local_copies::MoveToGateway;
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+use crate::placement::respread::Respread;
 use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
 use crate::projects::usage::RecordUsage;
@@ -40,6 +41,7 @@ use crate::volumes::cold::{PackUnused, PackVolume, SetTypeCold};
 use crate::volumes::delete::DeleteVolume;
 use crate::volumes::encryption::ChangeKey;
 use crate::volumes::eras::RecoverEpochs;
+use crate::volumes::findings::RecordFindings;
 use crate::volumes::flatten::Flatten;
 use crate::volumes::images::DeleteImage;
 use crate::volumes::initiators::{Allow, Disallow};
@@ -197,6 +199,8 @@ commands! {
     ExpectNodes(ExpectNodes),
     RecordMetaBackup(RecordMetaBackup),
     MoveToGateway(MoveToGateway),
+    RecordFindings(RecordFindings),
+    Respread(Respread),
     SetTypeStorage(SetTypeStorage),
     StepStorageChange(StepStorageChange),
     ChangePack(Placing<ChangePack>),

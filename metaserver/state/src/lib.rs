@@ -62,11 +62,11 @@ pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;
 pub use keyed::{Keyed, is_valid_key};
 pub use machine::{
-    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, FIRST_LEVEL, FreeSpace,
-    Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, LocalPass, META_BACKUPS, MOBILITY, Member, NODE_FEATURES,
-    Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing, Pool, PoolLimits,
-    ProjectKey, ProviderKey, RESTORE_SOURCES, STREAMS, Scheduled, Snapshot, Stage, State, TENANTS, Thing, Volume,
-    VolumeAttachment, VolumeKey,
+    Answer, CALLERS, CLOCK_CORRECTION, CONDITIONS, Change, Chunk, Decider, Decision, Disk, Doubt, FIRST_LEVEL,
+    FreeSpace, Frozen, Group, HISTORIES, History, IoPools, Key, LEVEL, LocalPass, META_BACKUPS, MOBILITY, Member,
+    NODE_FEATURES, Node, Note, OVERCOMMIT, OWNERS, OnNode, OnSnapshot, OnVolume, Outcome, OwnedKey, Parent, Placing,
+    Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES, SPREAD, STREAMS, Scheduled, Snapshot, Stage, State,
+    TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
 };
 pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;
@@ -75,7 +75,9 @@ pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+pub use placement::respread::Respread;
 pub use placement::salvage::{EndSalvage, Salvage};
+pub use placement::spread::Spread;
 pub use placement::storage_changes::{Obstacle, StoragePass, StorageStatus, Targets};
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};
@@ -98,6 +100,7 @@ pub use volumes::delete::DeleteVolume;
 pub use volumes::encryption::{ChangeKey, KeyChange, Rewrapped};
 pub use volumes::eras::RecoverEpochs;
 pub use volumes::failover::{Failovers, Sight};
+pub use volumes::findings::RecordFindings;
 pub use volumes::flatten::Flatten;
 pub use volumes::images::DeleteImage;
 pub use volumes::initiators::{Allow, Disallow};
@@ -109,4 +112,4 @@ pub use volumes::restore::RestoreReports;
 pub use volumes::storage::{SetTypeStorage, StepStorageChange};
 pub use volumes::temporary::{AttachTemporarily, DetachOwned};
 pub use volumes::trash::{EvictTrash, Eviction, InTrash, TrashVolume, TrashVolumes};
-pub use volumes::unused::{AttachRepair, DetachRepair, RepairScan};
+pub use volumes::unused::{AttachRepair, DetachRepair};

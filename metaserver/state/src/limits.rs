@@ -181,3 +181,6 @@ pub const MAX_TERM: u64 = 1 << 48;
 
 /// More than an iSCSI initiator or a registration takes in the log, bytes.
 pub const MAX_INITIATOR_WEIGHT: usize = 1024;
+
+/// Every volume is scrubbed once in this time.
+pub const SCRUB_PERIOD_MS: u64 = 7 * 86_400_000;

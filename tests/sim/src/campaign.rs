@@ -20,6 +20,7 @@ pub enum Simulation {
     Cluster,
     Sites,
     Fencing,
+    Repair,
 }
 
 impl Simulation {
@@ -29,6 +30,7 @@ impl Simulation {
             Simulation::Cluster => crate::run::run,
             Simulation::Sites => crate::sites::run,
             Simulation::Fencing => crate::fencing::run,
+            Simulation::Repair => crate::repair::run,
         };
         catch_unwind(|| run(seed, logging)).unwrap_or_else(|panic| Outcome {
             seed,

@@ -151,10 +151,10 @@ async fn verify(world: &World, guest: &Guest) {
 }
 
 /// One copy, as its store tells it.
-struct Copy {
+pub(crate) struct Copy {
     meta: ReplicaMeta,
-    entries: Vec<BlockEntry>,
-    data: Vec<u8>,
+    pub entries: Vec<BlockEntry>,
+    pub data: Vec<u8>,
 }
 
 /// What is read by the head or a snapshot of the guest's volume.
@@ -208,7 +208,7 @@ async fn compare_chunk(world: &World, info: &ChunkInfo, keep: &Keep) -> Result<(
     Ok(())
 }
 
-async fn read_copy(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<Copy, String> {
+pub(crate) async fn read_copy(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<Copy, String> {
     let node = world.nodes().into_iter().find(|n| n.id == place.node).ok_or("no such node")?;
     let process = node.process.borrow().clone().ok_or("its node is down")?;
     let number = (chunk.0 % u64::from(world.setup().shards)) as u16;

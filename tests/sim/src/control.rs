@@ -62,7 +62,7 @@ impl Process {
             Action::Register | Action::SetPeers(_) => {}
             Action::SetEras(eras) => self.set_eras(eras),
             Action::SetLeaving(leaving) => self.set_leaving(leaving),
-            Action::Close(volume) => self.close(*volume),
+            Action::Close(volume) => self.close(world, *volume).await,
             Action::ReportInventory { generation } => return self.report_inventory(world, *generation).await,
             Action::Open(open) => {
                 return self.open(world, open).await.map_or_else(Outcome::NotServed, Outcome::Serving);
@@ -86,8 +86,12 @@ impl Process {
         self.served.borrow().iter().for_each(|(volume, served)| leaving.tell(*volume, &served.gateway));
     }
 
-    fn close(&self, volume: VolumeId) {
+    async fn close(&self, world: &World, volume: VolumeId) {
         let gone = self.served.borrow_mut().remove(&volume);
+        if let Some(served) = gone.as_ref().filter(|_| world.setup().has_leader) {
+            let findings = served.gateway.close("the volume was detached").await;
+            self.controller.borrow_mut().closed(findings);
+        }
         gone.iter().for_each(|s| s.gateway.stop("the volume was detached"));
         let standby = self.standby.borrow_mut().remove(&volume);
         gone.map(|s| s.admission).iter().chain(&standby).for_each(|admission| admission.close());
@@ -135,6 +139,9 @@ impl Process {
         writers.open(epoch, opened.writer);
         let gateway = Gateway::open(self.rt.clone(), links, self.node, opened, options);
         self.leaving.borrow().tell(volume, &gateway);
+        if let Some(gateway) = world.setup().has_leader.then(|| gateway.clone()) {
+            self.rt.spawn(async move { drop(gateway.ready().await) });
+        }
         let standby = self.standby.borrow_mut().remove(&volume);
         let admission = standby.unwrap_or_else(|| self.admission(world, &name, open.want.tenure.id));
         admission.open(Claimed { attachment: open.want.attachment, borrowed: open.want.borrowed });

@@ -11,6 +11,7 @@
 //! - [`snapshots`]: of guests' volumes, what each may show, and clones of them.
 //! - [`sites`]: another simulation, of two clusters and their replicators.
 //! - [`fencing`]: a third one, of the hosts of a shared volume and its targets.
+//! - [`repair`]: a fourth one, of the leader and its health, on the same nodes and disks as the first.
 //! - [`run`]: one run. [`campaign`]: many, and what they [reached](coverage). [`mutants`]: whether deliberate bugs are
 //!   found. [`progress`]: where an interrupted campaign resumes.
 //!
@@ -50,6 +51,7 @@ mod packs;
 pub mod process;
 pub mod progress;
 pub mod recreate;
+pub mod repair;
 pub mod restore;
 pub mod rollbacks;
 mod run;

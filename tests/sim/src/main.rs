@@ -50,6 +50,9 @@ struct Args {
     /// Simulate the hosts of a shared volume and its iSCSI targets instead
     #[arg(long, conflicts_with_all = ["only_packs", "sites"])]
     fencing: bool,
+    /// Simulate the leader, detached volumes and an operator who replaces disks instead
+    #[arg(long, conflicts_with_all = ["only_packs", "sites", "fencing"])]
+    repair: bool,
     /// Show what happens (with --seed), and what the code says about it (twice)
     #[arg(long, short, action = clap::ArgAction::Count)]
     verbose: u8,
@@ -92,6 +95,7 @@ fn run(args: &Args) -> Result<bool> {
     let simulation = match (args.sites, args.fencing) {
         (true, _) => Simulation::Sites,
         (_, true) => Simulation::Fencing,
+        _ if args.repair => Simulation::Repair,
         _ => Simulation::Cluster,
     };
     if let Some(Command::Mutants { seeds, limit, only, tests }) = &args.command {
@@ -182,6 +186,7 @@ fn print_report(plan: Plan, report: &Report) -> bool {
             Simulation::Cluster => "",
             Simulation::Sites => " --sites",
             Simulation::Fencing => " --fencing",
+            Simulation::Repair => " --repair",
         };
         println!("to have it again: levee-sim --seed {seed} --verbose{option}");
     }

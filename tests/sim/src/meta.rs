@@ -50,6 +50,8 @@ struct Inner {
     kept: RefCell<Option<State>>,
     /// Until when responses about packs are lost.
     withheld_until: Cell<Duration>,
+    /// The nodes that a leader takes for usable, in runs that have one.
+    alive: RefCell<Option<BTreeSet<NodeId>>>,
 }
 
 impl Meta {
@@ -66,6 +68,7 @@ impl Meta {
             changed: Event::new(),
             world: RefCell::default(),
             kept: RefCell::default(),
+            alive: RefCell::default(),
             withheld_until: Cell::default(),
         }))
     }
@@ -199,7 +202,15 @@ impl Meta {
 
     /// Nodes that are not known to be down.
     pub fn alive(&self) -> BTreeSet<NodeId> {
-        self.world().alive()
+        self.0.alive.borrow().clone().unwrap_or_else(|| self.world().alive())
+    }
+
+    pub fn set_alive(&self, nodes: BTreeSet<NodeId>) {
+        self.0.alive.replace(Some(nodes));
+    }
+
+    pub fn set_clock(&self, now_ms: u64) {
+        self.0.state.borrow_mut().set_clock(now_ms);
     }
 
     /// The volume's newest epoch.

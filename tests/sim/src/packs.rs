@@ -10,7 +10,8 @@ use levee_core::ports::Runtime;
 use levee_core::sync::timeout;
 use levee_meta_state::{EnableFeature, OnVolume, PackVolume, State, Volume};
 use levee_proto::api::{
-    ColdPolicy, DiskClass, DiskState, FEATURE_DISK_2, FEATURE_PACK_1, PackCode, PackInfo, SetColdPolicy,
+    ColdPolicy, DiskClass, DiskState, FEATURE_DISK_2, FEATURE_FINDINGS, FEATURE_PACK_1, PackCode, PackInfo,
+    SetColdPolicy,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +20,9 @@ use std::time::Duration;
 const MAX_WAIT: Duration = Duration::from_secs(2);
 
 pub fn enable(world: &World) {
-    for feature in [FEATURE_DISK_2, FEATURE_PACK_1].into_iter().filter(|_| world.setup().cold.is_some()) {
+    for feature in
+        [FEATURE_DISK_2, FEATURE_PACK_1, FEATURE_FINDINGS].into_iter().filter(|_| world.setup().cold.is_some())
+    {
         world.meta().apply(&EnableFeature { feature: feature.into() }).expect("all nodes have it");
     }
 }

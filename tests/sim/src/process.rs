@@ -7,6 +7,7 @@ use crate::damage;
 use crate::gateway::SimGateway;
 use crate::meta::MetaError;
 use crate::net::Link;
+use crate::setup::Domains;
 use crate::world::{Node, World};
 use levee_buffer::Bytes;
 use levee_core::control::{Admission, Controller, Leaving};
@@ -216,8 +217,8 @@ impl Process {
             cores: (0..world.setup().cores).map(|core| format!("localhost:{}", 2 + core)).collect(),
             cluster: None,
             disks: self.disks.iter().map(disk).collect(),
-            zone: None,
-            rack: None,
+            zone: world.setup().domains.label(Domains::Zones, self.node),
+            rack: world.setup().domains.label(Domains::Racks, self.node),
             leave_out_removed: false,
             locks: Vec::new(),
             missing: Vec::new(),

@@ -51,10 +51,14 @@ pub struct Outcome {
 
 /// Runs a seed. `logging`: events are kept.
 pub fn run(seed: u64, logging: bool) -> Outcome {
+    run_story(Setup::of(seed), logging, story)
+}
+
+pub fn run_story(setup: Setup, logging: bool, story: impl AsyncFnOnce(&World)) -> Outcome {
+    let seed = setup.seed;
     probe::take_counts();
     let rt = TestRuntime::new(seed);
     let mut world = None;
-    let setup = Setup::of(seed);
     rt.block_on(async { world = Some(World::create(&rt, setup, logging).await) });
     let world = world.expect("made");
     let writes_for_ever = || rt.polls().is_multiple_of(LOOK_EVERY) && written(&world) > MAX_WRITTEN;

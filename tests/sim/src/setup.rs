@@ -3,6 +3,7 @@
 //! Each seed sees only some kinds of faults, each with a weight of its own: a run that sees everything at once seldom
 //! gets far enough into any one of them.
 
+use levee_proto::NodeId;
 use levee_proto::api::{DiskClass, PackCode, Software};
 use levee_testing::TestRng;
 use std::time::Duration;
@@ -167,6 +168,28 @@ pub struct Setup {
     pub cold: Option<PackCode>,
     /// Gateways confirm their reads, as for an iSCSI target.
     pub confirms_reads: bool,
+    /// The shipping leader runs: see [`crate::repair`].
+    pub has_leader: bool,
+    pub domains: Domains,
+}
+
+/// What the three failure domains of a cluster are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Domains {
+    None,
+    Zones,
+    Racks,
+}
+
+impl Domains {
+    pub fn of(node: NodeId) -> u32 {
+        node.0 % 3
+    }
+
+    /// The node's label of this kind.
+    pub fn label(self, kind: Domains, node: NodeId) -> Option<String> {
+        (self == kind).then(|| format!("d{}", Domains::of(node)))
+    }
 }
 
 /// Disks that are slow for good, in some of the runs with slow disks: everything has to become whole all the same.
@@ -242,6 +265,8 @@ impl Setup {
             slow: if is_slow { some_slow_disks(seed, nodes) } else { None },
             index_memory,
             cold,
+            has_leader: false,
+            domains: Domains::None,
         }
     }
 

@@ -7,7 +7,7 @@ use crate::guest::Guest;
 use crate::meta::Meta;
 use crate::net::Net;
 use crate::process::{Process, SimDisk};
-use crate::setup::Setup;
+use crate::setup::{Domains, Setup};
 use levee_core::ports::Runtime;
 use levee_core::reached;
 use levee_core::store::{self, NewReplica, RecoveryReport, Shard, Superblock};
@@ -119,29 +119,7 @@ impl World {
         let setup = self.setup();
         let mut disks = vec![];
         for d in 0..setup.disks_per_node {
-            let uuid = Uuid::from_u128((u128::from(id.0) << 32) | (u128::from(d) + 1));
-            let segments = if setup.nearly_full { FEW_SEGMENTS } else { SEGMENTS };
-            let size = store::limits::SHARDS_START
-                + u64::from(setup.shards) * (store::limits::ROOT_AREA + u64::from(SEGMENT) * u64::from(segments));
-            let disk = MemDisk::new(size, self.next_u64());
-            let superblock = Superblock::with_layout(size, setup.shards, *uuid.as_bytes(), SEGMENT, segments);
-            store::format_as(&disk, &superblock).await.expect("a fresh disk can be formatted");
-            if setup.nearly_full {
-                self.fill(&disk, &superblock).await;
-            }
-            // Every other node begins with disks of release 0.1.0.
-            for shard in (0..setup.shards).filter_map(|n| superblock.shard(n)).filter(|_| id.0.is_multiple_of(2)) {
-                for slot in 0..2 {
-                    disk.edit(shard.root_pos(slot), store::limits::BLOCK, |block| store::to_old_layout(&shard, block));
-                }
-            }
-            if !(id.0 + d).is_multiple_of(2) {
-                disk.become_device();
-            }
-            disk.allow_discards();
-            disk.set_pace(&self.0.rt, setup.disk_delay.0, setup.disk_delay.1);
-            let (id, tainted) = (Cell::new(DiskId(0)), Cell::new(false));
-            disks.push(Rc::new(SimDisk { uuid, disk, layout: superblock, id, tainted }));
+            disks.push(self.new_disk(id, d).await);
         }
         let register = RegisterNode {
             name: format!("n{id}"),
@@ -150,8 +128,8 @@ impl World {
             cores: (0..setup.cores).map(|core| format!("localhost:{}", 2 + core)).collect(),
             cluster: None,
             disks: disks.iter().map(|d| self.describe(d)).collect(),
-            zone: None,
-            rack: None,
+            zone: setup.domains.label(Domains::Zones, id),
+            rack: setup.domains.label(Domains::Racks, id),
             leave_out_removed: false,
             locks: Vec::new(),
             missing: Vec::new(),
@@ -169,6 +147,43 @@ impl World {
             .nodes
             .borrow_mut()
             .insert(id, Rc::new(Node { id, disks, process: RefCell::default(), lost: Cell::new(false) }));
+    }
+
+    async fn new_disk(&self, id: NodeId, d: u32) -> Rc<SimDisk> {
+        let setup = self.setup();
+        let uuid = Uuid::from_u128((u128::from(id.0) << 32) | (u128::from(d) + 1));
+        let segments = if setup.nearly_full { FEW_SEGMENTS } else { SEGMENTS };
+        let size = store::limits::SHARDS_START
+            + u64::from(setup.shards) * (store::limits::ROOT_AREA + u64::from(SEGMENT) * u64::from(segments));
+        let disk = MemDisk::new(size, self.next_u64());
+        let superblock = Superblock::with_layout(size, setup.shards, *uuid.as_bytes(), SEGMENT, segments);
+        store::format_as(&disk, &superblock).await.expect("a fresh disk can be formatted");
+        if setup.nearly_full {
+            self.fill(&disk, &superblock).await;
+        }
+        // Every other node begins with disks of release 0.1.0.
+        for shard in (0..setup.shards).filter_map(|n| superblock.shard(n)).filter(|_| id.0.is_multiple_of(2)) {
+            for slot in 0..2 {
+                disk.edit(shard.root_pos(slot), store::limits::BLOCK, |block| store::to_old_layout(&shard, block));
+            }
+        }
+        if !(id.0 + d).is_multiple_of(2) {
+            disk.become_device();
+        }
+        disk.allow_discards();
+        disk.set_pace(&self.0.rt, setup.disk_delay.0, setup.disk_delay.1);
+        let (id, tainted) = (Cell::new(DiskId(0)), Cell::new(false));
+        Rc::new(SimDisk { uuid, disk, layout: superblock, id, tainted })
+    }
+
+    /// Restarts the node with an empty disk at this position.
+    pub async fn replace_disk(&self, id: NodeId, position: usize) {
+        let mut disks = self.node(id).disks.clone();
+        disks[position] = self.new_disk(id, self.setup().disks_per_node + self.0.processes.get() as u32).await;
+        self.kill(&self.node(id), true);
+        let node = Rc::new(Node { id, disks, process: RefCell::default(), lost: Cell::new(false) });
+        self.0.nodes.borrow_mut().insert(id, node.clone());
+        self.start(&node);
     }
 
     /// Fills most of a disk with data that nobody needs.
@@ -281,6 +296,10 @@ impl World {
 
     pub fn nodes(&self) -> Vec<Rc<Node>> {
         self.0.nodes.borrow().values().cloned().collect()
+    }
+
+    pub fn node(&self, id: NodeId) -> Rc<Node> {
+        self.0.nodes.borrow()[&id].clone()
     }
 
     pub fn some_node(&self) -> Rc<Node> {

@@ -16,6 +16,9 @@ pub struct ChunkInfo {
     /// Has the blocks of which the chunk has no entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pack: Option<Box<PackInfo>>,
+    /// Former copies and fragments that are kept until the gateway names them in `remove`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retired: Vec<super::RetiredReplica>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -44,6 +44,9 @@ pub struct Heartbeat {
     /// Copies that have lost entries of their index; at most [`MAX_DAMAGED_COPIES`]. Absent before release 0.3.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damaged: Vec<DamagedCopy>,
+    /// The last findings of gateways that have stopped; at most 128. They are repeated until a response arrives.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed: Vec<super::Findings>,
 }
 
 /// Most copies named in [`Heartbeat::damaged`]. Others follow when these are repaired.
@@ -137,6 +140,43 @@ pub struct VolumeReport {
     /// Present if the volume has a cold policy, or has ever had packs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub packs: Option<Box<super::PackReport>>,
+    /// For the meta servers; present once the volume is taken over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Box<super::Findings>>,
+    /// The gateway's node is down. Counts of chunks are then the meta servers' own, and there is no load.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outdated: bool,
+}
+
+impl VolumeReport {
+    /// A report without chunks or load.
+    pub fn new(volume: VolumeId, epoch: Epoch, state: ServeState) -> VolumeReport {
+        VolumeReport {
+            volume,
+            epoch,
+            state,
+            socket: None,
+            detail: None,
+            healthy_chunks: 0,
+            degraded_chunks: 0,
+            waiting_chunks: 0,
+            leaving_replicas: 0,
+            full: false,
+            copied_bytes: 0,
+            scrubbed_blocks: 0,
+            scrub_passes: 0,
+            versions_progress: 0,
+            degraded: Vec::new(),
+            lost: Vec::new(),
+            load: VolumeLoad::default(),
+            front_end: FrontEndReport::default(),
+            stall: None,
+            evicted_disks: Vec::new(),
+            packs: None,
+            findings: None,
+            outdated: false,
+        }
+    }
 }
 
 /// Most evicted disks named in one [`VolumeReport`].

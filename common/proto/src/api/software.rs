@@ -21,6 +21,8 @@ pub const FEATURE_PACK_1: &str = "pack-1";
 pub const FEATURE_CONFIRMED_READS: &str = "confirmed-reads";
 /// Daemons obey [`super::AttachIntent::private_socket`]. An upgrade from one without it would move the socket.
 pub const FEATURE_PRIVATE_SOCKETS: &str = "private-sockets";
+/// Gateways report [`super::Findings`], also when they stop, and release retired replicas.
+pub const FEATURE_FINDINGS: &str = "findings";
 /// The features of this build.
 pub const FEATURES: &[&str] = &[
     FEATURE_LINK_2,
@@ -29,6 +31,7 @@ pub const FEATURES: &[&str] = &[
     FEATURE_PACK_1,
     FEATURE_CONFIRMED_READS,
     FEATURE_PRIVATE_SOCKETS,
+    FEATURE_FINDINGS,
 ];
 
 /// The subject of the condition about mixed versions.

@@ -382,6 +382,9 @@ pub struct VolumeVersions {
     /// Present while its class or copies change: the nodes that have a zone or rack, for choosing surplus copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domains: Option<Vec<super::NodeDomains>>,
+    /// Present if the meta servers record findings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scrub: Option<Box<super::ScrubOrders>>,
 }
 
 /// Asks a volume's gateway what differs between a snapshot of it and another one, or the volume as it is.

@@ -206,6 +206,9 @@ pub struct VolumeInfo {
     /// Present if the volume is shared, or has an iSCSI initiator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iscsi: Option<Box<super::IscsiInfo>>,
+    /// Absent for a volume without chunks, and before release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub redundancy: Option<super::VolumeRedundancy>,
 }
 
 impl VolumeInfo {

@@ -2,13 +2,16 @@
 
 use super::{Action, Leaving, NotServed, Open, Outcome, Serving};
 use levee_proto::api::{
-    AttachIntent, EvacuateDisk, Intent, MAX_PAGE, PeerInfo, ReplicaRef, StandbyIntent, StateMark, Tenure, VolumeEra,
+    AttachIntent, EvacuateDisk, Findings, Intent, MAX_FINDINGS, MAX_PAGE, PeerInfo, ReplicaRef, StandbyIntent,
+    StateMark, Tenure, VolumeEra,
 };
 use levee_proto::{Epoch, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Volumes that are opened at a time: each takes a commit of the meta servers, which many can share.
 const VOLUMES_AT_A_TIME: usize = 64;
+/// Findings that wait for a heartbeat. The volumes of further ones stay in doubt, and are checked again.
+const MAX_CLOSED: usize = 10_000;
 /// The least that a volume may copy, bytes per second: a limit slows repair down, it does not stop it.
 const MIN_RATE: u64 = 64 << 10;
 
@@ -52,6 +55,8 @@ struct Actual {
     not_served: BTreeMap<VolumeId, NotServed>,
     /// Replicas that are gone and that the meta servers still count.
     deleted: BTreeSet<ReplicaRef>,
+    /// The last findings of closed gateways that the meta servers have not confirmed, oldest first.
+    closed: Vec<Findings>,
 }
 
 /// One look at an intent. What fails is not tried twice in it.
@@ -280,6 +285,24 @@ impl Controller {
             self.actual.deleted.remove(replica);
             self.wanted.deletes.remove(replica);
         }
+    }
+
+    /// A gateway was closed.
+    pub fn closed(&mut self, findings: Findings) {
+        if self.actual.closed.len() < MAX_CLOSED {
+            self.actual.closed.push(findings);
+        }
+    }
+
+    /// The findings for the next heartbeat.
+    pub fn findings_to_report(&self) -> Vec<Findings> {
+        self.actual.closed.iter().take(MAX_FINDINGS).cloned().collect()
+    }
+
+    /// The meta servers have received so many of them. Returns whether that was all.
+    pub fn findings_reported(&mut self, count: usize) -> bool {
+        self.actual.closed.drain(..count);
+        self.actual.closed.is_empty()
     }
 
     /// What each volume may copy, bytes per second, if so many share the node's limit; `None`: as much as it can.

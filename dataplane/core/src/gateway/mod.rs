@@ -22,6 +22,7 @@
 mod chunk;
 mod clones;
 mod cluster;
+mod findings;
 mod io;
 mod packs;
 mod peers;
@@ -44,7 +45,7 @@ use clones::Ancestors;
 use io::{Reader, Writer};
 use levee_buffer::{Bytes, List};
 use levee_proto::api::{
-    ChunkLoad, DataMap, DiskState, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
+    ChunkLoad, DataMap, DiskState, Findings, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
 };
 use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
@@ -59,6 +60,9 @@ use std::time::Duration;
 use takeover::Takeover;
 use upkeep::{Parts, Upkeep};
 use volume::{Volume, check_size, check_versions};
+
+/// How long a gateway that closes waits for the slowest copy. After that, the leader has the volume checked.
+const CLOSE_WAIT: Duration = Duration::from_millis(200);
 
 /// One open volume. A cheap handle.
 pub struct Gateway<R: Runtime, C: Cluster>(Rc<Inner<R, C>>);
@@ -136,10 +140,26 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
             let changed = volume.changed.listen();
             volume.check_stopped()?;
             if volume.health().waiting == 0 || (volume.rt.now() >= grace && is_done()) {
+                volume.is_ready.set(true);
                 return Ok(());
             }
             timeout(&volume.rt, Duration::from_millis(20), changed).await;
         }
+    }
+
+    /// Stops, and returns the state in which it leaves the copies.
+    pub async fn close(&self, why: &str) -> Findings {
+        let Inner { volume, peers, .. } = &*self.0;
+        let is_new = || report::is_new(peers, volume.rt.now());
+        let (end, mut pause) = (volume.rt.now() + CLOSE_WAIT, Duration::from_millis(1));
+        while !volume.is_stopped() && volume.rt.now() < end && findings::is_busy(volume, is_new()) {
+            volume.pause(pause.min(end.saturating_sub(volume.rt.now()))).await;
+            pause *= 2;
+        }
+        let mut found = findings::findings(volume, peers, is_new());
+        found.flaws.is_unfinished |= volume.is_stopped() || findings::is_busy(volume, is_new());
+        self.stop(why);
+        found
     }
 
     /// Stops for good: outstanding requests stay unanswered. Idempotent.

@@ -2,13 +2,15 @@
 
 use super::chunk::{Chunk, Leaving, Member, Pack, Stage, Step};
 use super::cluster::Cluster;
+use super::findings::{findings, lost_ranges};
 use super::peers::{Peers, Session};
 use super::volume::{Health, Volume};
 use crate::ports::Runtime;
 use levee_proto::api::{
-    ByteRange, ChunkReport, MAX_CHUNK_REPORTS, MAX_EVICTED_DISKS, MAX_LOST_RANGES, MemberReport, PackReport,
+    ByteRange, ChunkReport, Findings, MAX_CHUNK_REPORTS, MAX_EVICTED_DISKS, MemberReport, PackReport, ServeState,
+    VolumeReport,
 };
-use levee_proto::{BLOCK_SIZE, DiskId};
+use levee_proto::{DiskId, Epoch, VolumeId};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -27,7 +29,7 @@ pub struct GatewayReport {
     pub backup_problem: Option<String>,
     /// Chunks that do not have all their copies, those with the fewest first; at most [`MAX_CHUNK_REPORTS`].
     pub degraded: Vec<ChunkReport>,
-    /// What can be read on no copy any more, as far as it is known; at most [`MAX_LOST_RANGES`] ranges.
+    /// What can be read on no copy any more, as far as it is known; at most 32 ranges.
     pub lost: Vec<ByteRange>,
     /// Bytes copied to make members whole, since the volume was opened.
     pub copied_bytes: u64,
@@ -45,6 +47,8 @@ pub struct GatewayReport {
     pub bad_blocks: u64,
     /// Present if the volume has a cold policy, or has ever had packs.
     pub packs: Option<PackReport>,
+    /// Present once the gateway is ready.
+    pub findings: Option<Findings>,
 }
 
 impl GatewayReport {
@@ -52,13 +56,13 @@ impl GatewayReport {
         let (counters, now) = (&volume.counters, volume.rt.now());
         let sessions = peers.sessions();
         let evicted = sessions.iter().filter(|s| s.evictions.are_repeated(now));
-        let is_new = |chunk: &Chunk| chunk.is_just_allocated() || is_being_created(chunk, &sessions, now);
+        let is_new = is_new(peers, now);
         GatewayReport {
-            health: volume.health_with(is_new),
+            health: volume.health_with(&is_new),
             leaving_replicas: volume.leaving_replicas() as u32,
             full: counters.without_space.get() > 0,
             backup_problem: peers.backup_problem(),
-            degraded: degraded(volume, is_new, |disk| peers.fenced(disk).is_some()),
+            degraded: degraded(volume, &is_new, |disk| peers.fenced(disk).is_some()),
             lost: lost_ranges(volume),
             copied_bytes: counters.copied_bytes.get(),
             hedged_reads: counters.hedged_reads.get(),
@@ -68,8 +72,42 @@ impl GatewayReport {
             scrub_passes: counters.scrub_passes.get(),
             bad_blocks: counters.bad_blocks.get(),
             packs: volume.versions.told().cold.is_some().then(|| pack_report(volume)),
+            findings: volume.is_ready.get().then(|| findings(volume, peers, &is_new)),
         }
     }
+
+    /// Chunks that cannot be written, or not even be read, before more copies can be reached.
+    pub fn waiting_chunks(&self) -> u32 {
+        self.health.waiting - self.health.new + self.health.unwritable
+    }
+
+    /// The part of a heartbeat's report that the gateway knows.
+    pub fn into_report(self, volume: VolumeId, epoch: Epoch, state: ServeState) -> VolumeReport {
+        // A copy is being moved: there is one more until it is.
+        let one_more = self.health.degraded - self.health.short;
+        VolumeReport {
+            healthy_chunks: self.health.healthy + one_more,
+            degraded_chunks: self.health.short + self.health.waiting - self.health.new,
+            waiting_chunks: self.waiting_chunks(),
+            leaving_replicas: self.leaving_replicas.max(one_more),
+            full: self.full,
+            copied_bytes: self.copied_bytes,
+            scrubbed_blocks: self.scrubbed_blocks,
+            scrub_passes: self.scrub_passes,
+            degraded: self.degraded,
+            lost: self.lost,
+            evicted_disks: self.evicted_disks,
+            packs: self.packs.map(Box::new),
+            findings: self.findings.map(Box::new),
+            ..VolumeReport::new(volume, epoch, state)
+        }
+    }
+}
+
+/// Tells the chunks that are [new](Health::new).
+pub(super) fn is_new<R: Runtime, C: Cluster>(peers: &Peers<R, C>, now: Duration) -> impl Fn(&Chunk) -> bool {
+    let sessions = peers.sessions();
+    move |chunk| chunk.is_just_allocated() || is_being_created(chunk, &sessions, now)
 }
 
 /// Whether a new chunk is still empty, and only lacks replicas that reachable disks are about to create.
@@ -165,19 +203,4 @@ fn doing(m: &Member, is_dead: bool) -> String {
         Some((_, blocks)) if blocks > 0 => format!("{blocks} blocks are being copied to it"),
         Some(_) => "almost up to date".into(),
     }
-}
-
-fn lost_ranges<R: Runtime>(volume: &Volume<R>) -> Vec<ByteRange> {
-    let mut ranges: Vec<ByteRange> = vec![];
-    for chunk in volume.needing_attention() {
-        for block in chunk.lost_blocks() {
-            let offset = volume.opened.geometry.address(chunk.index, block * BLOCK_SIZE as u32);
-            if let Some(last) = ranges.last_mut().filter(|last| last.offset + last.length == offset) {
-                last.length += BLOCK_SIZE as u64;
-            } else if ranges.len() < MAX_LOST_RANGES {
-                ranges.push(ByteRange { offset, length: BLOCK_SIZE as u64 });
-            }
-        }
-    }
-    ranges
 }

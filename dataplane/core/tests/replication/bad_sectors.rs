@@ -270,6 +270,23 @@ fn a_volume_that_is_open_for_its_copies_sake_is_scrubbed_at_once() {
     });
 }
 
+#[test]
+fn a_scrub_continues_at_its_recorded_position_without_waiting_anew() {
+    scenario(2, |world| async move {
+        filled(&world).await.0.stop("the daemon restarts");
+        spoil(&world, N2, 103);
+        for (next, idle_ms, bad_blocks) in [(1, u64::MAX, 0), (0, 0, 0), (0, u64::MAX, 1)] {
+            let mut opened = world.opened(crate::world::VOLUME);
+            opened.versions.scrub =
+                Some(Box::new(levee_proto::api::ScrubOrders { next, idle_ms, ..Default::default() }));
+            let gateway = world.attach_with(opened, Default::default()).0;
+            pass(&world, 5000).await;
+            assert_eq!(gateway.report().bad_blocks, bad_blocks, "from {next}, after {idle_ms} ms");
+            gateway.stop("the daemon restarts");
+        }
+    });
+}
+
 /// Of a snapshot that a clone reads, too.
 #[test]
 fn a_clone_reads_each_block_of_its_ancestor_where_it_is_good() {

@@ -137,7 +137,14 @@ mod tests {
     }
 
     fn chunk(index: u32, config: u32) -> ChunkInfo {
-        ChunkInfo { index, chunk: ChunkId(u64::from(index)), config: ConfigNo(config), replicas: vec![], pack: None }
+        ChunkInfo {
+            index,
+            chunk: ChunkId(u64::from(index)),
+            config: ConfigNo(config),
+            replicas: vec![],
+            pack: None,
+            retired: Vec::new(),
+        }
     }
 
     fn indexes(batch: &Batch) -> Vec<u32> {

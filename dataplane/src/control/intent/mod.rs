@@ -43,11 +43,13 @@ pub struct Follower {
     stopped: Notify,
     /// There may be replicas to delete.
     deletes: Notify,
+    /// A closed gateway has left findings.
+    pub closed: Notify,
 }
 
 impl Follower {
     pub fn new(node: Rc<Node>, registration: Rc<Registration>, access: Access) -> Follower {
-        Follower { node, registration, access, stopped: Notify::new(), deletes: Notify::new() }
+        Follower { node, registration, access, stopped: Notify::new(), deletes: Notify::new(), closed: Notify::new() }
     }
 
     /// Runs until another process is the node.
@@ -165,7 +167,10 @@ impl Follower {
     async fn remove_from_core(&self, volume: VolumeId) {
         let (done, closed) = async_channel::bounded(1);
         self.node.send_to_volume(volume, Command::Close { volume, done }).await;
-        let _ = closed.recv().await;
+        if let Ok(Some(findings)) = closed.recv().await {
+            self.node.controller.borrow_mut().closed(findings);
+            self.closed.notify_one();
+        }
         self.node.assignments.borrow_mut().release(volume);
     }
 

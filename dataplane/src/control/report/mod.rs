@@ -82,7 +82,10 @@ impl Reporter {
             };
             // Front ends that come and go make news as fast as they like.
             tokio::time::sleep(MIN_PAUSE).await;
-            let _ = tokio::time::timeout(pause, news.recv()).await;
+            tokio::select! {
+                _ = tokio::time::timeout(pause, news.recv()) => {}
+                () = self.follower.closed.notified() => {}
+            }
         }
     }
 
@@ -122,8 +125,12 @@ impl Reporter {
                 demands: demands.to_vec(),
                 software: Some(Software::current()),
                 damaged: damaged.to_vec(),
+                closed: self.node.controller.borrow().findings_to_report(),
             };
             let mut answer = self.node.meta.heartbeat(self.node.id(), &beat).await?;
+            if !self.node.controller.borrow_mut().findings_reported(beat.closed.len()) {
+                self.follower.closed.notify_one();
+            }
             if !answer.shares.is_empty() {
                 let shares = Arc::new(std::mem::take(&mut answer.shares));
                 self.node.cores.tell_all(|| Command::Shares(shares.clone())).await;
@@ -138,7 +145,8 @@ impl Reporter {
     /// Says that the daemon stops, so that it is not taken for one that has died. Nobody waits for long to hear it.
     pub async fn say_goodbye(&self) {
         let Some(joined) = self.node.joined() else { return };
-        let beat = Heartbeat { incarnation: self.node.incarnation, stopping: true, ..Heartbeat::default() };
+        let closed = self.node.controller.borrow().findings_to_report();
+        let beat = Heartbeat { incarnation: self.node.incarnation, stopping: true, closed, ..Heartbeat::default() };
         let told = tokio::time::timeout(GOODBYE, self.node.meta.heartbeat(joined.node, &beat)).await;
         if !matches!(told, Ok(Ok(_))) {
             warn!("the meta servers were not told that this daemon stops");

@@ -107,29 +107,7 @@ impl Reporter {
 
 /// What is reported of a volume that no core serves.
 fn not_opened(volume: VolumeId, epoch: Epoch, why: String) -> VolumeReport {
-    VolumeReport {
-        volume,
-        epoch,
-        state: ServeState::Failed,
-        socket: None,
-        detail: Some(why),
-        healthy_chunks: 0,
-        degraded_chunks: 0,
-        waiting_chunks: 0,
-        leaving_replicas: 0,
-        full: false,
-        copied_bytes: 0,
-        versions_progress: 0,
-        scrubbed_blocks: 0,
-        scrub_passes: 0,
-        degraded: vec![],
-        lost: vec![],
-        load: VolumeLoad::default(),
-        stall: None,
-        evicted_disks: Vec::new(),
-        packs: None,
-        front_end: FrontEndReport::default(),
-    }
+    VolumeReport { detail: Some(why), ..VolumeReport::new(volume, epoch, ServeState::Failed) }
 }
 
 /// Leaves chunks, and ranges that are lost, out so that at most `most` are named, and each volume names some.

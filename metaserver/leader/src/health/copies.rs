@@ -3,21 +3,28 @@
 use super::condition::{Doing, condition, copies_of};
 use super::view::View;
 use super::words::is_serving;
-use levee_meta_state::Volume;
 use levee_meta_state::limits::MAX_COPIES;
-use levee_proto::NodeId;
+use levee_meta_state::{Disk, Spread, Volume};
 use levee_proto::api::*;
 use levee_proto::units::counted;
+use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
-pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
+/// The subject of the condition about crowded chunks.
+const SPREAD: &str = "spread";
+
+type AtRisk = [(VolumeId, VolumeRedundancy)];
+
+pub fn derive(view: &View<'_>, at_risk: &AtRisk, all: &mut Vec<Condition>) {
     let leaving: u64 =
         view.state.disks().filter(|(_, d)| d.state() != DiskState::InService).map(|(_, d)| d.live()).sum();
     if let Some(held) = view.held {
         let what = format!("repair is held: {held}");
         all.push(condition(EventKind::Repair, "cluster", ConditionWord::Held, Severity::Warning, what));
     }
-    all.extend(degraded(view));
+    all.extend(degraded(view, at_risk));
+    all.extend(unconfirmed(view, at_risk));
+    all.extend(crowded(view, at_risk));
     if leaving > 0 {
         all.push(elsewhere(view, leaving));
     } else {
@@ -45,8 +52,10 @@ fn too_few_nodes(view: &View<'_>) -> Option<Condition> {
 
 /// Copies on disks that are dead or being drained.
 fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
-    let concerned = view.observed.notable(view.state, |report| report.leaving_replicas > 0);
-    let needed = concerned.filter_map(|(id, _)| Some(usize::from(view.state.volume(id)?.copies))).max().unwrap_or(0);
+    let (census, reported) = (&view.observed.census, view.observed.notable(view.state, |it| it.leaving_replicas > 0));
+    let homeless = census.all().filter(|(_, it)| it.lacks_nodes).map(|(id, _)| id);
+    let concerned = homeless.chain(reported.map(|(id, _)| id)).filter_map(|id| view.state.volume(id));
+    let needed = concerned.map(|volume| usize::from(volume.copies)).max().unwrap_or(0);
     let nodes = nodes_for_copies(view);
     if nodes < needed {
         let up = counted(nodes as u64, "node is", "nodes are");
@@ -55,11 +64,16 @@ fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
             format!("volumes with {needed} copies need {needed} nodes: start the nodes that are down, or add some");
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
-    let width = view.observed.packs.widest_leaving;
+    let width = census.all().map(|(_, it)| it.widest_leaving).max().unwrap_or(0);
     if nodes < usize::from(width) {
         let up = counted(nodes as u64, "node is", "nodes are");
         let what = format!("fragments of packs cannot be rebuilt: only {up} up with disks in service");
         let why = format!("packs of {width} fragments need {width} nodes: start the nodes that are down, or add some");
+        return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
+    }
+    if let Some(volume) = census.all().find(|(_, it)| it.lacks_nodes).and_then(|(id, _)| view.state.volume(id)) {
+        let what = format!("copies cannot be re-replicated: no further node has a disk for volume {}", volume.name);
+        let why = "add disks of its class, or raise the weight of disks that have none";
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
     let what = format!("{} on dead or draining disks are being moved to other disks", copies_of(leaving));
@@ -72,13 +86,22 @@ fn nodes_for_copies(view: &View<'_>) -> usize {
     serving.map(|(_, disk)| disk.node).collect::<BTreeSet<_>>().len()
 }
 
-fn degraded(view: &View<'_>) -> Option<Condition> {
+fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
     let (mut chunks, mut volumes, mut packs) = (0_u64, 0_u64, 0_u64);
-    let mut away: BTreeSet<NodeId> = BTreeSet::new();
-    let mut excused = true;
-    for (_, report) in view.observed.notable(view.state, |report| report.degraded_chunks > 0) {
-        chunks += u64::from(report.degraded_chunks);
+    let (census, mut away) = (&view.observed.census, BTreeSet::<NodeId>::new());
+    let (mut excused, mut has_unserved, mut is_repairable) = (true, false, false);
+    for (id, redundancy) in at_risk.iter().filter(|(_, it)| it.degraded_chunks > 0) {
+        chunks += u64::from(redundancy.degraded_chunks);
         volumes += 1;
+        let (counted, report) = (census.of(*id), view.serving(*id));
+        is_repairable |=
+            !counted.lacks_nodes && !redundancy.lost && redundancy.waiting_chunks < redundancy.degraded_chunks;
+        let Some(report) = report else {
+            packs += u64::from(counted.packs.packs);
+            has_unserved |= counted.degraded > 0;
+            excused &= !counted.is_unexpected;
+            continue;
+        };
         packs += report.packs.as_ref().map_or(0, |report| u64::from(report.degraded));
         for behind in report.degraded.iter().flat_map(|chunk| &chunk.behind) {
             excused &= view.is_maintained(behind.node);
@@ -87,6 +110,7 @@ fn degraded(view: &View<'_>) -> Option<Condition> {
             }
         }
     }
+    away.extend(view.state.node_ids().filter(|node| has_unserved && view.is_down(*node) && view.held_by(*node) > 0));
     if chunks == 0 {
         return None;
     }
@@ -102,8 +126,46 @@ fn degraded(view: &View<'_>) -> Option<Condition> {
     for node in &away {
         found = found.doing(format!("some of their {copies} are on node {}, which is unreachable", view.name(*node)));
     }
+    let is_missing =
+        |(id, disk): (DiskId, &Disk)| disk.death.is_none() && disk.live() > 0 && !census.disks.good.contains(&id);
     if away.is_empty() {
-        found = found.doing("they are being repaired; `levee status` shows the progress");
+        found =
+            found.doing(match is_repairable && !view.state.disks().any(is_missing) && too_few_nodes(view).is_none() {
+                true => "they are being repaired; `levee status` shows the progress",
+                false => "their repair waits until the other problems are solved",
+            });
     }
     Some(found)
+}
+
+/// A volume whose gateway's node is down, or that is blocked, has its own condition.
+fn unconfirmed(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
+    let of = |what: String| condition(EventKind::Repair, "cluster", ConditionWord::Unknown, Severity::Warning, what);
+    let ids = at_risk.iter().filter(|(id, it)| it.unconfirmed && !view.state.is_blocked(*id));
+    let is_offline = |volume: &&Volume| volume.user().is_some_and(|user| view.is_down(user.node));
+    let volumes: Vec<&Volume> = ids.filter_map(|(id, _)| view.state.volume(*id)).filter(|it| !is_offline(it)).collect();
+    let wait = "wait for that before you stop another node or replace a disk";
+    if let Some(first) = volumes.first() {
+        let count = counted(volumes.len() as u64, "volume", "volumes");
+        let found = of(format!("the copies of {count} are not known to be complete, such as those of {}", first.name));
+        return Some(found.doing(format!("they are checked after a crash, an upgrade or a recovery; {wait}")));
+    }
+    if let Some(node) = view.unreported_nodes().next() {
+        return Some(of(format!("node {} has not reported its disks yet", view.name(node))).doing(wait));
+    }
+    // Nothing else would reveal crowded chunks.
+    let is_counting = view.observed.census.uncounted > 0 && Spread::of(view.state).has_domains;
+    is_counting.then(|| of("the spread of copies is being checked, since disks have changed".into()).doing(wait))
+}
+
+fn crowded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
+    let crowded = || at_risk.iter().filter(|(_, it)| it.crowded_chunks > 0);
+    let name = &view.state.volume(crowded().next()?.0)?.name;
+    let chunks = counted(crowded().map(|(_, it)| u64::from(it.crowded_chunks)).sum(), "chunk has", "chunks have");
+    let what =
+        format!("{chunks} more copies or fragments in one zone, rack or node than necessary, as in volume {name}");
+    let is_excused = view.state.is_maintained(view.now_ms) || !view.observed.census.disks.excused.is_empty();
+    let severity = if is_excused { Severity::Info } else { Severity::Warning };
+    let todo = "they are moved after maintenance, repairs and rebalances, if other zones or racks have room";
+    Some(condition(EventKind::Repair, SPREAD, ConditionWord::Unfit, severity, what).doing(todo))
 }

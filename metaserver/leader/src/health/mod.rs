@@ -8,6 +8,7 @@
 mod clocks;
 mod condition;
 mod copies;
+mod count;
 pub mod credentials;
 mod evictions;
 mod keys;
@@ -18,6 +19,7 @@ mod nodes;
 mod operations;
 mod own_state;
 pub mod packs;
+mod redundancy;
 mod replication;
 pub mod salvage;
 pub mod schedules;
@@ -33,6 +35,7 @@ mod view;
 mod volumes;
 pub mod words;
 
+pub use count::count_copies;
 pub use own_state::{ClockStatus, KeyReport};
 pub use tell::Teller;
 pub use view::View;
@@ -60,9 +63,10 @@ pub fn derive(view: &View<'_>, members: &Members) -> Vec<Condition> {
     links::derive(view, &mut all);
     nodes::derive_disks(view, &mut all);
     evictions::derive(view, &mut all);
-    copies::derive(view, &mut all);
+    let at_risk = view.at_risk();
+    copies::derive(view, &at_risk, &mut all);
     packs::derive(view, &mut all);
-    volumes::derive(view, &mut all);
+    volumes::derive(view, &at_risk, &mut all);
     keys::derive(view, &mut all);
     credentials::derive(view, members, &mut all);
     operations::derive(view, &mut all);

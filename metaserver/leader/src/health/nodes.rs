@@ -110,7 +110,7 @@ fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
     let node = view.name(disk.node);
     let failure = view.observed.disk_failure(disk.node, id);
     let why = disk.reason().or(failure).map(|why| format!(": {}", without_advice(why))).unwrap_or_default();
-    let left = disk.live();
+    let left = disk.needed();
     let of = |word, severity, what: String| {
         condition(EventKind::Disk, id, word, severity, format!("disk {id} of {node} {what}{why}"))
     };
@@ -121,6 +121,11 @@ fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
     match disk.state() {
         // It is told of the node.
         DiskState::Dead if by_silence && view.is_down(disk.node) => None,
+        DiskState::Dead if left > 0 && disk.live() == 0 => {
+            let kept = format!("its {} may be needed until the repair is complete: do not wipe it", copies_of(left));
+            let give_up = format!("if it cannot return, `levee disk remove {id} --force` gives them up");
+            Some(of(ConditionWord::Dead, Severity::Warning, "is dead".into()).doing(kept).doing(give_up))
+        }
         DiskState::Dead if left > 0 && works_again => {
             let doing = format!("its daemon can use it again: `levee disk undrain {id}` returns it to service");
             let left = format!("{} left to re-replicate", copies_of(left));

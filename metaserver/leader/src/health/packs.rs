@@ -1,10 +1,11 @@
 //! Packs that lack fragments, chunks that cannot be packed, and cold policies that no longer fit.
 //!
-//! A gateway's report counts if there is one, since it also knows of damage. Otherwise the leader's survey does.
+//! A gateway's report counts if there is one, since it also knows of damage. Otherwise the census does.
 
 use super::condition::{Doing, condition};
 use super::view::View;
-use crate::observed::packs::{Affected, Degraded};
+use crate::observed::census::DegradedPacks;
+use crate::observed::packs::Affected;
 use crate::observed::reports::one_line;
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -20,22 +21,18 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
 }
 
 /// The degraded packs of every volume that has some.
-pub fn degraded(view: &View<'_>) -> BTreeMap<VolumeId, Degraded> {
-    let surveyed = &view.observed.packs.degraded;
+pub fn degraded(view: &View<'_>) -> BTreeMap<VolumeId, DegradedPacks> {
     let mut all: BTreeMap<_, _> = unreported(view).collect();
     for (id, report) in reports(view, |report| report.degraded > 0) {
-        let known = surveyed.get(&id).copied().unwrap_or_default();
+        let known = view.observed.census.of(id).packs;
         let (packs, unreadable) = (report.degraded, report.unreadable);
-        all.insert(id, Degraded { packs, unreadable, lost: known.lost.min(unreadable), ..known });
+        all.insert(id, DegradedPacks { packs, unreadable, lost: known.lost.min(unreadable) });
     }
     all
 }
 
-/// Reports of nodes that are down are outdated.
 fn is_reported(view: &View<'_>, id: VolumeId) -> bool {
-    let node = view.state.volume(id).and_then(|volume| Some(volume.attachment.as_ref()?.node));
-    let report = view.observed.report(view.state, id).filter(|report| report.state == ServeState::Serving);
-    report.is_some_and(|report| report.packs.is_some()) && node.is_some_and(|node| !view.is_down(node))
+    view.serving(id).is_some_and(|report| report.packs.is_some())
 }
 
 fn reports<'a>(view: &'a View<'_>, which: fn(&PackReport) -> bool) -> impl Iterator<Item = (VolumeId, &'a PackReport)> {
@@ -43,17 +40,17 @@ fn reports<'a>(view: &'a View<'_>, which: fn(&PackReport) -> bool) -> impl Itera
     notable.filter(|(id, _)| is_reported(view, *id)).filter_map(|(id, report)| Some((id, report.packs.as_deref()?)))
 }
 
-fn unreported<'a>(view: &'a View<'_>) -> impl Iterator<Item = (VolumeId, Degraded)> + 'a {
-    let surveyed = view.observed.packs.degraded.iter();
-    surveyed.filter(|(id, _)| !is_reported(view, **id)).map(|(id, degraded)| (*id, *degraded))
+fn unreported<'a>(view: &'a View<'_>) -> impl Iterator<Item = (VolumeId, DegradedPacks)> + 'a {
+    let counted = view.observed.census.all().map(|(id, shortfall)| (id, shortfall.packs));
+    counted.filter(|(id, degraded)| degraded.packs > 0 && !is_reported(view, *id))
 }
 
 /// The degraded packs of served volumes are part of the condition about degraded chunks.
 fn without_gateway(view: &View<'_>) -> Option<Condition> {
     let (mut packs, mut volumes, mut severity) = (0, 0, Severity::Info);
-    for (_, degraded) in unreported(view) {
+    for (id, degraded) in unreported(view) {
         (packs, volumes) = (packs + u64::from(degraded.packs), volumes + 1);
-        if degraded.is_unexpected {
+        if view.observed.census.of(id).is_unexpected {
             severity = Severity::Warning;
         }
     }
@@ -91,7 +88,7 @@ fn failed(view: &View<'_>) -> Option<Condition> {
 }
 
 /// Adds an error for a volume with unreadable packs, or extends the one that says that the volume is blocked.
-pub fn add_unreadable(name: &str, degraded: Degraded, found: &mut Vec<Condition>) {
+pub fn add_unreadable(name: &str, degraded: DegradedPacks, found: &mut Vec<Condition>) {
     let packs = counted(degraded.unreadable.into(), "pack has", "packs have");
     let reason = format!("{packs} too few reachable, undamaged fragments to be read");
     let mut blocked = match found.iter().position(|c| c.subject == name && c.word == ConditionWord::Waiting) {

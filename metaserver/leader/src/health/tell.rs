@@ -87,7 +87,7 @@ fn patience(kind: EventKind, word: ConditionWord, begins: bool) -> Duration {
     match word {
         Degraded | Slow | Waiting | Opening | Behind | Silent | Leaving | NoPlace => SETTLE,
         Down if kind == EventKind::Volume => SETTLE,
-        Failed if kind == EventKind::Repair => SETTLE,
+        Failed | Unfit | Unknown if kind == EventKind::Repair => SETTLE,
         Stalled | Full | Filling if !begins => SETTLE,
         _ => Duration::ZERO,
     }
@@ -183,7 +183,8 @@ fn over(kind: EventKind, word: ConditionWord) -> Option<&'static str> {
         (EventKind::Snapshot, Behind) => "is no longer overdue",
         (EventKind::Cluster, Behind) => "no longer has an overdue backup",
         (EventKind::Repair, Held) => "repair resumes",
-        (EventKind::Repair, Degraded) => "all chunks of attached volumes have all their copies",
+        (EventKind::Repair, Degraded) => "all chunks have all their copies",
+        (EventKind::Repair, Unfit) => "copies and fragments are spread again",
         (EventKind::Repair, NoPlace) => "copies can be re-replicated again",
         (EventKind::Member, Failed) => "can unwrap the keys again, or was removed",
         (EventKind::Member, Silent) => "answers again",

@@ -66,7 +66,7 @@ impl<'a> View<'a> {
     pub fn held_by(&self, node: NodeId) -> u64 {
         let copies = self.copies.get_or_init(|| {
             let mut copies = BTreeMap::new();
-            self.state.disks().for_each(|(_, disk)| *copies.entry(disk.node).or_default() += disk.live());
+            self.state.disks().for_each(|(_, disk)| *copies.entry(disk.node).or_default() += disk.needed());
             copies
         });
         copies.get(&node).copied().unwrap_or(0)

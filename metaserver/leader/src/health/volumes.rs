@@ -18,7 +18,7 @@ const MAX_LOOKED_AT: usize = 10_000;
 /// A volume with initiators cannot be attached.
 const LOG_IN_ELSEWHERE: &str = "have an initiator log in at another portal, whose target takes over";
 
-pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
+pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &mut Vec<Condition>) {
     let mut found = Vec::new();
     for held in view.state.recovery_info().held {
         let (what, way_out) = held.explain();
@@ -49,6 +49,12 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             found.extend(view.state.volume(id).map(|volume| damaged(volume, &damage)));
         }
     }
+    for (id, redundancy) in
+        at_risk.iter().filter(|(_, it)| it.lost || it.damaged_chunks + it.waiting_chunks > 0).take(MAX_CONDITIONS)
+    {
+        add_flaws(view, *id, redundancy, &mut found);
+        stranded.extend((view.serving(*id).is_none() && view.observed.census.of(*id).stranded > 0).then_some(*id));
+    }
     for (id, degraded) in packs::degraded(view).into_iter().filter(|(_, it)| it.unreadable > 0).take(MAX_CONDITIONS) {
         view.state.volume(id).inspect(|volume| packs::add_unreadable(&volume.name, degraded, &mut found));
         stranded.extend((degraded.lost > 0).then_some(id));
@@ -56,7 +62,13 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     stranded.into_iter().take(MAX_CONDITIONS).for_each(|id| advise_salvage(view, id, &mut found));
     for (id, at) in view.state.repairs().filter(|(id, at)| !view.is_down(at.node) && !is_only_replicated(view, *id)) {
         let Some(volume) = view.state.volume(id) else { continue };
-        let work = if volume.history().pack.is_some() { "packed" } else { "repaired" };
+        let work = match () {
+            () if volume.history().pack.is_some() => "packed",
+            () if view.redundancy(id).is_complete() && !view.observed.census.of(id).needs_gateway => {
+                "checked or tidied"
+            }
+            () => "repaired",
+        };
         let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(at.node));
         found.push(of(&volume.name, ConditionWord::Repairing, Severity::Info, what));
     }
@@ -65,6 +77,56 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
     found.sort_by_key(|condition| (Reverse(condition.severity), view.state.told_since(&condition.key()).is_none()));
     found.truncate(MAX_CONDITIONS);
     all.append(&mut found);
+}
+
+/// Losses, damage, and missing quorums of volumes without a gateway.
+fn add_flaws(view: &View<'_>, id: VolumeId, redundancy: &VolumeRedundancy, found: &mut Vec<Condition>) {
+    let Some(volume @ Volume { name, .. }) = view.state.volume(id) else { return };
+    let has = |found: &[Condition], word| found.iter().any(|it| it.subject == *name && it.word == word);
+    if redundancy.lost {
+        found.push(lost(view, id, volume));
+    } else if redundancy.damaged_chunks > 0 && !has(found, ConditionWord::Degraded) {
+        let chunks = counted(redundancy.damaged_chunks.into(), "chunk", "chunks");
+        let what = format!("volume {name} has unreadable blocks in copies or fragments of {chunks}");
+        let todo = "they are repaired from the others, as soon as these are reachable";
+        found.push(of(name, ConditionWord::Degraded, Severity::Warning, what).doing(todo));
+    }
+    if redundancy.waiting_chunks > 0 && view.serving(id).is_none() && !has(found, ConditionWord::Waiting) {
+        let (counted_now, chunks) =
+            (view.observed.census.of(id), counted(redundancy.waiting_chunks.into(), "chunk", "chunks"));
+        let what = format!("volume {name} is blocked: too few copies of {chunks} are reachable");
+        let severity = if counted_now.is_unexpected { Severity::Error } else { Severity::Info };
+        let blocked = of(name, ConditionWord::Waiting, severity, what);
+        found.push(match counted_now.stranded < counted_now.waiting {
+            true => blocked.doing("start the nodes that are down, and bring back missing disks; do not wipe them"),
+            false => blocked,
+        });
+    }
+}
+
+fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
+    let (name, flaws) = (&volume.name, view.flaws(id));
+    let reported = view.serving(id).map(|report| &report.lost).filter(|lost| !lost.is_empty());
+    let ranges: Vec<_> = reported.unwrap_or(&flaws.lost).iter().map(|r| format!("{}+{}", r.offset, r.length)).collect();
+    let data = match ranges.is_empty() {
+        true => "some data in its packs is unreadable in too many fragments".to_string(),
+        false => format!("the data at {} (bytes) is unreadable in all copies", ranges.join(", ")),
+    };
+    let mut found = of(
+        name,
+        ConditionWord::Lost,
+        Severity::Error,
+        format!("volume {name}: {data}; its guest gets I/O errors there"),
+    );
+    for (disk, record) in flaws.behind.iter().filter_map(|id| Some((id, view.state.disk(*id)?))) {
+        if !view.observed.census.disks.reachable.contains(disk) {
+            found = found.doing(format!("disk {disk} of {} may still have it: bring it back", view.name(record.node)));
+        }
+    }
+    found.doing(match view.state.is_standby(id) {
+        true => "it is a standby: the next recovery point copies it again",
+        false => "restore those ranges from a backup, or bring back a disk that still has the data",
+    })
 }
 
 /// A volume that has used up its failovers.
@@ -162,7 +224,7 @@ fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition
 /// Whether there is something to be said of it.
 fn is_notable(report: &VolumeReport) -> bool {
     let waits = report.full || report.waiting_chunks > 0 || report.stall.is_some() || report.detail.is_some();
-    let has_loss = !report.lost.is_empty() || report.degraded.iter().any(|chunk| chunk.current == 0);
+    let has_loss = report.degraded.iter().any(|chunk| chunk.current == 0);
     report.state != ServeState::Serving || waits || has_loss
 }
 
@@ -174,15 +236,6 @@ fn of(name: &str, word: ConditionWord, severity: Severity, what: String) -> Cond
 fn served(name: &str, user: bool, gateway: &str, report: &VolumeReport, found: &mut Vec<Condition>) {
     let detail = report.detail.as_ref().map(|d| format!(": {d}")).unwrap_or_default();
     let add = |word, severity, what: &str| of(name, word, severity, format!("volume {name} {what}{detail}"));
-    if !report.lost.is_empty() {
-        let range = |r: &ByteRange| format!("{}+{}", r.offset, r.length);
-        let ranges = report.lost.iter().map(range).collect::<Vec<_>>().join(", ");
-        let what = format!(
-            "volume {name}: the data at {ranges} (bytes) is unreadable in all copies; its guest gets I/O errors there"
-        );
-        let todo = "restore those ranges from a backup, or bring back a disk that still has the data";
-        found.push(of(name, ConditionWord::Lost, Severity::Error, what).doing(todo));
-    }
     found.extend(match report.state {
         ServeState::Failed => Some(add(ConditionWord::Unserved, Severity::Error, "cannot be served")),
         ServeState::Opening if user => {

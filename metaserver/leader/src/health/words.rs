@@ -38,7 +38,7 @@ pub fn disk(view: &View<'_>, id: DiskId, disk: &Disk) -> String {
         DiskState::Dead => return "dead".into(),
         DiskState::InService if failed => return "failed".into(),
         DiskState::InService => vec![],
-        DiskState::Draining if disk.live() == 0 => vec!["drained"],
+        DiskState::Draining if disk.needed() == 0 => vec!["drained"],
         DiskState::Draining => vec!["draining"],
     };
     if view.is_down(disk.node) {
@@ -66,13 +66,13 @@ pub fn is_absent(view: &View<'_>, disk: DiskId, node: NodeId) -> bool {
 
 /// Whether copies on it can be used now.
 pub fn is_serving(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
-    disk.state() == DiskState::InService && is_readable(view, id, disk)
+    disk.state() == DiskState::InService && is_reachable(view, id, disk)
 }
 
-/// The same, but a draining disk counts too.
-pub fn is_readable(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
+/// The same, but a disk that is draining, or was declared dead, counts too.
+pub fn is_reachable(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
     let works = view.observed.disk_failure(disk.node, id).is_none() && !is_absent(view, id, disk.node);
-    disk.state() != DiskState::Dead && !view.is_down(disk.node) && works
+    works && !view.is_down(disk.node) && !view.observed.is_blocked(disk.node, view.now)
 }
 
 /// `serving, 3 degraded`, `its node is down`
@@ -150,10 +150,31 @@ impl View<'_> {
     }
 
     pub fn fill_volume(&self, info: &mut VolumeInfo) {
-        self.observed.fill_volume(self.state, info);
+        let redundancy = self.redundancy(info.id);
+        info.redundancy = (redundancy.chunks > 0).then_some(redundancy);
+        if let Some(attachment) = &mut info.attachment {
+            let report = self.observed.report(self.state, info.id);
+            attachment.report = report.map(|report| match self.is_down(attachment.node) {
+                true => outdated(report, redundancy),
+                false => VolumeReport { findings: None, ..report.clone() },
+            });
+        }
         info.status = volume(self, info);
         if let Some(iscsi) = &mut info.iscsi {
             iscsi.portals = self.state.listed_portals(info.id, |node| super::targets::is_usable(self, node));
         }
+    }
+}
+
+/// What still holds of the last report of a node that is down. Its guest may be waiting at the socket.
+fn outdated(last: &VolumeReport, redundancy: VolumeRedundancy) -> VolumeReport {
+    VolumeReport {
+        outdated: true,
+        socket: last.socket.clone(),
+        front_end: last.front_end.clone(),
+        lost: last.lost.clone(),
+        degraded_chunks: redundancy.degraded_chunks,
+        waiting_chunks: redundancy.waiting_chunks,
+        ..VolumeReport::new(last.volume, last.epoch, last.state)
     }
 }

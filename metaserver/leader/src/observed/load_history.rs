@@ -1,10 +1,8 @@
 //! How busy volumes were: a ring of moments, kept by the leader in memory, restarted in every term.
 
-use super::reports::Observed;
 use crate::limits::{HISTORY_LENGTH, HISTORY_STEP, MAX_HISTORY_VOLUMES};
-use levee_meta_state::State;
 use levee_proto::VolumeId;
-use levee_proto::api::{LoadHistory, LoadPoint, VolumeHistory};
+use levee_proto::api::{LoadHistory, LoadPoint, VolumeHistory, VolumeReport};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Moments of one term, oldest first.
@@ -58,13 +56,13 @@ impl History {
 }
 
 /// How busy the volumes are that are served now.
-pub fn points(state: &State, observed: &Observed) -> Vec<(VolumeId, LoadPoint)> {
-    let point = |(id, report): (VolumeId, &levee_proto::api::VolumeReport)| {
+pub fn points<'a>(reports: impl Iterator<Item = (VolumeId, &'a VolumeReport)>) -> Vec<(VolumeId, LoadPoint)> {
+    let point = |(id, report): (VolumeId, &VolumeReport)| {
         let load = &report.load;
         let (requests, bytes) = (load.load.requests(), load.load.bytes());
         (id, LoadPoint { requests, bytes, p50_us: load.p50_us, p99_us: load.p99_us })
     };
-    observed.reports(state).map(point).collect()
+    reports.map(point).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! What daemons report, and what follows from it. In the leader's memory only: it is worthless after seconds.
 
+pub mod census;
 pub mod damage;
 pub mod free_space;
 pub mod fullness;

@@ -70,6 +70,7 @@ impl Observed {
                     )
                 })
             }
+            NodeState::Up if self.cuts.is_empty() => None,
             NodeState::Up => {
                 let inbound = |it: Links| format!("only {} of {} other nodes reach it", it.working, it.all);
                 let outbound = |it: Links| format!("it reaches only {} of {} other nodes", it.working, it.all);
@@ -137,6 +138,7 @@ mod tests {
             stopping: false,
             software: None,
             damaged: vec![],
+            closed: Vec::new(),
         }
     }
 

@@ -1,8 +1,5 @@
 //! A summary of all packs, which the leader renews with each sweep over the volumes.
 
-use levee_proto::VolumeId;
-use std::collections::BTreeMap;
-
 /// The result of the last complete sweep. It is a few seconds old in a large cluster.
 #[derive(Default)]
 pub struct PackSurvey {
@@ -12,26 +9,10 @@ pub struct PackSurvey {
     pub disk_bytes: u64,
     /// Against the copies of their volumes.
     pub saved_bytes: u64,
-    /// The volumes with fragments on unreachable or dead disks.
-    pub degraded: BTreeMap<VolumeId, Degraded>,
-    /// The most fragments of any pack that has one on a dead or draining disk.
-    pub widest_leaving: u8,
     /// The volumes whose cold policy the cluster cannot satisfy.
     pub unsatisfied: Affected,
     /// The volumes whose last pass has failed.
     pub failed: Affected,
-}
-
-/// Counts of one volume's packs. Each count includes the next.
-#[derive(Clone, Copy, Default)]
-pub struct Degraded {
-    pub packs: u32,
-    /// Too few fragments are reachable.
-    pub unreadable: u32,
-    /// Too few fragments are on disks that are not dead.
-    pub lost: u32,
-    /// A fragment is absent for another reason than the maintenance of its node.
-    pub is_unexpected: bool,
 }
 
 /// The number of volumes with some problem, and one example.

@@ -27,6 +27,18 @@ impl Observed {
         Links::if_mostly_cut(self.views_of(node, now).iter().map(|(from, _)| self.is_cut(*from, node, now)))
     }
 
+    /// Whether the node is up, but of no use as a place for copies.
+    pub fn is_blocked(&self, node: NodeId, now: Moment) -> bool {
+        self.troubled.contains(&node)
+            && self.node_state(node, now) == NodeState::Up
+            && self.cut_inbound(node, now).is_some()
+    }
+
+    /// Whether most links to it are down now, however briefly. A new leader does not know for how long.
+    pub fn may_be_blocked(&self, node: NodeId, now: Moment) -> bool {
+        Links::if_mostly_cut(self.views_of(node, now).iter().map(|(_, link)| !link.up)).is_some()
+    }
+
     /// Present if this node cannot connect to most of the nodes that others reach.
     pub(super) fn cut_outbound(&self, node: NodeId, now: Moment) -> Option<Links> {
         let is_up = |to: &&NodeId| **to != node && self.node_state(**to, now) == NodeState::Up;
@@ -41,8 +53,8 @@ impl Observed {
         let Some(gateway) = volume.attachment.as_ref().filter(|_| !self.cuts.is_empty()) else { return nodes };
         let linked: BTreeSet<NodeId> =
             nodes.iter().copied().filter(|to| !self.is_cut(gateway.node, *to, now)).collect();
-        let is_cut_off = |node: &NodeId| self.troubled.contains(node) && self.cut_inbound(*node, now).is_some();
-        let preferred: BTreeSet<NodeId> = linked.iter().copied().filter(|node| !is_cut_off(node)).collect();
+
+        let preferred: BTreeSet<NodeId> = linked.iter().copied().filter(|node| !self.is_blocked(*node, now)).collect();
         let disks = state.disks().map(|(_, disk)| disk).filter(|disk| disk.state() == DiskState::InService);
         let fitting = disks.filter(|disk| volume.class.is_none_or(|class| class == disk.class));
         let storing: BTreeSet<NodeId> = fitting.map(|disk| disk.node).collect();

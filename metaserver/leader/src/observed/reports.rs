@@ -3,6 +3,7 @@
 //! Whether a node is up is told from its heartbeats alone; what more is known of it is its
 //! [condition](crate::observed::node_condition).
 
+use super::census::Census;
 use super::packs::PackSurvey;
 use crate::Moment;
 use crate::limits::{LINK_PATIENCE, MAX_FLAPS};
@@ -40,6 +41,7 @@ pub struct Observed {
     /// When volumes were last refused places for copies.
     pub unmet: BTreeMap<(VolumeId, Demand), Moment>,
     pub packs: PackSurvey,
+    pub census: Census,
     /// When the iSCSI target of each node last asked for its directory.
     pub targets: BTreeMap<NodeId, Moment>,
 }
@@ -90,6 +92,7 @@ impl Observed {
             troubled: BTreeSet::new(),
             io_shares: IoShares::new(now),
             packs: PackSurvey::default(),
+            census: Census::default(),
             software: BTreeMap::new(),
             unmet: BTreeMap::new(),
             targets: BTreeMap::new(),
@@ -356,12 +359,6 @@ impl Observed {
         let notable = all.filter(move |(_, report)| which(report));
         notable
             .filter_map(|(id, said)| Some((*id, self.report(state, *id).filter(|report| std::ptr::eq(*report, said))?)))
-    }
-
-    pub fn fill_volume(&self, state: &State, volume: &mut VolumeInfo) {
-        if let Some(attachment) = volume.attachment.as_mut() {
-            attachment.report = self.report(state, volume.id).cloned();
-        }
     }
 }
 

@@ -5,13 +5,14 @@
 //! of the nodes are down, and for a while after, no silence counts, nor does that of a node which other nodes reach. It
 //! does not count during maintenance either. A disk that is heard of again is lost no more; but a node whose disks were
 //! declared dead and came back is given twice the time when it goes away again soon, so that one that comes and goes
-//! does not keep the cluster copying.
+//! does not keep the cluster copying. A node to which most others cannot connect counts like one that is down.
 
 use crate::Moment;
 use crate::health::View;
 use crate::limits::{GIVEN_UP_WINDOW, HOLD_REST, MAX_DOUBLINGS};
 use crate::observed::reports::one_line;
 use levee_meta_state::{Command, Decider, Disk, SetDisk, State};
+use levee_probe::mutant;
 use levee_proto::api::DiskState;
 use levee_proto::{DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,8 @@ use std::time::Duration;
 pub struct Absences {
     /// Disks that their nodes run without, and since when.
     absent: BTreeMap<DiskId, Moment>,
+    /// Nodes that are up while most others cannot connect to them, and since when.
+    blocked: BTreeMap<NodeId, Moment>,
     /// Nodes whose silence counted: how often lately, and when last.
     given_up: BTreeMap<NodeId, (u32, Moment)>,
     /// When most nodes were down last: others may be about to come back as well.
@@ -63,6 +66,8 @@ impl Absences {
     }
 
     fn note(&mut self, view: &View<'_>) {
+        let blocked = view.state.node_ids().filter(|node| view.observed.is_blocked(*node, view.now));
+        self.blocked = blocked.map(|node| (node, self.blocked.get(&node).copied().unwrap_or(view.now))).collect();
         let absent = view.state.absent_disks();
         self.absent.retain(|id, _| absent.contains(id));
         self.given_up.retain(|_, (_, last)| view.now.saturating_duration_since(*last) < GIVEN_UP_WINDOW);
@@ -97,6 +102,10 @@ impl Absences {
             let silent = observed.silence(disk.node, now);
             return (silent >= after).then(|| format!("node '{name}' was unreachable for {}", seconds(silent)));
         }
+        let blocked = self.blocked.get(&disk.node).map(|since| now.saturating_duration_since(*since));
+        if let Some(blocked) = blocked.filter(|time| *time >= after && !mutant!("a blocked node keeps its copies")) {
+            return Some(format!("other nodes could not connect to node '{name}' for {}", seconds(blocked)));
+        }
         let absent = now.saturating_duration_since(*self.absent.get(&id)?);
         (absent >= after).then(|| format!("node '{name}' has run without this disk for {}", seconds(absent)))
     }
@@ -124,13 +133,17 @@ impl Absences {
 
 fn is_back(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
     let by_silence = disk.death.as_ref().is_some_and(|d| d.by == Decider::Silence);
-    by_silence && view.is_up(disk.node) && view.observed.disk_works(disk.node, id)
+    by_silence
+        && view.is_up(disk.node)
+        && view.observed.disk_works(disk.node, id)
+        && !view.observed.may_be_blocked(disk.node, view.now)
+        && view.unreported_nodes().next().is_none()
 }
 
 /// Why so many nodes being down looks like a fault of this member's network rather than theirs.
 fn most_are_down(view: &View<'_>) -> Option<String> {
     let nodes = nodes_that_matter(view.state);
-    let down = nodes.iter().filter(|id| view.is_down(**id)).count();
+    let down = nodes.iter().filter(|id| view.is_down(**id) || view.observed.is_blocked(**id, view.now)).count();
     (2 * down > nodes.len()).then(|| {
         format!(
             "{down} of {} nodes are down, more than half: no disk is declared dead, since this may be a network \

@@ -6,20 +6,23 @@ mod abandoned_jobs;
 pub(crate) mod auto_rebalance;
 mod background_rate;
 mod features;
+mod findings;
 pub(crate) mod local_copies;
 mod lost_disks;
+pub(crate) mod needs;
+mod optional_moves;
 pub(crate) mod packs;
 mod replicators;
+mod respread;
 pub(crate) mod salvages;
+pub(crate) mod scheduler;
 mod schedules;
-mod scrubs;
 mod stalled_moves;
 pub(crate) mod storage_changes;
 mod trash;
-pub(crate) mod unused_volumes;
 
 use crate::Moment;
-use crate::health::{ClockStatus, View};
+use crate::health::{ClockStatus, View, count_copies};
 use crate::limits::DEMAND_LIFE;
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
@@ -30,7 +33,8 @@ use levee_proto::api::DiskClass;
 #[derive(Default)]
 pub struct Leader {
     disks: lost_disks::Absences,
-    volumes: unused_volumes::Repairs,
+    scheduler: scheduler::Scheduler,
+    spreading: respread::Spreading,
     salvages: salvages::Salvages,
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
@@ -69,12 +73,14 @@ impl Leader {
         observed.excuse(state.node_ids().filter(|node| state.node_is_maintained(*node, now_ms)));
         observed.look(now);
         observed.unmet.retain(|_, at| now.saturating_duration_since(*at) < DEMAND_LIFE);
+        count_copies(state, observed, policy, now, now_ms);
         let (mut view, mut commands) = (View::new(state, observed, policy, now, now_ms), Vec::new());
         view.clock = clock;
         let held = self.disks.judge(&view, &mut commands);
         self.trash.tend(&view, &mut commands);
-        self.volumes.tend(&view, &mut commands);
-        let survey = self.packs.tend(&view, self.volumes.free_pass_slots(), &mut commands);
+        findings::record(&view, &mut commands);
+        self.scheduler.tend(&view, &mut commands);
+        let survey = self.packs.tend(&view, self.scheduler.free_slots(needs::Need::Pass), &mut commands);
         self.salvages.tend(&view, &mut commands);
         self.rate.share(&view, &mut commands);
         self.moves.watch(&view, &mut commands);
@@ -84,6 +90,7 @@ impl Leader {
         replicators::tend(&view, &mut commands);
         self.passes.tend(&view, &mut commands);
         let is_repairing = self.passes.is_repairing(&view);
+        self.spreading.tend(&view, is_repairing, &mut commands);
         self.storage.tend(&view, is_repairing, &mut commands);
         let rebalance = self.balancer.due(&view, is_repairing);
         if let Some(survey) = survey {

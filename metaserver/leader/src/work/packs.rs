@@ -5,13 +5,13 @@
 //! leader.
 
 use crate::Moment;
-use crate::health::{View, words};
+use crate::health::View;
 use crate::limits::{PACK_PASS_RETRY, REPAIR_SCAN};
 use crate::observed::packs::PackSurvey;
 use levee_meta_state::{Command, PackUnused, Volume};
-use levee_proto::api::{ColdInfo, ColdPolicy, DEFAULT_COLD_AFTER_S, DiskClass, DiskState, PackInfo};
-use levee_proto::{DiskId, VolumeId};
-use std::collections::{BTreeMap, BTreeSet};
+use levee_proto::VolumeId;
+use levee_proto::api::{ColdInfo, ColdPolicy, DEFAULT_COLD_AFTER_S, DiskClass};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What decides whether a policy fits: data and parity fragments, their class, and whether SSDs are needed too.
@@ -36,7 +36,7 @@ impl Sweep {
     /// Requests at most `slots` passes. Returns the survey when a sweep ends.
     pub fn tend(&mut self, view: &View<'_>, slots: usize, commands: &mut Vec<Command>) -> Option<PackSurvey> {
         let mut slots = if view.state.is_maintained(view.now_ms) { 0 } else { slots };
-        let disks = Disks::of(view);
+
         let mut visited = 0;
         for (id, volume) in view.state.volumes_above(self.cursor) {
             if visited >= REPAIR_SCAN {
@@ -45,7 +45,7 @@ impl Sweep {
             (self.cursor, visited) = (id, visited + 1);
             let Some(cold) = view.state.cold_info(volume) else { continue };
             visited += volume.chunks.len();
-            self.count(view, &disks, id, volume, &cold);
+            self.count(volume, &cold);
             let fits = cold.policy.is_none_or(|policy| self.check_policy(view, volume, &policy));
             if self.is_due(view, id, volume, &cold) && fits && slots > 0 {
                 slots -= 1;
@@ -80,7 +80,7 @@ impl Sweep {
         false
     }
 
-    fn count(&mut self, view: &View<'_>, disks: &Disks, id: VolumeId, volume: &Volume, cold: &ColdInfo) {
+    fn count(&mut self, volume: &Volume, cold: &ColdInfo) {
         let survey = &mut self.survey;
         survey.packs += u64::from(cold.packs);
         survey.data_bytes += cold.data_bytes;
@@ -90,47 +90,5 @@ impl Sweep {
         if let Some(reason) = cold.problem.as_ref().filter(|_| !volume.is_hidden()) {
             survey.failed.add(&volume.name, reason);
         }
-        for pack in volume.chunks.values().filter_map(|chunk| chunk.pack.as_deref()) {
-            if count_on(pack, &disks.leaving) > 0 {
-                survey.widest_leaving = survey.widest_leaving.max(pack.code.width());
-            }
-            let reachable = pack.fragments.len() - count_on(pack, &disks.unreachable);
-            let absent = usize::from(pack.code.width()).saturating_sub(reachable);
-            if absent > 0 {
-                let degraded = survey.degraded.entry(id).or_default();
-                degraded.packs += 1;
-                degraded.unreadable += u32::from(reachable < usize::from(pack.code.data));
-                degraded.lost += u32::from(view.state.is_pack_lost(pack));
-                degraded.is_unexpected |= absent > count_on(pack, &disks.in_maintenance);
-            }
-        }
     }
-}
-
-#[derive(Default)]
-struct Disks {
-    /// Dead or draining.
-    leaving: BTreeSet<DiskId>,
-    /// Dead, failed, missing, or on a node that is down.
-    unreachable: BTreeSet<DiskId>,
-    /// Of these: the ones that are not dead, and whose node is in maintenance.
-    in_maintenance: BTreeSet<DiskId>,
-}
-
-impl Disks {
-    fn of(view: &View<'_>) -> Disks {
-        let mut disks = Disks::default();
-        for (id, disk) in view.state.disks() {
-            disks.leaving.extend((disk.state() != DiskState::InService).then_some(id));
-            if !words::is_readable(view, id, disk) {
-                disks.unreachable.insert(id);
-                disks.in_maintenance.extend((disk.death.is_none() && view.is_maintained(disk.node)).then_some(id));
-            }
-        }
-        disks
-    }
-}
-
-fn count_on(pack: &PackInfo, disks: &BTreeSet<DiskId>) -> usize {
-    pack.fragments.iter().filter(|fragment| disks.contains(&fragment.disk)).count()
 }

@@ -1,14 +1,12 @@
 //! Advances changes of class and copies. Repairs and rebalances go first.
 
-use super::unused_volumes::in_turn;
+use super::optional_moves::{Destinations, in_turn};
 use crate::Moment;
 use crate::health::View;
 use crate::limits::{MAX_REPAIRS, SETTLE};
-use crate::observed::free_space::for_placement;
-use crate::observed::reports::Demand;
-use levee_meta_state::{Command, StepStorageChange, StoragePass, StorageStatus, Targets};
+use levee_meta_state::{Command, StepStorageChange, StoragePass, StorageStatus};
 use levee_proto::VolumeId;
-use levee_proto::api::{NodeState, ServeState};
+use levee_proto::api::NodeState;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Steps in one tick for volumes with moves under way, and as many for the others. Each looks at all disks.
@@ -42,10 +40,7 @@ impl Changes {
         if state.storage_changes().next().is_none() || state.is_recovering() || state.node_ids().any(is_unknown) {
             return;
         }
-        let (alive, space) = (observed.best(state, now), for_placement(state, observed, Demand::NewChunks, now));
-        let mut full = observed.full_disks(state);
-        full.extend(space.iter().flat_map(|space| &space.filling));
-        full.extend(state.disks().filter(|(id, disk)| !observed.disk_works(disk.node, *id)).map(|(id, _)| id));
+        let destinations = Destinations::of(view);
         let must_wait = is_repairing || state.is_rebalancing() || state.node_ids().any(|node| view.is_maintained(node));
 
         let mut active = state.moving_volumes();
@@ -61,7 +56,7 @@ impl Changes {
             let has_gateway = !is_detached(id) || detached.contains(&id) || detached.len() < MAX_DETACHED;
             let is_whole = is_whole(view, id);
             let may_move = !must_wait && (is_whole || !state.is_attached(id)) && has_gateway;
-            let targets = Targets { alive: &alive, full: &full, space: space.as_ref(), planned: &planned, may_move };
+            let targets = destinations.targets(&planned, may_move);
             let new = || Watched { started_ms: change.started_ms, ..Watched::default() };
             let watched = self.watched.entry(id).or_insert_with(new);
             let (moves, Some(status)) = state.plan_storage_step(id, &mut watched.pass, targets) else { continue };
@@ -102,6 +97,5 @@ impl Watched {
 
 /// Whether a gateway reports that all copies are up to date. A volume may be detached while some are being filled.
 fn is_whole(view: &View<'_>, id: VolumeId) -> bool {
-    let report = view.observed.report(view.state, id);
-    report.is_some_and(|report| report.state == ServeState::Serving && report.degraded_chunks == 0)
+    view.serving(id).is_some_and(|report| report.degraded_chunks == 0)
 }

@@ -65,7 +65,8 @@ impl Trash {
             return Some(warning(notice));
         };
         *last = now;
-        let is_deleting = disks.iter().filter_map(|id| view.state.disk(*id)).any(|disk| !disk.deletes.is_empty());
+        let is_deleting =
+            disks.iter().filter_map(|id| view.state.disk(*id)).any(|disk| disk.due_deletes().next().is_some());
         if is_deleting && passed(round.begun) < TRASH_PATIENCE {
             round.settled = now;
         }

@@ -6,7 +6,7 @@
 use crate::limits::{MAX_FEATURES, MAX_SOFTWARE_WORD};
 use crate::machine::{Change, NODE_FEATURES, State, conflict, invalid, unavailable};
 use levee_proto::NodeId;
-use levee_proto::api::{Problem, RegisterNode, Software};
+use levee_proto::api::{FEATURE_FINDINGS, Problem, RegisterNode, Software};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use uuid::Uuid;
@@ -63,6 +63,9 @@ impl Change for EnableFeature {
         }
         if state.tables.features.insert(self.feature.clone()) {
             state.touch_all();
+            if self.feature == FEATURE_FINDINGS {
+                state.doubt_all_volumes();
+            }
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The cluster's id, and the level of its commands.
 
-use crate::machine::{Change, State};
+use crate::machine::{Change, FINDINGS, Level, State};
 use levee_proto::api::{EventKind, Problem};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -48,5 +48,18 @@ impl Change for SetLevel {
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         state.raise_level(self.level);
         Ok(())
+    }
+}
+
+impl State {
+    /// A batch of this level is in the log: everybody knows it.
+    pub fn raise_level(&mut self, level: u32) {
+        if level > self.level() {
+            let before = std::mem::replace(&mut self.tables.level, Level(level));
+            if before.0 < FINDINGS {
+                self.doubt_all_volumes();
+            }
+            self.forget_returned_replicas();
+        }
     }
 }

@@ -169,6 +169,7 @@ impl State {
             self.suspend_initiators(id);
             self.leap_epoch(id);
         }
+        self.doubt_all_volumes();
         let text = "the meta servers' state may be outdated: volumes stay offline until all nodes report their disks";
         self.note(EventKind::Cluster, Severity::Warning, "cluster", text);
     }

@@ -117,12 +117,12 @@ impl State {
     /// last, and share what room is left, so that they keep up nobody, nor each other.
     fn deletes(&self, node: NodeId) -> Vec<ReplicaRef> {
         let Some(node) = self.tables.nodes.get(&node) else { return Vec::new() };
-        let disks = node.disks.iter().filter_map(|id| self.tables.disks.get(id)).filter(|d| !d.deletes.is_empty());
+        let disks =
+            node.disks.iter().filter_map(|id| self.tables.disks.get(id)).filter(|d| d.deletes.len() > d.retired.len());
         let (dead, working): (Vec<&Disk>, Vec<&Disk>) = disks.partition(|d| d.death.is_some());
-        let mut page: Vec<ReplicaRef> =
-            working.iter().flat_map(|d| d.deletes.iter().copied()).take(MAX_DELETES).collect();
+        let mut page: Vec<ReplicaRef> = working.iter().flat_map(|d| d.due_deletes()).take(MAX_DELETES).collect();
         let share = (MAX_DELETES - page.len()) / dead.len().max(1);
-        page.extend(dead.iter().flat_map(|d| d.deletes.iter().copied().take(share)));
+        page.extend(dead.iter().flat_map(|d| d.due_deletes().take(share)));
         page
     }
 }

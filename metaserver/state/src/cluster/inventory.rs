@@ -331,6 +331,7 @@ impl State {
             // An earlier one of the same chunk must have gone before this one came.
             let earlier = disk.deletes.iter().filter(|r| r.chunk == old.id).copied().collect::<Vec<_>>();
             disk.deletes.retain(|r| r.chunk != old.id);
+            disk.retired.remove(&old.id);
             disk.placed = disk.placed + 1 - earlier.len() as u64;
         }
         self.refresh_evacuation(old.replicas.iter().chain(&places).map(|place| place.disk).collect::<Vec<_>>());

@@ -276,6 +276,7 @@ impl State {
             shards: disk.shards,
             placed: 0,
             deletes: BTreeSet::new(),
+            retired: Default::default(),
             drain: self.tables.nodes.get(&node).and_then(|n| n.drain.clone()),
             death: None,
             class: disk.class,

@@ -26,6 +26,8 @@ pub(crate) struct Index {
     pub migrating: BTreeSet<VolumeId>,
     /// Disks that are not in service and hold replicas of chunks that exist.
     pub evacuate: BTreeMap<DiskId, DiskState>,
+    /// Disks with retired replicas.
+    pub retiring: BTreeSet<DiskId>,
     /// Volumes with snapshots.
     pub snapshotted: BTreeSet<VolumeId>,
     /// Volumes whose gateway has something to do about versions.
@@ -56,6 +58,7 @@ impl Index {
             migrating: tables.volumes.iter().filter(|(_, v)| v.migration.is_some()).map(|(id, _)| *id).collect(),
             failed_over: BTreeSet::new(),
             evacuate: tables.disks.iter().filter_map(|(id, d)| Some((*id, leaving(d)?))).collect(),
+            retiring: tables.disks.iter().filter(|(_, d)| !d.retired.is_empty()).map(|(id, _)| *id).collect(),
             snapshotted: BTreeSet::new(),
             chores: BTreeSet::new(),
             backups: BTreeSet::new(),
@@ -116,7 +119,7 @@ impl Index {
     }
 }
 
-fn note(set: &mut BTreeSet<VolumeId>, id: VolumeId, is_in: bool) {
+pub(crate) fn note<T: Ord>(set: &mut BTreeSet<T>, id: T, is_in: bool) {
     if is_in {
         set.insert(id);
     } else {
@@ -126,5 +129,5 @@ fn note(set: &mut BTreeSet<VolumeId>, id: VolumeId, is_in: bool) {
 
 /// What the disk is if its replicas are to be put elsewhere.
 pub(crate) fn leaving(disk: &Disk) -> Option<DiskState> {
-    Some(disk.state()).filter(|state| *state != DiskState::InService && disk.live() > 0)
+    Some(disk.state()).filter(|state| *state != DiskState::InService && disk.needed() > 0)
 }

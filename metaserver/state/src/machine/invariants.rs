@@ -373,6 +373,10 @@ impl State {
                 ensure!(alone, "disk {id} has two replicas of chunk {}", gone.chunk);
                 self.count_replica(gone.replica.0, *id, seen)?;
             }
+            for (chunk, retired) in &disk.retired {
+                let is_listed = disk.deletes_chunk(*id, *chunk) && !disk.removed;
+                ensure!(is_listed && self.is_in_use(*chunk, retired), "disk {id} keeps chunk {chunk} for nothing");
+            }
             ensure!(!disk.removed || disk.live() > 0, "disk {id} was removed and is empty");
             let by = disk.drain.as_ref().map(|d| d.by);
             ensure!(by.is_none_or(|by| by == Decider::Operator), "disk {id} is drained by {by:?}");

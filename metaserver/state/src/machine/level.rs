@@ -107,6 +107,12 @@ pub const ISCSI: u32 = 13;
 /// From this one on commands and iSCSI targets have private sockets.
 pub const PRIVATE_SOCKETS: u32 = 14;
 
+/// From this one on gateways' findings are recorded, and replicas on dead disks are retired instead of deleted.
+pub const FINDINGS: u32 = 14;
+
+/// From this one on crowded copies and fragments are spread again.
+pub const SPREAD: u32 = 14;
+
 /// From this one on a reinstalled host can take the name of a removed node whose copies are not replaced yet.
 pub const REINSTALLS: u32 = 14;
 

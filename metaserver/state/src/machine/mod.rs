@@ -5,6 +5,7 @@
 mod answers;
 mod change;
 mod cold_infos;
+mod doubts;
 mod events;
 mod failover_policy;
 mod index;

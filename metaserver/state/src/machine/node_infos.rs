@@ -106,7 +106,7 @@ fn disk_info(id: DiskId, disk: &Disk) -> DiskInfo {
         capacity: disk.capacity,
         used: None,
         shards: disk.shards,
-        replicas: disk.live(),
+        replicas: disk.needed(),
         state: disk.state(),
         reason: disk.reason().map(Into::into),
         class: disk.class,

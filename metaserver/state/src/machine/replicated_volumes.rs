@@ -28,7 +28,7 @@ impl State {
         self.replication_of(id).map(|group| Box::new(VolumeReplication { group: group.name.clone(), role: group.role }))
     }
 
-    pub(crate) fn is_standby(&self, id: VolumeId) -> bool {
+    pub fn is_standby(&self, id: VolumeId) -> bool {
         self.replication_of(id).is_some_and(|group| group.role == SiteRole::Standby)
     }
 

@@ -71,14 +71,6 @@ impl State {
         self.clock_ms().max(self.confirmed_clock_ms())
     }
 
-    /// A batch of this level is in the log: everybody knows it.
-    pub fn raise_level(&mut self, level: u32) {
-        if level > self.level() {
-            self.tables.level = Level(level);
-            self.forget_returned_replicas();
-        }
-    }
-
     /// Removes the members of chunks and packs from the unknown replicas of a recovery.
     pub(crate) fn forget_returned_replicas(&mut self) {
         if self.level() < RETURNED_REPLICAS || self.tables.recovery.unknown.is_empty() {

@@ -100,6 +100,7 @@ impl State {
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),
+            redundancy: None,
         })
     }
 
@@ -157,6 +158,7 @@ impl State {
             encryption: self.encryption(id),
             status: String::new(),
             qos: self.volume_qos(id),
+            redundancy: None,
         })
     }
 
@@ -170,7 +172,7 @@ impl State {
     /// The chunks at these positions, in the order asked for.
     pub(crate) fn chunk_infos(&self, id: VolumeId, indexes: &[u32]) -> Vec<ChunkInfo> {
         let Some(volume) = self.tables.volumes.get(&id) else { return Vec::new() };
-        indexes.iter().filter_map(|i| Some(volume.chunks.get(i)?.info(*i))).collect()
+        indexes.iter().filter_map(|i| Some(self.chunk_info(*i, volume.chunks.get(i)?))).collect()
     }
 }
 

@@ -5,6 +5,7 @@
 //! used. A node without a zone is one by itself. Disks whose bytes are above the warning level come after the others.
 
 use crate::machine::{Disk, FreeSpace, Node, State};
+use crate::placement::spread::crowd;
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT};
 use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId};
@@ -106,37 +107,6 @@ pub(crate) struct Taken {
     /// Of members, those that leave included.
     pub disks: BTreeSet<DiskId>,
     pub chunk: ChunkId,
-}
-
-/// How many of a chunk's copies are in a node's zone, and in its rack: fewer are better.
-pub(crate) type Crowd = (usize, usize);
-
-impl State {
-    /// How close a copy on this node would be to those on others.
-    pub(crate) fn crowd<'a>(&self, node: NodeId, others: impl Iterator<Item = &'a NodeId>) -> Crowd {
-        let Some(node) = self.tables.nodes.get(&node) else { return (0, 0) };
-        crowd(node, others.filter_map(|id| self.tables.nodes.get(id)))
-    }
-
-    /// The group that a chunk with members on these nodes stays in, if it is in one.
-    pub(crate) fn group_of<'a>(&self, mut nodes: impl Iterator<Item = &'a NodeId>) -> Option<u32> {
-        nodes.find_map(|id| self.tables.nodes.get(id)?.group)
-    }
-}
-
-fn crowd<'a>(node: &Node, others: impl Iterator<Item = &'a Node>) -> Crowd {
-    others.fold((0, 0), |(zone, rack), other| {
-        (zone + usize::from(shares_zone(node, other)), rack + usize::from(shares_rack(node, other)))
-    })
-}
-
-fn shares_zone(a: &Node, b: &Node) -> bool {
-    a.zone.is_some() && a.zone == b.zone
-}
-
-/// Racks of different zones may have the same name.
-fn shares_rack(a: &Node, b: &Node) -> bool {
-    a.rack.is_some() && a.rack == b.rack && a.zone == b.zone
 }
 
 impl<'a> Room<'a> {

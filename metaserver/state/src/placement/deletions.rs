@@ -42,6 +42,8 @@ impl Change for ConfirmDeleted {
             if disk.deletes.remove(replica) {
                 disk.placed -= 1;
                 changed = true;
+                // Only after a recovery: the lost part had released it.
+                state.release_retired([(replica.disk, replica.chunk)]);
             }
         }
         if changed {
@@ -74,8 +76,10 @@ impl State {
 
     /// In a recovery: these replicas or fragments are not needed as far as the state knows, and are not deleted.
     pub(crate) fn forget_placed(&mut self, old: impl Iterator<Item = (ChunkId, ReplicaPlace)>) {
+        let old: Vec<_> = old.collect();
+        self.release_orphans(old.iter().map(|(chunk, _)| *chunk));
         let (disks, replicas): (Vec<DiskId>, Vec<ReplicaId>) =
-            old.map(|(_, place)| (place.disk, place.replica)).unzip();
+            old.iter().map(|(_, place)| (place.disk, place.replica)).unzip();
         for disk in &disks {
             if let Some(disk) = self.tables.disks.get_mut(disk) {
                 disk.placed -= 1;
@@ -88,6 +92,7 @@ impl State {
 
     /// A newer replica of the chunk on the disk replaces the earlier ones there.
     pub(crate) fn forget_earlier_deletes(&mut self, disk: DiskId, chunk: ChunkId) {
+        self.release_retired([(disk, chunk)]);
         if let Some(disk) = self.tables.disks.get_mut(&disk) {
             disk.placed -= disk.deletes.extract_if(.., |deleted| deleted.chunk == chunk).count() as u64;
         }
@@ -95,6 +100,7 @@ impl State {
 
     /// Puts the replicas on their disks' delete lists.
     pub(crate) fn delete_replicas(&mut self, gone: Vec<(ChunkId, ReplicaPlace)>) {
+        self.release_orphans(gone.iter().map(|(chunk, _)| *chunk));
         let replicas: Vec<ReplicaId> = gone.iter().map(|(_, place)| place.replica).collect();
         let mut disks: BTreeMap<DiskId, NodeId> = BTreeMap::new();
         for (chunk, place) in gone {
@@ -116,6 +122,7 @@ impl State {
         let volume = self.tables.volumes.remove(&id)?;
         self.tables.eras.remove(&id);
         self.tables.jobs.remove(&id);
+        self.tables.doubts.remove(&id);
         self.index.volume_by_name.remove(&volume.name);
         self.index.provisioned -= volume.promised();
         self.index.forget_history(id);

@@ -9,7 +9,8 @@
 //! of every node's intent.
 
 use crate::machine::{
-    Answer, Change, Decider, Decision, Disk, State, Thing, invalid, leaving, no_disk, one_changed, validate_reason,
+    Answer, Change, Decider, Decision, Disk, State, Thing, invalid, leaving, no_disk, note, one_changed,
+    validate_reason,
 };
 use levee_proto::DiskId;
 use levee_proto::api::{DiskInfo, DiskState, EventKind, FULL_WEIGHT, MAX_WEIGHT, Problem, Severity, ThingKind};
@@ -119,6 +120,7 @@ impl State {
             if self.tables.disks.get(&id).is_some_and(|disk| disk.state() != DiskState::InService) {
                 self.skip_moves_to(id);
             }
+            note(&mut self.index.retiring, id, self.tables.disks.get(&id).is_some_and(|disk| !disk.retired.is_empty()));
             let now = self.tables.disks.get(&id).and_then(leaving);
             let before = match now {
                 Some(state) => self.index.evacuate.insert(id, state),

@@ -69,6 +69,9 @@ impl Change for RemoveDisk {
     fn apply(&self, state: &mut State) -> Result<DiskInfo, Problem> {
         let RemoveDisk { disk: id, force } = *self;
         let disk = state.tables.disks.get_mut(&id).ok_or_else(|| no_disk(id))?;
+        if disk.live() == 0 && !disk.retired.is_empty() && !force {
+            return Err(still_needed(&format!("disk {id}")));
+        }
         let copies = disk.live();
         if copies > 0 && !force {
             return Err(conflict(format!(
@@ -79,6 +82,7 @@ impl Change for RemoveDisk {
         }
         if copies > 0 {
             disk.removed = true;
+            disk.retired.clear();
             disk.death =
                 Some(Decision { by: Decider::Operator, reason: Some("it was removed from the cluster".into()) });
             state.refresh_evacuation([id]);
@@ -128,6 +132,9 @@ impl Change for RemoveNode {
                  re-replicates them from the other copies",
                 counted(copies, "copy", "copies")
             )));
+        }
+        if !force && disks.iter().any(|disk| state.index.retiring.contains(disk)) {
+            return Err(still_needed(&format!("node '{name}'")));
         }
         repairs.into_iter().for_each(|volume| state.drop_attachment(volume));
         state.node_mut(id)?.removed = true;
@@ -179,6 +186,7 @@ impl State {
             removed.pop_front();
         }
         self.index.evacuate.remove(&id);
+        self.index.retiring.remove(&id);
         self.skip_moves_to(id);
         self.touch_all();
         self.tell(EventKind::Disk, id.to_string(), format!("was removed ({})", disk.path));
@@ -197,4 +205,11 @@ impl State {
         }
         true
     }
+}
+
+fn still_needed(what: &str) -> Problem {
+    conflict(format!(
+        "{what} has copies whose replacements are not complete yet: wait for the repair, which `levee doctor` shows; \
+         if it is lost, `--force` gives them up"
+    ))
 }

@@ -260,17 +260,6 @@ impl State {
         Ok(())
     }
 
-    /// Whether a chunk's copies would be spread less if one went to this node.
-    fn is_worse(&self, siblings: &[ReplicaPlace], place: &ReplicaPlace, to: NodeId) -> bool {
-        let others = || siblings.iter().filter(|r| r.replica != place.replica).map(|r| &r.node);
-        let group = self.group_of(others());
-        let leaves_group = group.is_some() && self.group_of([to].iter()) != group;
-        let stays_in_group = self.group_of([place.node].iter()) == group;
-        others().any(|node| *node == to)
-            || self.crowd(to, others()) > self.crowd(place.node, others())
-            || (leaves_group && stays_in_group)
-    }
-
     /// Where the one more member of this chunk goes that its gateway asks for because of a move; `None`: it does so for
     /// another reason.
     pub(crate) fn due_move(&self, chunk: &Chunk, copies: usize, change: &ReplicaChange) -> Option<PlannedMove> {
@@ -324,7 +313,7 @@ impl State {
         self.tables.rebalance.iter().flat_map(|r| r.under_way.values()).chain(self.tables.local_moves.values())
     }
 
-    fn touch_servers(&mut self, volumes: BTreeSet<VolumeId>) {
+    pub(super) fn touch_servers(&mut self, volumes: BTreeSet<VolumeId>) {
         let nodes: BTreeSet<NodeId> =
             volumes.iter().filter_map(|id| Some(self.tables.volumes.get(id)?.attachment.as_ref()?.node)).collect();
         nodes.into_iter().for_each(|node| self.touch(node));

@@ -9,8 +9,7 @@
 //! - A commit needs the newest versions. So the successor has no entry below the pack's version, and no pruning that
 //!   was reported has missed the pack.
 //! - No fragment is committed on a dead disk, since the commit deletes what it replaces.
-//! - A fragment is placed on a node without another one of its pack. With three zones or more, no zone gets more than
-//!   the parity fragments, except to restore a lost one.
+//! - Fragments follow [the rule for spreading](super::spread), except to restore a lost one.
 
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
@@ -23,9 +22,6 @@ use levee_proto::api::{
 };
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, Version, VolumeId};
 use std::collections::BTreeSet;
-
-/// With fewer zones, the loss of one cannot be survived at a useful cost.
-const MIN_ZONES: usize = 3;
 
 impl Change for Placing<ChangePack> {
     type Answer = ChangedPack;
@@ -127,25 +123,13 @@ impl State {
         let (room, mut taken, mut chosen) = (Room::of(self, scope), taken_by(pack, &[]), Vec::new());
         for _ in 0..code.width() {
             let (node, disk) = room.pick(&taken).ok_or_else(|| no_room(code, chosen.len(), scope.class))?;
-            self.check_zone(node, &taken.nodes, code)?;
+            self.check_zone(None, node, &taken.nodes, code)?;
             taken.nodes.insert(node);
             chosen.push((node, disk));
         }
         // Reads go to the data fragments, which would otherwise always be on the emptiest disks.
         chosen.rotate_left((pack.0 / 2 % u64::from(code.width())) as usize);
         Ok(chosen)
-    }
-
-    pub(crate) fn check_zone(&self, node: NodeId, others: &BTreeSet<NodeId>, code: PackCode) -> Result<(), Error> {
-        let zones: BTreeSet<&str> = self.tables.nodes.values().filter_map(|node| node.zone.as_deref()).collect();
-        if zones.len() < MIN_ZONES || self.crowd(node, others.iter()).0 < usize::from(code.parity) {
-            return Ok(());
-        }
-        Err(Misplaced.because(format!(
-            "a zone would hold more than {} of the {} fragments of {code}, and losing it would lose the pack",
-            code.parity,
-            code.width()
-        )))
     }
 
     /// Why the cluster could not place a pack even if all its nodes were up.
@@ -189,7 +173,7 @@ impl State {
         }
         let (node, disk) = place.ok_or_else(|| no_room(pack.code, taken.nodes.len(), scope.class))?;
         if !is_lost {
-            self.check_zone(node, &taken.nodes, pack.code)?;
+            self.check_zone(old.map(|old| old.node), node, &taken.nodes, pack.code)?;
         }
         let fragments = vec![self.new_fragment(number, (node, disk))];
         Ok(self.reserve(id, index, None, PackInfo { fragments, ..pack }))
@@ -296,6 +280,7 @@ impl State {
         if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
             cold.problem = None;
         }
+        old.iter().for_each(|old| self.retire(pack, old.place(), (id, reserved.index), Some(old.number)));
         self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
         Ok(())
     }

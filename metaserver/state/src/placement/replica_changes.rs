@@ -86,7 +86,7 @@ impl Change for Placing<ChangeReplicas> {
         let mut room =
             Room::of(state, Scope { alive, full, space: space.as_ref(), class: volume.class, reserve: true });
         let mut plans = Vec::with_capacity(request.changes.len());
-        let mut refusals = Vec::new();
+        let (mut refusals, mut released) = (Vec::new(), Vec::new());
         let present = request.changes.iter().filter(is_there);
         // A clone's chunk without data may hide what its parent has there.
         let may_be_freed = volume.parent.is_none();
@@ -94,12 +94,18 @@ impl Change for Placing<ChangeReplicas> {
             present.partition(|c| may_be_freed && is_free(&volume.chunks[&c.index], c));
         let freed: Vec<u32> = freed.into_iter().map(|c| c.index).collect();
         for change in changes.into_iter().filter(|c| volume.chunks[&c.index].config == c.config) {
+            let retired = state.released_by(&volume.chunks[&change.index], change);
+            if !retired.is_empty() {
+                released.extend(retired);
+                continue;
+            }
             match state.plan(id, change, &mut room) {
                 Ok(plan) => plans.push(plan),
                 Err(why) => refusals.push(format!("chunk {}: {why}", change.index)),
             }
         }
         let changed: Vec<u32> = plans.iter().map(|plan| plan.index).collect();
+        state.release_retired(released);
         state.carry_out(id, plans);
         state.give_up_overtaken_moves(id, &changed);
         state.free_chunks(id, &freed);
@@ -186,6 +192,10 @@ impl State {
     }
 
     fn carry_out(&mut self, id: VolumeId, plans: Vec<Plan>) {
+        for plan in &plans {
+            let chunk = self.tables.volumes[&id].chunks[&plan.index].id;
+            plan.leave.iter().for_each(|place| self.retire(chunk, *place, (id, plan.index), None));
+        }
         let mut gone: Vec<(ChunkId, ReplicaPlace)> = Vec::new();
         let tables = &mut self.tables;
         let Some(volume) = tables.volumes.get_mut(&id) else { return };

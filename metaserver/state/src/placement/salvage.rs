@@ -6,7 +6,7 @@
 //! Invariants:
 //! - Only disks of the confirmed plan are given up.
 //! - The consent lives no longer than that attachment, so no user's gateway ever has it.
-//! - Replica sets are not changed here. If a salvage fails, chunks that it has not merged wait for a quorum as before.
+//! - No member leaves a set here. If a salvage fails, chunks that it has not merged wait for a quorum as before.
 
 use crate::machine::{
     Change, SALVAGE, SalvageState, State, conflict, fragment_places, invalid, not_found, validate_reason,
@@ -164,10 +164,14 @@ impl State {
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         // A salvage that is running is superseded; it has not failed.
         volume.salvage = None;
+        let copies = usize::from(volume.copies);
         let (mut chunks, mut gone) = (std::mem::take(&mut volume.chunks), Vec::new());
         chunks.retain(|_, chunk| {
             if let Some(pack) = chunk.pack.take_if(|pack| self.is_pack_lost(pack)) {
                 gone.extend(fragment_places(&pack));
+            }
+            if chunk.replicas.iter().any(|place| given_up.contains(&place.disk)) && chunk.replicas.len() <= copies {
+                self.reinstate_retired(chunk);
             }
             if !chunk.replicas.iter().all(|place| given_up.contains(&place.disk)) {
                 return true;

@@ -146,7 +146,7 @@ fn is_doubled(chunk: &Chunk, place: &ReplicaPlace) -> bool {
     chunk.replicas.iter().any(|other| other.node == place.node && other.replica < place.replica)
 }
 
-fn busy_disks(moves: &[PlannedMove]) -> BTreeSet<DiskId> {
+pub(super) fn busy_disks(moves: &[PlannedMove]) -> BTreeSet<DiskId> {
     let mut counts = BTreeMap::<DiskId, usize>::new();
     moves.iter().flat_map(|one| [one.from, one.to]).for_each(|disk| *counts.entry(disk).or_default() += 1);
     counts.into_iter().filter(|(_, count)| *count >= MAX_MOVES_PER_DISK).map(|(disk, _)| disk).collect()
@@ -242,7 +242,8 @@ impl Planner<'_> {
         }
         self.searches += 1;
         let taken = taken_beside(pack, number);
-        match self.room.pick(&taken).map(|(node, _)| self.state.check_zone(node, &taken.nodes, pack.code)) {
+        let from = pack.fragment(number).map(|old| old.node);
+        match self.room.pick(&taken).map(|(node, _)| self.state.check_zone(from, node, &taken.nodes, pack.code)) {
             Some(Ok(())) => self.pass.can_progress = true,
             Some(Err(_)) => _ = self.pass.obstacle.get_or_insert(Obstacle::Spread),
             None => self.pass.obstacle = Some(Obstacle::NoRoom),

@@ -3,8 +3,9 @@
 use crate::machine::{Chunk, Decider, Decision, Disk, FreeSpace, Frozen, State, Volume, no_disk};
 use crate::placement::choose_disks::{Room, Scope, Taken};
 use crate::placement::packs::taken_by;
+use crate::placement::spread::Spread;
 use levee_proto::api::PackInfo;
-use levee_proto::api::{DiskClass, DiskForecast, DiskState, Forecast, Load, Problem, ReplicaPlace, WhatIf};
+use levee_proto::api::{DiskClass, DiskForecast, Forecast, Load, Problem, ReplicaPlace, WhatIf};
 use levee_proto::{CHUNK_SIZE, DiskId, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,14 +64,14 @@ impl State {
     fn place_elsewhere(&self, leaving: &BTreeSet<DiskId>, around: &Surroundings) -> Count {
         let mut count = Count::default();
         let mut rooms: BTreeMap<Option<DiskClass>, Room<'_>> = BTreeMap::new();
-        let (zones, racks) = self.domains_in_service();
+        let spread = Spread::of(self);
         let space = self.space_for(leaving, around);
         for volume in self.tables.volumes.values() {
             let class = volume.class;
             let scope = Scope { alive: &around.alive, full: &around.full, space: Some(&space), class, reserve: true };
             for chunk in volume.chunks.values().filter(|c| c.replicas.iter().any(|r| leaving.contains(&r.disk))) {
                 let room = rooms.entry(class).or_insert_with(|| Room::of(self, scope));
-                self.place_chunk(volume, chunk, leaving, around, room, (zones, racks), &mut count);
+                self.place_chunk(volume, chunk, leaving, around, room, &spread, &mut count);
             }
             let class = self.cold_class(volume).or(class);
             let is_affected = |pack: &&PackInfo| pack.fragments.iter().any(|fragment| leaving.contains(&fragment.disk));
@@ -103,7 +104,7 @@ impl State {
         leaving: &BTreeSet<DiskId>,
         around: &Surroundings,
         room: &mut Room<'_>,
-        domains: (usize, usize),
+        spread: &Spread<'_>,
         count: &mut Count,
     ) {
         let (gone, stay): (Vec<&ReplicaPlace>, Vec<&ReplicaPlace>) =
@@ -114,34 +115,32 @@ impl State {
             disks: chunk.replicas.iter().map(|r| r.disk).collect(),
             chunk: chunk.id,
         };
-        let (mut whole, mut crowded) = (stay.len(), false);
+        let mut places: Vec<ReplicaPlace> = stay.into_iter().copied().collect();
         for replica in gone {
             count.copies += 1;
             let Some((node, disk)) = room.pick(&taken) else {
                 count.homeless += 1;
                 continue;
             };
-            let (zone, rack) = self.crowd(node, taken.nodes.iter());
-            let copies = usize::from(volume.copies);
-            crowded |= (zone > 0 && domains.0 >= copies) || (rack > 0 && domains.1 >= copies);
             room.take_place(node, disk);
             taken.nodes.insert(node);
             taken.disks.insert(disk);
-            whole += 1;
+            places.push(ReplicaPlace { node, disk, ..*replica });
             let gain = count.gains.entry(disk).or_default();
             *gain = gain.saturating_add(self.mean_copy(replica.disk, around));
         }
-        count.unwritable += u64::from(whole < usize::from(volume.min_copies));
-        count.crowded += u64::from(crowded);
+        count.unwritable += u64::from(places.len() < usize::from(volume.min_copies));
+        count.crowded += u64::from(places.iter().any(|place| spread.can_improve(&places, place, volume.class)));
     }
 
     fn place_fragments(&self, pack: &PackInfo, leaving: &BTreeSet<DiskId>, room: &mut Room<'_>, count: &mut Count) {
         let (gone, stay): (Vec<_>, Vec<_>) = pack.fragments.iter().partition(|one| leaving.contains(&one.disk));
         let mut taken = taken_by(pack.id, &stay);
         taken.disks.extend(gone.iter().map(|fragment| fragment.disk));
-        for _ in gone {
+        for old in gone {
             count.copies += 1;
-            let is_allowed = |(node, _): &(_, _)| self.check_zone(*node, &taken.nodes, pack.code).is_ok();
+            let is_allowed =
+                |(node, _): &(_, _)| self.check_zone(Some(old.node), *node, &taken.nodes, pack.code).is_ok();
             let Some((node, disk)) = room.pick(&taken).filter(is_allowed) else {
                 count.homeless += 1;
                 continue;
@@ -157,15 +156,6 @@ impl State {
     pub(crate) fn mean_copy(&self, disk: DiskId, around: &Surroundings) -> u64 {
         let copies = self.tables.disks.get(&disk).map_or(1, |d| d.live().max(1));
         around.used.get(&disk).copied().unwrap_or(0) / copies
-    }
-
-    /// How many zones and racks there are with disks in service.
-    fn domains_in_service(&self) -> (usize, usize) {
-        let serves = |id: &DiskId| self.tables.disks.get(id).is_some_and(|d| d.state() == DiskState::InService);
-        let nodes = || self.tables.nodes.values().filter(|n| n.disks.iter().any(serves));
-        let zones: BTreeSet<&String> = nodes().filter_map(|n| n.zone.as_ref()).collect();
-        let racks: BTreeSet<_> = nodes().filter_map(|n| Some((&n.zone, n.rack.as_ref()?))).collect();
-        (zones.len(), racks.len())
     }
 
     fn forecast(&self, leaving: &BTreeSet<DiskId>, bytes: u64, count: Count, around: &Surroundings) -> Forecast {

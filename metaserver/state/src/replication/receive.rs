@@ -145,13 +145,22 @@ impl State {
         }
     }
 
+    /// Nor must one with unreadable blocks. The next transfer copies such a volume in full.
+    pub(super) fn check_standby_is_readable(&self, id: Uuid, advice: &str) -> Result<(), Problem> {
+        let group = self.replicated(id);
+        let lost = group.volumes().into_iter().find(|id| group.role == SiteRole::Standby && self.has_lost_blocks(*id));
+        let Some(name) = lost.map(|id| &self.tables.volumes[&id].name) else { return Ok(()) };
+        Err(conflict(format!("the standby of volume '{name}' has unreadable blocks: {advice}")))
+    }
+
     /// Returns the volumes to the base, and plans the transfer from its beginning.
     fn restart_transfer(&mut self, id: Uuid, offer: &Offer) -> Result<(), Problem> {
         let group = self.replicated(id);
         let base = offer.base.and_then(|base| group.point(base));
         let has_base =
             |key: &Uuid| offer.in_base.contains(key) && base.is_some_and(|base| base.versions.contains_key(key));
-        let incremental: Vec<Uuid> = group.members.keys().copied().filter(has_base).collect();
+        let is_intact = |key: &Uuid| !self.has_lost_blocks(group.members[key].volume);
+        let incremental: Vec<Uuid> = group.members.keys().copied().filter(has_base).filter(is_intact).collect();
         let is_at_base = !group.is_dirty && group.points.last() == base || mutant!("a transfer ignores its base");
         let rewind = base.filter(|_| !is_at_base).map(|base| self.plan_rewind(id, base, &incremental));
         let rewind = rewind.transpose()?.unwrap_or_default();
@@ -184,6 +193,14 @@ impl State {
         let open = self.replicated(id).transfer.as_ref().ok_or_else(|| conflict("no transfer is open"))?;
         let Transfer { point, term, is_final, .. } = *open;
         let planned = self.plan_snapshots(id, None)?;
+        let full = open.plans.iter().filter(|plan| plan.is_full);
+        for volume in
+            full.filter_map(|plan| Some(self.replicated(id).members.get(&plan.key)?.volume)).collect::<Vec<_>>()
+        {
+            if let Some(doubt) = self.tables.doubts.get_mut(&volume) {
+                doubt.rewritten = Some(self.tables.volumes[&volume].version);
+            }
+        }
         let (versions, current_ms) = (self.take_snapshots(planned, false), at_ms.min(self.clock_ms()));
         let group = self.replicated_mut(id);
         group.points.push(Point { id: point, term, is_final, is_doubtful: false, current_ms, versions });

@@ -60,6 +60,12 @@ impl Change for OnGroup<PromoteGroup> {
                 ),
             }));
         }
+        if !self.request.force {
+            state.check_standby_is_readable(
+                id,
+                "promote the other site again with --force, or accept the loss with --force here",
+            )?;
+        }
         state.check_settled(id)?;
         if group.role == SiteRole::Standby {
             state.leave_standby(id, self.request.content)?;

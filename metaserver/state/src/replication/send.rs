@@ -128,6 +128,7 @@ impl State {
         settings: Option<ReplicationSettings>,
     ) -> Result<(), Problem> {
         self.check_standby_has_data(id)?;
+        self.check_standby_is_readable(id, "the next recovery point copies it again")?;
         let now_ms = self.clock_ms();
         let group = self.replicated_mut(id);
         let newest = group.points.last_mut().filter(|newest| newest.id == point && !newest.is_doubtful);

@@ -26,6 +26,7 @@ impl State {
             prune: history.prune.is_some(),
             flatten: history.flatten,
             cold: self.cold_orders(volume),
+            scrub: self.scrub_orders(id, volume),
             hold: history.group.filter(|g| !self.has_moved(g.group)).map(|g| g.version),
             copies: (self.level() >= STORAGE_CHANGES).then_some(volume.copies),
             domains: volume.storage_change.as_ref().map(|_| self.node_domains()),

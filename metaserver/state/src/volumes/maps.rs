@@ -21,8 +21,8 @@ impl MapRoom {
     }
 
     /// The volume's first chunks, as many as there is room for, and whether there are more.
-    pub fn take(&mut self, volume: &Volume) -> ChunkPage {
-        let page = page(volume, None, self.0);
+    pub fn take(&mut self, state: &State, volume: &Volume) -> ChunkPage {
+        let page = page(state, volume, None, self.0);
         self.0 -= page.chunks.len();
         page
     }
@@ -37,7 +37,7 @@ impl State {
                 format!("volume '{}' is at epoch {}: this gateway is not its newest", volume.name, volume.epoch);
             return Err(fenced(detail));
         }
-        Ok(page(volume, after, MAP_PAGE))
+        Ok(page(self, volume, after, MAP_PAGE))
     }
 
     /// What a clone's gateway reads from; the maps begin there, and go on as [`State::map_page`]s.
@@ -49,7 +49,7 @@ impl State {
         let Parent { volume: id, version } = volume.parent?;
         let parent = self.tables.volumes.get(&id)?;
         let snapshot = parent.history().snapshots.get(&version)?;
-        let page = room.take(parent);
+        let page = room.take(self, parent);
         Some(ParentInfo {
             volume: id,
             view: snapshot.view(version),
@@ -80,7 +80,7 @@ impl State {
     pub(crate) fn mirror_infos(&self, mirrors: &[VolumeId], room: &mut MapRoom) -> Vec<MirrorInfo> {
         let info = |id: &VolumeId| {
             let (volume, view) = self.ready_mirror(*id)?;
-            let ChunkPage { chunks, more } = room.take(volume);
+            let ChunkPage { chunks, more } = room.take(self, volume);
             Some(MirrorInfo { volume: *id, view, chunks, more })
         };
         mirrors.iter().filter_map(info).collect()
@@ -92,9 +92,10 @@ fn gateway_of(volume: &Volume) -> Option<NodeId> {
     volume.attachment.as_ref().filter(|a| a.opened_by.is_some()).map(|a| a.node)
 }
 
-fn page(volume: &Volume, after: Option<u32>, most: usize) -> ChunkPage {
+fn page(state: &State, volume: &Volume, after: Option<u32>, most: usize) -> ChunkPage {
     let behind = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
     let mut rest = volume.chunks.range(behind);
-    let chunks: Vec<ChunkInfo> = rest.by_ref().take(most).map(|(index, chunk)| chunk.info(*index)).collect();
+    let chunks: Vec<ChunkInfo> =
+        rest.by_ref().take(most).map(|(index, chunk)| state.chunk_info(*index, chunk)).collect();
     ChunkPage { chunks, more: rest.next().is_some() }
 }

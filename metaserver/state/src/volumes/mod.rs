@@ -9,6 +9,7 @@ pub mod delete;
 pub mod encryption;
 pub mod eras;
 pub mod failover;
+pub mod findings;
 pub mod flatten;
 pub mod images;
 pub mod initiators;

@@ -45,6 +45,7 @@ impl Change for OnVolume<OpenVolume> {
                 .ok_or_else(|| conflict(format!("volume '{name}' has used up its epochs: copy it to a new volume")))?;
             attachment.opened_by = Some(request.incarnation);
             state.group_reopened(id);
+            state.begin_doubt(id, 0);
         }
         if let Some(epoch) = refused {
             let text =
@@ -54,7 +55,7 @@ impl Change for OnVolume<OpenVolume> {
         let writer = state.writer_at_open(id, request.node);
         let volume = &state.tables.volumes[&id];
         let mut room = MapRoom::new();
-        let opened = opened(id, volume, state.versions(id), room.take(volume));
+        let opened = opened(id, volume, state.versions(id), room.take(state, volume));
         let (parent, era) = (state.parent_info_within(volume, &mut room), state.era(id));
         Ok(OpenedVolume { parent, era, writer, encryption: state.opened_encryption(id), ..opened })
     }

@@ -1,12 +1,11 @@
 //! Volumes that nobody uses are opened by the cluster itself to make their copies whole.
 
-use crate::machine::{Change, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
+use crate::machine::{Change, Chunk, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
 use levee_proto::api::{DiskState, PackInfo, Problem, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use std::ops::Bound;
 
 /// Has a node make the copies of a volume whole that nobody uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,14 +59,6 @@ impl Change for DetachRepair {
     }
 }
 
-/// One stretch of a search for volumes to repair.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RepairScan {
-    pub volumes: Vec<VolumeId>,
-    /// Where to go on; none at the end.
-    pub next: Option<VolumeId>,
-}
-
 impl State {
     /// The volumes that are attached for repair.
     pub fn repairs(&self) -> impl Iterator<Item = (VolumeId, &VolumeAttachment)> + '_ {
@@ -75,35 +66,8 @@ impl State {
         volumes.filter_map(|id| Some((*id, self.tables.volumes.get(id)?.attachment.as_ref()?)))
     }
 
-    /// Volumes with chunks that no node serves.
-    pub fn unused_volumes(&self) -> impl Iterator<Item = VolumeId> + '_ {
-        let unused = self.tables.volumes.iter().filter(|(_, v)| v.attachment.is_none() && !v.chunks.is_empty());
-        unused.map(|(id, _)| *id)
-    }
-
-    /// Looks through the detached volumes after `after`, about `budget` chunks of them, for those with
-    /// copies that have to be put elsewhere.
-    pub fn scan_for_repair(&self, after: VolumeId, budget: usize) -> RepairScan {
-        let mut scan = RepairScan::default();
-        let mut looked = 0;
-        for (id, volume) in self.tables.volumes.range((Bound::Excluded(after), Bound::Unbounded)) {
-            if looked >= budget {
-                return scan;
-            }
-            looked += 1;
-            if volume.attachment.is_none() {
-                looked += volume.chunks.len();
-                if self.needs_repair(volume) {
-                    scan.volumes.push(*id);
-                }
-            }
-            scan.next = Some(*id);
-        }
-        scan.next = None;
-        scan
-    }
-
-    fn needs_repair(&self, volume: &Volume) -> bool {
+    /// Whether the map shows work for a gateway. `can_change` says whether one could change a chunk's copies now.
+    pub fn needs_repair(&self, volume: &Volume, can_change: impl Fn(&Chunk) -> bool) -> bool {
         // Few volumes are opened at a time, so a change of copies must not delay the replacement of lost ones.
         let has_lost_copies = || self.index.evacuate.values().any(|state| *state == DiskState::Dead);
         let must_wait = volume.storage_change.as_ref().is_some_and(|it| it.paused.is_some() || has_lost_copies());
@@ -119,9 +83,9 @@ impl State {
         volume.cold.as_ref().is_some_and(|cold| cold.reserved.is_some())
             || (!must_wait && self.awaits_gateway(volume))
             || volume.chunks.values().any(|chunk| {
-                (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
-                    || chunk.replicas.iter().any(|place| is_leaving(place.disk))
-                    || chunk.pack.as_deref().is_some_and(can_be_repaired)
+                let is_due = (!must_wait && chunk.replicas.len() != usize::from(volume.copies))
+                    || chunk.replicas.iter().any(|place| is_leaving(place.disk));
+                (is_due && can_change(chunk)) || chunk.pack.as_deref().is_some_and(can_be_repaired)
             })
     }
 

@@ -45,6 +45,7 @@ mod released_log;
 mod repair;
 mod replication;
 mod restores;
+mod retired;
 mod rollbacks;
 mod rules;
 mod salvage;

@@ -36,7 +36,7 @@ pub fn hide_behind_clone(state: &mut State) -> String {
 }
 
 fn needs_gateway(state: &State) -> bool {
-    state.scan_for_repair(VolumeId(0), 1000).volumes.contains(&V)
+    crate::common::needs_repair(state, V)
 }
 
 #[test]

@@ -44,7 +44,14 @@ impl Scene {
     pub fn seal(&mut self, index: u32, pack: &PackInfo) {
         for one in &pack.fragments {
             let config = FragmentRole { code: pack.code, number: one.number }.config();
-            let fragment = ChunkInfo { index, chunk: pack.id, config, replicas: vec![one.place()], pack: None };
+            let fragment = ChunkInfo {
+                index,
+                chunk: pack.id,
+                config,
+                replicas: vec![one.place()],
+                pack: None,
+                retired: Vec::new(),
+            };
             self.world.hold(V, &fragment, 1);
         }
     }

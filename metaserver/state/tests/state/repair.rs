@@ -286,15 +286,15 @@ fn a_volume_is_repaired_while_nobody_uses_it() {
     let repair = Command::AttachRepair(AttachRepair { volume: id, node: NodeId(2) });
     assert_eq!(kind(state.apply(&repair)), ProblemKind::Conflict, "somebody uses it");
     detach(&mut state);
-    assert_eq!(state.scan_for_repair(VolumeId(0), 100).volumes, []);
+    assert!(!needs_repair(&state, id));
     set_disk(&mut state, chunk.replicas[0].disk.0, DiskState::Dead, Decider::Silence);
-    assert_eq!(state.scan_for_repair(VolumeId(0), 100).volumes, [id]);
+    assert!(needs_repair(&state, id));
 
     state.apply(&repair).unwrap();
     let at = attachment(&state, "v");
     assert!(at.repair && state.intent(NodeId(2), 0).unwrap().attach[0].repair);
     assert_eq!(state.repairs().map(|(id, a)| (id, a.node)).collect::<Vec<_>>(), [(id, NodeId(2))]);
-    assert_eq!(state.scan_for_repair(VolumeId(0), 100).volumes, [], "it is being repaired");
+
     let epoch = open(&mut state, "v", 102).unwrap().epoch;
     change(&mut state, "v", epoch, &[(&chunk, &[chunk.replicas[0].replica], 1)]).unwrap();
 
@@ -315,27 +315,6 @@ fn a_volume_is_repaired_while_nobody_uses_it() {
     state.apply(&DeleteVolume { name: "v".into() }).unwrap();
     state.check().unwrap();
     assert_eq!(state.repairs().count(), 0);
-}
-
-#[test]
-fn a_search_for_volumes_to_repair_is_done_in_stretches() {
-    let mut state = cluster(&[40, 40]);
-    for i in 0..4 {
-        let name = format!("v{i}");
-        create(&mut state, &name, GIB, 1).unwrap();
-        attach(&mut state, &name, Some("n1")).unwrap();
-        let epoch = open(&mut state, &name, 101).unwrap().epoch;
-        allocate(&mut state, &name, epoch, &[0, 1, 2]).unwrap();
-        state.apply(&Detach { name }).unwrap();
-    }
-    set_disk(&mut state, 1, DiskState::Draining, Decider::Operator);
-    let (mut found, mut after, mut stretches) = (Vec::new(), Some(VolumeId(0)), 0);
-    while let Some(at) = after {
-        let scan = state.scan_for_repair(at, 5);
-        found.extend(scan.volumes);
-        (after, stretches) = (scan.next, stretches + 1);
-    }
-    assert_eq!((found.len(), stretches), (4, 2));
 }
 
 #[test]

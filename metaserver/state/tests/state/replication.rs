@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use levee_meta_state::{
-    Allow, Command, Decider, DeleteGroup, DeleteVolume, Detach, EnableFeature, EndJob, OnGroup, OnVolume, Recover,
-    Rejoin, State,
+    Allow, Command, Decider, DeleteGroup, DeleteVolume, Detach, EnableFeature, EndJob, OnGroup, OnVolume,
+    RecordFindings, Recover, Rejoin, State,
 };
 use levee_proto::api::*;
 use uuid::Uuid;
@@ -200,4 +200,31 @@ fn a_superseded_site_keeps_its_initiators_and_accepts_no_new_one() {
     site.step(ReplicatorStep::Accept { node: "n1".into(), greeting }).unwrap();
     assert_refused(site.state.apply(&allow("b")), "the other site was promoted");
     assert!(site.state.apply(&allow("a")).unwrap().is_served_by_target());
+}
+
+#[test]
+fn a_standby_with_a_lost_block_is_copied_again_before_a_planned_switch() {
+    let mut site = Site::standby();
+    enable_findings(&mut site.state);
+    let GroupProgress { volumes, settings, .. } = site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+    site.seal();
+    let lose_block = |site: &mut Site| {
+        let opened = open(&mut site.state, "v", 101).unwrap();
+        let flaws = Flaws { lost_version: Some(opened.sealed), damaged: vec![ChunkRange::of(0)], ..Flaws::default() };
+        let findings = Findings { volume: opened.id, epoch: opened.epoch, flaws, ..Findings::default() };
+        site.state
+            .apply(&RecordFindings { findings: vec![(levee_proto::NodeId(1), findings)], is_final: false })
+            .unwrap();
+    };
+    lose_block(&mut site);
+    let in_base = vec![volumes[0].key];
+    let offer = Offer { point: uuid(8), term: 1, is_final: true, base: Some(uuid(7)), volumes, in_base, settings };
+    let begun = site.step(ReplicatorStep::Begin { offer }).unwrap();
+    assert!(format!("{begun:?}").contains("is_full: true"));
+    site.step(ReplicatorStep::Commit { at_ms: 0 }).unwrap();
+    site.seal();
+    let promote = on(PromoteGroup { force: false, content: None });
+    site.state.clone().apply(&promote).unwrap();
+    lose_block(&mut site);
+    assert_refused(site.state.apply(&promote), "has unreadable blocks");
 }

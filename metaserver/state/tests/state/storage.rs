@@ -207,7 +207,7 @@ fn a_detached_volume_is_opened_for_more_copies_unless_they_are_paused_or_repairs
     let mut state = five_nodes();
     state.apply(&Detach { name: "v".into() }).unwrap();
     set(&mut state, None, Some(4)).unwrap();
-    let is_due = |state: &State| state.scan_for_repair(VolumeId(0), 1000).volumes.contains(&VOLUME);
+    let is_due = |state: &State| needs_repair(state, VOLUME);
     assert!(is_due(&state));
     let full = disks_of(&state, DiskClass::Ssd);
     step_with(&mut state, &full, true);
@@ -231,7 +231,7 @@ fn a_volume_that_is_detached_before_its_new_copies_are_filled_is_opened_again() 
     let indexes: Vec<u32> = state.volume(VOLUME).unwrap().chunks.keys().copied().collect();
     indexes.into_iter().for_each(|index| assert_eq!(resize_set(&mut state, index, 0, 1), None));
     state.apply(&Detach { name: "v".into() }).unwrap();
-    assert_eq!(state.scan_for_repair(VolumeId(0), 1000).volumes, [VOLUME]);
+    assert!(needs_repair(&state, VOLUME));
 }
 
 #[test]

@@ -374,6 +374,8 @@ pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         stall: None,
         evicted_disks: Vec::new(),
         packs: None,
+        findings: None,
+        outdated: false,
     }
 }
 

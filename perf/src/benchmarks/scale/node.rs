@@ -264,5 +264,7 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
         stall: None,
         evicted_disks: Vec::new(),
         packs: None,
+        findings: None,
+        outdated: false,
     }
 }

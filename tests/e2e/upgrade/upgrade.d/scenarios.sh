@@ -177,3 +177,26 @@ going_back() {
     start "$TODAY" meta-3
     compare_data
 }
+
+has_marker() { grep -qaF 'a copy of this line' "$CLUSTER_DIR/node-3/disk-1.img"; }
+
+records_findings() { with "$TODAY" meta list --json | jq -e '.features | index("findings")' >/dev/null; }
+
+incomplete() {
+    local CLUSTER_UP_WITH=(must 0.3.0)
+    cluster_up --metas 3 --nodes 3 --disk-size 512M
+    : >"$FILES/steps"
+    say 'a copy of this line' >"$FILES/base"
+    truncate -s 4M "$FILES/base"
+    must 0.3.0 down node-3
+    must 0.3.0 volume create base --size 4M
+    must 0.3.0 volume import "$FILES/base" base
+    start 0.3.0 node-3
+    wait_until_healthy 0.3.0
+    must 0.3.0 down
+    ! has_marker || die '0.3.0 has made the third copy'
+    start "$TODAY" "${METAS[@]}" "${NODES[@]}"
+    wait_for 60 'the end of the upgrade' records_findings
+    wait_until_healthy "$TODAY"
+    has_marker || die 'all is well without the third copy'
+}

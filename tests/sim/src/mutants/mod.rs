@@ -10,6 +10,7 @@ pub use list::MUTANTS;
 use crate::campaign::{Plan, Simulation, campaign};
 use crate::fencing::FENCING_MUTANTS;
 use crate::progress::Progress;
+use crate::repair::REPAIR_MUTANTS;
 use crate::sites::SITE_MUTANTS;
 use crate::world::Failure;
 use anyhow::{Result, bail, ensure};
@@ -30,7 +31,7 @@ const SKIPPED_FACTOR: u64 = 8;
 static SWITCHED: AtomicUsize = AtomicUsize::new(0);
 
 fn all() -> impl Iterator<Item = &'static str> {
-    MUTANTS.iter().chain(SITE_MUTANTS).chain(FENCING_MUTANTS).copied()
+    MUTANTS.iter().chain(SITE_MUTANTS).chain(FENCING_MUTANTS).chain(REPAIR_MUTANTS).copied()
 }
 
 /// Switches one on.
@@ -106,10 +107,14 @@ pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
     Ok(survivors == 0)
 }
 
-/// Returns how many mutants of replication and of fencing were not found.
+/// Returns how many mutants of replication, fencing and repair were not found.
 fn hunt_in_other_simulations(plan: Plan, only: &str) -> Result<usize> {
     let mut survivors = 0;
-    for (simulation, names) in [(Simulation::Sites, SITE_MUTANTS), (Simulation::Fencing, FENCING_MUTANTS)] {
+    for (simulation, names) in [
+        (Simulation::Sites, SITE_MUTANTS),
+        (Simulation::Fencing, FENCING_MUTANTS),
+        (Simulation::Repair, REPAIR_MUTANTS),
+    ] {
         for name in names.iter().filter(|name| name.contains(only)) {
             if !hunt(name, Plan { from: 0, seeds: OTHER_SEEDS, only: None, simulation, ..plan })? {
                 survivors += 1;

@@ -1,6 +1,8 @@
 //! The lists of marks are those that stand in the code.
 
-use levee_sim::{coverage::PLACES, fencing::FENCING_MUTANTS, mutants::MUTANTS, sites::SITE_MUTANTS};
+use levee_sim::{
+    coverage::PLACES, fencing::FENCING_MUTANTS, mutants::MUTANTS, repair::REPAIR_MUTANTS, sites::SITE_MUTANTS,
+};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -27,22 +29,18 @@ fn in_sources(opening: &str) -> BTreeSet<String> {
 
 #[test]
 fn every_mutant_is_listed() {
-    let listed: BTreeSet<String> = MUTANTS.iter().map(|m| m.to_string()).collect();
-    assert_eq!(in_sources("mutant!(\""), listed);
-    assert!(MUTANTS.len() == listed.len() && MUTANTS.len() >= 20);
+    let mut found = in_sources("mutant!(\"");
+    for sources in ["metaserver/state/src", "metaserver/leader/src", "tools/replication/src"] {
+        marks(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(sources), "mutant!(\"", &mut found);
+    }
+    let mut listed = [MUTANTS, SITE_MUTANTS, FENCING_MUTANTS, REPAIR_MUTANTS].concat();
+    listed.sort_unstable();
+    assert_eq!(Vec::from_iter(found), listed);
+    assert!(MUTANTS.len() >= 20);
 }
 
 #[test]
 fn every_rare_branch_is_listed() {
     let listed: BTreeSet<String> = PLACES.iter().map(|p| p.to_string()).collect();
     assert_eq!(in_sources("reached!(\""), listed);
-}
-
-#[test]
-fn every_mutant_of_replication_and_fencing_is_listed() {
-    let (here, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), BTreeSet::new());
-    for sources in ["../../metaserver/state/src", "../../tools/replication/src"] {
-        marks(&here.join(sources), "mutant!(\"", &mut found);
-    }
-    assert_eq!(found, SITE_MUTANTS.iter().chain(FENCING_MUTANTS).map(|m| m.to_string()).collect());
 }

@@ -8,7 +8,9 @@ const SEEDS: std::ops::Range<u64> = 0..40;
 
 #[test]
 fn a_few_seeds_of_each_simulation_pass() {
-    for (simulation, count) in [(Simulation::Cluster, 8), (Simulation::Sites, 8), (Simulation::Fencing, 20)] {
+    for (simulation, count) in
+        [(Simulation::Cluster, 8), (Simulation::Sites, 8), (Simulation::Fencing, 20), (Simulation::Repair, 6)]
+    {
         for seed in 0..count {
             assert_eq!(simulation.run(seed, false).failure, None, "{simulation:?}, seed {seed}");
         }

@@ -107,7 +107,8 @@ pub async fn set(
         out.confirm(async {
             let DiskInfo { path, node, replicas, .. } = find(meta, id).await?;
             let (node, copies) = (node_name(node, &meta.nodes().await?), counted(replicas, "copy", "copies"));
-            Ok(format!("This declares disk {id} ({path} on {node}) dead, and treats its {copies} as lost"))
+            let question = format!("This declares disk {id} ({path} on {node}) dead, and treats its {copies} as lost");
+            Ok(loss::with_risk(meta, question).await)
         })
         .await?;
     }
@@ -143,7 +144,11 @@ pub async fn remove(meta: &MetaClient, id: DiskId, force: bool, out: &Output) ->
     if !force {
         loss::check_places(meta, |disk| disk.id == id).await?;
     }
-    out.confirm(async { Ok(loss::disk(&was, &node_name(was.node, &meta.nodes().await?))) }).await?;
+    out.confirm(async {
+        let question = loss::disk(&was, &node_name(was.node, &meta.nodes().await?));
+        Ok(loss::with_risk(meta, question).await)
+    })
+    .await?;
     let then = leave(meta, &was, force, out).await?;
     let stays = meta.disks().await?.iter().any(|disk| disk.id == id);
     out.result(&was, || match stays {

@@ -4,7 +4,10 @@ use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::local;
 use anyhow::ensure;
-use levee_proto::api::{ColdInfo, DiskInfo, DiskState, Family, JobKind, NodeInfo, SnapshotName, VolumeInfo};
+use levee_proto::api::{
+    ColdInfo, Condition, ConditionWord, DiskInfo, DiskState, EventKind, Family, JobKind, NodeInfo, SnapshotName,
+    VolumeInfo,
+};
 use levee_proto::units::{counted, show_size, show_time};
 use std::collections::BTreeSet;
 
@@ -126,4 +129,20 @@ pub async fn check_places(meta: &MetaClient, leaving: impl Fn(&DiskInfo) -> bool
         ))
     );
     Ok(())
+}
+
+/// Adds to a question about giving copies up that others are missing already.
+pub async fn with_risk(meta: &MetaClient, question: String) -> String {
+    let conditions = meta.health().await.map(|health| health.conditions).unwrap_or_default();
+    let is_risk = |it: &&Condition| {
+        matches!(it.kind, EventKind::Repair | EventKind::Volume)
+            && matches!(
+                it.word,
+                ConditionWord::Lost | ConditionWord::Waiting | ConditionWord::Degraded | ConditionWord::Unknown
+            )
+    };
+    match conditions.iter().find(is_risk) {
+        Some(worst) => format!("{question}. Check `levee doctor` first, since {}", worst.text),
+        None => question,
+    }
 }

@@ -152,7 +152,7 @@ pub async fn remove(meta: &MetaClient, name: &str, force: bool, out: &Output) ->
     if !force {
         loss::check_places(meta, |disk| disk.node == node.id).await?;
     }
-    out.confirm(async { Ok(loss::node(&node, &meta.disks().await?)) }).await?;
+    out.confirm(async { Ok(loss::with_risk(meta, loss::node(&node, &meta.disks().await?)).await) }).await?;
     let was = meta.remove_node(node.id, force).await?;
     let stays = meta.nodes().await?.iter().any(|other| other.id == node.id);
     out.result(&was, || match stays {

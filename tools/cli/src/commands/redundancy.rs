@@ -2,7 +2,7 @@
 //! should, and what is being done about it.
 
 use super::lists::node_name;
-use levee_proto::api::{Attachment, ChunkReport, NodeInfo, VolumeInfo, VolumeReport};
+use levee_proto::api::{Attachment, ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
 
@@ -94,17 +94,36 @@ pub fn lines(volume: &VolumeInfo, report: &VolumeReport, nodes: &[NodeInfo]) -> 
     lines
 }
 
+/// What the meta servers know of the volume's copies. Those before release 0.4.0 only pass on its gateway's report.
+pub fn of(volume: &VolumeInfo) -> Option<VolumeRedundancy> {
+    let reported = |report: &VolumeReport| VolumeRedundancy {
+        chunks: report.healthy_chunks.saturating_add(report.degraded_chunks),
+        degraded_chunks: report.degraded_chunks,
+        waiting_chunks: report.waiting_chunks,
+        ..VolumeRedundancy::default()
+    };
+    volume.redundancy.or_else(|| volume.attachment.as_ref()?.report.as_ref().map(reported))
+}
+
 /// How many chunks have how many copies, in one line.
-pub fn summary(volume: &VolumeInfo, report: &VolumeReport) -> String {
-    let mut text = format!("{} with all copies", report.healthy_chunks);
-    if report.degraded_chunks > 0 {
-        text.push_str(&format!(", {} below {} copies", report.degraded_chunks, volume.copies));
-        if report.packs.as_ref().is_some_and(|packs| packs.degraded > 0) {
+pub fn summary(volume: &VolumeInfo) -> Option<String> {
+    let known = of(volume).filter(|_| !volume.read_only)?;
+    let report = volume.attachment.as_ref().and_then(|attachment| attachment.report.as_ref());
+    let is_unconfirmed = known.unconfirmed || report.is_some_and(|report| report.outdated);
+    let others = if is_unconfirmed { "not confirmed to be complete" } else { "with all copies" };
+    let mut text = format!("{} {others}", known.chunks.saturating_sub(known.degraded_chunks));
+    if known.degraded_chunks > 0 {
+        text.push_str(&format!(", {} below {} copies", known.degraded_chunks, volume.copies));
+        let has_packs = volume.cold.as_ref().is_some_and(|cold| cold.packs > 0);
+        if report.and_then(|report| report.packs.as_ref()).map_or(has_packs, |packs| packs.degraded > 0) {
             text.push_str(" or lacking fragments");
         }
     }
-    if report.waiting_chunks > 0 {
-        text.push_str(&format!(", {} of them without a quorum: writes to them wait", report.waiting_chunks));
-    }
-    text
+    let counts = [
+        (known.waiting_chunks, "of them without a quorum: writes to them wait"),
+        (known.damaged_chunks, "with unreadable blocks"),
+        (known.crowded_chunks, "to be spread further"),
+    ];
+    text.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
+    Some(text)
 }

@@ -154,7 +154,7 @@ fn volume_totals(volumes: &[VolumeInfo]) -> VolumeTotals {
             count: sum.count + 1,
             attached: sum.attached + usize::from(redundancy::user(volume).is_some()),
             serving: sum.serving + usize::from(volume.status.starts_with("serving")),
-            degraded: sum.degraded + usize::from(report.is_some_and(|r| r.degraded_chunks > 0)),
+            degraded: sum.degraded + usize::from(redundancy::of(volume).is_some_and(|it| it.degraded_chunks > 0)),
             stalled: sum.stalled + usize::from(report.is_some_and(|r| r.stall.is_some())),
             size: sum.size.saturating_add(volume.size),
         }
@@ -163,7 +163,7 @@ fn volume_totals(volumes: &[VolumeInfo]) -> VolumeTotals {
 
 fn repair_totals(disks: &[DiskInfo], volumes: &[VolumeInfo]) -> RepairTotals {
     let count = |state| disks.iter().filter(|d| d.state == state).count();
-    let reports = volumes.iter().filter_map(|v| v.attachment.as_ref()?.report.as_ref());
+    let reports = volumes.iter().filter_map(redundancy::of);
     let leaving = disks.iter().filter(|d| d.state != DiskState::InService).map(|d| d.replicas);
     let totals = RepairTotals {
         leaving_replicas: leaving.sum(),

@@ -215,15 +215,13 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     if !snapshots.is_empty() {
         lines.push(snapshot_line(snapshots));
     }
-    let Some(attachment) = &volume.attachment else { return lines.join("\n") };
-    if !attachment.repair {
+    if let Some(attachment) = redundancy::user(volume) {
         let home = attachment.home.as_ref().map(|home| format!(", failed over from {home}; it returns if unused"));
         lines.push(format!("Node        {}{}", attachment.node_name, home.unwrap_or_default()));
     }
+    lines.extend(redundancy::summary(volume).map(|summary| format!("Chunks      {summary}")));
+    let Some(attachment) = &volume.attachment else { return lines.join("\n") };
     if let Some(report) = &attachment.report {
-        if !volume.read_only {
-            lines.push(format!("Chunks      {}", redundancy::summary(volume, report)));
-        }
         if report.copied_bytes > 0 {
             lines.push(format!("Repaired    {} copied since the volume was opened", show_size(report.copied_bytes)));
         }

@@ -98,6 +98,16 @@ impl Chunk {
         self.state.borrow().present().any(|(_, m)| !m.bad.is_empty())
     }
 
+    /// The same for its pack too.
+    pub fn has_damage(&self) -> bool {
+        self.has_unreadable_entries() || self.pack.as_ref().is_some_and(|pack| pack.has_damage())
+    }
+
+    /// Whether a scrub would read all copies and fragments.
+    pub fn is_fully_reachable(&self) -> bool {
+        self.is_served() && self.is_healthy() && self.pack.as_ref().is_none_or(|pack| pack.away().is_empty())
+    }
+
     /// The entries that some member has failed to read.
     pub fn unreadable_entries(&self) -> BTreeSet<(u32, Version)> {
         self.state.borrow().unreadable().collect()

@@ -38,6 +38,14 @@ pub struct Pack {
     pub versions: RefCell<Option<BTreeSet<Version>>>,
     /// Guests' reads since they were last counted.
     pub reads: Cell<u64>,
+    /// Retired fragments on reachable disks.
+    pub retired: RefCell<Vec<FragmentInfo>>,
+    /// The last repair has found blocks that too few fragments have.
+    pub has_holes: Cell<bool>,
+    /// Another repair may find more fragments.
+    pub is_retry_due: Cell<bool>,
+    /// A fragment that exists has failed a read.
+    pub has_failed: Cell<bool>,
 }
 
 impl Pack {
@@ -54,6 +62,10 @@ impl Pack {
             is_moving: Cell::new(false),
             versions: RefCell::default(),
             reads: Cell::new(0),
+            has_failed: Cell::new(false),
+            retired: RefCell::default(),
+            has_holes: Cell::new(false),
+            is_retry_due: Cell::new(false),
         }
     }
 
@@ -81,6 +93,20 @@ impl Pack {
 
     pub fn is_bad(&self, number: u8) -> bool {
         self.bad.get() & (1 << number) != 0
+    }
+
+    pub fn has_damage(&self) -> bool {
+        self.bad.get() != 0
+    }
+
+    /// Whether it has damage that cannot be repaired.
+    pub fn is_lost(&self) -> bool {
+        self.has_damage() && self.has_holes.get()
+    }
+
+    /// The fragments on disks that are not fenced.
+    pub fn away(&self) -> Vec<FragmentInfo> {
+        self.info().fragments.iter().copied().filter(|fragment| self.is_away(fragment.number)).collect()
     }
 
     pub fn is_wrong(&self, number: u8) -> bool {
@@ -123,6 +149,7 @@ impl Pack {
     pub fn mark_rewritten(&self, number: u8) {
         self.mark(&self.bad, number, false);
         self.mark(&self.wrong, number, false);
+        self.has_holes.set(self.is_lost());
     }
 
     pub fn lose_disk(&self, disk: DiskId) {
@@ -134,6 +161,7 @@ impl Pack {
     /// The fragment's disk is fenced, and has reported this about it.
     pub fn found(&self, fragment: &FragmentInfo, summary: Option<&ReplicaSummary>) {
         self.mark(&self.away, fragment.number, false);
+        self.is_retry_due.set(self.is_retry_due.get() || self.is_lost());
         let is_intact = summary.is_some_and(|s| s.chunk == self.id && !s.damaged && s.sealed >= Version::FIRST);
         if !is_intact && !crate::mutant!("a lost fragment goes unnoticed") {
             crate::reached!("fragment found damaged or missing");

@@ -185,7 +185,14 @@ mod tests {
 
     fn chunk() -> Rc<Chunk> {
         let replicas = (0..3).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
+        let info = ChunkInfo {
+            index: 0,
+            chunk: ChunkId(1),
+            config: ConfigNo::FIRST,
+            replicas,
+            pack: None,
+            retired: Vec::new(),
+        };
         Chunk::new(&info, true, Rc::default(), Rc::default())
     }
 

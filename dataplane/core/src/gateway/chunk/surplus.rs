@@ -94,7 +94,14 @@ mod tests {
     fn chunk(members: u32) -> Rc<Chunk> {
         let place = |n: u32| ReplicaPlace { replica: ReplicaId(n.into()), node: NodeId(n), disk: DiskId(n) };
         let replicas = (0..members).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
+        let info = ChunkInfo {
+            index: 0,
+            chunk: ChunkId(1),
+            config: ConfigNo::FIRST,
+            replicas,
+            pack: None,
+            retired: Vec::new(),
+        };
         let chunk = Chunk::new(&info, true, Rc::default(), Rc::default());
         chunk.state_mut().stage = Stage::Served;
         chunk.state_mut().members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));

@@ -7,6 +7,7 @@ use crate::sync::Event;
 use levee_proto::api::ChunkInfo;
 use levee_proto::{DiskId, Version};
 use std::cell::{Cell, Ref, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 #[derive(Default)]
@@ -25,6 +26,8 @@ pub struct ChunkTable {
     pub emptied: Event,
     /// The disks of the fragments that are being written.
     pub reserved: RefCell<Vec<DiskId>>,
+    /// The disks of the retired replicas that damaged chunks need.
+    pub consulted: RefCell<BTreeSet<DiskId>>,
 }
 
 impl ChunkTable {
@@ -120,6 +123,7 @@ impl ChunkTable {
         let has_fragment = |c: &Chunk| c.pack.as_ref().is_some_and(|pack| pack.fragment_on(disk).is_some());
         self.by_index.borrow().iter().flatten().any(|c| c.member_on(disk).is_some() || has_fragment(c))
             || self.reserved.borrow().contains(&disk)
+            || self.consulted.borrow().contains(&disk)
     }
 
     /// The gateway stopped: nobody will be answered any more.

@@ -91,7 +91,14 @@ mod tests {
 
     fn chunk_of(members: usize) -> Rc<Chunk> {
         let replicas = (0..members as u32).map(place).collect();
-        let info = ChunkInfo { index: 0, chunk: ChunkId(1), config: ConfigNo::FIRST, replicas, pack: None };
+        let info = ChunkInfo {
+            index: 0,
+            chunk: ChunkId(1),
+            config: ConfigNo::FIRST,
+            replicas,
+            pack: None,
+            retired: Vec::new(),
+        };
         Chunk::new(&info, true, Rc::default(), Rc::default())
     }
 

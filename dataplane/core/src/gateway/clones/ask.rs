@@ -107,7 +107,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             let mut replicas = chunk.in_order(self.volume.node);
             replicas.retain(|r| question.suits(r));
             let all = replicas.len();
-            let why = match self.ask_each(question, &chunk, replicas, &mut open).await? {
+            let why = match self.ask_each(question, (index, &chunk), replicas, &mut open).await? {
                 Round::Answer(answer) => return Ok(Asked::Answer(answer)),
                 Round::Failed { bad, .. } if bad > 0 => return Ok(Asked::Bad { everywhere: bad == all }),
                 Round::Failed { why, .. } => why,
@@ -127,7 +127,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     async fn ask_each<Q: Question>(
         self: &Rc<Self>,
         question: &Q,
-        chunk: &SharedChunk,
+        (index, chunk): (u32, &SharedChunk),
         mut replicas: List<Rc<SharedReplica>>,
         open: &mut List<Open>,
     ) -> Result<Round<Q::Answer>, Stopped> {
@@ -158,7 +158,10 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             match answer.and_then(|(reply, data)| question.take(&of, reply, data)) {
                 Ok(answer) => return Ok(Round::Answer(answer)),
                 Err(no) => {
-                    bad += usize::from(matches!(no, NoAnswer::Bad(_)));
+                    if matches!(no, NoAnswer::Bad(_)) {
+                        bad += 1;
+                        self.volume.suspects.note_ancestor(of.volume, index, self.volume.rt.now());
+                    }
                     let (NoAnswer::Bad(e) | NoAnswer::Other(e)) = no;
                     debug!(chunk = %of.chunk, node = %of.place.node, "an ancestor's copy cannot be read: {e}");
                     why = Some(e);

@@ -47,7 +47,11 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             };
             let of = PackOf { volume: layer.volume, pack };
             let is_absent = |block: u32| own.0[(block - blocks.start) as usize].kind == BlockKind::Absent;
-            match Box::pin(self.packs.read(of, &layer.view, first..last + 1, is_absent)).await {
+            let read = Box::pin(self.packs.read(of, &layer.view, first..last + 1, is_absent)).await;
+            if pack.has_failed.take() {
+                self.volume.suspects.note_ancestor(layer.volume, index, self.volume.rt.now());
+            }
+            match read {
                 Ok(packed) => {
                     crate::reached!("ancestor read from a pack");
                     if !pack.is_whole() {

@@ -24,6 +24,7 @@ const LATE_ON_SSD: Duration = Duration::from_millis(50);
 const LATE_ON_HDD: Duration = Duration::from_millis(500);
 /// After this, a request counts as failed.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(40);
+const RETIRED_TIMEOUT: Duration = Duration::from_secs(5);
 const SHUN_FOR: Duration = Duration::from_secs(5);
 
 /// Why a fragment did not return blocks.
@@ -115,6 +116,14 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
                 return Ok(decode(code, &known, wanted));
             }
         }
+        if !of.pack.retired.borrow().is_empty() {
+            Box::pin(self.add_retired(of, blocks, &mut known)).await;
+            known.retain(|(number, _)| Some(*number) != distrusted);
+            let own = known.iter().find(|(number, _)| *number == wanted).map(|(_, data)| data.clone());
+            if let Some(data) = own.or_else(|| Some(decode(code, known.get(..code.data.into())?, wanted))) {
+                return Ok(data);
+            }
+        }
         let has_responded = |number: u8| known.iter().any(|(other, _)| *other == number) || Some(number) == distrusted;
         let is_absent = |number: &u8| !has_responded(*number) && self.is_gone(of, *number);
         let is_erased = |number: &u8| bad.contains(number) || is_absent(number);
@@ -125,6 +134,21 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
             && (0..code.width()).filter(is_erased).count() > code.parity.into();
         let outcome = if is_lost { Unreadable::Lost } else { Unreadable::Unavailable };
         Err(Erasures { is_any_bad: !bad.is_empty(), outcome })
+    }
+
+    /// Asks the retired fragments for what their replacements have not returned.
+    pub(super) async fn add_retired(&self, of: PackOf<'_>, blocks: &Range<u32>, known: &mut Vec<(u8, Bytes)>) {
+        let retired = of.pack.retired.borrow().clone();
+        for fragment in retired {
+            if known.iter().any(|(number, _)| *number == fragment.number) {
+                continue;
+            }
+            match self.read_directly(of, &fragment, blocks, RETIRED_TIMEOUT).await {
+                Ok(data) => known.push((fragment.number, data)),
+                Err(Failed::Unreachable) => of.pack.is_retry_due.set(true),
+                Err(Failed::Bad) => {}
+            }
+        }
     }
 
     /// Like a dead member of a chunk, such a fragment is not waited for.
@@ -258,6 +282,7 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     }
 
     fn mark_bad(&self, of: PackOf<'_>, fragment: &FragmentInfo, why: &str) {
+        of.pack.has_failed.set(true);
         if of.pack.mark_bad(fragment) {
             let (volume, pack, node, disk) = (self.volume.name(), of.pack.id, fragment.node, fragment.disk);
             warn!(%volume, %pack, %node, %disk, "fragment {} cannot be read: {why}", fragment.number);

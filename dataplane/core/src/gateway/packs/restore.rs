@@ -64,7 +64,9 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
         // A retry also asks disks that are not fenced: a dead one may still respond.
         let (code, mut asked) = (pack.code, pack.info().fragments.clone());
         asked.retain(|fragment| is_retry || !pack.is_away(fragment.number));
-        let Responses { mut known, failed } = self.read_each(self.own(pack), &asked, blocks, PATIENCE).await;
+        let Responses { mut known, mut failed } = self.read_each(self.own(pack), &asked, blocks, PATIENCE).await;
+        self.add_retired(self.own(pack), blocks, &mut known).await;
+        failed.retain(|(one, _)| known.iter().all(|(number, _)| *number != one.number));
         let bad: Vec<u8> = failed.iter().filter(|(_, why)| *why == Failed::Bad).map(|(one, _)| one.number).collect();
         let has = |known: &[(u8, Bytes)], number| known.iter().find(|one| one.0 == number).map(|one| one.1.clone());
         let is_erased =

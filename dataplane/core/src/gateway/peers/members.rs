@@ -8,6 +8,7 @@ use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::ports::Runtime;
 use levee_buffer::Bytes;
+use levee_proto::api::ReplicaPlace;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{
     BlockEntry, BlockKind, Crcs, Digest, MAX_BLOCKS, MAX_LIST, ReadEntries, Reply, Request, Scope, Status, Target,
@@ -140,6 +141,27 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let sent = self.volume.rt.recently();
         let response = self.ask(waits, &session, self.core_of(&target, &session), request, Bytes::new()).await;
         self.check_read(&session, (chunk, slot), &blocks, sent, response)
+    }
+
+    /// Reads an entry's data from a retired replica. `None`: it has another entry, or cannot read this one.
+    pub async fn read_retired(
+        self: &Rc<Self>,
+        chunk: &Chunk,
+        place: ReplicaPlace,
+        entry: BlockEntry,
+    ) -> Result<Option<Bytes>, PeerError> {
+        let (session, target) = (self.fenced(place.disk).ok_or(PeerError::Lost)?, self.target_at(chunk, place));
+        let request =
+            Request::Read { target, block: entry.block, count: 1, view: View::only(entry.version), reconcile: true };
+        let response = self.ask(Waits::Nobody, &session, self.core_of(&target, &session), request, Bytes::new()).await;
+        match self.accept(&session, None, Harmless::All, "a read", response) {
+            Ok((Reply::Read { entries, .. }, data)) => {
+                Ok((entries[..] == [entry] && is_intact(&entries, &data)).then_some(data))
+            }
+            Ok(_) => Err(self.wrong(&session, "a read")),
+            Err(PeerError::Refused(..)) => Ok(None),
+            Err(lost) => Err(lost),
+        }
     }
 
     /// Sends a read of the volume's head. `reader` gets the response, never inside this call.
@@ -354,7 +376,10 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
     /// The request's address.
     fn target(&self, chunk: &Chunk, slot: Slot) -> Target {
-        let place = chunk.place(slot);
+        self.target_at(chunk, chunk.place(slot))
+    }
+
+    fn target_at(&self, chunk: &Chunk, place: ReplicaPlace) -> Target {
         Target {
             volume: self.volume.id(),
             chunk: chunk.id,

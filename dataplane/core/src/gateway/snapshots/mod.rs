@@ -65,6 +65,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         }
         let (hold, is_deletion) = (versions.hold, has_deletions(&known.told(), &versions));
         let copies = self.volume.copies();
+        self.volume.suspects.follow(versions.scrub.as_deref(), &self.volume.chunks);
         known.follow(versions);
         if self.volume.copies() != copies {
             crate::reached!("gateway followed a change of copies");

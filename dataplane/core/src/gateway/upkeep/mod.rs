@@ -15,8 +15,10 @@ mod reclaim;
 mod replica_sets;
 mod restore;
 mod resync;
+mod retired;
 mod scrub;
 mod slow_disks;
+mod suspects;
 mod verify;
 
 pub use scrub::Scrubbed;
@@ -41,6 +43,7 @@ use prune::Pruning;
 use reclaim::Reclaiming;
 use replica_sets::ReplicaSets;
 use resync::Resync;
+use retired::RetiredReplicas;
 use scrub::Scrub;
 use slow_disks::SlowDisks;
 use std::pin::Pin;
@@ -70,6 +73,7 @@ pub struct Upkeep<R: Runtime, C: Cluster> {
     flattening: Rc<Flattening<R, C>>,
     freeing: Rc<Freeing<R, C>>,
     packing: Rc<Packing<R, C>>,
+    retired: Rc<RetiredReplicas<R, C>>,
     pub scrub: Rc<Scrub<R, C>>,
     pub verify: Verify<R, C>,
 }
@@ -82,6 +86,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
         let resync = Resync { volume: v(), peers: p(), reader: r(), writer: w() };
         let commits = Rc::new(Commits { volume: v(), peers: p() });
         let lost_blocks = Rc::new(LostBlocks { volume: v(), reader: r(), is_running: false.into() });
+        let scrub = Rc::new(Scrub { volume: v(), peers: p(), reader: r(), packs: packs.clone() });
         let (of_pruning, of_disks) = (commits.clone(), slow.clone());
         Upkeep {
             volume: v(),
@@ -101,7 +106,8 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             }),
             freeing: Rc::new(Freeing { volume: v(), peers: p() }),
             packing: Rc::new(Packing::new(v(), p(), packs.clone(), r())),
-            scrub: Rc::new(Scrub { volume: v(), peers: p(), reader: r(), packs: packs.clone() }),
+            retired: Rc::new(RetiredReplicas { volume: v(), peers: p(), reader: r(), scrub: scrub.clone() }),
+            scrub,
             verify: Verify { volume: v(), peers: p(), reader: r(), packs },
         }
     }
@@ -116,9 +122,14 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
         rt.spawn(async move { slow.watch().await });
         rt.spawn(async move { disks.create_replicas().await });
         rt.spawn(async move { commits.run().await });
-        // Both wait for the same event, so a volume without packs has no further task to wake.
-        let jobs: [Pin<Box<dyn Future<Output = ()>>>; 2] =
-            [Box::pin(async move { pruning.run().await }), Box::pin(async move { packing.run().await })];
+        // All wait for the same event, so a volume without packs or damage has no further task to wake.
+        let (retired, suspects) = (self.retired.clone(), self.scrub.clone());
+        let jobs: [Pin<Box<dyn Future<Output = ()>>>; 4] = [
+            Box::pin(async move { pruning.run().await }),
+            Box::pin(async move { packing.run().await }),
+            Box::pin(async move { retired.run().await }),
+            Box::pin(async move { suspects.check_suspects().await }),
+        ];
         rt.spawn(async move { drop(join_all(jobs).await) });
         rt.spawn(async move { reclaiming.run().await });
         rt.spawn(async move { sets.run().await });

@@ -24,9 +24,6 @@ const QUIET_ATTEMPTS: u32 = 20;
 /// Between them.
 const QUIET_PAUSE: Duration = Duration::from_millis(50);
 
-/// Multiples of it are spread evenly whatever they are divided by.
-const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
-
 /// What one pass over a volume found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scrubbed {
@@ -51,13 +48,15 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
     /// Scrubs the volume again and again, so that a pass takes about `options.scrub_period`; the first perhaps at once.
     pub async fn run(&self) {
         let Some(period) = self.volume.options.scrub_period else { return };
-        if self.volume.options.scrub_at_once {
+        let orders = self.volume.opened.versions.scrub.as_deref();
+        let mut idle = Duration::from_millis(orders.map_or(0, |orders| orders.idle_ms));
+        if orders.map_or(self.volume.options.scrub_at_once, |orders| orders.at_once) {
             self.until_whole().await;
-            if self.scrub_all(Duration::ZERO).await.is_err() {
+            if self.finish_pass(Duration::ZERO, &mut idle).await.is_err() {
                 return;
             }
         }
-        while !self.volume.is_stopped() && self.scrub_all(period).await.is_ok() {}
+        while !self.volume.is_stopped() && self.finish_pass(period, &mut idle).await.is_ok() {}
     }
 
     /// Copies are made first.
@@ -68,21 +67,25 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
         }
     }
 
-    /// One pass in about so much time. It begins somewhere else in each epoch: a volume that is never open for as long
-    /// as a pass takes is scrubbed everywhere all the same, sooner or later.
-    async fn scrub_all(&self, period: Duration) -> Result<(), Stopped> {
-        let mut chunks = self.volume.chunks.all();
+    /// Continues the pass at a rate at which a whole one takes `period`. `idle`: how much of the first pause has passed
+    /// under earlier gateways.
+    async fn finish_pass(&self, period: Duration, idle: &mut Duration) -> Result<(), Stopped> {
+        let (chunks, next) = (self.volume.chunks.all(), &self.volume.counters.scrub_next);
         if chunks.is_empty() {
             self.volume.pause(period / 10).await;
-        } else {
-            let first = u64::from(self.volume.epoch().0).wrapping_mul(SPREAD) % chunks.len() as u64;
-            chunks.rotate_left(first as usize);
         }
-        for chunk in &chunks {
-            self.volume.pause(period / chunks.len() as u32).await;
+        for chunk in chunks.iter().filter(|chunk| chunk.index >= next.get()) {
+            self.volume.pause((period / chunks.len() as u32).saturating_sub(std::mem::take(idle))).await;
+            // The first chunk may be due before the takeover has ended.
+            if !chunk.is_fully_reachable() {
+                self.volume.pause(RETRY).await;
+            }
             self.scrub_chunk(chunk, &mut Scrubbed::default()).await?;
+            self.volume.check_stopped()?;
+            next.set(chunk.index + 1);
         }
         self.volume.check_stopped()?;
+        next.set(0);
         count(&self.volume.counters.scrub_passes, 1);
         Ok(())
     }
@@ -99,7 +102,7 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
         Ok(found)
     }
 
-    async fn scrub_chunk(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) -> Result<(), Stopped> {
+    pub(super) async fn scrub_chunk(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) -> Result<(), Stopped> {
         self.volume.check_stopped()?;
         // It may have been packed since the pass began.
         let Some(chunk) = &self.volume.chunks.get(chunk.index) else { return Ok(()) };

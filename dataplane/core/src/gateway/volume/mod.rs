@@ -7,6 +7,8 @@ mod failure;
 mod health;
 mod load;
 mod pace;
+mod retired;
+mod suspects;
 mod versions;
 
 pub use super::chunk::Trace;
@@ -14,6 +16,7 @@ pub use check::{Invalid, check_chunks, check_copies, check_packs, check_size};
 pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
+pub use retired::Retired;
 pub use versions::{Versions, check_versions, has_deletions, live_views};
 
 use super::chunk::{Chunk, ChunkTable, Leaving, Sampled};
@@ -26,8 +29,10 @@ use levee_proto::wire::MAX_SUMMARIES;
 use levee_proto::{Epoch, NodeId, Seq, VolumeId};
 use pace::Pace;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
+use suspects::Suspects;
 use tracing::info;
 
 /// The gateway has stopped; why, for a person. The request stays unanswered: the next gateway replays it.
@@ -45,7 +50,7 @@ pub struct Options {
     pub writes_per_chunk: u64,
     /// In about this time every block of every copy is read back once; none: never.
     pub scrub_period: Option<Duration>,
-    /// The first scrub is made without pauses: nobody uses the volume, which is open for its copies' sake.
+    /// The first scrub is made without pauses, unless the meta servers give orders: nobody uses the volume.
     pub scrub_at_once: bool,
     /// Between two looks at whether commit points may be told.
     pub commit_period: Duration,
@@ -84,6 +89,8 @@ pub struct Counters {
     pub evictions: Cell<u64>,
     pub scrubbed_blocks: Cell<u64>,
     pub scrub_passes: Cell<u64>,
+    /// The index at which the current pass continues.
+    pub scrub_next: Cell<u32>,
     pub bad_blocks: Cell<u64>,
     /// Writes that wait for space right now.
     pub without_space: Cell<u64>,
@@ -112,6 +119,11 @@ pub struct Volume<R: Runtime> {
     pub ciphers: Ciphers,
     /// Replicas that are to be put elsewhere.
     pub leaving: RefCell<Leaving>,
+    /// By index.
+    pub retired: RefCell<BTreeMap<u32, Retired>>,
+    pub suspects: Suspects,
+    /// Every chunk with a quorum has been served.
+    pub is_ready: Cell<bool>,
     pub pace: Pace<R>,
     pub counters: Counters,
     sampled: Sampled,
@@ -130,6 +142,9 @@ impl<R: Runtime> Volume<R> {
             versions: Versions::new(&opened),
             ciphers: Ciphers::new(&opened),
             leaving: RefCell::default(),
+            retired: RefCell::default(),
+            suspects: Suspects::default(),
+            is_ready: Cell::new(false),
             pace: Pace::new(rt.clone()),
             counters: Counters::default(),
             sampled: Sampled::new(rt.now()),
@@ -144,7 +159,11 @@ impl<R: Runtime> Volume<R> {
         };
         for info in &volume.opened.chunks {
             volume.chunks.add(info, false, volume.versions.head());
+            volume.note_retired(info, false);
         }
+        let orders = volume.opened.versions.scrub.as_deref();
+        volume.suspects.follow(orders, &volume.chunks);
+        volume.counters.scrub_next.set(orders.map_or(0, |orders| orders.next));
         volume
     }
 

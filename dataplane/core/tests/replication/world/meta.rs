@@ -426,6 +426,7 @@ impl World {
                 config: ConfigNo::FIRST,
                 replicas: (0..3).map(place).collect(),
                 pack: None,
+                retired: Vec::new(),
             };
             chunks.entry(index).or_insert(info).clone()
         });

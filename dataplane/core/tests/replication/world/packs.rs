@@ -112,7 +112,14 @@ impl World {
         let old = self.0.volumes.borrow()[&id].chunks[&index].clone();
         let replicas = old.replicas.iter().map(|place| ReplicaPlace { replica: ReplicaId(self.next_id()), ..*place });
         let (chunk, config) = (pack.successor(), ConfigNo::FIRST_OF_SUCCESSOR);
-        let new = ChunkInfo { index, chunk, config, replicas: replicas.collect(), pack: Some(Box::new(pack)) };
+        let new = ChunkInfo {
+            index,
+            chunk,
+            config,
+            replicas: replicas.collect(),
+            pack: Some(Box::new(pack)),
+            retired: Vec::new(),
+        };
         self.0.volumes.borrow_mut().get_mut(&id).unwrap().chunks.insert(index, new);
         old.replicas.iter().for_each(|place| self.delete(old.chunk, *place));
         old.pack.iter().for_each(|pack| self.delete_fragments(pack));

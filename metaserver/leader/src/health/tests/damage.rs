@@ -3,7 +3,7 @@
 use super::*;
 use crate::limits::REPAIR_STALL;
 use crate::work::salvages::Salvages;
-use crate::work::unused_volumes::Repairs;
+use crate::work::scheduler::Scheduler;
 use levee_meta_state::{Allow, EndSalvage};
 
 impl Scene {
@@ -48,7 +48,7 @@ fn damaged_copies_are_shown_and_repaired_and_salvage_is_advised_once_they_block(
     scene.damage(2, 1);
     assert_eq!(scene.found(), [(EventKind::Volume, W::Degraded, Severity::Warning)]);
     let mut commands = Vec::new();
-    Repairs::default().tend(&scene.view(), &mut commands);
+    Scheduler::default().tend(&scene.view(), &mut commands);
     assert!(matches!(commands[..], [Command::AttachRepair(AttachRepair { volume: VolumeId(1), .. })]), "{commands:?}");
     scene.damage(3, 1);
     assert_eq!(scene.found(), [(EventKind::Volume, W::Waiting, Severity::Error)]);

@@ -3,7 +3,7 @@
 use super::*;
 use crate::limits::{MAX_PACK_PASSES, PACK_PASS_RETRY, REPAIR_SETTLED, REPAIR_STALL};
 use crate::work::packs::Sweep;
-use crate::work::unused_volumes::Repairs;
+use crate::work::scheduler::Scheduler;
 use levee_meta_state::{BeginSnapshots, EnableFeature, PackUnused, PackVolume, SetNodeSoftware};
 
 const CODE: PackCode = PackCode { data: 2, parity: 2 };
@@ -86,7 +86,7 @@ impl Scene {
     }
 
     /// One look of the leader after this time. Returns the volumes that are open afterwards.
-    fn tend(&mut self, repairs: &mut Repairs, time: Duration) -> Vec<VolumeId> {
+    fn tend(&mut self, repairs: &mut Scheduler, time: Duration) -> Vec<VolumeId> {
         self.pass(time);
         let mut commands = Vec::new();
         repairs.tend(&self.view(), &mut commands);
@@ -138,10 +138,13 @@ fn a_failed_pass_is_reported_once_and_retried_later() {
 
 #[test]
 fn passes_take_their_own_slots_and_snapshots_do_not_wait_for_them() {
-    let (mut scene, repairs) = (Scene::cold(), &mut Repairs::default());
+    let (mut scene, repairs) = (Scene::cold(), &mut Scheduler::default());
     let others: Vec<_> = (0..MAX_PACK_PASSES + 2).map(|n| scene.add_volume_to_pack(&format!("p{n}"))).collect();
     assert_eq!(scene.tend(repairs, DOWN), others[..MAX_PACK_PASSES]);
-    assert_eq!((scene.tend(repairs, DOWN).len(), repairs.free_pass_slots()), (MAX_PACK_PASSES, 0));
+    assert_eq!(
+        (scene.tend(repairs, DOWN).len(), repairs.free_slots(crate::work::needs::Need::Pass)),
+        (MAX_PACK_PASSES, 0)
+    );
 
     // A volume that was opened for another reason is not kept open for its pass.
     scene.repair();
@@ -159,7 +162,7 @@ fn passes_take_their_own_slots_and_snapshots_do_not_wait_for_them() {
 
 #[test]
 fn a_pass_that_progresses_is_not_stalled() {
-    let (mut scene, repairs) = (Scene::cold(), &mut Repairs::default());
+    let (mut scene, repairs) = (Scene::cold(), &mut Scheduler::default());
     scene.repair();
     scene.apply(PackVolume { name: "v".into() }.into());
     for _ in 0..3 {
@@ -212,5 +215,5 @@ fn a_damaged_fragment_opens_a_detached_volume_for_repair() {
     let chunk = scene.state.volume(V).unwrap().chunks[&0].pack.as_ref().unwrap().id;
     scene.beats.get_mut(&4).unwrap().damaged = vec![DamagedCopy { volume: V, chunk, disk: DiskId(4) }];
     assert!(only(&scene.surveyed("v"), W::Degraded, Severity::Warning).contains("fragments on disk 4"));
-    assert_eq!(scene.tend(&mut Repairs::default(), DOWN), [V]);
+    assert_eq!(scene.tend(&mut Scheduler::default(), DOWN), [V]);
 }

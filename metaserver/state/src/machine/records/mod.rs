@@ -1,6 +1,7 @@
 //! The records that make up the state. Their serialised form is the snapshot: fields are only added, with a serde
 //! default.
 
+pub(super) mod doubts;
 pub(super) mod encryption;
 pub(super) mod events;
 pub(super) mod history;
@@ -20,6 +21,7 @@ pub(super) mod tables;
 pub(super) mod volumes;
 
 pub use {
-    encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*, schedules::*, volumes::*,
+    doubts::*, encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*, schedules::*,
+    volumes::*,
 };
 pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, replication::*, security::*, tables::*};

@@ -1,9 +1,9 @@
 //! Storage daemons and their disks.
 
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT, ReplicaRef, Software};
-use levee_proto::{CHUNK_SIZE, ChunkId, DiskId, NodeId, ReplicaId};
+use levee_proto::{CHUNK_SIZE, ChunkId, DiskId, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// A storage daemon, as it last registered.
@@ -69,6 +69,19 @@ pub struct Disk {
     /// It leaves the cluster as soon as no chunk has a replica on it.
     #[serde(default)]
     pub removed: bool,
+    /// Those of `deletes` that must not be deleted yet: see [`crate::placement::retired`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retired: BTreeMap<ChunkId, Retired>,
+}
+
+/// A former member of the chunk at `index`, or a former fragment of its pack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retired {
+    pub replica: ReplicaId,
+    pub volume: VolumeId,
+    pub index: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fragment: Option<u8>,
 }
 
 fn full_weight() -> u32 {
@@ -116,6 +129,16 @@ impl Disk {
     /// Replicas of chunks that exist.
     pub fn live(&self) -> u64 {
         self.placed.saturating_sub(self.deletes.len() as u64)
+    }
+
+    /// The same with the retired ones, whose data may be nowhere else.
+    pub fn needed(&self) -> u64 {
+        self.live() + self.retired.len() as u64
+    }
+
+    /// The replicas that its node may delete now.
+    pub fn due_deletes(&self) -> impl Iterator<Item = ReplicaRef> + '_ {
+        self.deletes.iter().copied().filter(|replica| !self.retired.contains_key(&replica.chunk))
     }
 
     /// Whether a replica of the chunk waits here to be deleted.

@@ -2,6 +2,7 @@
 
 use crate::machine::level::Level;
 use crate::machine::ordered_table::Table;
+use crate::machine::records::doubts::Doubt;
 use crate::machine::records::encryption::ProjectKey;
 use crate::machine::records::events::{Events, Told};
 use crate::machine::records::history::Group;
@@ -102,6 +103,8 @@ pub(crate) struct Tables {
     pub meta_backup_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Replication::is_unused")]
     pub replication: Replication,
+    #[serde(default, skip_serializing_if = "Table::is_empty")]
+    pub doubts: Table<VolumeId, Doubt>,
 }
 
 /// The largest id of each kind that was ever given out.

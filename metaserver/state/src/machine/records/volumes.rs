@@ -1,5 +1,6 @@
 //! Volumes and their chunks.
 
+use super::doubts::ScrubPosition;
 use super::iscsi::IscsiAccess;
 use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
@@ -104,6 +105,8 @@ pub struct Volume {
     /// Present while it is shared, or has an initiator: see [`crate::volumes::initiators`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iscsi: Option<Box<IscsiAccess>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scrub: Option<Box<ScrubPosition>>,
 }
 
 /// An unfinished change of a volume's class or copies.
@@ -202,6 +205,7 @@ impl Volume {
             storage_change: None,
             replication: None,
             iscsi: None,
+            scrub: None,
         }
     }
 
@@ -417,7 +421,7 @@ pub struct Chunk {
 impl Chunk {
     pub fn info(&self, index: u32) -> ChunkInfo {
         let (replicas, pack) = (self.replicas.clone(), self.pack.clone());
-        ChunkInfo { index, chunk: self.id, config: self.config, replicas, pack }
+        ChunkInfo { index, chunk: self.id, config: self.config, replicas, pack, retired: Vec::new() }
     }
 
     /// Its replicas, and the fragments of its pack.

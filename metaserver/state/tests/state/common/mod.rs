@@ -194,3 +194,15 @@ pub fn golden() -> State {
     sealed(&mut state, "golden", opened.epoch, 1).unwrap();
     state
 }
+
+pub fn needs_repair(state: &State, id: VolumeId) -> bool {
+    state.needs_repair(state.volume(id).unwrap(), |_| true)
+}
+
+pub fn enable_findings(state: &mut State) {
+    for node in everyone(state) {
+        let (incarnation, software) = (state.node(node).unwrap().incarnation, Software::current());
+        state.apply(&levee_meta_state::SetNodeSoftware { node, incarnation, software }).unwrap();
+    }
+    state.apply(&levee_meta_state::EnableFeature { feature: FEATURE_FINDINGS.into() }).unwrap();
+}

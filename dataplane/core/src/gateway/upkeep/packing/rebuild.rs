@@ -51,7 +51,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             let watches = &mut self.watches.borrow_mut();
             let repair = &mut watches.of(chunk.index).repair;
             match first {
-                Some((need, _)) if repair.retry_at <= self.volume.rt.now() => {
+                Some((need, _)) if repair.retry_at <= self.volume.rt.now() || pack.is_retry_due.get() => {
                     due.push(((need > Need::Replace, pack.sound_fragments(), repair.retry_at), need, chunk));
                 }
                 Some(_) => {}
@@ -87,6 +87,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             return;
         };
         let (rt, class, mut outcomes) = (&self.volume.rt, self.class_of(chunk, orders), vec![]);
+        if pack.is_retry_due.take() {
+            pack.has_holes.set(false);
+        }
         let may_move = rt.now() >= self.moves_refused.get();
         for (need, number) in self.needs(pack, class) {
             let outcome = match pack.fragment(number).filter(|_| need == Need::Rewrite) {
@@ -106,6 +109,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 None => continue,
             };
             if let Err(why) = &outcome {
+                pack.has_holes.set(pack.has_holes.get() || matches!(why, Skipped::Failed(_)));
                 debug!(volume = %self.volume.name(), pack = %pack.id, "fragment {number}, {need:?}: {why:?}");
             }
             if need != Need::Rewrite && matches!(outcome, Err(Skipped::Refused(_))) {
@@ -160,7 +164,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         pack.is_moving.set(true);
         let changed =
             self.peers.change_pack(PackStep::CommitMove { index: chunk.index, replica: new.replica }, check).await;
-        let info = found(&changed.ok_or(Skipped::Busy)?);
+        let changed = changed.ok_or(Skipped::Busy)?;
+        changed.chunk.iter().for_each(|info| self.volume.note_retired(info, true));
+        let info = found(&changed);
         pack.is_moving.set(false);
         pack.moved(&*info.filter(|info| info.fragments.contains(new)).ok_or(Skipped::Busy)?, new.number);
         crate::reached!("fragment moved");

@@ -1,0 +1,175 @@
+//! Heals damaged chunks from their retired replicas, and releases those that are no longer needed.
+//!
+//! Invariants:
+//! - A retired copy has missed writes, so its data is used only for an entry that a member lists with the same seq and
+//!   checksum.
+//! - Nothing is released while the chunk has unreadable blocks, or may have some that only an earlier gateway knew of.
+
+use super::scrub::{Scrub, Scrubbed};
+use crate::gateway::chunk::{Chunk, Pack, Slot};
+use crate::gateway::cluster::Cluster;
+use crate::gateway::io::Reader;
+use crate::gateway::peers::{PeerError, Peers};
+use crate::gateway::volume::{Invalid, Retired, Volume};
+use crate::ports::Runtime;
+use levee_proto::api::{FragmentInfo, MAX_COPIES, ReplicaChange, ReplicaPlace, RetiredReplica};
+use levee_proto::wire::Scope;
+use levee_proto::{ReplicaId, Version};
+use std::rc::Rc;
+use std::time::Duration;
+use tracing::info;
+
+const POLL: Duration = Duration::from_millis(500);
+/// Chunks in one request.
+const BATCH: usize = 64;
+
+pub struct RetiredReplicas<R: Runtime, C: Cluster> {
+    pub volume: Rc<Volume<R>>,
+    pub peers: Rc<Peers<R, C>>,
+    pub reader: Rc<Reader<R, C>>,
+    pub scrub: Rc<Scrub<R, C>>,
+}
+
+impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
+    /// Runs for as long as the gateway does.
+    pub async fn run(&self) {
+        while !self.volume.is_stopped() {
+            let (changed, all) = (self.volume.changed.listen(), self.volume.with_retired());
+            let (damaged, intact): (Vec<_>, Vec<_>) = all.iter().partition(|(chunk, _)| chunk.has_damage());
+            let needed = damaged.iter().flat_map(|(_, retired)| &retired.replicas);
+            self.volume.chunks.consulted.replace(needed.map(|it| it.place.disk).collect());
+            if all.is_empty() {
+                changed.await;
+                continue;
+            }
+            for (chunk, retired) in damaged.into_iter().filter(|_| !self.volume.is_stopped()) {
+                self.heal(chunk, retired).await;
+            }
+            for batch in intact.chunks(BATCH) {
+                self.release(batch).await;
+            }
+            self.volume.pause(POLL).await;
+        }
+    }
+
+    async fn heal(&self, chunk: &Rc<Chunk>, retired: &Retired) {
+        let mut reachable = retired.replicas.clone();
+        reachable.retain(|it| self.peers.session(it.place).is_up());
+        chunk.pack.iter().for_each(|pack| self.offer_fragments(pack, &reachable));
+        let sessions = reachable.iter().map(|it| (it.place.disk, self.peers.session(it.place).generation.get()));
+        let (entries, mut is_exhausted) = (chunk.unreadable_entries(), true);
+        let attempt = Some((sessions.collect(), entries.len()));
+        if attempt == retired.exhausted {
+            return;
+        }
+        self.update(chunk, |retired| retired.exhausted = None);
+        let copies: Vec<_> = reachable.iter().filter(|it| it.fragment.is_none()).map(|it| it.place).collect();
+        for (block, version) in entries.into_iter().filter(|_| !copies.is_empty()) {
+            // A replica must not get two repairs of a block at once.
+            let is_free = |slot: &Slot| chunk.look(*slot, |m| m.is_source()) && chunk.begin_step(*slot);
+            let Some(slot) = chunk.bad_holders(block, version).into_iter().find(is_free) else { return };
+            let restored = self.restore(chunk, slot, (block, version), &copies).await;
+            chunk.end_step(slot);
+            is_exhausted &= restored == Ok(false);
+            if restored == Ok(true) {
+                info!(volume = %self.volume.name(), chunk = %chunk.id, block, "restored from a retired copy");
+                self.reader.retry_bad(chunk, block, version).await;
+                self.reader.heal_bad(chunk);
+            }
+        }
+        self.update(chunk, |retired| retired.exhausted = attempt.filter(|_| is_exhausted));
+    }
+
+    /// Fragments never change, so reads and repairs can use retired ones like the others.
+    fn offer_fragments(&self, pack: &Pack, reachable: &[RetiredReplica]) {
+        let fragment = |it: &RetiredReplica| {
+            let ReplicaPlace { replica, node, disk } = it.place;
+            Some(FragmentInfo { replica, node, disk, ..pack.fragment(it.fragment?)? })
+        };
+        let before = pack.retired.replace(reachable.iter().filter_map(fragment).collect());
+        if pack.retired.borrow().iter().any(|fragment| !before.contains(fragment)) {
+            pack.is_retry_due.set(true);
+            self.volume.changed.notify();
+        }
+    }
+
+    /// Returns whether a retired copy had the member's entry.
+    async fn restore(
+        &self,
+        chunk: &Chunk,
+        slot: Slot,
+        (block, version): (u32, Version),
+        copies: &[ReplicaPlace],
+    ) -> Result<bool, PeerError> {
+        let listed = self.peers.list_block(chunk, slot, block).await?;
+        let Some(entry) = listed.into_iter().find(|entry| entry.version == version) else { return Ok(false) };
+        for place in copies {
+            if let Some(data) = self.peers.read_retired(chunk, *place, entry).await? {
+                return self.peers.repair(chunk, slot, Scope::Named, vec![entry], data).await.map(|()| true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn release(&self, batch: &[&(Rc<Chunk>, Retired)]) {
+        let mut checked = Vec::new();
+        for (chunk, retired) in batch {
+            if !self.unneeded(chunk, retired).is_empty() && self.check(chunk, retired).await {
+                checked.push((chunk, retired));
+            }
+        }
+        let change = |(chunk, retired): (&Rc<Chunk>, &Retired)| ReplicaChange {
+            index: chunk.index,
+            config: chunk.config(),
+            remove: self.unneeded(chunk, retired),
+            add: 0,
+        };
+        let changes: Vec<_> = checked.into_iter().map(change).filter(|change| !change.remove.is_empty()).collect();
+        if changes.is_empty() {
+            return;
+        }
+        let waiting = "old copies wait for the meta server";
+        let Some(response) = self.peers.change(&changes, waiting, |_| Ok::<_, Invalid>(())).await else { return };
+        let mut all = self.volume.retired.borrow_mut();
+        for info in &response.chunks {
+            // The response may predate a change that has retired further ones.
+            let was_named =
+                |it: &RetiredReplica| changes.iter().any(|change| change.remove.contains(&it.place.replica));
+            if let Some(retired) = all.get_mut(&info.index) {
+                retired.replicas.retain(|it| !was_named(it) || info.retired.contains(it));
+            }
+        }
+    }
+
+    /// All of them once the chunk is complete. Before that, those on disks that a refused replacement could use.
+    fn unneeded(&self, chunk: &Chunk, retired: &Retired) -> Vec<ReplicaId> {
+        let leaving = self.volume.leaving.borrow();
+        let are_filled = chunk.look_at_all(|m| m.is_good() || leaving.is_dead(&m.place)).iter().all(|is| *is)
+            && chunk.pack.iter().flat_map(|pack| pack.away()).all(|fragment| leaving.is_dead(&fragment.place()));
+        if !chunk.is_served() || chunk.has_damage() || !are_filled {
+            return Vec::new();
+        }
+        let is_refused = chunk.refused_at.get().is_some() || self.volume.counters.pack_problem.borrow().is_some();
+        let is_complete = !self.volume.is_short(chunk);
+        let unneeded =
+            retired.replicas.iter().filter(|it| is_complete || is_refused && leaving.is_in_service(&it.place));
+        unneeded.map(|it| it.place.replica).take(MAX_COPIES.into()).collect()
+    }
+
+    /// Whether the remaining copies are known to be readable. Scrubs them if necessary.
+    async fn check(&self, chunk: &Rc<Chunk>, retired: &Retired) -> bool {
+        if retired.is_checked && !self.volume.is_short(chunk) && !self.volume.is_damaged(chunk) {
+            return true;
+        }
+        let absent = chunk.copies() - chunk.current_members() + chunk.pack.as_ref().map_or(0, |pack| pack.away().len());
+        let mut found = Scrubbed::default();
+        let is_done = self.scrub.scrub_chunk(chunk, &mut found).await.is_ok();
+        is_done && found.bad == 0 && found.skipped <= absent as u64
+    }
+
+    fn update(&self, chunk: &Chunk, change: impl FnOnce(&mut Retired)) {
+        if let Some(retired) = self.volume.retired.borrow_mut().get_mut(&chunk.index) {
+            change(retired);
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Keeps the [`Census`] up to date, a bounded part at a time.
+
+use super::view::View;
+use super::words::is_reachable;
+use crate::Moment;
+use crate::limits::{CONFIRM_WAIT, REPAIR_SCAN, URGENT_SCAN};
+use crate::observed::census::{Census, Counted, DiskSets, Shortfall};
+use crate::observed::reports::Observed;
+use crate::policy::Policy;
+use levee_meta_state::{Chunk, Spread, State, Volume};
+use levee_proto::api::{DiskState, PackInfo, ReplicaPlace};
+use levee_proto::{DiskId, VolumeId};
+use std::collections::BTreeSet;
+
+/// To be called at each tick, and before health is shown to someone who may act on it.
+pub fn count_copies(state: &State, observed: &mut Observed, policy: Policy, now: Moment, now_ms: u64) {
+    let mut census = std::mem::take(&mut observed.census);
+    let view = View::new(state, observed, policy, now, now_ms);
+    note_doubts(&view, &mut census);
+    let disks = disk_sets(&view);
+    if disks != census.disks || census.changes == 0 {
+        (census.disks, census.changes, census.uncounted) = (disks, census.changes + 1, state.counts()[2]);
+    }
+    sweep(&view, &mut census);
+    observed.census = census;
+}
+
+/// A volume is in doubt for a moment whenever it is attached or detached. That is no news if it was complete before.
+fn note_doubts(view: &View<'_>, census: &mut Census) {
+    let first = |id| {
+        let has_run = view.state.doubt_of(id).is_some_and(|doubt| doubt.gateway.is_some() || doubt.is_final);
+        if census.changes > 0 && has_run { view.now + CONFIRM_WAIT } else { view.now }
+    };
+    let doubtful = view.state.doubted_volumes().filter_map(|id| match view.flaws(id) {
+        flaws if flaws.degraded_chunks > 0 || !flaws.damaged.is_empty() => Some((id, view.now)),
+        _ => view.lacks_proof(id).then(|| (id, census.doubtful.get(&id).copied().unwrap_or_else(|| first(id)))),
+    });
+    census.doubtful = doubtful.collect();
+}
+
+fn disk_sets(view: &View<'_>) -> DiskSets {
+    let mut sets = DiskSets::default();
+    for (id, disk) in view.state.disks() {
+        let (is_reachable, is_alive) = (is_reachable(view, id, disk), disk.death.is_none());
+        sets.reachable.extend(is_reachable.then_some(id));
+        sets.good.extend((is_reachable && is_alive).then_some(id));
+        sets.excused.extend((!is_reachable && is_alive && view.is_maintained(disk.node)).then_some(id));
+        sets.leaving.extend((disk.state() != DiskState::InService).then_some(id));
+    }
+    sets
+}
+
+fn sweep(view: &View<'_>, census: &mut Census) {
+    let (state, spread) = (view.state, Spread::of(view.state));
+    census.volumes.retain(|id, _| state.volume(*id).is_some());
+    // A repair that has ended must not be started again for what it has done.
+    let closed: Vec<(VolumeId, &Volume)> = (census.volumes.iter())
+        .filter_map(|(id, counted)| Some((*id, state.volume(*id).filter(|it| Some(it.epoch) != counted.closed_at)?)))
+        .filter(|(_, volume)| volume.attachment.is_none())
+        .collect();
+    closed.into_iter().for_each(|(id, volume)| recount(view, &spread, census, id, volume));
+
+    let (start, mut budget) = (census.cursor, if census.uncounted > 0 { URGENT_SCAN } else { REPAIR_SCAN });
+    let earlier = state.volumes_above(VolumeId(0)).take_while(|(id, _)| *id <= start);
+    for (id, volume) in state.volumes_above(start).chain(earlier) {
+        if budget == 0 {
+            return;
+        }
+        recount(view, &spread, census, id, volume);
+        budget = budget.saturating_sub(1 + volume.chunks.len());
+        (census.cursor, census.uncounted) = (id, census.uncounted.saturating_sub(1));
+    }
+    census.uncounted = 0;
+}
+
+fn recount(view: &View<'_>, spread: &Spread<'_>, census: &mut Census, id: VolumeId, volume: &Volume) {
+    let (state, disks, behind) = (view.state, &census.disks, &view.flaws(id).behind);
+    let mut counter = Counter { state, disks, behind, found: Shortfall::default() };
+    let lacks_quorum = |chunk: &Chunk| volume.lacks_quorum(chunk, |place| !disks.reachable.contains(&place.disk));
+    let has_node = |chunk: &Chunk| {
+        chunk.replicas.len() > usize::from(volume.copies)
+            || spread.has_free_node(chunk.replicas.iter().copied(), volume.class)
+    };
+    for chunk in volume.chunks.values() {
+        let lacks_copies = counter.count(chunk.replicas.iter().copied(), volume.copies, 1) < usize::from(volume.copies);
+        let lacks_fragments = chunk.pack.as_ref().is_some_and(|pack| counter.count_pack(pack));
+        let found = &mut counter.found;
+        found.degraded += u32::from(lacks_copies || lacks_fragments);
+        found.crowded += u32::from(spread.is_crowded(volume, chunk));
+        found.lacks_nodes |= chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) && !has_node(chunk);
+        if lacks_copies && lacks_quorum(chunk) {
+            found.waiting += 1;
+            found.stranded += u32::from(volume.lacks_quorum(chunk, |place| state.is_on_dead_disk(place)));
+        }
+    }
+    let is_unused = volume.user().is_none();
+    let shortfall = Shortfall {
+        needs_gateway: is_unused && state.needs_repair(volume, |chunk| has_node(chunk) && !lacks_quorum(chunk)),
+        is_scrub_due: is_unused && volume.is_scrub_due(view.now_ms),
+        ..counter.found
+    };
+    if shortfall == Shortfall::default() {
+        census.volumes.remove(&id);
+    } else {
+        census
+            .volumes
+            .insert(id, Counted { closed_at: volume.attachment.is_none().then_some(volume.epoch), shortfall });
+    }
+}
+
+struct Counter<'a> {
+    state: &'a State,
+    disks: &'a DiskSets,
+    /// The record does not say which of the volume's copies there are incomplete, so it only affects the priority.
+    behind: &'a BTreeSet<DiskId>,
+    found: Shortfall,
+}
+
+impl Counter<'_> {
+    /// Returns how many of the places are good. `needed` of them can give the data.
+    fn count(&mut self, places: impl Iterator<Item = ReplicaPlace>, wanted: u8, needed: u8) -> usize {
+        let (mut good, mut complete, mut excused) = (0, 0_usize, 0);
+        for ReplicaPlace { disk, .. } in places {
+            let is_good = self.disks.good.contains(&disk);
+            good += usize::from(is_good);
+            complete += usize::from(is_good && !self.behind.contains(&disk));
+            excused += usize::from(self.disks.excused.contains(&disk));
+        }
+        if complete < usize::from(wanted) {
+            let spare = complete.saturating_sub(needed.into());
+            self.found.spare = Some(self.found.spare.map_or(spare, |least| least.min(spare)));
+        }
+        self.found.is_unexpected |= complete + excused < usize::from(wanted);
+        good
+    }
+
+    /// Returns whether it lacks fragments.
+    fn count_pack(&mut self, pack: &PackInfo) -> bool {
+        let (places, width) = (pack.fragments.iter().map(|fragment| fragment.place()), pack.code.width());
+        if places.clone().any(|place| self.disks.leaving.contains(&place.disk)) {
+            self.found.widest_leaving = self.found.widest_leaving.max(width);
+        }
+        let good = self.count(places, width, pack.code.data);
+        if good < usize::from(width) {
+            self.found.packs.packs += 1;
+            self.found.packs.unreadable += u32::from(good < usize::from(pack.code.data));
+            self.found.packs.lost += u32::from(self.state.is_pack_lost(pack));
+        }
+        good < usize::from(width)
+    }
+}

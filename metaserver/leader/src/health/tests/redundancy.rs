@@ -1,0 +1,209 @@
+//! The record of findings, what is derived from it, and the order of repairs.
+
+use super::*;
+use crate::limits::{CONFIRM_WAIT, MAX_REPAIRS, REPAIR_REST, REPAIR_SCAN, REPAIR_SETTLED, REPAIR_STALL};
+use crate::work::scheduler::Scheduler;
+use levee_meta_state::limits::SCRUB_PERIOD_MS;
+use levee_meta_state::{EnableFeature, RecordFindings, SetNodeSoftware};
+
+const V: VolumeId = VolumeId(1);
+const TICK: Duration = Duration::from_secs(1);
+const UNCONFIRMED: (EventKind, W, Severity) = (EventKind::Repair, W::Unknown, Severity::Warning);
+
+impl Scene {
+    fn recording() -> Scene {
+        let mut scene = Scene::well();
+        scene.enable_findings();
+        scene
+    }
+
+    fn enable_findings(&mut self) {
+        for node in 1..=3 {
+            let (incarnation, software) = (Uuid::from_u128(node.into()), Software::current());
+            self.apply(SetNodeSoftware { node: NodeId(node), incarnation, software }.into());
+        }
+        self.apply(EnableFeature { feature: FEATURE_FINDINGS.into() }.into());
+    }
+
+    fn findings(&self, volume: VolumeId, flaws: Flaws) -> Findings {
+        Findings { volume, epoch: self.state.volume(volume).unwrap().epoch, flaws, ..Findings::default() }
+    }
+
+    fn close(&mut self, findings: Findings) {
+        self.apply(Detach { name: self.state.volume(findings.volume).unwrap().name.clone() }.into());
+        self.apply(RecordFindings { findings: vec![(NodeId(1), findings)], is_final: true }.into());
+    }
+
+    /// A detached volume with one chunk, whose copies on these disks are incomplete.
+    fn add_incomplete(&mut self, disks: &[u32]) -> VolumeId {
+        let (name, alive) = (format!("w{}", self.state.counts()[2]), BTreeSet::from_iter(self.state.node_ids()));
+        let (size, options) = (4096, Default::default());
+        self.apply(CreateVolume { name: name.clone(), size, copies: 3, min_copies: 2, class: None, options }.into());
+        let attach = Attach { name: name.clone(), node: Some("n1".into()), alive: alive.clone() };
+        let attachment = self.state.apply(&attach).unwrap().attachment.unwrap().attachment;
+        let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
+        let opened = self.state.apply(&OnVolume { name: name.clone(), request }).unwrap();
+        let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
+        self.apply(Placing { name, request, alive, full: BTreeSet::new(), space: None }.into());
+        self.close(self.findings(opened.id, behind(disks)));
+        opened.id
+    }
+
+    /// One tick after this time. Returns the volumes that it opens.
+    fn schedule(&mut self, scheduler: &mut Scheduler, time: Duration) -> Vec<VolumeId> {
+        self.pass(time);
+        let mut commands = Vec::new();
+        scheduler.tend(&self.view(), &mut commands);
+        commands.iter().for_each(|command| drop(self.apply(command.clone())));
+        commands
+            .iter()
+            .filter_map(|it| if let Command::AttachRepair(it) = it { Some(it.volume) } else { None })
+            .collect()
+    }
+}
+
+fn behind(disks: &[u32]) -> Flaws {
+    Flaws { degraded_chunks: 1, behind: disks.iter().copied().map(DiskId).collect(), ..Flaws::default() }
+}
+
+#[test]
+fn a_clean_detach_needs_no_check_and_one_without_findings_does() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    scene.close(scene.findings(V, Flaws::default()));
+    assert_eq!((scene.schedule(scheduler, CONFIRM_WAIT * 2), scene.found()), (vec![], vec![]));
+    scene.serve();
+    scene.apply(Detach { name: "v".into() }.into());
+    assert_eq!((scene.schedule(scheduler, TICK), scene.found()), (vec![], vec![]), "they may still come");
+    assert_eq!(scene.schedule(scheduler, CONFIRM_WAIT), [V]);
+    assert!(scene.found().contains(&UNCONFIRMED));
+}
+
+#[test]
+fn an_upgrade_puts_detached_volumes_in_doubt_and_a_new_leader_knows_it() {
+    let mut scene = Scene::well();
+    scene.apply(Detach { name: "v".into() }.into());
+    scene.enable_findings();
+    scene.pass(TICK);
+    assert_eq!(scene.found(), [UNCONFIRMED]);
+    scene.observed = Observed::new(2, scene.now, DOWN);
+    scene.pass(TICK);
+    assert_eq!(scene.found(), [UNCONFIRMED]);
+}
+
+#[test]
+fn only_the_newest_gateway_ends_a_doubt_and_only_damage_that_it_was_told_of() {
+    let mut scene = Scene::recording();
+    let late = scene.findings(V, Flaws { damaged: vec![ChunkRange::of(0)], ..Flaws::default() });
+    scene.apply(Detach { name: "v".into() }.into());
+    scene.serve();
+    let clean = scene.findings(V, Flaws::default());
+    scene.apply(RecordFindings { findings: vec![(NodeId(2), clean.clone())], is_final: true }.into());
+    assert!(scene.state.doubt_of(V).is_some());
+    scene.close(late);
+    scene.close(clean);
+    assert_eq!(scene.view().redundancy(V).damaged_chunks, 1);
+
+    scene.serve();
+    let orders = scene.state.volume_versions("v").unwrap().scrub.unwrap();
+    assert_eq!(orders.damaged, [ChunkRange::of(0)]);
+    scene.close(Findings { serial: orders.serial, ..scene.findings(V, Flaws::default()) });
+    assert_eq!(scene.state.doubt_of(V), None);
+}
+
+#[test]
+fn a_copy_catches_up_as_soon_as_its_node_is_back_even_during_maintenance() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    scene.apply(StartMaintenance { node: None, seconds: 86_400, reason: None }.into());
+    scene.beats.remove(&3);
+    scene.close(scene.findings(V, behind(&[3])));
+    assert_eq!(scene.schedule(scheduler, DOWN * 2), []);
+    assert!(health(&scene.view(), &scene.members).healthy);
+    scene.beats.insert(3, beat(3));
+    assert_eq!(scene.schedule(scheduler, TICK), [V]);
+    assert!(scene.found().contains(&(EventKind::Repair, W::Degraded, Severity::Warning)));
+}
+
+#[test]
+fn the_fewest_copies_go_first_and_stalled_repairs_last() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    let ids: Vec<_> = (0..=MAX_REPAIRS).map(|_| scene.add_incomplete(&[3])).collect();
+    assert_eq!(scene.schedule(scheduler, TICK), ids[..MAX_REPAIRS]);
+    assert_eq!(scene.schedule(scheduler, TICK), []);
+    let urgent = scene.add_incomplete(&[2, 3]);
+    assert_eq!(scene.schedule(scheduler, TICK), [urgent], "it takes a slot from another");
+    scene.schedule(scheduler, TICK);
+
+    assert_eq!((scene.schedule(scheduler, REPAIR_STALL), scene.state.repairs().count()), (vec![], 0));
+    assert_eq!(scene.schedule(scheduler, TICK), [ids[MAX_REPAIRS]], "the others rest");
+    assert_eq!(scene.schedule(scheduler, REPAIR_REST), [ids[0], ids[1], urgent]);
+}
+
+#[test]
+fn a_repair_without_a_free_node_takes_no_slot_and_is_not_said_to_run() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    scene.close(scene.findings(V, Flaws::default()));
+    scene.set_disk(3, DiskState::Dead);
+    assert_eq!(scene.schedule(scheduler, TICK), []);
+    let said = format!("{:?}", derive(&scene.view(), &scene.members));
+    assert!(said.contains("cannot be re-replicated") && !said.contains("being"), "{said}");
+}
+
+#[test]
+fn a_scrub_continues_where_it_stopped_and_is_due_again_after_a_period() {
+    let mut scene = Scene::recording();
+    scene.close(Findings { scrub_next: 3, ..scene.findings(V, Flaws::default()) });
+    let opens = |scene: &mut Scene, now_ms| {
+        let mut commands = Vec::new();
+        count_copies(&scene.state, &mut scene.observed, POLICY, scene.now, now_ms);
+        Scheduler::default().tend(&View::new(&scene.state, &scene.observed, POLICY, scene.now, now_ms), &mut commands);
+        commands.len()
+    };
+    assert_eq!([SCRUB_PERIOD_MS - 1, SCRUB_PERIOD_MS].map(|now_ms| opens(&mut scene, now_ms)), [0, 1]);
+    scene.state.set_clock(SCRUB_PERIOD_MS);
+    scene.repair();
+    let orders = scene.state.volume_versions("v").unwrap().scrub.unwrap();
+    assert_eq!((orders.next, orders.idle_ms, orders.at_once), (3, SCRUB_PERIOD_MS, true));
+
+    scene.close(Findings { scrub_passes: 1, ..scene.findings(V, Flaws::default()) });
+    let volume = scene.state.volume(V).unwrap();
+    assert_eq!([1, 0].map(|early| volume.is_scrub_due(2 * SCRUB_PERIOD_MS - early)), [false, true]);
+}
+
+#[test]
+fn an_idle_volume_is_closed() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    scene.repair();
+    for (time, open) in [(TICK, 1), (REPAIR_SETTLED, 0)] {
+        assert_eq!((scene.schedule(scheduler, time), scene.state.repairs().count()), (vec![], open));
+    }
+}
+
+#[test]
+fn a_sweep_is_bounded_and_goes_on_where_it_stopped() {
+    let mut scene = Scene::well();
+    for n in 0..REPAIR_SCAN + 9 {
+        let (name, options) = (format!("w{n}"), Default::default());
+        scene.apply(CreateVolume { name, size: 4096, copies: 1, min_copies: 1, class: None, options }.into());
+    }
+    for cursor in [REPAIR_SCAN + 1, REPAIR_SCAN - 10] {
+        count_copies(&scene.state, &mut scene.observed, POLICY, scene.now, NOW_MS);
+        assert_eq!(scene.observed.census.cursor, VolumeId(cursor as u64));
+    }
+}
+
+#[test]
+fn the_last_report_of_a_node_that_is_down_is_not_current() {
+    let mut scene = Scene::recording();
+    scene.report().load.load.writes = 100;
+    scene.pass(TICK);
+    scene.beats.remove(&1);
+    scene.pass(DOWN * 3);
+    let mut volume = scene.state.volume_named("v").unwrap();
+    scene.view().fill_volume(&mut volume);
+    let report = volume.attachment.unwrap().report.unwrap();
+    assert_eq!(
+        (report.outdated, report.healthy_chunks, report.degraded_chunks, report.load.load.writes),
+        (true, 0, 1, 0)
+    );
+    assert!(volume.redundancy.unwrap().unconfirmed && scene.view().reports().next().is_none());
+}

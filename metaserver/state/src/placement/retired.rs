@@ -1,0 +1,68 @@
+//! Replicas that were replaced while their disks were dead.
+//!
+//! Such a disk may return, and then has blocks that the repair could not read elsewhere. So its replicas are *retired*:
+//! they are on its delete list, but its node is not told. They count for no quorum.
+//!
+//! Invariant: a retired replica is deleted only when the gateway releases it, its chunk or pack is gone, or an operator
+//! removes its disk by force.
+
+use crate::machine::{Chunk, Retired, State};
+use levee_probe::mutant;
+use levee_proto::api::{ReplicaChange, ReplicaPlace};
+use levee_proto::{ChunkId, DiskId, VolumeId};
+use std::collections::BTreeSet;
+
+impl State {
+    /// To be called just before a replaced replica is put on its delete list. `at`: its volume and index.
+    pub(crate) fn retire(&mut self, chunk: ChunkId, place: ReplicaPlace, at: (VolumeId, u32), fragment: Option<u8>) {
+        let is_off = match fragment {
+            Some(_) => mutant!("a replaced fragment is deleted at once"),
+            None => mutant!("a replaced copy is deleted at once"),
+        };
+        if self.records_findings()
+            && !is_off
+            && let Some(disk) = self.tables.disks.get_mut(&place.disk).filter(|it| it.death.is_some() && !it.removed)
+        {
+            disk.retired.insert(chunk, Retired { replica: place.replica, volume: at.0, index: at.1, fragment });
+        }
+    }
+
+    /// What a change releases. The repetition of the change that has retired a replica has an older config number.
+    pub(crate) fn released_by(&self, chunk: &Chunk, change: &ReplicaChange) -> Vec<(DiskId, ChunkId)> {
+        let named = self.retired_of(chunk).filter(|(_, retired)| change.remove.contains(&retired.place.replica));
+        named.filter(|_| change.config == chunk.config).map(|(id, retired)| (retired.place.disk, id)).collect()
+    }
+
+    /// For a salvage: makes a retired copy whose disk has returned a member again. The source of its replacement may
+    /// have died before that was filled.
+    pub(crate) fn reinstate_retired(&mut self, chunk: &mut Chunk) {
+        let copies = self.retired_of(chunk).filter(|(id, _)| *id == chunk.id).map(|(_, retired)| retired.place);
+        let oldest = copies.filter(|place| !self.is_on_dead_disk(place)).min_by_key(|place| place.replica);
+        let Some((place, config)) = oldest.zip(chunk.config.next()) else { return };
+        self.forget_earlier_deletes(place.disk, chunk.id);
+        self.count_placed(std::iter::once((chunk.id, place)));
+        chunk.replicas.push(place);
+        chunk.config = config;
+    }
+
+    /// Lets the nodes delete these replicas, if they are retired.
+    pub(crate) fn release_retired(&mut self, replicas: impl IntoIterator<Item = (DiskId, ChunkId)>) {
+        let mut disks = BTreeSet::new();
+        for (id, chunk) in replicas {
+            if self.tables.disks.get_mut(&id).is_some_and(|disk| disk.retired.remove(&chunk).is_some()) {
+                disks.insert(id);
+            }
+        }
+        disks.iter().for_each(|id| self.touch(self.tables.disks[id].node));
+        self.refresh_evacuation(disks);
+    }
+
+    /// Releases the retired replicas of those chunks and packs that no longer exist.
+    pub(crate) fn release_orphans(&mut self, chunks: impl Iterator<Item = ChunkId>) {
+        let pairs = chunks.flat_map(|chunk| self.index.retiring.iter().map(move |disk| (*disk, chunk)));
+        let is_orphan = |(disk, chunk): &(DiskId, ChunkId)| {
+            self.tables.disks[disk].retired.get(chunk).is_some_and(|retired| !self.is_in_use(*chunk, retired))
+        };
+        self.release_retired(pairs.filter(is_orphan).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,85 @@
+//! What the cluster knows about the copies of volumes that nobody uses, and what it does about them.
+
+use crate::bit_rot::flip_bits;
+use crate::cluster::Cluster;
+use crate::repair::disk_of;
+use crate::snapshots::with_guest;
+use levee_harness::guest::{Guest, REQUEST};
+
+const LEN: u64 = 2 << 20;
+
+fn start(options: &[&str]) -> Cluster {
+    let cluster = Cluster::start(&[&["--disk-size", "512M"], options].concat());
+    cluster
+        .until("the feature", |c| c.ok(&["meta", "list"])["features"].to_string().contains("findings").then_some(()));
+    cluster.create("vol", &["--size", "4M"]);
+    cluster
+}
+
+fn until_well(cluster: &Cluster) {
+    cluster.until("all is well", |c| c.careful(&["doctor"]).stdout.contains("All is well").then_some(()));
+}
+
+fn until_said(cluster: &Cluster, words: &str) -> String {
+    cluster.until(words, |c| Some(c.doctor().stdout).filter(|said| said.contains(words)))
+}
+
+/// The first blocks are then no longer in the last batch of a log, where damage looks like a torn write.
+fn fill(cluster: &Cluster, guest: &mut Guest) {
+    guest.write(0, LEN);
+    cluster.verify_equal("vol");
+    guest.write(LEN, REQUEST as u64);
+    cluster.verify_equal("vol");
+}
+
+#[test]
+fn a_detached_volume_catches_up_before_all_is_well() {
+    let cluster = start(&[]);
+    cluster.kill("node-3");
+    with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
+    cluster.until("the count", |c| (c.status()["repair"]["degraded_chunks"] == 4).then_some(()));
+    cluster.kill_all();
+    cluster.up();
+    until_well(&cluster);
+    assert!(disk_of(&cluster, "node-3")["used"].as_u64().unwrap() >= LEN);
+}
+
+#[test]
+fn a_block_returns_with_the_copy_that_was_replaced() {
+    let cluster = start(&["--repair-after", "5"]);
+    cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
+    let spare = disk_of(&cluster, "node-3")["id"].to_string();
+    cluster.ok(&["disk", "drain", &spare]);
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    fill(&cluster, &mut guest);
+    cluster.ok(&["disk", "undrain", &spare]);
+    flip_bits(&cluster.disk("node-1"), [10].into_iter());
+    cluster.kill("node-2");
+    until_said(&cluster, "of node-2 may still have it");
+    guest.close();
+    cluster.detach("vol");
+    cluster.until("the record", |c| (c.volume("vol")["redundancy"]["lost"] == true).then_some(()));
+    let old = disk_of(&cluster, "node-2")["id"].to_string();
+    assert!(cluster.refused(&["disk", "remove", &old], 1).contains("--force"));
+
+    cluster.up();
+    until_well(&cluster);
+    cluster.verify_equal("vol");
+    cluster.until("the old copy is released", |c| (disk_of(c, "node-2")["replicas"] == 0).then_some(()));
+}
+
+#[test]
+fn damage_that_a_clone_finds_in_its_detached_parent_is_repaired() {
+    let cluster = start(&[]);
+    with_guest(&cluster, "vol", "node-1", |guest| fill(&cluster, guest));
+    cluster.ok(&["snapshot", "create", "vol@base"]);
+    cluster.ok(&["volume", "create", "clone", "--from", "vol@base"]);
+    let idle =
+        |c: &Cluster| Some(c.volume("vol")).filter(|it| it["attachment"].is_null()).map(|it| it["epoch"].clone());
+    let before = cluster.until("the parent is closed", idle);
+    flip_bits(&cluster.disk("node-1"), [10].into_iter());
+    with_guest(&cluster, "clone", "node-1", |guest| guest.check(0, LEN));
+    cluster.until("the parent is repaired", |c| idle(c).filter(|epoch| *epoch != before));
+    until_well(&cluster);
+    cluster.verify_equal("vol");
+}
