@@ -40,7 +40,8 @@ impl State {
                 FragmentInfo { number: role.number, replica: one.replica, node, disk: one.disk, class: disk.class };
             let (has_volume, recovery) = (self.volume(id).is_some(), &mut self.tables.recovery);
             if known.contains(&one.replica) {
-                recovery.held.extend(recovery.waiting.then_some(one.replica));
+                let is_needed = recovery.waiting || recovery.vanished.contains_key(&id);
+                recovery.held.extend(is_needed.then_some(one.replica));
             } else if recovery.waiting && has_volume && !is_deleted {
                 self.note_found_fragment(one, role, fragment);
             } else if !is_deleted {

@@ -40,7 +40,7 @@ impl State {
             }
         }
         let recovery = &mut self.tables.recovery;
-        if history.freed_at >= Version::FIRST && (recovery.waiting || recovery.is_unchecked(history.volume)) {
+        if history.freed_at >= Version::FIRST && recovery.needs_reports(history.volume) {
             recovery.freed.insert(history.volume);
         }
         deleted.into_iter().for_each(|version| self.repeat_deletion(Parent { volume: history.volume, version }));

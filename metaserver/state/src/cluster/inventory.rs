@@ -2,7 +2,9 @@
 
 use crate::cluster::histories::has_user_head;
 use crate::limits::{MAX_DISKS_PER_NODE, MAX_ERAS, MAX_OPENS_LOST};
-use crate::machine::{CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, fenced, invalid, no_node, unavailable};
+use crate::machine::{
+    CALLERS, Change, Chunk, HISTORIES, Newer, OnNode, State, VANISHED_CHUNKS, fenced, invalid, no_node, unavailable,
+};
 use levee_proto::api::*;
 use levee_proto::{ChunkId, Epoch, Fence, NodeId, Version, VolumeId};
 use std::collections::BTreeMap;
@@ -163,6 +165,7 @@ impl State {
     /// Replicas of one volume on one node.
     fn sort_out(&mut self, node: NodeId, id: VolumeId, held: &[HeldReplica]) {
         let (is_collecting, mut found, mut is_new_volume) = (self.is_collecting(), vec![], false);
+        let notes_filling = self.level() >= VANISHED_CHUNKS && self.tables.recovery.needs_reports(id);
         let State { tables, .. } = self;
         let (recovery, volume) = (&mut tables.recovery, tables.volumes.get(&id));
         let indexes: BTreeMap<ChunkId, u32> =
@@ -176,6 +179,9 @@ impl State {
             if is_collecting && indexes.contains_key(&r.chunk) {
                 recovery.note_adopted(r);
             }
+            if notes_filling && indexes.contains_key(&r.chunk) {
+                recovery.note_filling(r);
+            }
             match (volume, indexes.get(&r.chunk)) {
                 // Later, the chunk may have been served without it.
                 (Some(volume), Some(index)) if may_be_newer && r.config > volume.chunks[index].config => {
@@ -183,13 +189,13 @@ impl State {
                     recovery.newer.push(Newer { volume: id, index, config, replica, node, disk });
                 }
                 (Some(volume), Some(index)) if is_member(&volume.chunks[index], r) => {
-                    if recovery.waiting || recovery.is_unchecked(id) {
+                    if recovery.needs_reports(id) {
                         recovery.held.insert(r.replica);
                     }
                 }
                 _ if deleted => {}
                 // If the chunk has returned, this replica was unknown then, and may have newer writes.
-                (Some(v), index) if recovery.is_of_lost_part(r.chunk) && !recovery.superseded.contains(&r.chunk) => {
+                (Some(v), index) if recovery.is_of_lost_chunk(r) && !recovery.superseded.contains(&r.chunk) => {
                     let is_harmless = recovery.tolerate_late(r, v.min_copies);
                     match index {
                         _ if r.chunk.0 <= recovery.settled(id).last_chunk => {}
@@ -262,6 +268,10 @@ impl State {
         newer.sort_unstable();
         newer.dedup();
         newer.chunk_by(|a, b| (a.volume, a.index) == (b.volume, b.index)).for_each(|replicas| self.adopt_set(replicas));
+        if self.level() >= VANISHED_CHUNKS {
+            self.tables.recovery.held.extend(newer.iter().map(|r| r.replica));
+            self.find_vanished_chunks();
+        }
         self.trim_reports();
         self.tell(EventKind::Cluster, "cluster", "all nodes have reported their disks: volumes are opened again");
         self.touch_all();

@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 
 /// The copies of a chunk. Those on dead disks count only if they were reported.
 #[derive(Clone, Copy, Default)]
-struct Copies {
-    reported: u8,
-    missing: u8,
+pub(super) struct Copies {
+    pub reported: u8,
+    pub missing: u8,
     /// On disks that no report covers.
-    absent: u8,
+    pub absent: u8,
     /// A successor is never freed.
     has_pack: bool,
 }
@@ -23,7 +23,8 @@ impl State {
     /// A node's report is complete. One of release 0.2.0 names no disks, and covers those that it has registered.
     pub(crate) fn cover_disks(&mut self, node: NodeId, named: Option<&[DiskId]>) {
         let unchecked = self.unchecked_volumes();
-        if self.level() < HISTORIES || (!self.tables.recovery.waiting && unchecked.is_empty()) {
+        let is_decided = unchecked.is_empty() && self.tables.recovery.vanished.is_empty();
+        if self.level() < HISTORIES || (!self.tables.recovery.waiting && is_decided) {
             return;
         }
         let registered = self.tables.nodes.get(&node).into_iter().flat_map(|node| &node.disks);
@@ -42,6 +43,7 @@ impl State {
                 }
             }
         }
+        self.resolve_vanished_chunks();
         self.trim_reports();
     }
 
@@ -65,11 +67,17 @@ impl State {
         self.forget_returned_replicas();
         let unchecked = self.unchecked_volumes();
         let chunks = unchecked.iter().flat_map(|id| self.tables.volumes[id].chunks.values());
-        let needed: BTreeSet<_> = chunks.flat_map(|chunk| &chunk.replicas).map(|place| place.replica).collect();
+        let mut needed: BTreeSet<_> = chunks.flat_map(|chunk| &chunk.replicas).map(|place| place.replica).collect();
+        // This includes chunks whose filled member was reported late: without that report, they would be dropped.
+        for (id, noted) in &self.tables.recovery.vanished {
+            let chunks = noted.keys().filter_map(|index| self.volume(*id)?.chunks.get(index));
+            needed.extend(chunks.flat_map(Chunk::places).map(|(_, place)| place.replica));
+        }
         let recovery = &mut self.tables.recovery;
+        recovery.unfilled.retain(|replica| needed.contains(replica));
         recovery.held.retain(|replica| needed.contains(replica));
-        recovery.freed.retain(|id| unchecked.contains(id));
-        if unchecked.is_empty() {
+        recovery.freed.retain(|id| unchecked.contains(id) || recovery.vanished.contains_key(id));
+        if unchecked.is_empty() && recovery.vanished.is_empty() {
             recovery.covered.clear();
         }
     }
@@ -111,7 +119,7 @@ impl State {
 
     /// The volume has whole chunks, and others without any copy. That is harmless if these were freed, and it has no
     /// parent. Otherwise the whole ones may be on a node that missed its deletion.
-    fn doubt_freeing(&self, id: VolumeId, volume: &Volume) -> Option<HoldReason> {
+    pub(super) fn doubt_freeing(&self, id: VolumeId, volume: &Volume) -> Option<HoldReason> {
         let is_recorded = self.features().contains(FEATURE_DISK_2);
         if is_recorded && !self.tables.recovery.freed.contains(&id) {
             return Some(HoldReason::CopiesDeleted);
@@ -132,7 +140,7 @@ impl State {
         is_pack_gone || (!has_newer_set && missing >= volume.min_copies && missing > reported)
     }
 
-    fn count_copies(&self, places: impl Iterator<Item = ReplicaPlace>) -> Copies {
+    pub(super) fn count_copies(&self, places: impl Iterator<Item = ReplicaPlace>) -> Copies {
         let (recovery, mut copies) = (&self.tables.recovery, Copies::default());
         for place in places {
             if recovery.held.contains(&place.replica) {

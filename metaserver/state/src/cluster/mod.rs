@@ -17,3 +17,4 @@ pub mod meta_servers;
 pub mod missing_copies;
 pub mod registration;
 pub mod restore;
+mod vanished_chunks;

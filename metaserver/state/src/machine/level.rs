@@ -119,6 +119,9 @@ pub const REINSTALLS: u32 = 14;
 /// From this one on replicas that have returned to a volume do not count as unknown.
 pub const RETURNED_REPLICAS: u32 = 14;
 
+/// From this one on a recovery drops or restarts the chunks that have no filled replica.
+pub const VANISHED_CHUNKS: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

@@ -57,6 +57,10 @@ impl State {
             let text = format!("is back in use without {lost} lost with the meta servers");
             self.note(EventKind::Volume, Severity::Warning, name, text);
         }
+        if self.tables.recovery.vanished.contains_key(&id) {
+            self.resolve_vanished_chunks();
+            self.trim_reports();
+        }
     }
 
     /// Whether a node may hold what the state does not know. One without disks, or whose disks are declared dead, is

@@ -56,4 +56,5 @@ mod storage;
 mod storage_types;
 mod temporary;
 mod trash;
+mod vanished_chunks;
 mod writers;

@@ -21,7 +21,7 @@ pub(crate) struct Recovery {
     pub gaps: Vec<(u64, u64)>,
     /// Replicas in sets that are newer than the state's, until all have reported.
     pub newer: Vec<Newer>,
-    /// Replicas of the state's sets that have been reported, until all have. Those of unchecked volumes stay.
+    /// Replicas of the state's sets that have been reported, until all have. Those that later reports need stay.
     pub held: BTreeSet<ReplicaId>,
     /// Chunks that were allocated in the lost part, by volume.
     pub lost: BTreeMap<VolumeId, BTreeSet<ChunkId>>,
@@ -87,6 +87,15 @@ pub(crate) struct Recovery {
     /// Volumes whose import may have ended in the lost part.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub imports: BTreeSet<VolumeId>,
+    /// Reported replicas that have adopted no epoch, for as long as `held` is kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unfilled: BTreeSet<ReplicaId>,
+    /// The replica sets without a filled member, by index: see [`crate::cluster::vanished_chunks`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub vanished: BTreeMap<VolumeId, BTreeMap<u32, (ChunkId, ConfigNo)>>,
+    /// The last known set of each vanished chunk that was dropped.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped: BTreeMap<ChunkId, ConfigNo>,
 }
 
 /// See [`crate::cluster::expected_nodes`].
@@ -157,6 +166,24 @@ impl Recovery {
         self.gaps.iter().any(|(first, last)| (*first..=*last).contains(&chunk.0))
     }
 
+    /// Whether the replica's chunk was allocated in the lost part, or was taken for freed although it had moved there.
+    pub fn is_of_lost_chunk(&self, held: &HeldReplica) -> bool {
+        self.is_of_lost_part(held.chunk) || self.dropped.get(&held.chunk).is_some_and(|known| held.config > *known)
+    }
+
+    /// Whether reports of the volume's known copies can still change a decision.
+    pub fn needs_reports(&self, volume: VolumeId) -> bool {
+        self.waiting || self.is_unchecked(volume) || self.vanished.contains_key(&volume)
+    }
+
+    pub fn note_filling(&mut self, held: &HeldReplica) {
+        if held.position.is_some_and(|position| position.adopted == Epoch(0)) {
+            self.unfilled.insert(held.replica);
+        } else {
+            self.unfilled.remove(&held.replica);
+        }
+    }
+
     pub fn settled(&self, volume: VolumeId) -> Settled {
         self.settled.get(&volume).copied().unwrap_or_default()
     }
@@ -174,6 +201,8 @@ impl Recovery {
         // The chunks stay, so that one which is not reported again counts as lost.
         self.found.values_mut().flat_map(BTreeMap::values_mut).for_each(Vec::clear);
         self.held.clear();
+        self.unfilled.clear();
+        self.vanished.clear();
         self.covered.clear();
         self.freed.clear();
         self.blocked.retain(|_, reason| *reason != HoldReason::DisksAbsent);
@@ -222,6 +251,7 @@ impl Recovery {
         self.freed.remove(&volume);
         self.late.remove(&volume);
         self.imports.remove(&volume);
+        self.vanished.remove(&volume);
     }
 
     pub fn note_adopted(&mut self, held: &HeldReplica) {
