@@ -148,3 +148,52 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         guest.close();
     }
 }
+
+#[test]
+fn volumes_that_are_newer_than_the_backup_are_adopted_or_freed_as_advised() {
+    let cluster = Cluster::start(&["--disk-size", "2G"]);
+    let has_format_2 = |cluster: &Cluster| cluster.ok(&["meta", "list"])["features"].to_string().contains("disk-2");
+    cluster.until("disk-2 is enabled", |cluster| has_format_2(cluster).then_some(()));
+    let backup = cluster.dir.join("metadata.backup").display().to_string();
+    let id = cluster.ok(&["meta", "backup", &backup])["cluster"].as_str().unwrap().to_string();
+    let [kept, scratch] = ["kept", "scratch"].map(|name| {
+        cluster.create(name, &["--size", "64M"]);
+        with_guest(&cluster, name, "node-1", |guest| guest.write(0, 8 * MIB));
+        cluster.volume(name)["id"].to_string()
+    });
+    cluster.ok(&["snapshot", "create", "kept@good"]);
+    with_guest(&cluster, "kept", "node-1", |guest| guest.write(8 * MIB, MIB));
+    cluster.ok(&["snapshot", "rollback", "kept@good"]);
+    with_guest(&cluster, "kept", "node-1", |guest| guest.write(9 * MIB, MIB));
+    cluster.kill("meta-1");
+    recover(&cluster, &backup, &id);
+
+    let doctor = || cluster.doctor().stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+    let advice = doctor();
+    for command in ["meta unknown-volumes", "meta adopt-volume ID NAME", "meta free-volume ID"] {
+        assert!(advice.contains(command), "{advice}");
+    }
+    let listed = || -> Vec<String> {
+        cluster.ok(&["meta", "unknown-volumes"]).as_array().unwrap().iter().map(|one| one["id"].to_string()).collect()
+    };
+    assert!(cluster.careful(&["meta", "free-volume", &scratch]).expect(2).stderr.contains("cannot be undone"));
+    assert!(cluster.careful(&["meta", "adopt-volume", &kept, "back"]).expect(2).stderr.contains("encrypted"));
+    assert_eq!(listed(), [kept.as_str(), &scratch]);
+    cluster.ok(&["meta", "free-volume", &scratch]);
+    cluster.ok(&["meta", "adopt-volume", &kept, "back"]);
+    assert!(cluster.refused(&["meta", "free-volume", &kept], 1).contains("no unknown volume"));
+    with_guest(&cluster, "back", "node-2", |guest| {
+        guest.check(0, 8 * MIB);
+        guest.check_zeroes(8 * MIB, MIB);
+        guest.check(9 * MIB, MIB);
+        guest.write(8 * MIB, MIB);
+    });
+    assert!(listed().is_empty() && !doctor().contains("no known volume"));
+
+    // Another recovery shows what the disks really hold.
+    cluster.kill_all();
+    recover(&cluster, &backup, &id);
+    assert_eq!(listed(), [kept.as_str()]);
+    cluster.ok(&["meta", "adopt-volume", &kept, "back", "--size", "64M"]);
+    with_guest(&cluster, "back", "node-3", |guest| guest.check(0, 10 * MIB));
+}

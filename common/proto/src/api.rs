@@ -13,6 +13,9 @@
 //! | `POST /v1/nodes/{id}/inventory` | [`Inventory`] | 204 |
 //! | `GET /v1/recovery` | | [`RecoveryInfo`] |
 //! | `POST /v1/recovery/confirm-nodes` | | [`RecoveryInfo`] |
+//! | `GET /v1/recovery/volumes` | | [`UnknownVolumes`] |
+//! | `POST /v1/recovery/volumes/{volume}/adopt` | [`AdoptVolume`] | [`VolumeInfo`] |
+//! | `DELETE /v1/recovery/volumes/{volume}` | | 204 |
 //! | `POST`, `DELETE /v1/meta-backup/record` | | [`MetaBackupStatus`] |
 //! | `POST /v1/volumes/{name}/accept-loss` | | [`VolumeInfo`] |
 //! | `POST /v1/volumes` | [`CreateVolume`] | [`VolumeInfo`] (201) |

@@ -176,6 +176,9 @@ fn recovery_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(recovery::show))
         .routes(routes!(recovery::confirm_nodes))
         .routes(routes!(recovery::accept_loss))
+        .routes(routes!(recovery::unknown_volumes))
+        .routes(routes!(recovery::adopt))
+        .routes(routes!(recovery::free))
         .routes(routes!(salvage::plan, salvage::salvage))
         .routes(routes!(salvage::status))
 }

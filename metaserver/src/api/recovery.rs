@@ -8,9 +8,9 @@ use crate::error::Error;
 use crate::limits::REGISTRATION_GRACE;
 use crate::origin::Actor;
 use axum::http::StatusCode;
-use levee_meta_state::{AcceptLoss, CALLERS, ConfirmNodes, Note, OnNode, Recover, State};
-use levee_proto::NodeId;
+use levee_meta_state::{AcceptLoss, AdoptUnknown, CALLERS, ConfirmNodes, FreeUnknown, Note, OnNode, Recover, State};
 use levee_proto::api::*;
+use levee_proto::{NodeId, VolumeId};
 
 /// A daemon that has seen a newer state has this one gone on with as one that may be too old.
 pub(super) async fn heed(call: &Call, request: &mut RegisterNode) -> Result<(), Error> {
@@ -104,4 +104,35 @@ pub async fn confirm_nodes(call: Call) -> Result<Answer<RecoveryInfo>, Error> {
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = VolumeInfo)))]
 pub async fn accept_loss(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeInfo>, Error> {
     change(&call, AcceptLoss { name }).await
+}
+
+/// List the volumes that are newer than the recovered state
+#[utoipa::path(get, path = "/v1/recovery/volumes", tag = "cluster", operation_id = "list_unknown_volumes",
+    responses((status = 200, body = UnknownVolumes)))]
+pub async fn unknown_volumes(call: Call) -> Result<Answer<UnknownVolumes>, Error> {
+    call.barrier.pass().await?;
+    Ok(Answer(call.replicated.read(State::unknown_volumes)?))
+}
+
+/// Adopt an unknown volume under a name
+///
+/// It has no snapshots, parent or key: what a clone has inherited reads as zeros, and encrypted data is unreadable.
+/// It is blocked if any of its chunks is in doubt.
+#[utoipa::path(post, path = "/v1/recovery/volumes/{volume}/adopt", tag = "cluster", request_body = AdoptVolume,
+    operation_id = "adopt_unknown_volume",
+    params(("volume" = VolumeId, Path, description = "The volume's id")), responses((status = 200, body = VolumeInfo)))]
+pub async fn adopt(
+    call: Call,
+    Path(id): Path<VolumeId>,
+    Body(request): Body<AdoptVolume>,
+) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, AdoptUnknown { id, request }).await
+}
+
+/// Delete the copies of an unknown volume
+#[utoipa::path(delete, path = "/v1/recovery/volumes/{volume}", tag = "cluster", operation_id = "free_unknown_volume",
+    params(("volume" = VolumeId, Path, description = "The volume's id")), responses((status = 204)))]
+pub async fn free(call: Call, Path(id): Path<VolumeId>) -> Result<StatusCode, Error> {
+    call.propose(FreeUnknown { id }).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

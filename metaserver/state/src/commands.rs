@@ -10,6 +10,7 @@ use crate::cluster::intents::SetBackgroundRate;
 use crate::cluster::maintenance::EndMaintenance;
 use crate::cluster::meta_backups::RecordMetaBackup;
 use crate::cluster::meta_servers::{PinMember, ReleaseMember};
+use crate::cluster::unknown_volumes::{AdoptUnknown, FreeUnknown};
 use crate::gateway_calls::Of;
 use crate::keyed::Keyed;
 use crate::machine::{
@@ -224,6 +225,8 @@ commands! {
     ClaimForTarget(OnVolume<ClaimForTarget>),
     ReleaseFromTarget(OnVolume<ReleaseFromTarget>),
     SetReservations(OnVolume<SetReservations>),
+    AdoptUnknown(AdoptUnknown),
+    FreeUnknown(FreeUnknown),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -57,6 +57,7 @@ pub use cluster::maintenance::EndMaintenance;
 pub use cluster::meta_backups::RecordMetaBackup;
 pub use cluster::meta_servers::{PinMember, ReleaseMember};
 pub use cluster::registration::validate_locks;
+pub use cluster::unknown_volumes::{AdoptUnknown, FreeUnknown};
 pub use commands::Command;
 pub use error::{Error, ErrorKind};
 pub use gateway_calls::Of;

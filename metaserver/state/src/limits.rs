@@ -112,8 +112,10 @@ pub const MAX_NOTED_REPLICAS: usize = 100_000;
 pub const MAX_FOUND_CHUNKS: usize = 1 << 21;
 /// Epochs that such a chunk may be behind its volume's fence after interrupted takeovers. A recovery leaps farther.
 pub const MAX_EPOCH_LAG: u32 = 32;
-/// Volumes of the lost part that a recovery names in events.
+/// Volumes of the lost part that a recovery names in events, and lists for adoption.
 pub const MAX_UNKNOWN_VOLUMES: usize = 1000;
+/// Replicas and fragments that are listed for all of them together.
+pub const MAX_UNKNOWN_REPLICAS: usize = 1 << 20;
 /// What each volume of a command that creates or deletes many adds to its weight, as if it were so many bytes.
 pub const VOLUME_WEIGHT: usize = 256;
 

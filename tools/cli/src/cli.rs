@@ -47,7 +47,7 @@ pub use libvirt::LibvirtHook;
 pub use listing::Filter;
 pub use listing::{Format, Listing, Order};
 pub use map::{Map, Unmap};
-pub use meta::{FetchMetaBackup, Meta, MetaBackup};
+pub use meta::{Adoption, FetchMetaBackup, Meta, MetaBackup};
 pub use migrate::Migrate;
 pub use mount::{DockerPlugin, ImageMount, Mount, Unmount};
 pub use nbd::Nbd;

@@ -185,6 +185,43 @@ pub struct RecoveryInfo {
     pub unknown_replicas: u64,
 }
 
+/// The volumes that are newer than the recovered state, in order of id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnknownVolumes {
+    pub volumes: Vec<UnknownVolume>,
+}
+
+/// A volume of which only the copies on disks are left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnknownVolume {
+    pub id: VolumeId,
+    /// Bytes up to the end of its last chunk. Disks do not record the real size.
+    pub size: u64,
+    pub chunks: u64,
+    /// The number of copies that most of its chunks have.
+    pub copies: u8,
+    /// The nodes that store it.
+    pub nodes: Vec<String>,
+    /// Why it cannot be adopted; absent if it can.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub obstacle: Option<String>,
+}
+
+/// Gives an unknown volume a name, and the settings that disks do not record.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AdoptVolume {
+    pub name: String,
+    /// Bytes; the listed size if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    /// The listed number if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u8>,
+    /// If absent 2, or 1 with a single copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min_copies: Option<u8>,
+}
+
 /// What the cluster knows about its metadata backups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MetaBackupStatus {

@@ -102,7 +102,15 @@ pub fn derive_disks(view: &View<'_>, all: &mut Vec<Condition>) {
     if unknown > 0 && held.is_empty() && !view.state.is_recovering() {
         let what = format!("{} on disks belong to no known volume", copies_of(unknown));
         let kept = "the meta servers lost track of them in a recovery; they are kept, and only take space";
-        all.push(condition(EventKind::Disk, "all", ConditionWord::Unknown, Severity::Info, what).doing(kept));
+        let kept = condition(EventKind::Disk, "all", ConditionWord::Unknown, Severity::Info, what).doing(kept);
+        all.push(match view.state.unknown_volume_ids().next() {
+            None => kept,
+            Some(_) => kept
+                .doing("`levee meta unknown-volumes` lists the volumes that are newer than the recovered state")
+                .doing(
+                    "keep one with `levee meta adopt-volume ID NAME`, or delete it with `levee meta free-volume ID`",
+                ),
+        });
     }
 }
 

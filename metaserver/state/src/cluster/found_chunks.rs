@@ -11,7 +11,7 @@
 
 use crate::cluster::histories::has_user_head;
 use crate::limits::{MAX_COPIES, MAX_EPOCH_LAG, MAX_FOUND_CHUNKS, MAX_NOTED_REPLICAS, MAX_UNKNOWN_VOLUMES};
-use crate::machine::{Chunk, FoundReplica, State, Volume};
+use crate::machine::{Chunk, FoundReplica, State, UNKNOWN_VOLUMES, Volume};
 use levee_proto::api::{EventKind, HeldReplica, ReplicaPlace, Severity};
 use levee_proto::units::counted;
 use levee_proto::{ChunkId, NodeId, VolumeId};
@@ -43,20 +43,24 @@ impl State {
         }
     }
 
-    /// Decides about all chunks that were found, and reports the volumes that cannot return.
+    /// Decides about all chunks that were found, and reports the volumes that the state lacks.
     pub(crate) fn restore_found_chunks(&mut self) {
         let all_reported = self.have_all_disks_reported();
         for (id, chunks) in std::mem::take(&mut self.tables.recovery.found) {
             self.restore_chunks(id, chunks, all_reported);
         }
+        let outcome = match self.level() >= UNKNOWN_VOLUMES {
+            true => ": see `levee meta unknown-volumes`",
+            false => " and cannot return: its copies are kept",
+        };
         let recovery = &mut self.tables.recovery;
+        recovery.found_volumes.retain(|_, found| !found.replicas.is_empty());
+        recovery.found_volumes.values_mut().for_each(|found| found.all_reported = all_reported);
         recovery.expected.clear();
         recovery.expected_nodes = None;
         recovery.fenced.clear();
         for id in std::mem::take(&mut recovery.unknown_volumes) {
-            let text = format!(
-                "the volume with id {id} is newer than the recovered state and cannot return: its copies are kept"
-            );
+            let text = format!("the volume with id {id} is newer than the recovered state{outcome}");
             self.note(EventKind::Cluster, Severity::Warning, "cluster", text);
         }
     }
@@ -71,7 +75,12 @@ impl State {
         !recovery.expected.is_empty() && in_use.chain(&recovery.expected).all(|disk| recovery.covered.contains(disk))
     }
 
-    fn restore_chunks(&mut self, id: VolumeId, chunks: BTreeMap<ChunkId, Vec<FoundReplica>>, all_reported: bool) {
+    pub(super) fn restore_chunks(
+        &mut self,
+        id: VolumeId,
+        chunks: BTreeMap<ChunkId, Vec<FoundReplica>>,
+        all_reported: bool,
+    ) {
         let (mut restored, mut indexes) = (0, BTreeSet::new());
         let has_freed_chunks = self.tables.recovery.freed.contains(&id);
         // A volume with new chunks was undeleted in the lost part. Holding it keeps it from expiring.

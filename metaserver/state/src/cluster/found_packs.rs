@@ -50,7 +50,7 @@ impl State {
         }
     }
 
-    fn note_found_fragment(&mut self, held: &HeldReplica, role: FragmentRole, fragment: FragmentInfo) {
+    pub(super) fn note_found_fragment(&mut self, held: &HeldReplica, role: FragmentRole, fragment: FragmentInfo) {
         let recovery = &mut self.tables.recovery;
         let packs = recovery.packs.entry(held.volume).or_default();
         if packs.len() >= MAX_FOUND_CHUNKS && !packs.contains_key(&held.chunk) {

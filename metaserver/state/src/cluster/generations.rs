@@ -15,8 +15,8 @@
 //!   loss. *Else that part would read as zeros.*
 //! - Rollbacks and deletions of snapshots are repeated from what disks have recorded: [`crate::cluster::histories`].
 //! - An iSCSI initiator may have been preempted or removed, so its volume waits until an operator has confirmed it.
-//! - Replicas that the state does not know are kept. Only what it knows, and has dropped, is ever on a list of
-//!   deletions.
+//! - Replicas that the state does not know are kept, unless an operator frees their volume
+//!   ([`crate::cluster::unknown_volumes`]).
 //!
 //! A daemon that registers with ids that were never given out proves as much as an operator says: a generation begins.
 
@@ -174,7 +174,7 @@ impl State {
         self.note(EventKind::Cluster, Severity::Warning, "cluster", text);
     }
 
-    fn leap_epoch(&mut self, id: VolumeId) {
+    pub(super) fn leap_epoch(&mut self, id: VolumeId) {
         // Other ones than a generation had that began with the same state a while ago: also those that nobody reports.
         let by_time = self.tables.recovery.generation / RECOVERY_EPOCH_MS % RECOVERY_EPOCHS;
         let leap = u32::try_from(RECOVERY_EPOCHS + by_time * OPENS_IN_EPOCH_MS).expect("few");

@@ -105,15 +105,20 @@ impl State {
     /// Moves each head beyond every version of the lost part, also those that never reached a disk.
     pub(crate) fn leap_versions(&mut self) {
         let written = std::mem::take(&mut self.tables.recovery.written);
-        let by_time = (self.generation() / RECOVERY_VERSION_MS).min(MAX_VERSION_BY_TIME) as u32;
         let ids = self.tables.volumes.iter().filter(|(_, volume)| has_user_head(volume));
         for id in ids.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let Some(volume) = self.tables.volumes.get_mut(&id) else { continue };
-            let highest = written.get(&id).map_or(volume.version, |version| volume.version.max(*version));
-            volume.version = Version(highest.0.saturating_add(RECOVERY_VERSIONS).clamp(by_time, Version::MAX.0 - 1));
-            if written.contains_key(&id) {
-                self.prune_due(id);
-            }
+            self.leap_version(id, written.get(&id).copied());
+        }
+    }
+
+    /// `written`: the highest version on disks, if that may be above the volume's.
+    pub(super) fn leap_version(&mut self, id: VolumeId, written: Option<Version>) {
+        let by_time = (self.generation() / RECOVERY_VERSION_MS).min(MAX_VERSION_BY_TIME) as u32;
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        let highest = written.map_or(volume.version, |version| volume.version.max(version));
+        volume.version = Version(highest.0.saturating_add(RECOVERY_VERSIONS).clamp(by_time, Version::MAX.0 - 1));
+        if written.is_some() {
+            self.prune_due(id);
         }
     }
 }

@@ -77,6 +77,7 @@ impl Change for OnNode<Inventory> {
                 state.apply_history(history);
             }
         }
+        state.note_unknown_versions(request);
         let mut by_volume: BTreeMap<VolumeId, Vec<HeldReplica>> = BTreeMap::new();
         let here = |r: &&HeldReplica| state.tables.disks.get(&r.disk).is_some_and(|disk| disk.node == node);
         for replica in request.replicas.iter().filter(here) {
@@ -91,6 +92,7 @@ impl Change for OnNode<Inventory> {
             }
             state.note_fragments(node, volume, &fragments);
             state.sort_out(node, volume, &replicas);
+            state.note_unknown_replicas(volume, &held);
             if was_whole && state.level() >= HISTORIES && state.believes(node, volume) {
                 state.stop_if_lost(volume);
             }
@@ -136,7 +138,7 @@ impl State {
 
     /// The next epoch is above what a daemon refuses. Whoever was given a lower one by now is replaced. A fence that no
     /// gateway can have set is left behind by another era, as `recover-epochs` does it.
-    fn raise_fence(&mut self, held: &HeldFence) {
+    pub(super) fn raise_fence(&mut self, held: &HeldFence) {
         let (era, is_collecting) = (self.era(held.volume), self.is_collecting());
         let Some(volume) = self.tables.volumes.get_mut(&held.volume) else { return };
         if is_collecting {

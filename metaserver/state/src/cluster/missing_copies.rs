@@ -65,6 +65,7 @@ impl State {
     /// Keeps only what later reports are compared with.
     pub(crate) fn trim_reports(&mut self) {
         self.forget_returned_replicas();
+        self.forget_adopted_replicas();
         let unchecked = self.unchecked_volumes();
         let chunks = unchecked.iter().flat_map(|id| self.tables.volumes[id].chunks.values());
         let mut needed: BTreeSet<_> = chunks.flat_map(|chunk| &chunk.replicas).map(|place| place.replica).collect();

@@ -17,4 +17,5 @@ pub mod meta_servers;
 pub mod missing_copies;
 pub mod registration;
 pub mod restore;
+pub mod unknown_volumes;
 mod vanished_chunks;

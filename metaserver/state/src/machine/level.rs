@@ -122,6 +122,9 @@ pub const RETURNED_REPLICAS: u32 = 14;
 /// From this one on a recovery drops or restarts the chunks that have no filled replica.
 pub const VANISHED_CHUNKS: u32 = 14;
 
+/// From this one on volumes that are newer than a recovered state can be adopted or freed.
+pub const UNKNOWN_VOLUMES: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

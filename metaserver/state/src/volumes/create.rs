@@ -139,7 +139,7 @@ impl State {
     }
 
     /// The record of a volume that is about to be created.
-    fn new_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
+    pub(crate) fn new_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
         let CreateVolume { name, size, copies, min_copies, class, .. } = request;
         let key = self.new_key(name, request.options.encrypt)?;
         let qos = self.qos_of_new(name, &request.options, None)?;

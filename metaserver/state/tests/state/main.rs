@@ -56,5 +56,6 @@ mod storage;
 mod storage_types;
 mod temporary;
 mod trash;
+mod unknown_volumes;
 mod vanished_chunks;
 mod writers;

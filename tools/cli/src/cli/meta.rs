@@ -111,6 +111,49 @@ Start all nodes with all their disks first. Data that only other nodes hold read
 Example:
   levee meta confirm-nodes")]
     ConfirmNodes,
+    /// List the volumes that are on disks, but newer than the recovered state
+    #[command(after_help = "\
+Disks record neither names nor sizes. Ids are in order of creation, and SIZE reaches to the end of the last chunk.
+
+Example:
+  levee meta unknown-volumes")]
+    UnknownVolumes(Listing),
+    /// Give an unknown volume a name, so that it can be used again
+    #[command(after_help = "\
+Give the size and the copies that it had, if you know them. Its snapshots are lost. If it was a clone, inherited \
+blocks read as zeros; if it was encrypted, its data is unreadable.
+
+Example:
+  levee meta adopt-volume 17 vm1 --size 10G")]
+    AdoptVolume(Adoption),
+    /// Delete the copies of an unknown volume
+    #[command(after_help = "\
+The volume does not go to the trash.
+
+Example:
+  levee meta free-volume 17")]
+    FreeVolume {
+        /// Its id: `levee meta unknown-volumes` shows it
+        id: u64,
+    },
+}
+
+#[derive(Args)]
+pub struct Adoption {
+    /// Its id: `levee meta unknown-volumes` shows it
+    pub id: u64,
+    /// Its new name
+    #[arg(value_parser = values::volume)]
+    pub name: String,
+    /// The size that it had [default: as listed]
+    #[arg(long, value_parser = values::volume_size)]
+    pub size: Option<u64>,
+    /// The copies that it had [default: as listed]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub copies: Option<u8>,
+    /// The copies that its writes waited for [default: 2, or 1 with a single copy]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=5))]
+    pub min_copies: Option<u8>,
 }
 
 #[derive(Args)]

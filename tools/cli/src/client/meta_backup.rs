@@ -4,7 +4,8 @@ use super::http::{answered, within};
 use super::{MetaClient, Result};
 use crate::limits::META_BACKUP_TIMEOUT;
 use levee_client::{Failure, reason_of};
-use levee_proto::api::{MetaBackupStatus, RecoveryInfo};
+use levee_proto::VolumeId;
+use levee_proto::api::{AdoptVolume, MetaBackupStatus, RecoveryInfo, UnknownVolumes, VolumeInfo};
 use levee_proto::meta_backup::MAX_LEN;
 use reqwest::Method;
 
@@ -23,6 +24,18 @@ impl MetaClient {
 
     pub async fn confirm_nodes(&self) -> Result<RecoveryInfo> {
         self.call(Method::POST, "/v1/recovery/confirm-nodes", None::<&()>).await
+    }
+
+    pub async fn unknown_volumes(&self) -> Result<UnknownVolumes> {
+        self.call(Method::GET, "/v1/recovery/volumes", None::<&()>).await
+    }
+
+    pub async fn adopt_volume(&self, id: VolumeId, request: &AdoptVolume) -> Result<VolumeInfo> {
+        self.call(Method::POST, &format!("/v1/recovery/volumes/{id}/adopt"), Some(request)).await
+    }
+
+    pub async fn free_volume(&self, id: VolumeId) -> Result<()> {
+        self.send_noting(Method::DELETE, &format!("/v1/recovery/volumes/{id}"), None::<&()>, &mut false).await.map(drop)
     }
 
     /// The file as the server sent it; the caller verifies it.

@@ -31,6 +31,9 @@ pub async fn run(command: &Meta, meta: &MetaClient, out: &Output) -> anyhow::Res
             out.result(&status, || "No metadata backups are expected until you make the next one.".into())
         }
         Meta::ConfirmNodes => super::meta_backup::confirm_nodes(meta, out).await,
+        Meta::UnknownVolumes(how) => super::unknown_volumes::list(meta, how, out).await,
+        Meta::AdoptVolume(args) => super::unknown_volumes::adopt(meta, args, out).await,
+        Meta::FreeVolume { id } => super::unknown_volumes::free(meta, *id, out).await,
         Meta::Lead { id } => {
             let members = meta.lead(*id).await?;
             out.result(&members, || format!("Meta server {id} is the leader."))

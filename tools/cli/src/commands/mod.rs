@@ -58,6 +58,7 @@ pub mod token;
 pub mod top;
 pub mod transfer;
 pub mod trash;
+pub mod unknown_volumes;
 pub mod usage;
 pub mod verify;
 pub mod version;

@@ -2,7 +2,7 @@
 
 use crate::limits::MAX_NOTED_REPLICAS;
 use crate::machine::records::volumes::Chunk;
-use levee_proto::api::{HeldPosition, HeldReplica, HoldReason, PackInfo, ReplicaPlace};
+use levee_proto::api::{HeldFence, HeldHistory, HeldPosition, HeldReplica, HoldReason, PackInfo, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Version, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,6 +96,22 @@ pub(crate) struct Recovery {
     /// The last known set of each vanished chunk that was dropped.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub dropped: BTreeMap<ChunkId, ConfigNo>,
+    /// Kept until an operator adopts or frees the volume.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub found_volumes: BTreeMap<VolumeId, FoundVolume>,
+}
+
+/// What disks have reported of a volume that the state lacks: see [`crate::cluster::unknown_volumes`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FoundVolume {
+    /// With the fragments.
+    pub replicas: BTreeMap<ReplicaId, HeldReplica>,
+    pub fence: Option<HeldFence>,
+    pub history: Option<HeldHistory>,
+    /// It has everything that the last round of reports said about the volume.
+    pub is_complete: bool,
+    /// That round covered all disks, and no further replica was reported later.
+    pub all_reported: bool,
 }
 
 /// See [`crate::cluster::expected_nodes`].
@@ -203,6 +219,9 @@ impl Recovery {
         self.held.clear();
         self.unfilled.clear();
         self.vanished.clear();
+        for found in self.found_volumes.values_mut() {
+            *found = FoundVolume { is_complete: true, ..FoundVolume::default() };
+        }
         self.covered.clear();
         self.freed.clear();
         self.blocked.retain(|_, reason| *reason != HoldReason::DisksAbsent);
