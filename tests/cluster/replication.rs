@@ -1,8 +1,9 @@
 //! Short rounds of the campaigns that `levee-bench replication` runs at length.
 
-use crate::cluster::with_sites;
+use crate::cluster::{Cluster, with_sites};
 use levee_harness::sites::campaigns::Campaign;
 use levee_harness::sites::moves::{Fleet, Step};
+use std::process::{Child, Command};
 
 #[test]
 fn a_switch_to_the_second_site_keeps_every_write() {
@@ -42,4 +43,39 @@ fn a_move_that_is_killed_at_any_step_continues() {
             assert!(reached >= step, "killed at {reached:?}, before {step:?}");
         }
     });
+}
+
+struct Replicator(Child);
+
+impl Drop for Replicator {
+    fn drop(&mut self) {
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
+}
+
+#[test]
+fn an_expiring_site_certificate_is_announced_until_it_is_replaced_as_advised() {
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "1G"]);
+    let pki = cluster.dir.join("pki");
+    let issue = || cluster.ok(&["replication", "certificates", pki.to_str().unwrap(), "a", "127.0.0.1"]);
+    issue();
+    let shorten = "req -x509 -key a/client-key.pem -out a/client-cert.pem -subj /CN=a -days 5";
+    assert!(Command::new("openssl").args(shorten.split(' ')).current_dir(&pki).status().unwrap().success());
+    let mut command = cluster.command(&["replicator", "--listen", "127.0.0.1:0", "--node", "node-1"]);
+    let _running = Replicator(command.arg("--tls-certificates").arg(pki.join("a")).spawn().unwrap());
+    let days_left = |kind: &str| {
+        let (metrics, name) = (cluster.metrics(None), format!("levee_credential_expiry_seconds{{kind=\"{kind}\"}} "));
+        metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok())
+            .map(|s| (s / 86_400.0).round() as u64)
+    };
+    assert_eq!(cluster.until("the CA's expiry is recorded", |_| days_left("ca-certificate")), 30 * 365);
+    assert_eq!(cluster.until("the replicator has reported", |_| days_left("site-certificate")), 5);
+    let subject = "certificate of the replicator on node-1";
+    assert!(cluster.doctor().expect(1).stdout.contains(subject));
+    cluster.until("an event is logged", |_| cluster.run(&["events"]).stdout.contains(subject).then_some(()));
+    issue();
+    cluster.until("the warning has ended", |_| (!cluster.doctor().stdout.contains(subject)).then_some(()));
 }

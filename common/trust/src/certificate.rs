@@ -83,6 +83,13 @@ pub(crate) fn nearest_valid_time(certificate: &CertificateDer<'_>, now: UnixTime
     }
 }
 
+/// When each certificate in the text of a PEM file expires, in milliseconds since 1970. Skips malformed ones.
+pub fn expiries_ms(pem: &str) -> impl Iterator<Item = u64> {
+    let never = UnixTime::since_unix_epoch(std::time::Duration::MAX);
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok);
+    certificates.filter_map(move |certificate| nearest_valid_time(&certificate, never).as_secs().checked_mul(1000))
+}
+
 pub(crate) fn der(pem: &str) -> Result<CertificateDer<'static>, Error> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| Error::invalid("expected a certificate in PEM format"))
 }

@@ -19,7 +19,7 @@ pub mod tls;
 mod token;
 mod wrapping;
 
-pub use certificate::{Key, Peer, authorities_in};
+pub use certificate::{Key, Peer, authorities_in, expiries_ms};
 pub use credentials::{Credentials, Founder, Founding, Seed, write_private};
 pub use error::Error;
 pub use grants::{Grants, verify_grant};

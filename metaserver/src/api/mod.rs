@@ -149,6 +149,7 @@ fn replication_routes() -> OpenApiRouter<Arc<App>> {
         .routes(routes!(replication::test))
         .routes(routes!(replicator::work))
         .routes(routes!(replicator::step))
+        .routes(routes!(replicator::certificate))
 }
 
 fn iscsi_routes() -> OpenApiRouter<Arc<App>> {

@@ -7,6 +7,7 @@ use crate::clock::now_ms;
 use crate::error::Error;
 use crate::health::with_view;
 use crate::limits::MAX_SERVED;
+use axum::http::StatusCode;
 use levee_meta_state::State;
 use levee_proto::api::*;
 use serde::Deserialize;
@@ -61,6 +62,16 @@ pub async fn step(call: Call, Body(request): Body<ReplicatorRequest>) -> Result<
         _ => {}
     }
     Ok(Answer(call.propose(request).await?))
+}
+
+/// Report when a replicator's certificates expire
+///
+/// `levee replicator` calls this. The audit log does not record these requests.
+#[utoipa::path(post, path = "/v1/replicator/certificate", tag = "replication", operation_id = "report_site_certificate",
+    request_body = ReportSiteCertificate, responses((status = 204)))]
+pub async fn certificate(call: Call, Body(request): Body<ReportSiteCertificate>) -> Result<StatusCode, Error> {
+    call.propose(request).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn look(call: &Call, request: &ReplicatorRequest) -> Result<GroupProgress, Error> {

@@ -1,12 +1,12 @@
 //! What the leader does for the group by itself: it finishes changes, takes learners in as voters, notes directories,
-//! raises the level.
+//! raises the level, and records when CAs expire.
 
 use super::change::{answering, change, status, tell};
 use super::keys;
 use crate::app::App;
 use crate::limits::*;
 use crate::origin::Origin;
-use levee_meta_state::{FIRST_LEVEL, PinMember, SetLevel};
+use levee_meta_state::{Change, FIRST_LEVEL, PinMember, RecordCaExpiry, SetLevel};
 use levee_proto::api::MemberRole;
 use openraft::ChangeMembers;
 use std::collections::BTreeSet;
@@ -26,6 +26,7 @@ pub async fn run(app: Arc<App>) {
         promote(&app).await;
         note_folders(&app).await;
         raise_level(&app).await;
+        record_ca_expiry(&app).await;
     }
 }
 
@@ -98,5 +99,17 @@ async fn raise_level(app: &App) {
     let is_confirmed = current == FIRST_LEVEL || others.iter().all(|seen| Some(seen.at) >= last_upgrade);
     if level > current && is_confirmed && app.proposer.propose(&Origin::default(), SetLevel { level }).await.is_ok() {
         tracing::info!("all meta servers know level {level}: it is in use from now on");
+    }
+}
+
+async fn record_ca_expiry(app: &App) {
+    let due = app.replicated.read(|state| {
+        let (ca, _) =
+            state.ca_expiries().find(|(_, recorded)| recorded.is_none() && state.level() >= RecordCaExpiry::LEVEL)?;
+        Some(RecordCaExpiry { id: ca.id.clone(), expires_ms: levee_trust::expiries_ms(&ca.certificate).next()? })
+    });
+    if let Some(record) = due {
+        // The next tick retries after a failure.
+        _ = app.proposer.propose(&Origin::default(), record).await;
     }
 }

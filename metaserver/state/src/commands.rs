@@ -30,6 +30,7 @@ use crate::replication::roles::{Demote, Rejoin};
 use crate::security::audit::{Audit, Audited};
 use crate::security::authorities::{ChangeTrust, Secure};
 use crate::security::certificates::{Certify, Invite};
+use crate::security::expiries::RecordCaExpiry;
 use crate::security::tokens::{AddToken, RevokeToken};
 use crate::snapshots::delete::DeleteSnapshot;
 use crate::snapshots::rollback::Rollback;
@@ -227,6 +228,8 @@ commands! {
     SetReservations(OnVolume<SetReservations>),
     AdoptUnknown(AdoptUnknown),
     FreeUnknown(FreeUnknown),
+    RecordCaExpiry(RecordCaExpiry),
+    ReportSiteCertificate(ReportSiteCertificate),
     ;
     CancelRebalance,
     ConfirmNodes,

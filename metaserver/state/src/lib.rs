@@ -88,6 +88,7 @@ pub use replication::roles::{Demote, Rejoin};
 pub use security::audit::{Audit, Audited};
 pub use security::authorities::{ChangeTrust, Secure};
 pub use security::certificates::{Certify, Invite, Proof};
+pub use security::expiries::RecordCaExpiry;
 pub use security::tokens::{AddToken, RevokeToken};
 pub use snapshots::delete::DeleteSnapshot;
 pub use snapshots::rollback::Rollback;

@@ -121,6 +121,10 @@ pub const VOLUME_WEIGHT: usize = 256;
 
 /// Tokens of operators and programs; also unused join tokens.
 pub const MAX_TOKENS: usize = 10_000;
+/// How long an expired token is kept, so that its warning lasts.
+pub const EXPIRED_TOKEN_MS: u64 = 14 * 86_400_000;
+/// How long a replicator's report of its certificates counts. It reports every hour.
+pub const SITE_REPORT_LIFE_MS: u64 = 86_400_000;
 /// Default and longest life of a token, in seconds.
 pub const TOKEN_LIFE_S: (u64, u64) = (90 * 86_400, 3650 * 86_400);
 /// Life of the token that a cluster is secured with, in seconds.

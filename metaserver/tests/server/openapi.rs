@@ -150,6 +150,7 @@ const OPERATIONS: &[&str] = &[
     "post /v1/replication-groups/{name}/test",
     "get /v1/replicator/work",
     "post /v1/replicator/steps",
+    "post /v1/replicator/certificate",
     "put /v1/volumes/{name}/initiators/{initiator}",
     "delete /v1/volumes/{name}/initiators/{initiator}",
     "delete /v1/volumes/{name}/initiators",

@@ -165,6 +165,8 @@ pub const MAX_REPLICATION_LINKS: usize = 2 * levee_proto::api::MAX_REPLICATION_G
 pub const REPLICATION_RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
 /// How long a replicator waits for news of its groups with one request; below [`REQUEST_TIMEOUT`].
 pub const REPLICATION_POLL: Duration = Duration::from_secs(10);
+/// How often a replicator reports the expiry of certificates that have not changed.
+pub const REPLICATION_EXPIRY_REPORT: Duration = Duration::from_secs(3600);
 /// How long a replicator that stops may take to end its sessions.
 pub const REPLICATION_STOP: Duration = Duration::from_secs(5);
 /// How long a command of `levee fleet` waits for one cluster's state.

@@ -81,6 +81,15 @@ pub struct Authority {
     pub certificate: String,
 }
 
+/// A replicator's report of when the first of its certificates expires.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReportSiteCertificate {
+    /// The name of the replicator's node.
+    pub node: String,
+    /// Milliseconds since 1970.
+    pub expires_ms: u64,
+}
+
 /// What every daemon needs in order to check the others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Trust {

@@ -1,4 +1,4 @@
-//! Tokens and daemons' certificates that are about to expire.
+//! Tokens, and certificates of daemons, CAs and replicators, that are about to expire.
 
 use super::condition::{Doing, condition};
 use super::view::View;
@@ -34,7 +34,10 @@ fn certificates(view: &View<'_>, members: &Members) -> impl Iterator<Item = (Pri
 pub fn seconds_left(view: &View<'_>, members: &Members) -> Vec<(&'static str, u64)> {
     let token = tokens(view).filter(|token| !is_short_lived(token)).map(|token| token.expires_ms).min();
     let certificate = certificates(view, members).map(|(_, expires_ms)| expires_ms).min();
-    let kinds = [("token", token), ("certificate", certificate)].into_iter();
+    let ca = view.state.ca_expiries().filter_map(|(_, expires_ms)| expires_ms).min();
+    let site = view.state.site_expiries(view.now_ms).map(|(_, expires_ms)| expires_ms).min();
+    let kinds = [("token", token), ("certificate", certificate), ("ca-certificate", ca), ("site-certificate", site)]
+        .into_iter();
     kinds.filter_map(|(kind, at_ms)| Some((kind, at_ms?.saturating_sub(view.now_ms) / 1000))).collect()
 }
 
@@ -58,5 +61,28 @@ pub(super) fn derive(view: &View<'_>, members: &Members, all: &mut Vec<Condition
         let advice =
             "a running daemon renews it: start the daemon or read its log; after expiry, it needs a join token";
         all.push(expiry(format!("{CERTIFICATE}{daemon}"), Severity::Warning, expires_ms).doing(advice));
+    }
+    for (ca, expires_ms) in view.state.ca_expiries() {
+        let Some(expires_ms) = expires_ms.filter(|at_ms| is_due(*at_ms)) else { continue };
+        all.push(expiry(format!("{CERTIFICATE}CA {}", ca.id), Severity::Warning, expires_ms).doing(rotation(view)));
+    }
+    for (node, expires_ms) in
+        view.state.site_expiries(view.now_ms).filter(|(_, at_ms)| is_due(*at_ms)).take(MAX_EXPIRING)
+    {
+        let site = expiry(format!("{CERTIFICATE}the replicator on {node}"), Severity::Warning, expires_ms);
+        all.push(
+            site.doing("replace its files with new ones from `levee replication certificates DIR SITE ADDRESS`")
+                .doing("if it is ca-cert.pem that expires, use a new DIR, and replace the files of all sites"),
+        );
+    }
+}
+
+/// The next step of replacing the oldest CA.
+fn rotation(view: &View<'_>) -> &'static str {
+    let is_signer = |id: &str| view.state.signer().is_ok_and(|(trust, _)| trust.signer == id);
+    match view.state.ca_expiries().nth(1) {
+        None => "begin its rotation with `levee security ca add`",
+        Some((new, _)) if is_signer(&new.id) => "finish its rotation with `levee security ca retire`",
+        Some(_) => "give all clients the output of `levee security ca show`, then run `levee security ca switch`",
     }
 }

@@ -60,6 +60,7 @@ const FOR_OPERATORS: &[&str] = &[
     "rejoin_replication_group",
     "test_replication_group",
     "take_replicator_step",
+    "report_site_certificate",
     "allow_initiator",
     "disallow_initiator",
     "disallow_initiators",

@@ -38,7 +38,8 @@ pub async fn authorize_and_record(
     let allowed = in_scope.and_then(|()| need.check(&origin.actor));
     // The steps of replicators and iSCSI targets would displace all other records. Claims are in the events.
     let path = request.uri().path();
-    let is_step = allowed.is_ok() && (path == REPLICATOR_STEPS || TARGET_STEPS.iter().any(|step| path.ends_with(step)));
+    let is_replicator = [REPLICATOR_STEPS, "/v1/replicator/certificate"].contains(&path);
+    let is_step = allowed.is_ok() && (is_replicator || TARGET_STEPS.iter().any(|step| path.ends_with(step)));
     let is_change = !request.method().is_safe() && !is_step && need.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;

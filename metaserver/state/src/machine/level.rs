@@ -125,6 +125,9 @@ pub const VANISHED_CHUNKS: u32 = 14;
 /// From this one on volumes that are newer than a recovered state can be adopted or freed.
 pub const UNKNOWN_VOLUMES: u32 = 14;
 
+/// From this one on the expiry of CAs and site certificates is recorded, and expired tokens are kept for a while.
+pub const EXPIRIES: u32 = 14;
+
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;
 

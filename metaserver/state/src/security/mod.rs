@@ -5,5 +5,6 @@
 pub mod audit;
 pub mod authorities;
 pub mod certificates;
+pub mod expiries;
 pub mod grants;
 pub mod tokens;

@@ -1,11 +1,11 @@
 //! The tokens of operators and programs.
 
-use crate::limits::MAX_TOKENS;
-use crate::machine::{Change, SECURITY, State, TENANTS, conflict, exists, invalid, not_found, validate_name};
+use crate::limits::{EXPIRED_TOKEN_MS, MAX_TOKENS};
+use crate::machine::{Change, EXPIRIES, SECURITY, State, TENANTS, conflict, exists, invalid, not_found, validate_name};
 use levee_proto::api::{Problem, Role, TokenInfo, shown_name};
 use serde::{Deserialize, Serialize};
 
-/// Stores the hash of a new token, and forgets tokens that have expired.
+/// Stores the hash of a new token, and forgets expired tokens that cause no warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddToken {
     pub hash: String,
@@ -33,12 +33,17 @@ impl Change for AddToken {
 
     fn apply(&self, state: &mut State) -> Result<(), Problem> {
         self.info.project.iter().try_for_each(|project| state.check_project(project))?;
+        let keeps_expired = state.level() >= EXPIRIES && state.security()?.tokens.len() < MAX_TOKENS;
         let (now_ms, tokens, name) = (state.earliest_ms(), &mut state.security_mut()?.tokens, &self.info.name);
         if tokens.values().any(|other| other.name == *name && other.expires_ms > now_ms) {
             return Err(exists(format!("a token named '{name}' exists: choose another name, or revoke it first")));
         }
-        let expired: Vec<_> =
-            tokens.iter().filter(|(_, info)| info.expires_ms <= now_ms).map(|(hash, _)| hash.clone()).collect();
+        let kept_ms = |info: &TokenInfo| {
+            let is_long_lived = info.expires_ms.saturating_sub(info.created_ms) > 2 * EXPIRED_TOKEN_MS;
+            if keeps_expired && is_long_lived && info.name != *name { EXPIRED_TOKEN_MS } else { 0 }
+        };
+        let is_over = |info: &TokenInfo| info.expires_ms.saturating_add(kept_ms(info)) <= now_ms;
+        let expired: Vec<_> = tokens.iter().filter(|(_, info)| is_over(info)).map(|(hash, _)| hash.clone()).collect();
         expired.iter().for_each(|hash| drop(tokens.remove(hash)));
         if tokens.len() >= MAX_TOKENS {
             return Err(conflict(format!("there are {MAX_TOKENS} tokens: revoke some first")));

@@ -52,6 +52,10 @@ impl MetaClient {
         self.call(Method::GET, &format!("/v1/replicator/work{query}"), None::<&()>).await
     }
 
+    pub async fn report_site_certificate(&self, report: &ReportSiteCertificate) -> Result<()> {
+        self.send_noting(Method::POST, "/v1/replicator/certificate", Some(report), &mut false).await.map(drop)
+    }
+
     pub async fn replicator_step(&self, request: &ReplicatorRequest) -> Result<GroupProgress> {
         self.call(Method::POST, REPLICATOR_STEPS, Some(request)).await
     }

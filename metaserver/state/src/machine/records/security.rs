@@ -1,6 +1,7 @@
 //! Authorities, certificates, tokens and the audit log.
 
 use crate::machine::ordered_table::Table;
+use levee_proto::NodeId;
 use levee_proto::api::{AuditRecord, CERTIFICATE_LIFE_MS, Principal, Secret, TokenInfo, Trust};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,6 +26,27 @@ pub(crate) struct Issued {
     pub serial: u64,
     /// The version of the trust settings that the daemon has confirmed.
     pub trust: u64,
+}
+
+/// See [`crate::security::expiries`]. Times are milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Expiries {
+    /// By the id of the CA.
+    pub authorities: BTreeMap<String, u64>,
+    /// By the node of the replicator.
+    pub sites: BTreeMap<NodeId, SiteExpiry>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SiteExpiry {
+    pub expires_ms: u64,
+    pub reported_ms: u64,
+}
+
+impl Expiries {
+    pub fn is_empty(&self) -> bool {
+        self.authorities.is_empty() && self.sites.is_empty()
+    }
 }
 
 /// A join token.

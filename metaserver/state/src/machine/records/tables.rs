@@ -15,7 +15,7 @@ use crate::machine::records::rebalance::Rebalance;
 use crate::machine::records::recovery::Recovery;
 use crate::machine::records::replication::Replication;
 use crate::machine::records::schedules::Schedules;
-use crate::machine::records::security::Security;
+use crate::machine::records::security::{Expiries, Security};
 use crate::machine::records::volumes::Volume;
 use levee_proto::api::{CapacityLimits, PlacementPolicy, PlannedMove, VolumeJob};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, VolumeId};
@@ -90,6 +90,8 @@ pub(crate) struct Tables {
     /// None in an open cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub security: Option<Box<Security>>,
+    #[serde(default, skip_serializing_if = "Expiries::is_empty")]
+    pub expiries: Expiries,
     /// For how long deleted volumes are kept, in seconds; none: the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trash_retention_s: Option<u64>,

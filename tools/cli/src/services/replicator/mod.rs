@@ -4,6 +4,7 @@
 
 mod connector;
 mod disk;
+mod expiry;
 mod link;
 mod site;
 
@@ -49,13 +50,14 @@ pub async fn serve(meta: MetaClient, args: &Replicator, out: &Output) -> Result<
     out.result(&document, || format!("Replicating through {node}; other sites connect to {address}."))?;
     notify_ready()?;
     let (stop, stopping) = watch::channel(false);
-    let site = Rc::new(ClusterSite::new(meta, node, args.place.timeout, stopping));
+    let site = Rc::new(ClusterSite::new(meta, node.clone(), args.place.timeout, stopping));
     let dialer = Rc::new(Dialer { tls: connector, addresses });
     let (mut senders, mut receivers) = (JoinSet::new(), JoinSet::new());
     let work = async {
         tokio::select! {
             () = follow_groups(&site, &dialer, &mut senders) => {}
             () = accept(&site, listener, tls, &mut receivers) => {}
+            () = expiry::keep_reporting(&site.meta, &node, &args.tls_certificates) => {}
             () = signals.next() => {}
         }
         stop.send_replace(true);
