@@ -15,6 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[(
     &[
         "mod.rs",
         "report.rs",
+        "findings.rs",
         "upkeep",
         "takeover",
         "io",

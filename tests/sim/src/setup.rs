@@ -214,8 +214,7 @@ impl Setup {
         let cores = rng.between(1, 2) as u16;
         let volumes: Vec<_> = (0..1 + u64::from(rng.one_in(3))).map(|_| some_volume(rng, nodes)).collect();
         let (rounds, pause) = (rng.between(4, 16), rng.spread(20, 3000));
-        let requests = rng.spread(60, 400);
-        let depth: u64 = volumes.iter().map(|v| v.depth).sum();
+        let (requests, depth) = (rng.spread(60, 400), volumes.iter().map(|v| v.depth).sum::<u64>());
         let think = (rounds * pause / 2 + 300) * 1000 * depth / requests;
         let nearly_full = rng.one_in(12);
         let mut faults = some_faults(rng);

@@ -18,7 +18,7 @@ pub struct ChunkInfo {
     pub pack: Option<Box<PackInfo>>,
     /// Former copies and fragments that are kept until the gateway names them in `remove`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub retired: Vec<super::RetiredReplica>,
+    pub retired: Vec<RetiredReplica>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -92,4 +92,13 @@ impl FragmentInfo {
     pub fn place(&self) -> ReplicaPlace {
         ReplicaPlace { replica: self.replica, node: self.node, disk: self.disk }
     }
+}
+
+/// A copy or fragment that was replaced because its disk was dead. It is kept until its replacement is complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RetiredReplica {
+    pub place: ReplicaPlace,
+    /// Its number, if it is a fragment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fragment: Option<u8>,
 }

@@ -1,7 +1,6 @@
 //! What is known about the copies of a volume: a gateway's findings, and what the meta servers make of them.
 
-use super::chunks::ReplicaPlace;
-use super::report::MAX_LOST_RANGES;
+use super::scrub::{ChunkRange, MAX_DAMAGED_RANGES};
 use super::versions::ByteRange;
 use crate::ids::{DiskId, Epoch, Version, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -12,8 +11,8 @@ use utoipa::ToSchema;
 pub const MAX_FINDINGS: usize = 128;
 /// The most disks in [`Flaws::behind`].
 pub const MAX_DISKS_BEHIND: usize = 256;
-/// The most items of [`Flaws::damaged`], and of [`Findings::ancestors`].
-pub const MAX_DAMAGED_RANGES: usize = 32;
+/// The most ranges of lost data in one report.
+pub const MAX_LOST_RANGES: usize = 32;
 
 /// What a gateway knows about its volume's copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -68,66 +67,11 @@ impl Flaws {
     }
 }
 
-/// Consecutive indexes of chunks, including both ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
-pub struct ChunkRange {
-    pub first: u32,
-    pub last: u32,
-}
-
-impl ChunkRange {
-    pub fn of(index: u32) -> ChunkRange {
-        ChunkRange { first: index, last: index }
-    }
-
-    pub fn contains(&self, other: ChunkRange) -> bool {
-        self.first <= other.first && other.last <= self.last
-    }
-
-    /// Merges ranges into at most [`MAX_DAMAGED_RANGES`]. The last one grows, so that no chunk is forgotten.
-    pub fn cover(ranges: impl IntoIterator<Item = ChunkRange>) -> Vec<ChunkRange> {
-        let mut all: Vec<ChunkRange> = Vec::new();
-        for range in BTreeSet::from_iter(ranges).into_iter().filter(|range| range.first <= range.last) {
-            let is_full = all.len() == MAX_DAMAGED_RANGES;
-            match all.last_mut().filter(|last| is_full || range.first <= last.last.saturating_add(1)) {
-                Some(last) => last.last = last.last.max(range.last),
-                None => all.push(range),
-            }
-        }
-        all
-    }
-}
-
 /// A chunk that a clone reads from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct AncestorChunk {
     pub volume: VolumeId,
     pub index: u32,
-}
-
-/// What a gateway has to read back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
-pub struct ScrubOrders {
-    /// Grows when another gateway reports damage.
-    pub serial: u64,
-    /// Chunks to scrub first. They count as damaged until then.
-    pub damaged: Vec<ChunkRange>,
-    /// The index at which the current pass continues.
-    pub next: u32,
-    /// How long ago that pass last advanced.
-    pub idle_ms: u64,
-    /// The pass is overdue and no guest uses the volume, so it needs no pauses.
-    pub at_once: bool,
-}
-
-/// A copy or fragment that was replaced because its disk was dead. It is kept until its replacement is complete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct RetiredReplica {
-    pub place: ReplicaPlace,
-    /// Its number, if it is a fragment.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fragment: Option<u8>,
 }
 
 /// The state of a volume's own chunks, including those of its snapshots, whether it is attached or not.
@@ -154,18 +98,5 @@ impl VolumeRedundancy {
     /// Whether all copies are known to be complete, wherever they are.
     pub fn is_complete(&self) -> bool {
         self.degraded_chunks == 0 && self.damaged_chunks == 0 && !self.lost && !self.unconfirmed
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_cover_is_bounded_and_forgets_no_chunk() {
-        let chunks = || (0..100).map(|n| 3 * n).chain([1, u32::MAX]).map(ChunkRange::of);
-        let cover = ChunkRange::cover(chunks());
-        assert_eq!((cover.len(), cover[0]), (MAX_DAMAGED_RANGES, ChunkRange { first: 0, last: 1 }));
-        assert!(chunks().all(|chunk| cover.iter().any(|range| range.contains(chunk))));
     }
 }

@@ -122,7 +122,7 @@ pub struct VolumeReport {
     /// Chunks that do not have all their copies, at most [`MAX_CHUNK_REPORTS`].
     #[serde(default)]
     pub degraded: Vec<ChunkReport>,
-    /// Ranges found to be unreadable in all copies, at most [`MAX_LOST_RANGES`]. The guest gets I/O errors there until
+    /// Ranges found to be unreadable in all copies, at most `MAX_LOST_RANGES`. The guest gets I/O errors there until
     /// it overwrites them.
     #[serde(default)]
     pub lost: Vec<ByteRange>,
@@ -222,8 +222,6 @@ pub struct FrontEndReport {
     pub last_refusal: Option<String>,
 }
 
-/// Most ranges of lost data named in one [`VolumeReport`].
-pub const MAX_LOST_RANGES: usize = 32;
 /// Most chunks named in one [`VolumeReport`].
 pub const MAX_CHUNK_REPORTS: usize = 64;
 

@@ -22,7 +22,7 @@ pub fn findings<R: Runtime, C: Cluster>(
         add_members(chunk, is_fenced, &mut flaws);
         add_pack(chunk, &mut flaws);
     }
-    for (chunk, retired) in volume.with_retired() {
+    for (chunk, retired) in volume.retired.among(&volume.chunks) {
         if chunk.has_damage() {
             flaws.behind.extend(retired.replicas.iter().map(|it| it.place.disk).filter(|disk| !is_fenced(*disk)));
             let fenced = retired.replicas.iter().filter(|it| is_fenced(it.place.disk)).count();

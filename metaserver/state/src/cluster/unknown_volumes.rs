@@ -45,6 +45,7 @@ impl Change for AdoptUnknown {
         state.note(EventKind::Volume, Severity::Warning, name, text);
         state.adopt_versions(id, &found);
         state.adopt_chunks(id, &found);
+        state.begin_doubt(id, 0);
         state.volume_info(id)
     }
 

@@ -3,7 +3,7 @@
 //! `golden/commands.jsonl` has every kind of command, one a line, in an order in which they have something to work on;
 //! `golden/outcomes.jsonl` says for each its level, its weight, whether it takes an idempotency key, and what came of
 //! it; `golden/state.jsonl` is the snapshot at the end. A new command is added at the end. The files `pack-*`,
-//! `replication-*` and `iscsi-*` are the same for subjects that need a cluster of their own.
+//! `repair-*`, `replication-*` and `iscsi-*` are the same for subjects that need a cluster of their own.
 
 use levee_meta_state::{Change, Command, State};
 
@@ -53,6 +53,11 @@ fn those_of_packs_keep_their_forms() {
 #[test]
 fn those_of_replication_keep_their_forms() {
     replay("replication-");
+}
+
+#[test]
+fn those_of_repairs_keep_their_forms() {
+    replay("repair-");
 }
 
 #[test]

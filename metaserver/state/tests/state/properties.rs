@@ -177,6 +177,13 @@ fn start_with_clones() -> State {
     state
 }
 
+/// Replaced copies and fragments are retired.
+fn start_with_findings() -> State {
+    let mut state = crate::random_packs::start();
+    enable_findings(&mut state);
+    state
+}
+
 /// Volumes that may fail over to any node.
 fn start_with_failover() -> State {
     let mut state = start();
@@ -256,6 +263,11 @@ proptest! {
     #[test]
     fn so_they_do_when_volumes_move_often(raw in proptest::collection::vec(mostly_moves(), 1..60)) {
         run(start_with_failover, raw)?;
+    }
+
+    #[test]
+    fn so_they_do_when_findings_are_recorded(raw in proptest::collection::vec(mostly_packs(), 1..120)) {
+        run(start_with_findings, raw)?;
     }
 
     #[test]

@@ -5,9 +5,9 @@ use levee_meta_state::{
     Attach, AttachRepair, BeginMigration, BeginSnapshots, Command, ConfirmDeleted, Decider, DeleteImage, DeleteProject,
     DeleteSchedule, DeleteSnapshot, DeleteVolume, DeleteVolumeType, Detach, DetachRepair, EndJob, EndMaintenance,
     EvictTrash, Eviction, Flatten, InTrash, OnNode, OnSnapshot, OnVolume, Placing, Reading, Reassign, Reassignment,
-    RecordUsage, RemoveDisk, RemoveNode, Rollback, RunSchedule, SetBackgroundRate, SetDisk, SetDiskWeight,
-    SetProjectQos, SetQuotas, SetTypeStorage, SkipMoves, StartRebalance, State, StepStorageChange, StorageStatus,
-    TrashVolume, TrashVolumes, UpdateVolumeType, VolumeAttachment,
+    RecordFindings, RecordUsage, RemoveDisk, RemoveNode, Respread, Rollback, RunSchedule, SetBackgroundRate, SetDisk,
+    SetDiskWeight, SetProjectQos, SetQuotas, SetTypeStorage, SkipMoves, StartRebalance, State, StepStorageChange,
+    StorageStatus, TrashVolume, TrashVolumes, UpdateVolumeType, VolumeAttachment,
 };
 use levee_proto::api::*;
 use levee_proto::*;
@@ -328,6 +328,11 @@ fn operator_command() -> impl Strategy<Value = Command> {
             })
         }),
         1 => Just(Command::CancelRebalance),
+        4 => (1..6u64, proptest::option::of(0..12u32), proptest::bool::ANY).prop_map(|(volume, damaged, is_final)| {
+            let flaws = Flaws { damaged: damaged.map(ChunkRange::of).into_iter().collect(), ..Flaws::default() };
+            let findings = Findings { volume: VolumeId(volume), flaws, ..Findings::default() };
+            RecordFindings { findings: vec![(NodeId(1), findings)], is_final }.into()
+        }),
         1 => (0..60u64).prop_map(|r| Command::SkipMoves(SkipMoves { replicas: BTreeSet::from([ReplicaId(r)]) })),
         1 => (0..2u32, 1..100u64).prop_map(|(node, seconds)| {
             let node = (node > 0).then(|| "n1".to_string());
@@ -395,6 +400,9 @@ pub fn aim(command: Command, state: &State) -> Command {
             let changes = request.changes.into_iter().map(|c| aim_change(c, state, volume.id)).collect();
             Command::ChangeReplicas(Placing { name, request: ChangeReplicas { epoch, changes }, alive, full, space })
         }
+        Command::StartRebalance(StartRebalance { moves, .. }) if moves.len() == 3 => {
+            Respread { moves: aim_moves(moves, state) }.into()
+        }
         Command::StartRebalance(StartRebalance { goal, moves }) => {
             let step = state.volume_ids().find_map(|id| state.plan_local_step(id, &BTreeSet::new(), &[]));
             let step = step.filter(|_| moves.len().is_multiple_of(2));
@@ -443,6 +451,13 @@ fn aim_version(command: Command, state: &State) -> Command {
             let number = versions(&name).number.saturating_sub(number);
             let request = Pruned { epoch: epoch(&name, back), number };
             Command::Pruned(OnVolume { name, request })
+        }
+        Command::RecordFindings(mut command) => {
+            for (node, findings) in &mut command.findings {
+                findings.epoch = state.volume(findings.volume).map_or(Epoch(0), |volume| volume.epoch);
+                *node = state.doubt_of(findings.volume).and_then(|doubt| doubt.gateway).unwrap_or(*node);
+            }
+            command.into()
         }
         Command::Flattened(OnVolume { name, request }) => {
             let request = Flattened { epoch: epoch(&name, request.epoch) };

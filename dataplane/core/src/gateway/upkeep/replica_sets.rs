@@ -186,7 +186,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let volume = self.volume.name();
         info!(%volume, chunk = %chunk.id, config = %info.config, "copies are now {}", places(info));
         chunk.change(info, self.volume.rt.now());
-        self.volume.note_retired(info, true);
+        self.volume.retired.note(info, true);
         self.writer.rejoin_all(chunk);
         self.peers.sessions_of(chunk).iter().for_each(|session| session.changed.notify());
     }

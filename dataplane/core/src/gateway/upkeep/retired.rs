@@ -34,7 +34,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
     /// Runs for as long as the gateway does.
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
-            let (changed, all) = (self.volume.changed.listen(), self.volume.with_retired());
+            let (changed, all) = (self.volume.changed.listen(), self.volume.retired.among(&self.volume.chunks));
             let (damaged, intact): (Vec<_>, Vec<_>) = all.iter().partition(|(chunk, _)| chunk.has_damage());
             let needed = damaged.iter().flat_map(|(_, retired)| &retired.replicas);
             self.volume.chunks.consulted.replace(needed.map(|it| it.place.disk).collect());
@@ -62,7 +62,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
         if attempt == retired.exhausted {
             return;
         }
-        self.update(chunk, |retired| retired.exhausted = None);
+        self.volume.retired.update(chunk.index, |retired| retired.exhausted = None);
         let copies: Vec<_> = reachable.iter().filter(|it| it.fragment.is_none()).map(|it| it.place).collect();
         for (block, version) in entries.into_iter().filter(|_| !copies.is_empty()) {
             // A replica must not get two repairs of a block at once.
@@ -77,7 +77,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
                 self.reader.heal_bad(chunk);
             }
         }
-        self.update(chunk, |retired| retired.exhausted = attempt.filter(|_| is_exhausted));
+        self.volume.retired.update(chunk.index, |retired| retired.exhausted = attempt.filter(|_| is_exhausted));
     }
 
     /// Fragments never change, so reads and repairs can use retired ones like the others.
@@ -130,14 +130,13 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
         }
         let waiting = "old copies wait for the meta server";
         let Some(response) = self.peers.change(&changes, waiting, |_| Ok::<_, Invalid>(())).await else { return };
-        let mut all = self.volume.retired.borrow_mut();
         for info in &response.chunks {
             // The response may predate a change that has retired further ones.
             let was_named =
                 |it: &RetiredReplica| changes.iter().any(|change| change.remove.contains(&it.place.replica));
-            if let Some(retired) = all.get_mut(&info.index) {
+            self.volume.retired.update(info.index, |retired| {
                 retired.replicas.retain(|it| !was_named(it) || info.retired.contains(it));
-            }
+            });
         }
     }
 
@@ -158,18 +157,12 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
 
     /// Whether the remaining copies are known to be readable. Scrubs them if necessary.
     async fn check(&self, chunk: &Rc<Chunk>, retired: &Retired) -> bool {
-        if retired.is_checked && !self.volume.is_short(chunk) && !self.volume.is_damaged(chunk) {
+        if retired.is_checked && !self.volume.is_short(chunk) && !self.volume.suspects.is_damaged(chunk) {
             return true;
         }
         let absent = chunk.copies() - chunk.current_members() + chunk.pack.as_ref().map_or(0, |pack| pack.away().len());
         let mut found = Scrubbed::default();
         let is_done = self.scrub.scrub_chunk(chunk, &mut found).await.is_ok();
         is_done && found.bad == 0 && found.skipped <= absent as u64
-    }
-
-    fn update(&self, chunk: &Chunk, change: impl FnOnce(&mut Retired)) {
-        if let Some(retired) = self.volume.retired.borrow_mut().get_mut(&chunk.index) {
-            change(retired);
-        }
     }
 }

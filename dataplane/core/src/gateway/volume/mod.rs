@@ -29,7 +29,6 @@ use levee_proto::wire::MAX_SUMMARIES;
 use levee_proto::{Epoch, NodeId, Seq, VolumeId};
 use pace::Pace;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use suspects::Suspects;
@@ -120,7 +119,7 @@ pub struct Volume<R: Runtime> {
     /// Replicas that are to be put elsewhere.
     pub leaving: RefCell<Leaving>,
     /// By index.
-    pub retired: RefCell<BTreeMap<u32, Retired>>,
+    pub retired: retired::RetiredTable,
     pub suspects: Suspects,
     /// Every chunk with a quorum has been served.
     pub is_ready: Cell<bool>,
@@ -142,7 +141,7 @@ impl<R: Runtime> Volume<R> {
             versions: Versions::new(&opened),
             ciphers: Ciphers::new(&opened),
             leaving: RefCell::default(),
-            retired: RefCell::default(),
+            retired: Default::default(),
             suspects: Suspects::default(),
             is_ready: Cell::new(false),
             pace: Pace::new(rt.clone()),
@@ -159,7 +158,7 @@ impl<R: Runtime> Volume<R> {
         };
         for info in &volume.opened.chunks {
             volume.chunks.add(info, false, volume.versions.head());
-            volume.note_retired(info, false);
+            volume.retired.note(info, false);
         }
         let orders = volume.opened.versions.scrub.as_deref();
         volume.suspects.follow(orders, &volume.chunks);

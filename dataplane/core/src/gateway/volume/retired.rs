@@ -1,10 +1,10 @@
 //! The replicas that the meta servers keep until their replacements are complete.
 
-use super::Volume;
-use crate::gateway::chunk::Chunk;
-use crate::ports::Runtime;
+use crate::gateway::chunk::{Chunk, ChunkTable};
 use levee_proto::api::{ChunkInfo, RetiredReplica};
 use levee_proto::{ChunkId, DiskId};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The retired replicas of one chunk and its pack.
@@ -18,10 +18,14 @@ pub struct Retired {
     pub exhausted: Option<(Vec<(DiskId, u64)>, usize)>,
 }
 
-impl<R: Runtime> Volume<R> {
+/// By the index of the chunk.
+#[derive(Default)]
+pub struct RetiredTable(RefCell<BTreeMap<u32, Retired>>);
+
+impl RetiredTable {
     /// `is_own`: a request of this gateway has retired them.
-    pub fn note_retired(&self, info: &ChunkInfo, is_own: bool) {
-        let mut all = self.retired.borrow_mut();
+    pub fn note(&self, info: &ChunkInfo, is_own: bool) {
+        let mut all = self.0.borrow_mut();
         let is_checked = is_own && all.remove(&info.index).is_none_or(|before| before.is_checked);
         if !info.retired.is_empty() {
             let replicas = info.retired.clone();
@@ -29,18 +33,19 @@ impl<R: Runtime> Volume<R> {
         }
     }
 
+    pub fn update(&self, index: u32, change: impl FnOnce(&mut Retired)) {
+        if let Some(retired) = self.0.borrow_mut().get_mut(&index) {
+            change(retired);
+        }
+    }
+
     /// The chunks that have retired replicas.
-    pub fn with_retired(&self) -> Vec<(Rc<Chunk>, Retired)> {
+    pub fn among(&self, chunks: &ChunkTable) -> Vec<(Rc<Chunk>, Retired)> {
         let mut found = Vec::new();
-        self.retired.borrow_mut().retain(|index, retired| {
-            let chunk = self.chunks.get(*index).filter(|it| it.id == retired.chunk && !retired.replicas.is_empty());
+        self.0.borrow_mut().retain(|index, retired| {
+            let chunk = chunks.get(*index).filter(|it| it.id == retired.chunk && !retired.replicas.is_empty());
             chunk.map(|chunk| found.push((chunk, retired.clone()))).is_some()
         });
         found
-    }
-
-    /// Whether unreadable blocks were found in the chunk or its pack, by any gateway.
-    pub fn is_damaged(&self, chunk: &Chunk) -> bool {
-        chunk.has_damage() || self.suspects.chunks.borrow().contains_key(&chunk.index)
     }
 }

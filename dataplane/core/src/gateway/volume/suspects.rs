@@ -1,6 +1,6 @@
 //! Damage that this gateway knows of without knowing the blocks.
 
-use crate::gateway::chunk::ChunkTable;
+use crate::gateway::chunk::{Chunk, ChunkTable};
 use levee_proto::VolumeId;
 use levee_proto::api::{AncestorChunk, ChunkRange, MAX_DAMAGED_RANGES, ScrubOrders};
 use std::cell::{Cell, RefCell};
@@ -30,6 +30,11 @@ impl Suspects {
             let named = all.iter().flatten().filter(|chunk| range.contains(ChunkRange::of(chunk.index)));
             self.chunks.borrow_mut().extend(named.map(|chunk| (chunk.index, false)));
         }
+    }
+
+    /// Whether unreadable blocks were found in the chunk or its pack, by any gateway.
+    pub fn is_damaged(&self, chunk: &Chunk) -> bool {
+        chunk.has_damage() || self.chunks.borrow().contains_key(&chunk.index)
     }
 
     pub fn serial(&self) -> u64 {

@@ -44,11 +44,15 @@ fn a_missing_disk_is_a_problem_even_if_no_volume_is_attached() {
     scene.apply(RegisterNode { disks: vec![], ..registration(2, 22) }.into());
     scene.beats.get_mut(&2).unwrap().disks.clear();
     scene.pass(DOWN);
-    assert_eq!(scene.found(), [(EventKind::Disk, W::Down, Severity::Warning)]);
+    assert_eq!(
+        scene.found(),
+        [(EventKind::Disk, W::Down, Severity::Warning), (EventKind::Repair, W::Degraded, Severity::Warning)]
+    );
     for state in [DiskState::Draining, DiskState::Dead, DiskState::InService] {
         scene.set_disk(2, state);
         assert!(!health(&scene.view(), &scene.members).healthy, "{state:?}");
     }
     register(&mut scene.state, 2, 23);
+    scene.pass(DOWN);
     assert_eq!(scene.found(), []);
 }

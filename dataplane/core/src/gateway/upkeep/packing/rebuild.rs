@@ -165,7 +165,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let changed =
             self.peers.change_pack(PackStep::CommitMove { index: chunk.index, replica: new.replica }, check).await;
         let changed = changed.ok_or(Skipped::Busy)?;
-        changed.chunk.iter().for_each(|info| self.volume.note_retired(info, true));
+        changed.chunk.iter().for_each(|info| self.volume.retired.note(info, true));
         let info = found(&changed);
         pack.is_moving.set(false);
         pack.moved(&*info.filter(|info| info.fragments.contains(new)).ok_or(Skipped::Busy)?, new.number);
