@@ -25,10 +25,6 @@ use std::time::{Duration, Instant};
 /// Before a call to a node without a known address fails.
 const UNKNOWN_PAUSE: Duration = Duration::from_millis(1);
 
-/// The core that keeps a link to every node that is watched, and which core of theirs it is to.
-const WATCHING_CORE: u16 = 0;
-const WATCHED_CORE: u16 = 0;
-
 /// Links of one core. A cheap handle.
 #[derive(Clone)]
 pub struct Links(Rc<Inner>);
@@ -86,16 +82,19 @@ impl Links {
         heartbeats::watched(self.0.calling.me.node, &stores)
     }
 
-    /// How this core sees the nodes that are watched: those that it has links to. The first core keeps one to each of
-    /// them, used or not; an idle link asks for a sign of life once a second. Surplus links are closed here, too.
+    /// How this core sees the nodes that are watched. It keeps links to some of their cores, used or not; an idle link
+    /// is pinged once a second. Surplus links are closed here, too.
     pub fn report(&self) -> Vec<LinkReport> {
-        let watched = self.watched();
-        if self.0.calling.me.core == WATCHING_CORE {
-            watched.iter().filter_map(|node| self.client(*node, WATCHED_CORE)).for_each(|client| client.connect());
-        }
-        let mut clients = self.0.clients.borrow_mut();
-        clients.sweep(Instant::now(), Client::is_idle);
-        watched.iter().filter_map(|node| sight(*node, clients.to_node(*node))).collect()
+        let reports = self.watched().into_iter().filter_map(|node| {
+            let cores = self.0.peers.borrow().get(&node)?.cores.len();
+            let probes = probed_cores(self.0.calling.me.core, self.0.local.len(), cores)
+                .filter_map(|core| self.client(node, core));
+            let silent = probes.inspect(Client::connect).filter(|client| !client.responds()).count();
+            sight(node, silent == 0, self.0.clients.borrow().to_node(node))
+        });
+        let reports = reports.collect();
+        self.0.clients.borrow_mut().sweep(Instant::now(), Client::is_idle);
+        reports
     }
 
     fn address(&self, node: NodeId, core: u16) -> Option<String> {
@@ -225,24 +224,50 @@ impl Cluster for VolumeLinks {
     }
 }
 
-/// What several links to one node come to: it is up if one of them is. `None`: there is no link.
-fn sight<'a>(node: NodeId, links: impl Iterator<Item = &'a Client>) -> Option<LinkReport> {
+/// The cores of a peer that this core probes. A firewall may block any of its ports, so our cores cover all of them.
+fn probed_cores(core: u16, own_cores: usize, peer_cores: usize) -> impl Iterator<Item = u16> {
+    (core % peer_cores.max(1) as u16..peer_cores as u16).step_by(own_cores.max(1))
+}
+
+/// The report on several links to one node. `None`: there is no link.
+fn sight<'a>(node: NodeId, up: bool, links: impl Iterator<Item = &'a Client>) -> Option<LinkReport> {
     let sights = links.map(|client| {
-        let up = client.responds();
-        let latency_us = client.latency().filter(|_| up).map_or(0, |l| (l.as_micros() as u64).max(1));
-        LinkReport { node, up, latency_us, rdma: client.is_rdma() }
+        let responds = up && client.responds();
+        let latency_us = client.latency().filter(|_| responds).map_or(0, |l| (l.as_micros() as u64).max(1));
+        LinkReport { node, up, latency_us, rdma: client.is_rdma() || (up && !responds) }
     });
     sights.reduce(|a, b| merge(&a, &b))
 }
 
-/// Two sights of the same node: it is up if one says so. Of two latencies the longer one counts. RDMA is what all links
-/// that are up have to use.
+/// Of two reports on the same node, the worse one counts.
 pub fn merge(a: &LinkReport, b: &LinkReport) -> LinkReport {
-    let rdma = [a, b].iter().filter(|link| link.up).all(|link| link.rdma);
-    LinkReport { node: a.node, up: a.up || b.up, latency_us: a.latency_us.max(b.latency_us), rdma }
+    let up = a.up && b.up;
+    LinkReport {
+        node: a.node,
+        up,
+        latency_us: if up { a.latency_us.max(b.latency_us) } else { 0 },
+        rdma: a.rdma && b.rdma,
+    }
 }
 
 /// The core that owns a shard, on a node with so many cores.
 pub fn core_of_shard(shard: u16, cores: usize) -> u16 {
     shard % (cores.max(1) as u16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_silent_port_makes_a_node_unreachable() {
+        for (own, peer, blocked) in [(1, 2, 1), (4, 4, 3), (3, 16, 13), (16, 3, 2), (4, 4, 4)] {
+            let report = |core| {
+                let up = probed_cores(core, own, peer).all(|core| core != blocked);
+                LinkReport { node: NodeId(2), up, latency_us: 1, rdma: false }
+            };
+            let all = (0..own as u16).map(report).reduce(|a, b| merge(&a, &b)).unwrap();
+            assert_eq!(all.up, usize::from(blocked) >= peer);
+        }
+    }
 }

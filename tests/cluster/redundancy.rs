@@ -46,17 +46,29 @@ fn a_detached_volume_catches_up_before_all_is_well() {
 
 #[test]
 fn a_block_returns_with_the_copy_that_was_replaced() {
+    lose_a_block_until_its_node_returns(true);
+}
+
+#[test]
+fn the_repair_of_a_detached_volume_reports_the_block_that_it_cannot_read() {
+    lose_a_block_until_its_node_returns(false);
+}
+
+fn lose_a_block_until_its_node_returns(is_attached: bool) {
     let cluster = start(&["--repair-after", "5"]);
     cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
     let spare = disk_of(&cluster, "node-3")["id"].to_string();
     cluster.ok(&["disk", "drain", &spare]);
     let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
     fill(&cluster, &mut guest);
+    guest.close();
+    if !is_attached {
+        cluster.detach("vol");
+    }
     cluster.ok(&["disk", "undrain", &spare]);
     flip_bits(&cluster.disk("node-1"), [10].into_iter());
     cluster.kill("node-2");
     until_said(&cluster, "of node-2 may still have it");
-    guest.close();
     cluster.detach("vol");
     cluster.until("the record", |c| (c.volume("vol")["redundancy"]["lost"] == true).then_some(()));
     let old = disk_of(&cluster, "node-2")["id"].to_string();
@@ -82,4 +94,20 @@ fn damage_that_a_clone_finds_in_its_detached_parent_is_repaired() {
     cluster.until("the parent is repaired", |c| idle(c).filter(|epoch| *epoch != before));
     until_well(&cluster);
     cluster.verify_equal("vol");
+}
+
+#[test]
+fn an_old_copy_that_cannot_heal_a_block_makes_way_for_a_repair() {
+    let cluster = start(&["--nodes", "4", "--repair-after", "5"]);
+    cluster.ok(&["node", "drain", "node-4"]);
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    fill(&cluster, &mut guest);
+    cluster.ok(&["node", "undrain", "node-4"]);
+    ["node-1", "node-2", "node-3"].into_iter().for_each(|node| flip_bits(&cluster.disk(node), [10].into_iter()));
+    cluster.kill("node-2");
+    until_said(&cluster, "of node-2 may still have it");
+    cluster.up();
+    cluster.kill("node-3");
+    until_said(&cluster, "of node-3 may still have it");
+    cluster.until("the repair", |c| (c.status()["repair"]["degraded_chunks"] == 0).then_some(()));
 }

@@ -105,6 +105,12 @@ pub async fn promote(
     Path(name): Path<String>,
     Body(request): Body<PromoteGroup>,
 ) -> Result<Answer<ReplicationGroup>, Error> {
+    // A standby with unreadable blocks is refused, also if they were reported since the leader's last tick.
+    let mut findings = Vec::new();
+    crate::health::with_view(&call, |view| levee_leader::work::findings::record(view, &mut findings));
+    for command in findings {
+        call.proposer.propose(&Default::default(), command).await?;
+    }
     Ok(Answer(call.propose(OnGroup { name, request }).await?))
 }
 

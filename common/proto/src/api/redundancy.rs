@@ -48,6 +48,8 @@ impl Findings {
 pub struct Flaws {
     /// Chunks with too few good copies or fragments.
     pub degraded_chunks: u32,
+    /// Of these: chunks that could not be taken over. The map does not show it if a member is unfilled.
+    pub waiting_chunks: u32,
     /// Disks with an incomplete copy, and unreachable ones that a repair waits for.
     pub behind: BTreeSet<DiskId>,
     /// A gateway has work left that waits for no disk.
@@ -92,6 +94,8 @@ pub struct VolumeRedundancy {
     pub lost: bool,
     /// No gateway vouches for the copies, so more chunks may be degraded.
     pub unconfirmed: bool,
+    /// A volume from which it inherits data is degraded, damaged or unconfirmed.
+    pub ancestor_incomplete: bool,
 }
 
 impl VolumeRedundancy {

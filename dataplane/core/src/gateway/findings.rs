@@ -19,6 +19,7 @@ pub fn findings<R: Runtime, C: Cluster>(
     flaws.is_unfinished = !volume.is_ready.get();
     for chunk in chunks.iter().filter(|chunk| volume.is_ready.get() && !is_new(chunk)) {
         flaws.degraded_chunks += u32::from(!chunk.is_served() || volume.is_short(chunk));
+        flaws.waiting_chunks += u32::from(chunk.stage() == Stage::InDoubt);
         add_members(chunk, is_fenced, &mut flaws);
         add_pack(chunk, &mut flaws);
     }

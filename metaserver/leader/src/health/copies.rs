@@ -76,7 +76,13 @@ fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
         let why = "add disks of its class, or raise the weight of disks that have none";
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
-    let what = format!("{} on dead or draining disks are being moved to other disks", copies_of(leaving));
+    let progress = match census.all().find(|(_, it)| it.is_held_up).and_then(|(id, _)| view.state.volume(id)) {
+        Some(Volume { name, .. }) => {
+            format!("have to move; those of volume {name} wait for an unreachable node or disk")
+        }
+        None => "are being moved to other disks".into(),
+    };
+    let what = format!("{} on dead or draining disks {progress}", copies_of(leaving));
     condition(EventKind::Repair, "cluster", ConditionWord::Leaving, Severity::Info, what)
 }
 
@@ -94,8 +100,10 @@ fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
         chunks += u64::from(redundancy.degraded_chunks);
         volumes += 1;
         let (counted, report) = (census.of(*id), view.serving(*id));
-        is_repairable |=
-            !counted.lacks_nodes && !redundancy.lost && redundancy.waiting_chunks < redundancy.degraded_chunks;
+        is_repairable |= !counted.lacks_nodes
+            && !counted.is_held_up
+            && !redundancy.lost
+            && redundancy.waiting_chunks < redundancy.degraded_chunks;
         let Some(report) = report else {
             packs += u64::from(counted.packs.packs);
             has_unserved |= counted.degraded > 0;
@@ -148,7 +156,7 @@ fn unconfirmed(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
     if let Some(first) = volumes.first() {
         let count = counted(volumes.len() as u64, "volume", "volumes");
         let found = of(format!("the copies of {count} are not known to be complete, such as those of {}", first.name));
-        return Some(found.doing(format!("they are checked after a crash, an upgrade or a recovery; {wait}")));
+        return Some(found.doing(format!("they are checked after a restart, an upgrade or a recovery; {wait}")));
     }
     if let Some(node) = view.unreported_nodes().next() {
         return Some(of(format!("node {} has not reported its disks yet", view.name(node))).doing(wait));

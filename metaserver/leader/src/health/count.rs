@@ -8,7 +8,7 @@ use crate::observed::census::{Census, Counted, DiskSets, Shortfall};
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::{Chunk, Spread, State, Volume};
-use levee_proto::api::{DiskState, PackInfo, ReplicaPlace};
+use levee_proto::api::{DiskState, Flaws, PackInfo, ReplicaPlace};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::BTreeSet;
 
@@ -33,6 +33,8 @@ fn note_doubts(view: &View<'_>, census: &mut Census) {
     };
     let doubtful = view.state.doubted_volumes().filter_map(|id| match view.flaws(id) {
         flaws if flaws.degraded_chunks > 0 || !flaws.damaged.is_empty() => Some((id, view.now)),
+        // Its gateway may put empty copies into the map before its first report.
+        _ if census.of(id).degraded > 0 => view.lacks_proof(id).then_some((id, view.now)),
         _ => view.lacks_proof(id).then(|| (id, census.doubtful.get(&id).copied().unwrap_or_else(|| first(id)))),
     });
     census.doubtful = doubtful.collect();
@@ -74,28 +76,39 @@ fn sweep(view: &View<'_>, census: &mut Census) {
 }
 
 fn recount(view: &View<'_>, spread: &Spread<'_>, census: &mut Census, id: VolumeId, volume: &Volume) {
-    let (state, disks, behind) = (view.state, &census.disks, &view.flaws(id).behind);
-    let mut counter = Counter { state, disks, behind, found: Shortfall::default() };
+    let (state, disks, flaws) = (view.state, &census.disks, view.flaws(id));
+    let mut counter = Counter { state, disks, behind: &flaws.behind, found: Shortfall::default() };
     let lacks_quorum = |chunk: &Chunk| volume.lacks_quorum(chunk, |place| !disks.reachable.contains(&place.disk));
     let has_node = |chunk: &Chunk| {
         chunk.replicas.len() > usize::from(volume.copies)
             || spread.has_free_node(chunk.replicas.iter().copied(), volume.class)
     };
+    // A gateway changes a set only while the members that stay are up to date.
+    let can_change = |chunk: &Chunk| {
+        let absent =
+            chunk.replicas.iter().filter(|it| !disks.reachable.contains(&it.disk) && !state.is_on_dead_disk(it));
+        absent.count() <= usize::from(chunk.replicas.len() > usize::from(volume.copies)) && !lacks_quorum(chunk)
+    };
+    let is_offline = volume.user().is_some_and(|user| view.is_down(user.node));
     for chunk in volume.chunks.values() {
         let lacks_copies = counter.count(chunk.replicas.iter().copied(), volume.copies, 1) < usize::from(volume.copies);
         let lacks_fragments = chunk.pack.as_ref().is_some_and(|pack| counter.count_pack(pack));
         let found = &mut counter.found;
         found.degraded += u32::from(lacks_copies || lacks_fragments);
         found.crowded += u32::from(spread.is_crowded(volume, chunk));
-        found.lacks_nodes |= chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) && !has_node(chunk);
+        if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
+            found.lacks_nodes |= !has_node(chunk);
+            found.is_held_up |= is_offline || !can_change(chunk);
+        }
         if lacks_copies && lacks_quorum(chunk) {
             found.waiting += 1;
             found.stranded += u32::from(volume.lacks_quorum(chunk, |place| state.is_on_dead_disk(place)));
         }
     }
+    counter.add_waiting(&flaws);
     let is_unused = volume.user().is_none();
     let shortfall = Shortfall {
-        needs_gateway: is_unused && state.needs_repair(volume, |chunk| has_node(chunk) && !lacks_quorum(chunk)),
+        needs_gateway: is_unused && state.needs_repair(volume, |chunk| has_node(chunk) && can_change(chunk)),
         is_scrub_due: is_unused && volume.is_scrub_due(view.now_ms),
         ..counter.found
     };
@@ -132,6 +145,17 @@ impl Counter<'_> {
         }
         self.found.is_unexpected |= complete + excused < usize::from(wanted);
         good
+    }
+
+    /// What the last gateway could not take over stays blocked until one of the disks that it missed returns.
+    fn add_waiting(&mut self, flaws: &Flaws) {
+        if flaws.behind.is_empty() || !flaws.behind.is_disjoint(&self.disks.reachable) {
+            return;
+        }
+        self.found.waiting = self.found.waiting.max(flaws.waiting_chunks);
+        if flaws.behind.iter().all(|id| self.state.disk(*id).is_none_or(|disk| disk.death.is_some())) {
+            self.found.stranded = self.found.stranded.max(flaws.waiting_chunks);
+        }
     }
 
     /// Returns whether it lacks fragments.

@@ -19,7 +19,8 @@ pub fn derive(members: &Members, all: &mut Vec<Condition>) {
             let what = "does not answer".into();
             let doing = format!(
                 "the cluster keeps working while a majority answers; restart it, or, if its directory is lost, start \
-                 it with an empty one and run `levee meta replace {id}`"
+                 it with an empty one (and a new join token, if the cluster is secured) and run \
+                 `levee meta replace {id}`"
             );
             Some(add(ConditionWord::Silent, Severity::Warning, what).doing(doing))
         } else if member.role == MemberRole::Learner {

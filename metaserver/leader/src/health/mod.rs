@@ -49,7 +49,10 @@ use std::cmp::Reverse;
 pub fn health(view: &View<'_>, members: &Members) -> Health {
     let conditions = derive(view, members);
     let healthy = conditions.iter().all(|c| c.severity == Severity::Info);
-    Health { healthy, summary: summary(view), conditions }
+    let at_risk = view.at_risk();
+    let degraded_chunks = Some(at_risk.iter().map(|(_, it)| u64::from(it.degraded_chunks)).sum());
+    let waiting_chunks = Some(at_risk.iter().map(|(_, it)| u64::from(it.waiting_chunks)).sum());
+    Health { healthy, summary: summary(view), conditions, degraded_chunks, waiting_chunks }
 }
 
 /// All conditions, the worst first.

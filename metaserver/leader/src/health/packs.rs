@@ -68,7 +68,7 @@ fn unsatisfied(view: &View<'_>) -> Option<Condition> {
     let Affected { volumes, first } = &view.observed.packs.unsatisfied;
     let ((name, reason), volumes) = (first.as_ref()?, counted(*volumes, "volume", "volumes"));
     let what = format!("the cold policy of {volumes} cannot be satisfied; volume {name}: {reason}");
-    let todo = format!("add nodes or disks, or choose a smaller code or another class with `levee volume cold {name}`");
+    let todo = format!("add nodes or disks, or choose another code or class: `levee volume cold {name} --code K+P`");
     Some(condition(EventKind::Repair, PACKS, ConditionWord::NoPlace, Severity::Warning, what).doing(todo))
 }
 

@@ -62,6 +62,7 @@ impl<'a> View<'a> {
             crowded_chunks: counted.crowded,
             lost: flaws.lost_version.is_some() || report.is_some_and(|report| !report.lost.is_empty()),
             unconfirmed: self.is_unconfirmed(id),
+            ancestor_incomplete: false,
         }
     }
 

@@ -28,7 +28,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
     found.extend(view.held_failovers.iter().filter_map(|id| view.state.volume(*id)).map(crashing));
     let away = view.state.node_ids().filter(|node| view.is_down(*node));
     let left = away.flat_map(|node| view.state.attached_volumes(node).map(move |id| (node, id)));
-    found.extend(left.filter_map(|(node, id)| abandoned(view, node, view.state.volume(id)?)).take(MAX_CONDITIONS));
+    found.extend(left.filter_map(|(node, id)| abandoned(view, node, id)).take(MAX_CONDITIONS));
     let mut stranded = BTreeSet::new();
     for (id, report) in view.observed.notable(view.state, is_notable).take(MAX_LOOKED_AT) {
         let Some((volume, at)) = view.state.volume(id).and_then(|v| Some((v, v.attachment.as_ref()?))) else {
@@ -76,6 +76,9 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
     // Of those that are equally bad the ones that are known stay: what is left out passes for over.
     found.sort_by_key(|condition| (Reverse(condition.severity), view.state.told_since(&condition.key()).is_none()));
     found.truncate(MAX_CONDITIONS);
+    for problem in found.iter_mut().filter(|it| it.severity != Severity::Info && it.word != ConditionWord::Held) {
+        problem.doing.extend(explain_name(view, &problem.subject));
+    }
     all.append(&mut found);
 }
 
@@ -112,21 +115,37 @@ fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
         true => "some data in its packs is unreadable in too many fragments".to_string(),
         false => format!("the data at {} (bytes) is unreadable in all copies", ranges.join(", ")),
     };
-    let mut found = of(
-        name,
-        ConditionWord::Lost,
-        Severity::Error,
-        format!("volume {name}: {data}; its guest gets I/O errors there"),
-    );
+    let mut found = of(name, ConditionWord::Lost, Severity::Error, format!("volume {name}: {data}; reads of it fail"));
     for (disk, record) in flaws.behind.iter().filter_map(|id| Some((id, view.state.disk(*id)?))) {
         if !view.observed.census.disks.reachable.contains(disk) {
             found = found.doing(format!("disk {disk} of {} may still have it: bring it back", view.name(record.node)));
         }
     }
-    found.doing(match view.state.is_standby(id) {
-        true => "it is a standby: the next recovery point copies it again",
-        false => "restore those ranges from a backup, or bring back a disk that still has the data",
-    })
+    if view.state.is_standby(id) {
+        return found.doing("it is a standby: the next recovery point copies it again");
+    }
+    if volume.trashed.is_some() {
+        return found.doing("purge it, or undelete it and restore those ranges from a backup");
+    }
+    if volume.history().deleted {
+        return found.doing("restore those ranges in its clones from a backup, and then flatten them");
+    }
+    let found = found.doing("restore those ranges from a backup, or bring back a disk that still has the data");
+    match flaws.lost_version.and_then(|version| volume.history().snapshots.range(version..).next()) {
+        Some((_, first)) => {
+            found.doing(format!("snapshots keep the loss until they are deleted, such as {name}@{}", first.name))
+        }
+        None => found,
+    }
+}
+
+/// Users do not know the names of hidden volumes.
+fn explain_name(view: &View<'_>, name: &str) -> Option<String> {
+    let id = view.state.volume_id(name).ok().filter(|_| name.starts_with('.'))?;
+    match &view.state.volume(id)?.trashed {
+        Some(trashed) => Some(format!("this is volume {} in the trash", trashed.name)),
+        None => Some(format!("clones such as {} read this volume", clone_of(view, id)?)),
+    }
 }
 
 /// A volume that has used up its failovers.
@@ -209,8 +228,8 @@ fn clone_of<'a>(view: &View<'a>, ancestor: VolumeId) -> Option<&'a str> {
 }
 
 /// A volume whose node is away.
-fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition> {
-    volume.user()?;
+fn abandoned(view: &View<'_>, node: NodeId, id: VolumeId) -> Option<Condition> {
+    let volume = view.state.volume(id).filter(|volume| volume.user().is_some())?;
     let (name, gateway) = (&volume.name, view.name(node));
     let severity = if view.is_maintained(node) { Severity::Info } else { Severity::Error };
     let what = format!("volume {name} is offline: node {gateway}, which serves it, is unreachable");
@@ -218,7 +237,12 @@ fn abandoned(view: &View<'_>, node: NodeId, volume: &Volume) -> Option<Condition
         true => format!("start {gateway}, or {LOG_IN_ELSEWHERE}"),
         false => format!("start {gateway}, or detach the volume and attach it to another node"),
     };
-    Some(of(name, ConditionWord::Down, severity, what).doing(todo))
+    let offline = of(name, ConditionWord::Down, severity, what).doing(todo);
+    Some(if view.observed.census.of(id).is_held_up {
+        offline.doing("its copies are not repaired until then")
+    } else {
+        offline
+    })
 }
 
 /// Whether there is something to be said of it.
@@ -279,6 +303,7 @@ fn unfinished(view: &View<'_>, id: VolumeId, job: &VolumeJob) -> Option<Conditio
         return Some(of(name, ConditionWord::Unfinished, Severity::Error, what).doing(way_out));
     }
     let by = &job.by;
+    let deletion = view.state.volume(id)?.how_to_delete();
     (job.kind == JobKind::Import).then(|| match is_used {
         true => {
             let what = format!("volume {name} is being filled by an import ({by})");
@@ -286,7 +311,7 @@ fn unfinished(view: &View<'_>, id: VolumeId, job: &VolumeJob) -> Option<Conditio
         }
         false => {
             let what = format!("volume {name} is incomplete: an import by {by} has not finished");
-            let todo = format!("if that command is gone, import again, or `levee volume delete {name}`");
+            let todo = format!("if that command is gone, import again, or {deletion}");
             of(name, ConditionWord::Unfinished, Severity::Warning, what).doing(todo)
         }
     })

@@ -55,7 +55,9 @@ pub fn disk(view: &View<'_>, id: DiskId, disk: &Disk) -> String {
 }
 
 /// Release 0.2.0 advised wiping every disk that it could not open, also intact ones of 0.1.0. The state keeps its text.
+/// And a daemon advises formatting a path that does not exist, which is right only for a new disk.
 pub fn without_advice(text: &str) -> String {
+    let text = text.split_once(": make it with ").map_or(text, |(cause, _)| cause);
     text.replace(": remove the disk and add it again as an empty one", "")
 }
 
@@ -150,8 +152,10 @@ impl View<'_> {
     }
 
     pub fn fill_volume(&self, info: &mut VolumeInfo) {
-        let redundancy = self.redundancy(info.id);
-        info.redundancy = (redundancy.chunks > 0).then_some(redundancy);
+        let mut ancestors = self.state.with_ancestors(info.id).skip(1);
+        let ancestor_incomplete = ancestors.any(|(id, _)| !self.redundancy(id).is_complete());
+        let redundancy = VolumeRedundancy { ancestor_incomplete, ..self.redundancy(info.id) };
+        info.redundancy = (redundancy.chunks > 0 || ancestor_incomplete).then_some(redundancy);
         if let Some(attachment) = &mut info.attachment {
             let report = self.observed.report(self.state, info.id);
             attachment.report = report.map(|report| match self.is_down(attachment.node) {

@@ -55,6 +55,8 @@ pub struct Shortfall {
     pub is_unexpected: bool,
     /// A copy has to be replaced, and no node can take it.
     pub lacks_nodes: bool,
+    /// A copy has to be replaced, but another one, or the node to which the volume is attached, is unreachable.
+    pub is_held_up: bool,
     /// The most fragments of any pack that has one on a dead or draining disk.
     pub widest_leaving: u8,
     /// A gateway could improve the map now.

@@ -52,7 +52,7 @@ fn class_detail(class: DiskClass, level: CapacityLevel, used: u64, reported: u64
     let (name, percent) = (class.name(), u128::from(used) * 100 / u128::from(reported.max(1)));
     Some(format!(
         "the {name} disks {verb}: {} of {} are used ({percent} %), and {effect}: add {name} disks, free space on \
-         them, or move volumes with `levee volume set --class`",
+         them, or move volumes with `levee volume set NAME --class CLASS`",
         show_size(used),
         show_size(reported)
     ))

@@ -441,11 +441,11 @@ mod tests {
         let later = |ms| start + Duration::from_millis(ms);
         let mut observed = Observed::new(1, start, Duration::from_secs(3));
         let mut state = State::default();
-        state.apply(&levee_meta_state::Found { cluster: uuid::Uuid::new_v4() }).unwrap();
+        state.apply(&levee_meta_state::Found { cluster: Uuid::from_u128(1) }).unwrap();
         let mut join = |observed: &mut Observed, name: &str, ms| {
             observed.joins(&state, later(ms));
             let request = serde_json::json!({
-                "name": name, "incarnation": uuid::Uuid::new_v4(),
+                "name": name, "incarnation": Uuid::from_u128(2 + u128::from(ms)),
                 "admin_url": "http://h:1", "cores": ["h:2"], "disks": [],
             });
             let request: RegisterNode = serde_json::from_value(request).unwrap();

@@ -125,7 +125,7 @@ impl Absences {
         let name = view.name(node);
         view.is_down(node).then(|| {
             format!(
-                "node '{name}' is not declared dead: {why}; fix the network, or run `levee disk fail` for its disks"
+                "node '{name}' is not declared dead: {why}; fix the network, or run `levee disk fail ID` for its disks"
             )
         })
     }
@@ -147,7 +147,7 @@ fn most_are_down(view: &View<'_>) -> Option<String> {
     (2 * down > nodes.len()).then(|| {
         format!(
             "{down} of {} nodes are down, more than half: no disk is declared dead, since this may be a network \
-             failure; start the nodes, or declare lost disks dead with `levee disk fail`",
+             failure; start the nodes, or declare lost disks dead with `levee disk fail ID`",
             nodes.len()
         )
     })

@@ -6,7 +6,7 @@ mod abandoned_jobs;
 pub(crate) mod auto_rebalance;
 mod background_rate;
 mod features;
-mod findings;
+pub mod findings;
 pub(crate) mod local_copies;
 mod lost_disks;
 pub(crate) mod needs;

@@ -17,6 +17,7 @@ pub enum Need {
     Chore,
     /// Cold chunks are to be packed.
     Pass,
+    /// A scrub is overdue, or copies are to be checked after maintenance.
     Scrub,
 }
 
@@ -54,7 +55,12 @@ impl Need {
                 .map(|(id, _)| id)
                 .collect(),
             Need::Pass => with_chores().filter(|(_, it)| it.pack.is_some()).map(|(id, _)| id).collect(),
-            Need::Scrub => census.all().map(|(id, _)| id).filter(|id| needs_scrub(view, *id)).collect(),
+            Need::Scrub => census
+                .all()
+                .map(|(id, _)| id)
+                .chain(state.doubted_volumes())
+                .filter(|id| needs_scrub(view, *id))
+                .collect(),
         };
         let can_open = |id| self.is_requested() || !(state.is_recovering() || state.is_blocked(id));
         ids.retain(|id| state.volume(*id).is_some_and(|volume| volume.user().is_none()) && can_open(*id));
@@ -92,7 +98,8 @@ fn can_mend_flaws(view: &View<'_>, id: VolumeId) -> bool {
 }
 
 fn needs_scrub(view: &View<'_>, id: VolumeId) -> bool {
-    view.state.volume(id).is_some_and(|volume| volume.is_scrub_due(view.now_ms))
-        && !view.state.is_maintained(view.now_ms)
+    view.state.volume(id).is_some_and(|volume| {
+        volume.is_scrub_due(view.now_ms) || view.state.doubt_of(id).is_some_and(|doubt| doubt.recheck)
+    }) && !view.state.is_maintained(view.now_ms)
         && view.redundancy(id).degraded_chunks == 0
 }

@@ -11,7 +11,7 @@
 
 use crate::cluster::histories::has_user_head;
 use crate::limits::{MAX_COPIES, MAX_EPOCH_LAG, MAX_FOUND_CHUNKS, MAX_NOTED_REPLICAS, MAX_UNKNOWN_VOLUMES};
-use crate::machine::{Chunk, FoundReplica, State, UNKNOWN_VOLUMES, Volume};
+use crate::machine::{Chunk, FoundReplica, State, UNKNOWN_VOLUMES, Volume, VolumeKey};
 use levee_proto::api::{EventKind, HeldReplica, ReplicaPlace, Severity};
 use levee_proto::units::counted;
 use levee_proto::{ChunkId, NodeId, VolumeId};
@@ -48,6 +48,15 @@ impl State {
         let all_reported = self.have_all_disks_reported();
         for (id, chunks) in std::mem::take(&mut self.tables.recovery.found) {
             self.restore_chunks(id, chunks, all_reported);
+            if self.has_lost_key(id) {
+                let name = self.tables.volumes[&id].name.clone();
+                self.note(
+                    EventKind::Volume,
+                    Severity::Error,
+                    name,
+                    "cannot be decrypted: its key was lost with the meta servers",
+                );
+            }
         }
         let outcome = match self.level() >= UNKNOWN_VOLUMES {
             true => ": see `levee meta unknown-volumes`",
@@ -193,6 +202,12 @@ impl State {
         })
     }
 
+    /// For a volume with found chunks: its key was made in the lost part, so another one would turn them into garbage.
+    fn has_lost_key(&self, id: VolumeId) -> bool {
+        self.level() >= UNKNOWN_VOLUMES
+            && self.volume(id).is_some_and(|volume| matches!(volume.key.as_deref(), Some(VolumeKey::Pending)))
+    }
+
     /// Whether the chunk can be served at this index, and is newer than what the state has there.
     fn fits(&self, id: VolumeId, index: u32, chunk: &Chunk) -> bool {
         // A deleted volume gets no new chunks, but what its clones need may be packed.
@@ -203,7 +218,8 @@ impl State {
                 && !self.tables.recovery.held.contains(&place.replica)
                 && self.tables.disks.get(&place.disk).is_some_and(|disk| disk.node == place.node)
         };
-        index < volume.chunk_count()
+        !self.has_lost_key(id)
+            && index < volume.chunk_count()
             && volume.chunks.get(&index).is_none_or(|known| known.id < chunk.id)
             && chunk.places().all(|(_, place)| is_valid(&place))
             && count_nodes(chunk) >= usize::from(volume.min_copies)

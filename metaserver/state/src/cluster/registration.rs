@@ -87,6 +87,9 @@ impl Change for RegisterNode {
         let disks: Vec<DiskId> =
             present.into_iter().map(|disk| state.upsert_disk(node, disk, self.seen.disks.get(&disk.uuid))).collect();
         state.await_node(node);
+        let running = state.node(node).filter(|it| it.incarnation == self.incarnation);
+        let opened = disks.iter().copied().filter(|disk| running.is_none_or(|node| !node.disks.contains(disk)));
+        state.doubt_volumes_on(node, &opened.collect::<Vec<_>>());
         let links_changed = state.update_node(node, self, disks.iter().copied().collect());
         if known.is_none() || links_changed {
             state.touch_all();

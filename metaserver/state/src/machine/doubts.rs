@@ -6,9 +6,10 @@ use crate::machine::records::doubts::{Doubt, ScrubPosition};
 use crate::machine::records::nodes::Retired;
 use crate::machine::records::volumes::{Chunk, Volume};
 use crate::machine::state::State;
+use levee_probe::mutant;
 use levee_proto::api::{ChunkInfo, FEATURE_FINDINGS, ReplicaPlace, RetiredReplica, ScrubOrders};
 use levee_proto::wire::mix;
-use levee_proto::{ChunkId, VolumeId};
+use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
 
 impl State {
     /// False until all meta servers and nodes are upgraded: an older gateway could not end a doubt.
@@ -43,6 +44,28 @@ impl State {
         }
     }
 
+    /// A disk may return without its last writes, or in an older state. Only a gateway can tell.
+    pub(crate) fn doubt_volumes_on(&mut self, node: NodeId, disks: &[DiskId]) {
+        let is_empty = |id: &DiskId| self.disk(*id).is_none_or(|disk| disk.live() == 0);
+        if !self.records_findings() || disks.iter().all(is_empty) || mutant!("a restarted disk is taken for complete") {
+            return;
+        }
+        let is_planned = self.node_is_maintained(node, self.clock_ms());
+        let is_due = |id| {
+            self.doubt_of(id).is_some_and(|it| (!it.is_final && it.gateway.is_none()) || (is_planned && it.recheck))
+        };
+        let closed = self.tables.volumes.iter().filter(|(id, volume)| volume.attachment.is_none() && !is_due(**id));
+        let affected = closed.filter(|(_, volume)| volume.places().any(|(_, place)| disks.contains(&place.disk)));
+        for id in affected.map(|(id, _)| *id).collect::<Vec<_>>() {
+            match self.doubt_of(id).cloned().unwrap_or(Doubt { is_final: true, ..Doubt::default() }) {
+                known if is_planned && known.is_final => {
+                    self.tables.doubts.insert(id, Doubt { recheck: true, ..known })
+                }
+                _ => self.begin_doubt(id, 0),
+            }
+        }
+    }
+
     /// A volume without a scrub position gets one whose pass began `age_ms` ago.
     pub(crate) fn begin_doubt(&mut self, id: VolumeId, age_ms: u64) {
         let (now_ms, is_recorded) = (self.clock_ms(), self.records_findings());
@@ -52,7 +75,7 @@ impl State {
         volume.scrub.get_or_insert(Box::new(start));
         let gateway = volume.attachment.as_ref().filter(|it| it.opened_by.is_some()).map(|it| it.node);
         let known = self.tables.doubts.remove(&id).unwrap_or_default();
-        self.tables.doubts.insert(id, Doubt { gateway, is_final: false, ..known });
+        self.tables.doubts.insert(id, Doubt { gateway, is_final: false, recheck: false, ..known });
     }
 
     pub(crate) fn scrub_orders(&self, id: VolumeId, volume: &Volume) -> Option<Box<ScrubOrders>> {

@@ -95,7 +95,7 @@ impl State {
     }
 
     /// For gateways, which open deleted volumes as well.
-    pub(crate) fn volume_id(&self, name: &str) -> Result<VolumeId, Problem> {
+    pub fn volume_id(&self, name: &str) -> Result<VolumeId, Problem> {
         self.index.volume_by_name.get(name).copied().ok_or_else(|| no_volume_named(name))
     }
 

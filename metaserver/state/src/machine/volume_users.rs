@@ -4,7 +4,7 @@
 //! begins, and takes away when it is done: see [`crate::volumes::jobs`].
 
 use crate::machine::level::{MOBILITY, PRIVATE_SOCKETS};
-use crate::machine::records::volumes::{Migration, VolumeAttachment};
+use crate::machine::records::volumes::{Migration, Volume, VolumeAttachment};
 use crate::machine::refusals::{conflict, fenced};
 use crate::machine::state::State;
 use levee_proto::api::{AttachmentId, FEATURE_PRIVATE_SOCKETS, JobKind, Problem, VolumeJob};
@@ -197,8 +197,9 @@ impl State {
         match self.tables.jobs.get(&id) {
             Some(VolumeJob { kind: JobKind::Import, by, .. }) => Err(conflict(format!(
                 "volume '{0}' is incomplete: an import by {by} has not finished. If that command is gone, import \
-                 again, or run `levee volume delete {0}`",
-                self.tables.volumes[&id].name
+                 again, or run {1}",
+                self.tables.volumes[&id].name,
+                self.tables.volumes[&id].how_to_delete()
             ))),
             _ => Ok(()),
         }
@@ -214,4 +215,15 @@ impl State {
 
 pub(crate) fn over(name: &str) -> Problem {
     fenced(format!("this attachment of volume '{name}' is over: close the volume and follow the intent"))
+}
+
+impl Volume {
+    /// The attachment of a command that was killed stays for a while.
+    pub fn how_to_delete(&self) -> String {
+        let name = &self.name;
+        match self.user() {
+            Some(_) => format!("`levee volume detach {name}` and `levee volume delete {name}`"),
+            None => format!("`levee volume delete {name}`"),
+        }
+    }
 }

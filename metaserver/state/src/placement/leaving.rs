@@ -68,6 +68,7 @@ impl Change for RemoveDisk {
 
     fn apply(&self, state: &mut State) -> Result<DiskInfo, Problem> {
         let RemoveDisk { disk: id, force } = *self;
+        state.check_no_unknown_volumes(&[id], force)?;
         let disk = state.tables.disks.get_mut(&id).ok_or_else(|| no_disk(id))?;
         if disk.live() == 0 && !disk.retired.is_empty() && !force {
             return Err(still_needed(&format!("disk {id}")));
@@ -136,6 +137,7 @@ impl Change for RemoveNode {
         if !force && disks.iter().any(|disk| state.index.retiring.contains(disk)) {
             return Err(still_needed(&format!("node '{name}'")));
         }
+        state.check_no_unknown_volumes(&disks, force)?;
         repairs.into_iter().for_each(|volume| state.drop_attachment(volume));
         state.node_mut(id)?.removed = true;
         let earliest_ms = state.earliest_ms();
@@ -159,6 +161,19 @@ impl Change for RemoveNode {
 }
 
 impl State {
+    /// A drain does not move their copies.
+    fn check_no_unknown_volumes(&self, disks: &[DiskId], force: bool) -> Result<(), Problem> {
+        let unknown = self.tables.recovery.found_volumes.iter().filter(|(id, _)| !force && self.volume(**id).is_none());
+        let Some(held) = unknown.flat_map(|(_, it)| it.replicas.values()).find(|it| disks.contains(&it.disk)) else {
+            return Ok(());
+        };
+        Err(conflict(format!(
+            "disk {} has copies of the unknown volume {}: adopt or free it first, see `levee meta unknown-volumes`; \
+             `--force` gives them up",
+            held.disk, held.volume
+        )))
+    }
+
     fn node_mut(&mut self, id: NodeId) -> Result<&mut Node, Problem> {
         self.tables.nodes.get_mut(&id).ok_or_else(|| no_node(id))
     }
@@ -187,6 +202,7 @@ impl State {
         }
         self.index.evacuate.remove(&id);
         self.index.retiring.remove(&id);
+        self.tables.recovery.forget_found_on(id);
         self.skip_moves_to(id);
         self.touch_all();
         self.tell(EventKind::Disk, id.to_string(), format!("was removed ({})", disk.path));

@@ -1,6 +1,9 @@
 //! Volumes that are not opened because something of them may be missing: see [`crate::cluster::generations`].
 
-use crate::machine::{CALLERS, Change, Decider, Decision, HISTORIES, RECOVERED_FIRST, Settled, State, conflict};
+use crate::machine::{
+    CALLERS, Change, Decider, Decision, HISTORIES, PRIVATE_SOCKETS, RECOVERED_FIRST, Settled, State, conflict,
+};
+use crate::volumes::attach::Detach;
 use levee_proto::api::{EventKind, HeldKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
 use levee_proto::units::counted;
 use levee_proto::{NodeId, VolumeId};
@@ -28,6 +31,10 @@ impl Change for AcceptLoss {
         ancestors.into_iter().chain([id]).for_each(|id| state.accept_loss(id, &self.name));
         if state.has_doubtful_import(id) {
             state.filled(id);
+            // Without its job, nothing would end the import's attachment.
+            if state.level() >= PRIVATE_SOCKETS && state.tables.volumes[&id].temporary.is_some() {
+                Detach { name: self.name.clone() }.apply(state)?;
+            }
             let text = "is back in use, although the end of its import was not recorded";
             state.note(EventKind::Volume, Severity::Warning, &self.name, text);
         }

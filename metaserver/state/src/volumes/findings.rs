@@ -79,7 +79,12 @@ impl State {
         let Some((doubt, scrub)) = doubt.zip(self.volume(findings.volume).and_then(|it| it.scrub.as_ref())) else {
             return false;
         };
-        let gist = |it: Flaws| Flaws { degraded_chunks: it.degraded_chunks.min(1), is_unfinished: false, ..it };
+        let gist = |it: Flaws| Flaws {
+            degraded_chunks: it.degraded_chunks.min(1),
+            waiting_chunks: it.waiting_chunks.min(1),
+            is_unfinished: false,
+            ..it
+        };
         gist(doubt.with(findings)) != gist(doubt.flaws.clone())
             || has_new_pass(findings, scrub.last_pass)
             || (findings.scrub_next != scrub.next && now_ms.abs_diff(scrub.advanced_ms) >= SCRUB_RECORD_MS)

@@ -94,3 +94,19 @@ fn volumes_whose_key_was_deleted_stay_unreadable() {
     assert_eq!(kind(clone(&mut state, "a@s", Family::single("c"))), ProblemKind::Conflict);
     assert_eq!(state.volume_named("golden").unwrap().encryption, None);
 }
+
+#[test]
+fn a_recovery_blocks_a_volume_whose_key_is_newer_than_the_backup() {
+    use crate::recovery::{World, recovered};
+    let (mut state, id) = (cluster(&[20; 3]), VolumeId(1));
+    change(&mut state, KeyChange::Create(key("old"))).unwrap();
+    change(&mut state, KeyChange::EncryptByDefault(true)).unwrap();
+    create(&mut state, "v", 1 << 30, 3).unwrap();
+    let without_key = state.clone();
+    change(&mut state, wrap(id.0, None, "old", "w")).unwrap();
+    let (with_key, mut world) = (state.clone(), World { records_positions: true, ..World::default() });
+    let epoch = crate::histories::attach_and_open(&mut state, "v").unwrap().epoch;
+    world.hold(id, &allocate(&mut state, "v", epoch, &[0]).unwrap()[0], 1);
+    let outcome = |state: State| (state.is_blocked(id), state.volume(id).unwrap().chunks.len());
+    assert_eq!([with_key, without_key].map(|backup| outcome(recovered(&backup, &world))), [(false, 1), (true, 0)]);
+}

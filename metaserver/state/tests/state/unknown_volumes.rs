@@ -5,7 +5,7 @@ use crate::histories::attach_and_open;
 use crate::pack_scene::{Scene, V};
 use crate::packs::{chunk, cluster_in, deletes, reload, replica_ids};
 use crate::recovery::{apply, recover, recovered};
-use levee_meta_state::{AcceptLoss, AdoptUnknown, DeleteVolume, FreeUnknown, State};
+use levee_meta_state::{AcceptLoss, AdoptUnknown, DeleteVolume, FreeUnknown, RemoveDisk, RemoveNode, State};
 use levee_proto::api::*;
 use levee_proto::*;
 
@@ -123,4 +123,15 @@ fn what_an_adoption_leaves_behind_can_be_freed_after_a_purge() {
     apply(&mut state, DeleteVolume { name: "v".into() }.into());
     apply(&mut state, FreeUnknown { id: V }.into());
     assert_eq!((deletes(&state).len(), unknown(&state)), (4, (0, 0)));
+}
+
+#[test]
+fn a_disk_with_its_copies_is_removed_only_by_force() {
+    let scene = scene();
+    let (mut state, place) = (scene.recovered(), chunk(&scene.lost, "v", 0).replicas[0]);
+    assert_eq!(kind(state.apply(&RemoveDisk { disk: place.disk, force: false })), ProblemKind::Conflict);
+    assert_eq!(kind(state.apply(&RemoveNode { node: place.node, force: false })), ProblemKind::Conflict);
+    let before = unknown(&state);
+    apply(&mut state, RemoveDisk { disk: place.disk, force: true }.into());
+    assert!(unknown(&state) < before);
 }

@@ -1,16 +1,32 @@
-//! One bad sector, often while the nodes that have the block elsewhere are away for so long that they are replaced.
+//! Bad sectors, often while the nodes that have the block elsewhere are away for so long that they are replaced.
 
 use super::volumes::Volume;
 use super::{POLL, RECOVERY, Scene};
 use crate::damage;
+use crate::world::Node;
 use levee_core::ports::Runtime;
 use levee_core::probe;
+use levee_meta_state::OnVolume;
 use levee_proto::NodeId;
-use levee_proto::api::ReplicaPlace;
+use levee_proto::api::{ReplicaPlace, UpdateVolume};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// The longest wait for the replacement of absent nodes' replicas.
 const ABSENCE: Duration = Duration::from_secs(25);
+
+/// It becomes readable again when this is dropped.
+struct BadSector {
+    node: Rc<Node>,
+    index: usize,
+    position: u64,
+}
+
+impl Drop for BadSector {
+    fn drop(&mut self) {
+        self.node.disks[self.index].disk.make_readable(self.position);
+    }
+}
 
 impl Scene {
     pub async fn bad_sector(&self) {
@@ -25,16 +41,13 @@ impl Scene {
         };
         let victim = places.swap_remove(world.below(places.len() as u64) as usize);
         // A gateway can replace two copies only if it has served the chunk before.
-        self.attach(volume, victim.node).await;
+        if spare > 1 || world.one_in(2) {
+            self.attach(volume, victim.node).await;
+        }
         world.rt().sleep(POLL).await;
-        let (blocks, node) = (self.blocks_of(id, &victim).await, world.node(victim.node));
+        let blocks = self.blocks_of(id, &victim).await;
         let Some((_, data)) = blocks.get(world.below(blocks.len().max(1) as u64) as usize) else { return };
-        let Some(disk) = node.disks.iter().find(|disk| disk.id.get() == victim.disk) else { return };
-        let Some(position) = damage::find_block(disk, data) else { return };
-        self.begin_fault(|| format!("a sector of {victim:?} of {} goes bad", volume.name));
-        self.unread.set(Some(victim.replica));
-        disk.tainted.set(true);
-        disk.disk.make_unreadable(position);
+        let Some(_sector) = self.damage(&victim, data) else { return };
 
         if !world.one_in(3) {
             self.replace_absent(volume, &places[..spare]).await;
@@ -42,7 +55,54 @@ impl Scene {
         }
         self.verify_and_detach(volume, victim.node).await;
         self.settle().await;
-        disk.disk.make_readable(position);
+    }
+
+    fn damage(&self, place: &ReplicaPlace, data: &[u8]) -> Option<BadSector> {
+        let node = self.world.node(place.node);
+        let index = node.disks.iter().position(|disk| disk.id.get() == place.disk)?;
+        let position = damage::find_block(&node.disks[index], data)?;
+        self.begin_fault(|| format!("a sector of {place:?} goes bad"));
+        self.unread.borrow_mut().push(place.replica);
+        node.disks[index].tainted.set(true);
+        node.disks[index].disk.make_unreadable(position);
+        Some(BadSector { node, index, position })
+    }
+
+    /// Writes a block of a volume with three copies, and makes it unreadable in `count` of them.
+    async fn damage_last_write(&self, volume: &Volume, count: usize) -> Option<Vec<BadSector>> {
+        self.settle().await;
+        self.world.meta().state().volume(volume.id).filter(|it| it.copies == 3)?;
+        self.write(volume, 1, 2).await?;
+        self.detach(volume);
+        self.begin_fault(|| format!("{} is left alone", volume.name));
+        self.settle().await;
+        let mut places = self.world.meta().state().volume(volume.id)?.chunks.get(&0)?.replicas.clone();
+        places.rotate_left(self.world.below(3) as usize);
+        Some(places[..count].iter().filter_map(|place| self.damage(place, &volume.last_write())).collect())
+    }
+
+    /// At its start, the disk takes the write for a torn one.
+    pub async fn bad_last_batch(&self) -> Option<()> {
+        let volume = self.some_volume();
+        let sector = self.damage_last_write(volume, 1).await?.pop()?;
+        self.stop_nodes(&[sector.node.id]);
+        self.start_nodes();
+        self.settle().await;
+        self.verify_and_detach(volume, sector.node.id).await;
+        self.settle().await;
+        Some(())
+    }
+
+    /// Only one of three copies is intact when the volume goes down to two.
+    pub async fn fewer_copies(&self) -> Option<()> {
+        let (world, volume) = (&self.world, self.some_volume());
+        let _sectors = self.damage_last_write(volume, 2).await?;
+        let request = UpdateVolume { copies: Some(2), ..UpdateVolume::default() };
+        _ = world.meta().apply(&OnVolume { name: volume.name.clone(), request });
+        world.rt().sleep(ABSENCE).await;
+        self.verify_and_detach(volume, world.some_node().id).await;
+        self.settle().await;
+        Some(())
     }
 
     async fn replace_absent(&self, volume: &Volume, absent: &[ReplicaPlace]) {
@@ -78,6 +138,6 @@ impl Scene {
         let report = user.run(&self.world, RECOVERY, async |gateway| gateway.verify(RECOVERY, |_| {}).await).await;
         self.detach(volume);
         self.begin_fault(|| format!("verified: {report:?}"));
-        self.unread.set(None);
+        self.unread.take();
     }
 }

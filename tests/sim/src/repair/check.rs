@@ -51,7 +51,8 @@ impl Scene {
             let has_all = writes.iter().all(|((_, block), write)| {
                 blocks.iter().find(|(other, _)| other == block).is_some_and(|(_, data)| write.is_in(data))
             });
-            complete.extend((has_all || self.unread.get() == Some(place.replica)).then_some(place.node));
+            let is_unread = blocks.is_empty() && self.unread.borrow().contains(&place.replica);
+            complete.extend((has_all || is_unread).then_some(place.node));
         }
         if complete.len() < copies && !writes.is_empty() {
             return Err(format!("is complete only on {complete:?}: {:?}", chunk.replicas));
@@ -68,7 +69,7 @@ impl Scene {
         if places.iter().map(|place| place.node).collect::<BTreeSet<_>>().len() < pack.code.width().into() {
             return Err(format!("has too few fragments: {places:?}"));
         }
-        for place in places.iter().filter(|place| self.unread.get() != Some(place.replica)) {
+        for place in places.iter().filter(|place| !self.unread.borrow().contains(&place.replica)) {
             if self.blocks_of(pack.id, place).await.len() < pack.fragment_blocks as usize {
                 return Err(format!("has an incomplete fragment: {place:?}"));
             }

@@ -5,7 +5,7 @@
 //! - If health says that all is well, every block has all its copies, rightly spread, apart from unread damage.
 //! - Once faults end, that state is reached without an attach or an operator.
 //!
-//! Faults other than bad sectors and replaced disks are temporary. Bad sectors come one at a time, and no disk is
+//! Faults other than bad sectors and replaced disks are temporary. Bad sectors leave one good copy, and no disk is
 //! replaced meanwhile, so every loss is the cluster's fault.
 
 mod bad_sectors;
@@ -38,6 +38,8 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "crowded packs go unnoticed",
     "crowded chunks stay crowded",
     "a blocked node keeps its copies",
+    "a restarted disk is taken for complete",
+    "a copy is dropped without reading the others",
 ];
 
 /// Within which all must be well again. A node counts as flapping for two minutes.
@@ -50,8 +52,8 @@ struct Scene {
     volumes: Vec<volumes::Volume>,
     /// When the last fault began. Nobody can know of it at once.
     struck: Cell<Duration>,
-    /// The replica with a bad sector that nobody has read.
-    unread: Cell<Option<ReplicaId>>,
+    /// The replicas with a bad sector that nobody has read.
+    unread: RefCell<Vec<ReplicaId>>,
     /// How many more disks the operator replaces.
     replacements: Cell<u64>,
     is_meta_down: Cell<bool>,

@@ -48,6 +48,10 @@ impl Write {
 }
 
 impl Volume {
+    pub fn last_write(&self) -> Bytes {
+        content(self.stamp.get())
+    }
+
     pub fn writes(&self) -> u64 {
         self.stamp.get() & u64::from(u32::MAX)
     }

@@ -18,7 +18,12 @@ pub async fn told(meta: &MetaClient, survey: &Survey) -> crate::client::Result<H
                 "version mismatch: the meta leader runs an earlier version, which cannot report the cluster's health";
             let mut older = condition("cluster".into(), ConditionWord::Unfit, what.into());
             older.doing = vec!["upgrade them first".into()];
-            Ok(Health { healthy: false, summary: "the health is unknown".into(), conditions: vec![older] })
+            Ok(Health {
+                healthy: false,
+                summary: "the health is unknown".into(),
+                conditions: vec![older],
+                ..Health::default()
+            })
         }
         health => health,
     }
@@ -59,7 +64,7 @@ pub fn without_leader(meta: &MetaClient, survey: &Survey) -> crate::client::Resu
     let conditions: Vec<Condition> = [first].into_iter().chain(silent).collect();
     let summary =
         format!("{answer} of {all} meta servers answer, no leader: the state of nodes, disks and volumes is unknown");
-    Ok(Health { healthy: false, summary, conditions })
+    Ok(Health { healthy: false, summary, conditions, ..Health::default() })
 }
 
 /// A member that does not answer: since when, by the word of the others.

@@ -2,12 +2,16 @@
 //! should, and what is being done about it.
 
 use super::lists::node_name;
+use crate::client::MetaClient;
 use levee_proto::api::{Attachment, ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
+use std::time::Duration;
 
 /// Chunks that are shown one by one to a person.
 const MAX_SHOWN: usize = 8;
+/// Several heartbeats.
+const REPORT_TIME: Duration = Duration::from_secs(2);
 
 /// The attachment that somebody asked for: a volume that the cluster repairs is free.
 pub fn user(volume: &VolumeInfo) -> Option<&Attachment> {
@@ -110,7 +114,11 @@ pub fn summary(volume: &VolumeInfo) -> Option<String> {
     let known = of(volume).filter(|_| !volume.read_only)?;
     let report = volume.attachment.as_ref().and_then(|attachment| attachment.report.as_ref());
     let is_unconfirmed = known.unconfirmed || report.is_some_and(|report| report.outdated);
-    let others = if is_unconfirmed { "not confirmed to be complete" } else { "with all copies" };
+    let others = match is_unconfirmed {
+        true if known.chunks <= known.degraded_chunks => "complete",
+        true => "not confirmed to be complete",
+        false => "with all copies",
+    };
     let mut text = format!("{} {others}", known.chunks.saturating_sub(known.degraded_chunks));
     if known.degraded_chunks > 0 {
         text.push_str(&format!(", {} below {} copies", known.degraded_chunks, volume.copies));
@@ -125,5 +133,16 @@ pub fn summary(volume: &VolumeInfo) -> Option<String> {
         (known.crowded_chunks, "to be spread further"),
     ];
     text.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")));
+    text.extend(known.ancestor_incomplete.then_some("; inherited data may lack copies: see `levee doctor`"));
     Some(text)
+}
+
+/// Gives a gateway time to report the damage that it has just found, so that the next command sees it.
+pub async fn until_reported(meta: &MetaClient, name: &str) {
+    let reported = async {
+        while meta.volume(name).await.is_ok_and(|volume| volume.redundancy.is_some_and(|it| !it.lost)) {
+            tokio::time::sleep(REPORT_TIME / 20).await;
+        }
+    };
+    _ = tokio::time::timeout(REPORT_TIME, reported).await;
 }

@@ -95,6 +95,7 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
     let Some(leader) = survey.leader() else { return leaderless(meta, &survey, out) };
     let info = survey.best().expect("one of them has named the leader");
     let (nodes, disks, volumes) = (meta.nodes().await?, meta.disks().await?, meta.volumes().await?);
+    let health = group::told(meta, &survey).await?;
     let status = Status {
         cluster: info.cluster.to_string(),
         secured: meta.is_secured().await?,
@@ -103,11 +104,11 @@ pub async fn status(meta: &MetaClient, out: &Output) -> anyhow::Result<()> {
         nodes: &nodes,
         disks: disk_totals(&disks),
         volumes: volume_totals(&volumes),
-        repair: repair_totals(&disks, &volumes),
+        repair: repair_totals(&disks, &volumes, &health),
         packs: PackTotals::of(&volumes),
         replication: replication::all(meta).await?,
         capacity: capacity::look(meta).await?,
-        health: group::told(meta, &survey).await?,
+        health,
         waiting: volumes.iter().filter_map(waiting).collect(),
         // Meta servers of an earlier version do not know.
         maintenance: meta.maintenance().await.unwrap_or_default(),
@@ -161,21 +162,19 @@ fn volume_totals(volumes: &[VolumeInfo]) -> VolumeTotals {
     })
 }
 
-fn repair_totals(disks: &[DiskInfo], volumes: &[VolumeInfo]) -> RepairTotals {
+fn repair_totals(disks: &[DiskInfo], volumes: &[VolumeInfo], health: &Health) -> RepairTotals {
     let count = |state| disks.iter().filter(|d| d.state == state).count();
-    let reports = volumes.iter().filter_map(redundancy::of);
+    let listed = || volumes.iter().filter_map(redundancy::of);
     let leaving = disks.iter().filter(|d| d.state != DiskState::InService).map(|d| d.replicas);
-    let totals = RepairTotals {
+    RepairTotals {
+        degraded_chunks: health
+            .degraded_chunks
+            .unwrap_or_else(|| listed().map(|it| u64::from(it.degraded_chunks)).sum()),
+        waiting_chunks: health.waiting_chunks.unwrap_or_else(|| listed().map(|it| u64::from(it.waiting_chunks)).sum()),
         leaving_replicas: leaving.sum(),
         dead_disks: count(DiskState::Dead),
         draining_disks: count(DiskState::Draining),
-        ..RepairTotals::default()
-    };
-    reports.fold(totals, |sum, report| RepairTotals {
-        degraded_chunks: sum.degraded_chunks + u64::from(report.degraded_chunks),
-        waiting_chunks: sum.waiting_chunks + u64::from(report.waiting_chunks),
-        ..sum
-    })
+    }
 }
 
 /// Nothing if all is whole and nothing is to be moved.

@@ -26,6 +26,9 @@ pub async fn verify(meta: &MetaClient, name: &str, timeout: Duration, out: &Outp
         Ok((report, gateway.nodes))
     });
     let ((report, nodes), detached) = compared.await?;
+    if !report.mismatches.is_empty() {
+        super::redundancy::until_reported(meta, name).await;
+    }
     let parent = meta.volume(name).await?.parent;
     conclude(&report, parent.as_ref(), &nodes, out)?;
     detached.map_err(Found::after_document)

@@ -58,7 +58,8 @@ impl Chunk {
     pub fn lost(&self, blocks: &Range<u32>) -> Vec<(u32, Version)> {
         let state = self.state.borrow();
         let is_there = |m: &Member| m.is_known() || crate::mutant!("a copy that is away counts as bad");
-        if state.stage != Stage::Served || !state.present().all(|(_, m)| is_there(m)) {
+        // A chunk may need a newcomer in order to be served, and that is not filled until it has accepted the loss.
+        if !matches!(state.stage, Stage::Adopting | Stage::Served) || !state.present().all(|(_, m)| is_there(m)) {
             return vec![];
         }
         let mut bad: Vec<(u32, Version)> = state.present().flat_map(|(_, m)| m.bad.within(blocks)).collect();

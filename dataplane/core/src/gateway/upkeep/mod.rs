@@ -95,7 +95,13 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
             commits,
             pruning: Rc::new(Pruning { volume: v(), peers: p(), snapshots: snapshots.clone(), commits: of_pruning }),
             reclaiming: Rc::new(Reclaiming { volume: v(), peers: p() }),
-            replica_sets: Rc::new(ReplicaSets { volume: v(), peers: p(), writer: w(), lost_blocks }),
+            replica_sets: Rc::new(ReplicaSets {
+                volume: v(),
+                peers: p(),
+                writer: w(),
+                lost_blocks,
+                scrub: scrub.clone(),
+            }),
             flattening: Rc::new(Flattening {
                 volume: v(),
                 packs: packs.clone(),

@@ -14,8 +14,10 @@
 //! Invariants:
 //! - Between asking for a change and knowing its outcome, the attested members remain so.
 //! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
+//! - When the volume is given fewer copies, a chunk is scrubbed before a member leaves: the others may have bad sectors.
 
 use super::lost_blocks::LostBlocks;
+use super::scrub::Scrub;
 use crate::gateway::chunk::{Chunk, Plan, Topology};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
@@ -38,6 +40,8 @@ const RETRY: Duration = Duration::from_millis(100);
 const REFUSED_RETRY: Duration = Duration::from_secs(2);
 /// How long members that stay are waited for before the change is put off. Writes wait for the slowest meanwhile.
 const MAX_ATTEST: Duration = Duration::from_millis(500);
+/// No further chunk is scrubbed after this time, since repairs wait meanwhile.
+const SCRUB_TIME: Duration = Duration::from_secs(1);
 /// Chunks changed with one request.
 const BATCH: usize = 64;
 /// Chunks that have a member too many at a time, because one is being moved.
@@ -50,6 +54,7 @@ pub struct ReplicaSets<R: Runtime, C: Cluster> {
     pub peers: Rc<Peers<R, C>>,
     pub writer: Rc<Writer<R, C>>,
     pub lost_blocks: Rc<LostBlocks<R, C>>,
+    pub scrub: Rc<Scrub<R, C>>,
 }
 
 impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
@@ -58,19 +63,35 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         while !self.volume.is_stopped() {
             let changed = self.volume.changed.listen();
             self.lost_blocks.retry();
-            if self.plans().is_empty() {
+            let plans = self.plans();
+            if plans.is_empty() {
                 let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
                 timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
                 continue;
             }
+            let mut scrubbed = Vec::new();
+            let end = self.volume.rt.now() + SCRUB_TIME;
+            for plan in plans.iter().filter(|plan| self.drops_a_copy(plan) && self.volume.rt.now() < end) {
+                scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then_some(plan.chunk.id));
+            }
             // Background work makes way; then changes are made as they are right by then.
             let still = self.volume.pace.hold_still().await;
-            let is_done = self.carry_out(self.plans()).await;
+            let mut plans = self.plans();
+            plans.retain(|plan| !self.drops_a_copy(plan) || scrubbed.contains(&plan.chunk.id));
+            let is_done = self.carry_out(plans).await;
             drop(still);
             if !is_done {
                 self.volume.pause(REFUSED_RETRY).await;
             }
         }
+    }
+
+    /// Whether it may remove a member whose data was not just copied to another one.
+    fn drops_a_copy(&self, plan: &Plan) -> bool {
+        plan.add == 0
+            && self.volume.versions.told().domains.is_some()
+            && plan.chunk.is_served()
+            && !crate::mutant!("a copy is dropped without reading the others")
     }
 
     /// What should be changed now: first what has the fewest copies. Changes that were refused come last, in turns.

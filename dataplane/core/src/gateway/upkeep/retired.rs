@@ -4,8 +4,9 @@
 //! - A retired copy has missed writes, so its data is used only for an entry that a member lists with the same seq and
 //!   checksum.
 //! - Nothing is released while the chunk has unreadable blocks, or may have some that only an earlier gateway knew of.
+//!   The exception is a copy that cannot give those blocks either, and whose disk a repair needs.
 
-use super::scrub::{Scrub, Scrubbed};
+use super::scrub::Scrub;
 use crate::gateway::chunk::{Chunk, Pack, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
@@ -35,7 +36,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
             let (changed, all) = (self.volume.changed.listen(), self.volume.retired.among(&self.volume.chunks));
-            let (damaged, intact): (Vec<_>, Vec<_>) = all.iter().partition(|(chunk, _)| chunk.has_damage());
+            let damaged: Vec<_> = all.iter().filter(|(chunk, _)| chunk.has_damage()).collect();
             let needed = damaged.iter().flat_map(|(_, retired)| &retired.replicas);
             self.volume.chunks.consulted.replace(needed.map(|it| it.place.disk).collect());
             if all.is_empty() {
@@ -45,7 +46,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
             for (chunk, retired) in damaged.into_iter().filter(|_| !self.volume.is_stopped()) {
                 self.heal(chunk, retired).await;
             }
-            for batch in intact.chunks(BATCH) {
+            for batch in self.volume.retired.among(&self.volume.chunks).chunks(BATCH) {
                 self.release(batch).await;
             }
             self.volume.pause(POLL).await;
@@ -111,7 +112,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
         Ok(false)
     }
 
-    async fn release(&self, batch: &[&(Rc<Chunk>, Retired)]) {
+    async fn release(&self, batch: &[(Rc<Chunk>, Retired)]) {
         let mut checked = Vec::new();
         for (chunk, retired) in batch {
             if !self.unneeded(chunk, retired).is_empty() && self.check(chunk, retired).await {
@@ -145,24 +146,29 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
         let leaving = self.volume.leaving.borrow();
         let are_filled = chunk.look_at_all(|m| m.is_good() || leaving.is_dead(&m.place)).iter().all(|is| *is)
             && chunk.pack.iter().flat_map(|pack| pack.away()).all(|fragment| leaving.is_dead(&fragment.place()));
-        if !chunk.is_served() || chunk.has_damage() || !are_filled {
+        if !chunk.is_served() || !are_filled {
             return Vec::new();
         }
         let is_refused = chunk.refused_at.get().is_some() || self.volume.counters.pack_problem.borrow().is_some();
-        let is_complete = !self.volume.is_short(chunk);
-        let unneeded =
-            retired.replicas.iter().filter(|it| is_complete || is_refused && leaving.is_in_service(&it.place));
+        let (is_damaged, is_short) = (chunk.has_damage(), self.volume.is_short(chunk));
+        let is_exhausted = |it: &RetiredReplica| {
+            let Some((asked, entries)) = retired.exhausted.as_ref().filter(|_| it.fragment.is_none()) else {
+                return false;
+            };
+            *entries == chunk.unreadable_entries().len() && asked.iter().any(|(disk, _)| *disk == it.place.disk)
+        };
+        let unneeded = retired.replicas.iter().filter(|it| match is_short {
+            true => is_refused && leaving.is_in_service(&it.place) && (!is_damaged || is_exhausted(it)),
+            false => !is_damaged,
+        });
         unneeded.map(|it| it.place.replica).take(MAX_COPIES.into()).collect()
     }
 
-    /// Whether the remaining copies are known to be readable. Scrubs them if necessary.
+    /// Whether all damage in the remaining copies is known. Scrubs them if necessary.
     async fn check(&self, chunk: &Rc<Chunk>, retired: &Retired) -> bool {
         if retired.is_checked && !self.volume.is_short(chunk) && !self.volume.suspects.is_damaged(chunk) {
             return true;
         }
-        let absent = chunk.copies() - chunk.current_members() + chunk.pack.as_ref().map_or(0, |pack| pack.away().len());
-        let mut found = Scrubbed::default();
-        let is_done = self.scrub.scrub_chunk(chunk, &mut found).await.is_ok();
-        is_done && found.bad == 0 && found.skipped <= absent as u64
+        self.scrub.find_all_damage(chunk).await
     }
 }

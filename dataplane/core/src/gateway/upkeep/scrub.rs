@@ -102,6 +102,14 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
         Ok(found)
     }
 
+    /// Scrubs a chunk. Returns whether the chunk now knows of all bad blocks in its current members and fragments.
+    pub(super) async fn find_all_damage(&self, chunk: &Rc<Chunk>) -> bool {
+        let absent = chunk.copies() - chunk.current_members() + chunk.pack.as_ref().map_or(0, |pack| pack.away().len());
+        let mut found = Scrubbed::default();
+        let is_done = self.scrub_chunk(chunk, &mut found).await.is_ok();
+        is_done && found.skipped <= absent as u64 && (found.bad == 0 || chunk.has_damage())
+    }
+
     pub(super) async fn scrub_chunk(&self, chunk: &Rc<Chunk>, found: &mut Scrubbed) -> Result<(), Stopped> {
         self.volume.check_stopped()?;
         // It may have been packed since the pass began.

@@ -17,6 +17,10 @@ impl Scene {
         scene
     }
 
+    fn said(&self) -> String {
+        format!("{:?}", derive(&self.view(), &self.members))
+    }
+
     fn enable_findings(&mut self) {
         for node in 1..=3 {
             let (incarnation, software) = (Uuid::from_u128(node.into()), Software::current());
@@ -144,7 +148,7 @@ fn a_repair_without_a_free_node_takes_no_slot_and_is_not_said_to_run() {
     scene.close(scene.findings(V, Flaws::default()));
     scene.set_disk(3, DiskState::Dead);
     assert_eq!(scene.schedule(scheduler, TICK), []);
-    let said = format!("{:?}", derive(&scene.view(), &scene.members));
+    let said = scene.said();
     assert!(said.contains("cannot be re-replicated") && !said.contains("being"), "{said}");
 }
 
@@ -206,4 +210,67 @@ fn the_last_report_of_a_node_that_is_down_is_not_current() {
         (true, 0, 1, 0)
     );
     assert!(volume.redundancy.unwrap().unconfirmed && scene.view().reports().next().is_none());
+}
+
+#[test]
+fn detached_volumes_are_checked_after_a_restart_and_health_waits_unless_it_was_planned() {
+    for is_planned in [false, true] {
+        let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+        scene.close(scene.findings(V, Flaws::default()));
+        if is_planned {
+            scene.apply(StartMaintenance { node: Some("n3".into()), seconds: 86_400, reason: None }.into());
+        }
+        scene.apply(RegisterNode { software: Some(Software::current()), ..registration(3, 33) }.into());
+        scene.beats.get_mut(&3).unwrap().incarnation = Uuid::from_u128(33);
+        assert_eq!(scene.schedule(scheduler, TICK), [V]);
+        assert_eq!(scene.found().contains(&UNCONFIRMED), !is_planned);
+    }
+}
+
+#[test]
+fn a_degraded_volume_stays_a_problem_until_its_new_gateway_reports() {
+    let mut scene = Scene::recording();
+    scene.close(scene.findings(V, Flaws::default()));
+    scene.set_disk(3, DiskState::Dead);
+    scene.pass(TICK);
+    scene.serve();
+    scene.beats.get_mut(&1).unwrap().volumes.clear();
+    scene.pass(TICK);
+    assert!(scene.found().contains(&UNCONFIRMED));
+}
+
+#[test]
+fn a_chunk_that_could_not_be_taken_over_stays_blocked_after_the_detach() {
+    let mut scene = Scene::recording();
+    scene.close(scene.findings(V, Flaws { waiting_chunks: 1, ..behind(&[3]) }));
+    scene.beats.remove(&3);
+    scene.set_disk(3, DiskState::Dead);
+    scene.pass(DOWN * 2);
+    assert!(scene.said().contains("`levee volume salvage v`"), "{}", scene.said());
+}
+
+#[test]
+fn moves_that_wait_for_an_unreachable_node_take_no_slot_and_are_not_said_to_run() {
+    for (node, state) in [(3, DiskState::Draining), (1, DiskState::Dead)] {
+        let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+        scene.apply(RegisterNode { software: Some(Software::current()), ..registration(4, 4) }.into());
+        scene.beats.insert(4, beat(4));
+        if node == 3 {
+            scene.close(scene.findings(V, Flaws::default()));
+        }
+        scene.beats.remove(&node);
+        scene.set_disk(node, state);
+        assert_eq!(scene.schedule(scheduler, DOWN * 2), []);
+        assert!(scene.said().contains("those of volume v wait"), "{}", scene.said());
+    }
+}
+
+#[test]
+fn a_loss_in_the_trash_is_counted_and_has_its_own_advice() {
+    let mut scene = Scene::recording();
+    scene.close(scene.findings(V, Flaws { lost_version: Some(levee_proto::Version::FIRST), ..behind(&[]) }));
+    scene.apply(levee_meta_state::TrashVolume { name: "v".into() }.into());
+    scene.pass(TICK);
+    assert!(scene.said().contains("purge it") && scene.said().contains("volume v in the trash"), "{}", scene.said());
+    assert_eq!(health(&scene.view(), &scene.members).degraded_chunks, Some(1));
 }

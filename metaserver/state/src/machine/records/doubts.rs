@@ -13,6 +13,8 @@ pub struct Doubt {
     pub gateway: Option<NodeId>,
     /// `flaws` is complete: no gateway has run since they were reported.
     pub is_final: bool,
+    /// A disk was restarted during maintenance. The check is not urgent, and health does not wait for it.
+    pub recheck: bool,
     #[serde(skip_serializing_if = "Flaws::is_empty")]
     pub flaws: Flaws,
     /// Grows when another gateway than the newest reports damage.

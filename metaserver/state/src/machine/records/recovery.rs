@@ -239,6 +239,17 @@ impl Recovery {
         }
     }
 
+    /// The disk has been removed.
+    pub fn forget_found_on(&mut self, disk: DiskId) {
+        self.found_volumes.retain(|_, found| {
+            for (replica, _) in found.replicas.extract_if(.., |_, held| held.disk == disk) {
+                self.unknown.remove(&replica);
+                found.all_reported = false;
+            }
+            !found.replicas.is_empty()
+        });
+    }
+
     pub fn forget_lost(&mut self, volume: VolumeId, chunk: ChunkId) {
         if self.lost.get_mut(&volume).is_some_and(|chunks| chunks.remove(&chunk) && chunks.is_empty()) {
             self.lost.remove(&volume);
