@@ -46,10 +46,24 @@ struct Note {
     seen: Option<Seen>,
     /// How often an address did not work: says which one is next.
     failures: usize,
+    /// The recorded address during those failures.
+    recorded: Option<String>,
     /// What was said of it last, not to repeat it.
     trouble: Option<String>,
     /// What it has said that it holds, and to which leader.
     holds: Option<(LeaderId<u64>, LogId)>,
+}
+
+impl Note {
+    /// A new address is tried first. Followers rarely call the leader, so no failure would lead them to it.
+    fn turn(&mut self, recorded: Option<&str>) -> usize {
+        if self.recorded.as_deref() != recorded
+            && std::mem::replace(&mut self.recorded, recorded.map(Into::into)).is_some()
+        {
+            self.failures = 0;
+        }
+        self.failures
+    }
 }
 
 impl Directory {
@@ -75,7 +89,7 @@ impl Directory {
         let given = self.peers.get(&id).map(String::as_str);
         let mut urls: Vec<&str> = [logged, recorded, given].into_iter().flatten().collect();
         urls.dedup();
-        let turn = self.notes().get(&id).map_or(0, |note| note.failures);
+        let turn = self.notes().get_mut(&id).map_or(0, |note| note.turn(recorded));
         urls.get(turn % urls.len().max(1)).map(|url| url.to_string())
     }
 
@@ -184,5 +198,16 @@ impl Directory {
                  `levee meta replace {id}` re-adds it"
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_newly_recorded_address_is_tried_first() {
+        let mut note = Note { failures: 3, ..Note::default() };
+        assert_eq!(["old", "old", "new"].map(|recorded| note.turn(Some(recorded))), [3, 3, 0]);
     }
 }

@@ -93,14 +93,16 @@ fn recount(view: &View<'_>, spread: &Spread<'_>, census: &mut Census, id: Volume
     for chunk in volume.chunks.values() {
         let lacks_copies = counter.count(chunk.replicas.iter().copied(), volume.copies, 1) < usize::from(volume.copies);
         let lacks_fragments = chunk.pack.as_ref().is_some_and(|pack| counter.count_pack(pack));
+        // After a recovery, a set can have enough good members and still too many absent ones.
+        let is_waiting = (lacks_copies || chunk.replicas.len() > usize::from(volume.copies)) && lacks_quorum(chunk);
         let found = &mut counter.found;
-        found.degraded += u32::from(lacks_copies || lacks_fragments);
+        found.degraded += u32::from(lacks_copies || lacks_fragments || is_waiting);
         found.crowded += u32::from(spread.is_crowded(volume, chunk));
         if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
             found.lacks_nodes |= !has_node(chunk);
             found.is_held_up |= is_offline || !can_change(chunk);
         }
-        if lacks_copies && lacks_quorum(chunk) {
+        if is_waiting {
             found.waiting += 1;
             found.stranded += u32::from(volume.lacks_quorum(chunk, |place| state.is_on_dead_disk(place)));
         }

@@ -130,6 +130,9 @@ async fn send(app: &App, leader: u64, parts: &Parts, body: Bytes) -> Result<Resp
         None => request,
     });
     let unsent = |error: reqwest::Error| {
+        if error.is_connect() {
+            app.directory().failed(leader);
+        }
         if error.is_connect() || (parts.method == Method::GET && !error.is_timeout()) {
             Unsent::Again
         } else {

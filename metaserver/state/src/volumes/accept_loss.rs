@@ -32,7 +32,7 @@ impl Change for AcceptLoss {
         if state.has_doubtful_import(id) {
             state.filled(id);
             // Without its job, nothing would end the import's attachment.
-            if state.level() >= PRIVATE_SOCKETS && state.tables.volumes[&id].temporary.is_some() {
+            if state.level() >= PRIVATE_SOCKETS && state.tables.volumes[&id].temporary_use().is_some() {
                 Detach { name: self.name.clone() }.apply(state)?;
             }
             let text = "is back in use, although the end of its import was not recorded";
