@@ -99,7 +99,7 @@ def test_advice_salvage(start):
     admin.levee("down node-2 node-3 --kill")
     condition = admin.sees("repair is held", "disk fail")
     for node in "node-2", "node-3":
-        admin.paste(condition, "disk fail", edit=lambda command, node=node: f"{command} {admin.disk(node)}")
+        admin.paste(condition, "disk fail", edit=lambda text, node=node: text.replace(" ID", f" {admin.disk(node)}"))
     admin.sees_end_of("repair is held")
     admin.levee("up --detach --nodes 5 node-4 node-5")
 

@@ -90,7 +90,7 @@ def test_advice_partition(start):
     layout["metas"][0]["port"] += 1
     file.write_text(json.dumps(layout))
     admin.levee("up --detach meta-1 node-1 node-2")
-    admin.follow("'node-3' is not declared dead", "disk fail", edit=lambda command: f"{command} {disk}")
+    admin.follow("'node-3' is not declared dead", "disk fail", edit=lambda text: text.replace(" ID", f" {disk}"))
 
 
 def test_advice_failovers(start):

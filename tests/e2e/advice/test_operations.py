@@ -66,7 +66,7 @@ def test_advice_trash(start):
 
 
 def test_advice_full_disk(start):
-    for limits, condition in ("--warn 11% --full 12%", "of node-1 is full"), ("--warn 12%", "running out of space"):
+    for limits, condition in (("--warn 11% --full 12%", "of node-1 is full"), ("--warn 12%", "running out of space")):
         admin = start(1, size="512M")
         admin.fill("v", "--copies 1", mib=64)
         admin.levee("up --detach --nodes 2", f"cluster limits {limits}")
@@ -95,7 +95,7 @@ def test_advice_classes(start):
     admin.follow(
         f"the {small} disks are filling up",
         "volume set",
-        edit=lambda command: command.replace("--class", f"--class {large} filler"),
+        edit=lambda command: command.replace("NAME --class CLASS", f"filler --class {large}"),
     )
     admin.sees_end_of("are changing|is paused")
     admin.check_data("v")
@@ -106,7 +106,7 @@ def test_advice_packs(start):
     admin = start(4)
     admin.fill("v", "--copies 2", mib=16)
     admin.levee("volume cold v --code 2+2", "node drain node-4 --force --wait")
-    admin.follow("cannot be satisfied", "volume cold", edit=lambda command: f"{command} --code 2+1 --single-parity")
+    admin.follow("cannot be satisfied", "volume cold", edit=lambda text: text.replace("K+P", "2+1 --single-parity"))
 
     admin.levee("node drain node-3 --force --wait")
     assert "is not fully packed" in admin.attempt("volume pack v --wait").stderr

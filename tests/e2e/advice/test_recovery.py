@@ -134,9 +134,12 @@ def test_advice_killed_import(start):
         with stalled_import(admin, name) as process:
             process.kill()
     admin.levee("disk weight 1 100")
+    admin.run_advice("first is incomplete", "volume detach")
     admin.follow("first is incomplete", "volume delete")
     admin.sees("second is incomplete")
-    admin.paste(admin.attempt("snapshot create second@s").stderr, "volume delete")
+    refusal = admin.attempt("snapshot create second@s").stderr
+    for step in "volume detach", "volume delete":
+        admin.paste(refusal, step)
     admin.sees_all_well()
 
 

@@ -5,12 +5,12 @@ import re
 from framework.advice import SOURCES, commands_in, paste, templates_in
 
 WRONG_USAGE = 2
-# The advice leaves the arguments of these commands to the operator.
-ARGUMENTS = {"levee disk fail": " 1", "levee volume set --class": " ssd v"}
 
 
 def check_all_advice_is_understood(directory, closed_port):
-    commands = {command + ARGUMENTS.get(command, "") for path in SOURCES for command in templates_in(path)}
+    commands = {
+        command.replace("CLASS", "ssd").replace("K+P", "4+2") for path in SOURCES for command in templates_in(path)
+    }
     assert len(commands) > 30
     commands = {command.replace("{initiator}", "iqn.2026-01.test:a") for command in commands}
     filled = [re.sub(r"\{\w*\}|\bID\b", "1", command.replace("{option}", " --node 1")) for command in commands]
@@ -25,7 +25,7 @@ def check_advice_of_verify(cluster, directory):
     def run(command):
         return paste(command, directory, **access)
 
-    for step in "volume create a --size 4M --copies 1", "snapshot create a@b", "volume create c --from a@b":
+    for step in ("volume create a --size 4M --copies 1", "snapshot create a@b", "volume create c --from a@b"):
         cluster.levee(*step.split())
     run("levee volume attach c --node node-1 && levee volume attach a --node node-1").check_returncode()
     run(*commands_in(run("levee volume verify c").stdout)).check_returncode()

@@ -122,7 +122,10 @@ fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
         }
     }
     if view.state.is_standby(id) {
-        return found.doing("it is a standby: the next recovery point copies it again");
+        return found.doing(match view.state.doubt_of(id).is_some_and(|doubt| flaws.lost_version < doubt.rewritten) {
+            true => "it is a standby, and was copied again: this ends with its older recovery points and their clones",
+            false => "it is a standby: the next recovery point copies it again",
+        });
     }
     if volume.trashed.is_some() {
         return found.doing("purge it, or undelete it and restore those ranges from a backup");

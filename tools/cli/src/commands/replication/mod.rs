@@ -140,7 +140,7 @@ async fn promote(meta: &MetaClient, name: &str, request: &PromoteGroup, out: &Ou
 async fn rejoin(meta: &MetaClient, name: &str, timeout: Duration, out: &Output) -> Result<()> {
     let has_heard = async || {
         let group = meta.replication_group(name).await?;
-        anyhow::Ok((!group.role.sends() || group.suspended.is_some()).then_some(()))
+        anyhow::Ok((!group.role.sends()).then_some(()))
     };
     // After the timeout, the refusal says what is missing.
     wait_for(timeout, has_heard).await?;
