@@ -44,14 +44,15 @@ pub fn restore_roots_and_checkpoints(disk: &SimDisk) {
 }
 
 /// Where a block with this content is, if there is just one, and it may go bad.
-pub fn find_block(disk: &SimDisk, data: &[u8]) -> Option<u64> {
+/// `anywhere`: also in the last batch, where damage looks like a torn write.
+pub fn find_block(disk: &SimDisk, data: &[u8], anywhere: bool) -> Option<u64> {
     let all = parts(disk);
     let batches = all.iter().filter(|part| part.kind == Kind::BatchData);
     let blocks =
         batches.flat_map(|part| (part.pos..part.pos + part.len as u64).step_by(BLOCK_SIZE).map(move |pos| (pos, part)));
     let found: Vec<_> = blocks.filter(|(pos, _)| disk.disk.peek(*pos, BLOCK_SIZE) == data).collect();
     let [(pos, part)] = found[..] else { return None };
-    is_fair(part, true).then_some(pos)
+    (anywhere || is_fair(part, true)).then_some(pos)
 }
 
 fn parts(disk: &SimDisk) -> Vec<Part> {

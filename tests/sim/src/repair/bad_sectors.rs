@@ -47,7 +47,7 @@ impl Scene {
         world.rt().sleep(POLL).await;
         let blocks = self.blocks_of(id, &victim).await;
         let Some((_, data)) = blocks.get(world.below(blocks.len().max(1) as u64) as usize) else { return };
-        let Some(_sector) = self.damage(&victim, data) else { return };
+        let Some(_sector) = self.damage(&victim, data, false) else { return };
 
         if !world.one_in(3) {
             self.replace_absent(volume, &places[..spare]).await;
@@ -57,10 +57,10 @@ impl Scene {
         self.settle().await;
     }
 
-    fn damage(&self, place: &ReplicaPlace, data: &[u8]) -> Option<BadSector> {
+    fn damage(&self, place: &ReplicaPlace, data: &[u8], anywhere: bool) -> Option<BadSector> {
         let node = self.world.node(place.node);
         let index = node.disks.iter().position(|disk| disk.id.get() == place.disk)?;
-        let position = damage::find_block(&node.disks[index], data)?;
+        let position = damage::find_block(&node.disks[index], data, anywhere)?;
         self.begin_fault(|| format!("a sector of {place:?} goes bad"));
         self.unread.borrow_mut().push(place.replica);
         node.disks[index].tainted.set(true);
@@ -78,7 +78,7 @@ impl Scene {
         self.settle().await;
         let mut places = self.world.meta().state().volume(volume.id)?.chunks.get(&0)?.replicas.clone();
         places.rotate_left(self.world.below(3) as usize);
-        Some(places[..count].iter().filter_map(|place| self.damage(place, &volume.last_write())).collect())
+        Some(places[..count].iter().filter_map(|place| self.damage(place, &volume.last_write(), true)).collect())
     }
 
     /// At its start, the disk takes the write for a torn one.

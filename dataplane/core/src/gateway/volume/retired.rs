@@ -26,9 +26,13 @@ impl RetiredTable {
     /// `is_own`: a request of this gateway has retired them.
     pub fn note(&self, info: &ChunkInfo, is_own: bool) {
         let mut all = self.0.borrow_mut();
-        let is_checked = is_own && all.remove(&info.index).is_none_or(|before| before.is_checked);
-        if !info.retired.is_empty() {
-            let replicas = info.retired.clone();
+        let before = all.remove(&info.index).filter(|before| before.chunk == info.chunk);
+        let is_checked = is_own && before.as_ref().is_none_or(|before| before.is_checked);
+        // The responses about a chunk and about its pack can overtake each other, so only a release removes any.
+        let mut replicas = before.map_or(Vec::new(), |before| before.replicas);
+        replicas.retain(|known| !info.retired.contains(known));
+        replicas.extend(&info.retired);
+        if !replicas.is_empty() {
             all.insert(info.index, Retired { chunk: info.chunk, replicas, is_checked, exhausted: None });
         }
     }
