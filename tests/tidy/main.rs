@@ -25,6 +25,7 @@ const LAYERS: &[&[&str]] =
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
     ("levee-checksum", &[]),
+    ("levee-xts", &[]),
     ("levee-erasure", &[]),
     ("levee-features", &[]),
     ("levee-file", &[]),
@@ -33,7 +34,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-replication", &["levee-probe", "levee-proto"]),
     ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
-    ("levee-core", &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-probe", "levee-proto"]),
+    (
+        "levee-core",
+        &["levee-buffer", "levee-checksum", "levee-erasure", "levee-ports", "levee-probe", "levee-proto", "levee-xts"],
+    ),
     ("levee-testing", &["levee-buffer", "levee-ports", "levee-probe", "levee-proto"]),
     ("levee-trust", &["levee-file", "levee-format", "levee-proto"]),
     ("levee-client", &["levee-proto", "levee-trust"]),
@@ -215,6 +219,7 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
     ("common/checksum/src/x86.rs", "vector instructions"),
+    ("common/xts/src/x86.rs", "vector instructions"),
     ("common/erasure/examples/erasure_bench/isal.rs", "calls of ISA-L"),
     ("common/erasure/examples/erasure_bench/main.rs", "reads the thread's CPU time"),
     ("common/erasure/src/kernel/aarch64.rs", "vector instructions"),

@@ -5,7 +5,7 @@
 use crate::world::World;
 use levee_buffer::Bytes;
 use levee_core::reached;
-use levee_core::xts::{Xts, unit};
+use levee_core::xts::{expand, unit};
 use levee_meta_state::{ChangeKey, KeyChange, ProviderKey, Rewrapped, State, VolumeKey};
 use levee_proto::VolumeId;
 use levee_proto::api::{DEFAULT_PROJECT, DataKey, OpenedVolume, VolumeOptions};
@@ -56,6 +56,6 @@ pub fn decrypt(world: &World, volume: VolumeId, index: u32, block: u32, stored: 
         return Some(stored);
     }
     let mut data = stored.to_vec();
-    Xts::new(&key_of(volume)).decrypt(unit(index, block), &mut data);
+    expand(&key_of(volume)).decrypt(unit(index, block), &mut data);
     Some(data.into())
 }

@@ -4,7 +4,7 @@ use crate::cases::{N1, assert_heals, content, get, pass, put};
 use crate::snapshots::{scenario, snapshot_of, until};
 use crate::world::VOLUME;
 use levee_core::gateway::Options;
-use levee_core::xts::{Xts, unit};
+use levee_core::xts::{expand, unit};
 use levee_proto::api::DataKey;
 use levee_proto::{BLOCK_SIZE, Version, View};
 
@@ -12,7 +12,7 @@ use levee_proto::{BLOCK_SIZE, Version, View};
 #[test]
 fn the_cipher_is_that_of_the_standard() {
     let key = |halves: [u128; 2]| halves.map(u128::to_be_bytes).concat().try_into().unwrap();
-    let xts = Xts::new(&DataKey {
+    let xts = expand(&DataKey {
         data: key([0x27182818284590452353602874713526, 0x62497757247093699959574966967627]),
         tweak: key([0x31415926535897932384626433832795, 0x02884197169399375105820974944592]),
     });

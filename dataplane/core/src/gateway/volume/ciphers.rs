@@ -4,7 +4,7 @@
 //! scrubbing and the host's cache of snapshots see only ciphertext, and need no key. A block without data is not
 //! encrypted: it reads as zeros.
 
-use crate::xts::{Xts, unit};
+use crate::xts::{Xts, expand, unit};
 use levee_buffer::Bytes;
 use levee_proto::api::OpenedVolume;
 use levee_proto::wire::{BlockEntry, BlockKind};
@@ -20,7 +20,7 @@ pub struct Ciphers {
 impl Ciphers {
     pub fn new(opened: &OpenedVolume) -> Ciphers {
         let given = opened.encryption.as_deref();
-        let keys = given.iter().flat_map(|e| e.volumes.iter().copied().zip(e.keys.iter().map(Xts::new))).collect();
+        let keys = given.iter().flat_map(|e| e.volumes.iter().copied().zip(e.keys.iter().map(expand))).collect();
         let is_locked = given.is_some_and(|e| !e.has_keys()) && !crate::mutant!("served without its keys");
         Ciphers { own: opened.id, keys, is_locked }
     }
