@@ -35,7 +35,8 @@ impl Shared {
     pub fn new(capacity: u64, changed: Arc<dyn Fn() + Send + Sync>) -> nix::Result<Self> {
         Ok(Shared {
             capacity: AtomicU64::new(capacity),
-            writeback: AtomicBool::new(true),
+            // Every acknowledged write is durable, so flushes would only cost time.
+            writeback: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             offended: AtomicBool::new(false),
             wake: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,

@@ -24,7 +24,7 @@ fn the_guest_learns_what_the_disk_is() {
     assert_eq!(u32::from(guest.config.blk_size), 512);
     assert_eq!(guest.config.physical_block_exp, 3);
     assert_eq!(u16::from(guest.config.num_queues), 256);
-    assert_eq!(guest.config.writeback, 1);
+    assert_eq!(guest.config.writeback, 0);
     drop(guest);
     served.stop();
 }

@@ -5,7 +5,7 @@
 use crate::disk::Disk;
 use crate::limits::{MAX_NETLINK_MESSAGE, NBD_RECONNECT_TIME, NBD_RESEND_TIME, NBD_WAKE_TIME, RECOVERY_RETRY, SECTOR};
 use crate::nbd::order::Connections;
-use crate::nbd::transmit::{Extensions, export_flags, transmit};
+use crate::nbd::transmit::{Extensions, kernel_flags, transmit};
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, BufMut};
 use nix::libc;
@@ -45,7 +45,7 @@ pub fn create(disk: &Disk, owner: u32) -> Result<u32> {
         // Requests must wait for a storage daemon however long it takes.
         attribute(TIMEOUT, &0u64.to_ne_bytes()),
         attribute(DEAD_CONN_TIMEOUT, &NBD_RECONNECT_TIME.as_secs().to_ne_bytes()),
-        attribute(SERVER_FLAGS, &u64::from(export_flags(disk.is_read_only(), false)).to_ne_bytes()),
+        attribute(SERVER_FLAGS, &u64::from(kernel_flags(disk.is_read_only())).to_ne_bytes()),
         sockets(&theirs),
         attribute(BACKEND, mark(owner).as_bytes()),
     ];

@@ -61,6 +61,11 @@ pub struct Extensions {
     pub resizer: Option<Resizer>,
 }
 
+/// Linux takes the offer of flushes for a write-back cache. Other clients may fail without it.
+pub fn kernel_flags(read_only: bool) -> u16 {
+    export_flags(read_only, false) & !(CAN_FLUSH | CAN_FUA)
+}
+
 pub fn export_flags(read_only: bool, structured: bool) -> u16 {
     let writing = if read_only { READ_ONLY } else { CAN_FLUSH | CAN_FUA | CAN_TRIM | CAN_ZERO };
     HAS_FLAGS | CAN_MULTI_CONN | writing | if structured { CAN_DONT_FRAGMENT } else { 0 }
