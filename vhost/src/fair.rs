@@ -181,9 +181,7 @@ impl Core {
     }
 
     async fn tick(self: Rc<Self>) {
-        // A timer that is over before it is looked at must not end the tick inside the turn that began it.
-        turn().await;
-        glommio::timer::sleep(THROTTLE_TICK).await;
+        levee_reactor::sleep(THROTTLE_TICK).await;
         self.held.take().iter().filter_map(Weak::upgrade).for_each(|share| share.end_hold());
         self.pump();
     }

@@ -26,12 +26,12 @@ impl Kick {
     /// Returns after a kick, or after any time if there are none. May be dropped.
     pub async fn wait(&self) -> io::Result<()> {
         let Kick::Event(ring, event) = self else {
-            glommio::timer::sleep(UNKICKED_POLL).await;
+            levee_reactor::sleep(UNKICKED_POLL).await;
             return Ok(());
         };
         match ring.counted(event).await {
             Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                glommio::timer::sleep(UNKICKED_POLL).await;
+                levee_reactor::sleep(UNKICKED_POLL).await;
                 Ok(())
             }
             waited => waited,

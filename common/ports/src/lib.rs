@@ -154,6 +154,11 @@ pub trait Runtime: Clone + 'static {
     /// short sleep, so that foreground I/O is not starved.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 
+    /// Waits for a response from another thread, and sees it at once even if the executor is busy.
+    fn promptly<T>(&self, response: impl Future<Output = T>) -> impl Future<Output = T> {
+        response
+    }
+
     /// Runs `task` to its end on this executor. It may be polled before this returns: hold no borrow.
     fn spawn(&self, task: impl Future<Output = ()> + 'static);
 }

@@ -1,11 +1,12 @@
 //! The task that works an executor's ring.
 
-use crate::clock;
 use crate::expected::ExpectedResponse;
 use crate::ring::Ring;
 use crate::spin::{Awaited, Spin};
 use crate::timer::is_due_soon;
 use crate::turn::{REACTOR_PAUSE, reacted, runs, set_awake, time_to_reactor, turn};
+use crate::{clock, deadlines};
+use futures_lite::future::or;
 use glommio::io::BufferedFile;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::cell::OnceCell;
@@ -51,10 +52,16 @@ async fn drive(ring: Rc<Ring>) {
             Ok(Next::Turn) => turn().await,
             Ok(Next::Round) => {}
             Ok(Next::Sleep) => {
-                ring.sleep().await;
+                match deadlines::time_to_next(clock::now()) {
+                    Some(time) => ring.sleep(or(ring.work.wait(), glommio::timer::sleep(time))).await,
+                    None => ring.sleep(ring.work.wait()).await,
+                }
                 // Whatever woke it came through the reactor, or from a task that did.
                 reacted();
-                driver.since = clock::now();
+                // A timer alone is no reason to stay awake.
+                if ring.has_queued() || ring.has_completions() {
+                    driver.since = clock::now();
+                }
             }
             // It may be short of memory, or have been interrupted.
             Err(e) => {
@@ -101,7 +108,7 @@ impl Driver {
         let idle_for = now - self.since;
         let expects_soon = self.spin.goes_on(awaited(ring), idle_for);
         let has_run = std::mem::replace(&mut self.runs, runs()) != runs();
-        let is_busy = has_completed || has_run;
+        let is_busy = deadlines::fire(now) || has_completed || has_run;
         // A queue that stopped polling just before its answer would have to be woken for the guest's next request.
         self.passing = if has_completed { TURNS_FIRST } else { self.passing.saturating_sub(1) };
         set_awake(is_busy && self.passing > 0 || expects_soon);
@@ -118,7 +125,9 @@ impl Driver {
         // Nobody has anything to do. A write takes its time, and other daemons of the machine can use the core.
         match time_to_reactor() {
             _ if idle_for >= REACTOR_PAUSE || is_due_soon() => ring.submit().map(|()| Next::Sleep),
-            Some(time) => ring.submit_and_wait(time).map(|()| Next::Round),
+            Some(time) => {
+                ring.submit_and_wait(time.min(deadlines::time_to_next(now).unwrap_or(time))).map(|()| Next::Round)
+            }
             None if idle_for >= QUIET => ring.submit().map(|()| Next::Sleep),
             None => ring.submit().map(|()| Next::Turn),
         }

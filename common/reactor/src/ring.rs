@@ -398,13 +398,17 @@ impl Ring {
         }
     }
 
-    /// Waits for something to be asked for, or to complete, while glommio waits for all else.
-    pub(crate) async fn sleep(&self) {
+    pub(crate) fn has_completions(&self) -> bool {
+        !self.uring.borrow_mut().completion().is_empty()
+    }
+
+    /// Waits in glommio's reactor. Meanwhile, a completion sets [`Ring::work`] too, which has to end `wait`.
+    pub(crate) async fn sleep(&self, wait: impl Future<Output = ()>) {
         self.work.clear();
         self.uring.borrow_mut().completion().enable_eventfd();
         // What completed before was not told.
-        if self.uring.borrow_mut().completion().is_empty() {
-            self.work.wait().await;
+        if !self.has_completions() {
+            wait.await;
         }
         self.uring.borrow_mut().completion().disable_eventfd();
     }

@@ -1,6 +1,8 @@
 //! Timers that are in no hurry ring together: each time that an idle executor wakes costs some 100 µs.
 
 use crate::clock::now;
+use crate::deadlines;
+use crate::ring::Ring;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -41,18 +43,17 @@ pub(crate) fn is_due_soon() -> bool {
     BRIEF_WAITS.get() > 0
 }
 
-/// Waits for a response from another thread. An executor with nothing else to do sees it at once, instead of at the
-/// reactor's next turn. Meanwhile each of its sleeps costs more, so this is for responses that a guest waits for.
-pub async fn promptly<T>(response: impl Future<Output = T>) -> T {
-    let _brief = BriefWait::begin();
-    response.await
-}
-
-/// Waits for `time`, or up to a tenth longer; from 4 s on, up to a second longer. It may also last until the reactor's
-/// next turn, unless it is brief and the executor has nothing else to do.
+/// Waits for `time`. A wait of 400 ms or more may take a tenth longer, and one of 4 s or more a second. A brief one
+/// lasts until the reactor's next turn, unless the executor has nothing else to do.
 pub async fn sleep(time: Duration) {
-    let _brief = (time <= BRIEF).then(BriefWait::begin);
     let tick = TICKS.into_iter().find(|(least, _)| time >= *least);
+    if time > BRIEF
+        && tick.is_none()
+        && let Ok(ring) = Ring::of_executor()
+    {
+        return deadlines::wait(&ring, time).await;
+    }
+    let _brief = (time <= BRIEF).then(BriefWait::begin);
     let more = tick.map_or(Duration::ZERO, |(_, tick)| to_next(tick, now() + time));
     glommio::timer::sleep(time + more).await;
 }
@@ -77,14 +78,6 @@ mod tests {
     fn moments_are_moved_to_the_next_tick() {
         let ms = Duration::from_millis;
         assert_eq!([0, 1, 39, 40, 41].map(|moment| to_next(TICK, ms(moment))), [0, 39, 1, 0, 39].map(ms));
-    }
-
-    #[test]
-    fn the_executor_sleeps_in_its_reactor_only_while_a_prompt_response_is_awaited() {
-        crate::run(|| async {
-            assert!(promptly(async { is_due_soon() }).await);
-            assert!(!is_due_soon());
-        });
     }
 
     #[test]

@@ -28,6 +28,10 @@ impl Runtime for GlommioRuntime {
         levee_reactor::sleep(time).await;
     }
 
+    fn promptly<T>(&self, response: impl Future<Output = T>) -> impl Future<Output = T> {
+        levee_reactor::promptly(response)
+    }
+
     fn spawn(&self, task: impl Future<Output = ()> + 'static) {
         levee_reactor::spawn(task);
     }

@@ -87,7 +87,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
 
     /// Waits for what another reader finds.
     async fn wait_for(&self, shared: &SharedBlocks, source: Source, mut wait: Wait) -> Result<Waited, Stopped> {
-        let ended = timeout(&self.volume.rt, MAX_WAIT, &mut wait).await;
+        let ended = timeout(&self.volume.rt, MAX_WAIT, self.volume.rt.promptly(&mut wait)).await;
         crate::reached!("reader of an ancestor waited for another");
         self.volume.check_stopped()?;
         Ok(match ended {
