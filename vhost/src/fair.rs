@@ -13,20 +13,21 @@
 //! does not count it as stalled. Its lane is then *held* until the next tick, and costs other volumes nothing. Weights
 //! work through what is in flight, to which a volume's part of busy disks and links is roughly proportional.
 //!
-//! Taking requests from a ring costs the executor time without any piece: see [`Share::pause`].
+//! Taking requests from a ring costs the executor time without any piece: see [`crate::intake`].
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levee_buffer::PAGE;
-use levee_proto::api::{DEFAULT_IO_WEIGHT, io_amounts};
+use levee_proto::api::{DEFAULT_IO_WEIGHT, MEASURES, io_amounts};
 use levee_reactor::{Signal, clock, spawn, spawn_local, turn};
 
+use crate::intake::{Intake, Line};
 use crate::limits::{
-    COMPETES_FOR, COMPETING_DEPTH, CONTESTED_WINDOW, DESCRIPTOR_TIME, MAX_OVERDRAFT, MAX_OWED, PIECE_LEN, QUANTUM,
-    RECENT, REQUEST_DESCRIPTORS, THROTTLE_TICK, TURN_BYTES, WEIGHTED_DEPTH,
+    COMPETES_FOR, COMPETING_DEPTH, CONTESTED_WINDOW, MAX_OVERDRAFT, PIECE_LEN, QUANTUM, RECENT, THROTTLE_TICK,
+    TURN_BYTES, WEIGHTED_DEPTH,
 };
 use crate::throttle::{IoLimits, IoUsage, Throttle};
 
@@ -59,6 +60,10 @@ impl Cost {
         if self.lane == Lane::Other { 0 } else { self.bytes }
     }
 
+    fn amounts(self, requests: u64) -> [u64; MEASURES] {
+        io_amounts(self.lane != Lane::Read, requests, self.data())
+    }
+
     /// What it takes of its lane: a few sectors hold a whole page.
     fn room(self) -> u64 {
         self.bytes.max(self.memory())
@@ -71,6 +76,10 @@ pub(crate) trait Work {
     fn cost(&self) -> Option<Cost>;
     /// Whether a piece has begun already. A request counts against limits only once.
     fn has_begun(&self) -> bool;
+    /// Whether it was charged to the limits on the fast path, and is now repeated.
+    fn is_paid(&self) -> bool {
+        false
+    }
     /// Begins the next piece.
     fn begin(self: Rc<Self>);
     /// Nobody will see what is begun now.
@@ -108,6 +117,7 @@ struct Core {
     pumping: Cell<bool>,
     /// Bytes begun since the executor's other tasks had a turn.
     begun: Cell<u64>,
+    intake: Intake,
     turn_ends: Signal,
     /// [`Core::end_turns`] runs.
     has_task: Cell<bool>,
@@ -148,7 +158,7 @@ impl Core {
         }
         while !self.is_turn_over() && self.round() {}
         self.pumping.set(false);
-        if self.begun.get() >= TURN_BYTES / 4 {
+        if self.begun.get() >= TURN_BYTES / 4 || self.intake.needs_turn() {
             self.turn_ends.set();
             if !self.has_task.replace(true) {
                 spawn(self.clone().end_turns());
@@ -162,6 +172,7 @@ impl Core {
             turn().await;
             self.turn_ends.clear();
             self.begun.set(0);
+            self.intake.begin_turn();
             self.pump();
             self.turn_ends.wait().await;
         }
@@ -212,14 +223,13 @@ pub(crate) struct Share {
     /// It is in [`Core::waiting`], or has its turn.
     is_listed: Cell<bool>,
     throttle: RefCell<Throttle>,
-    held_since: Cell<Option<Instant>>,
+    held_since: Cell<Option<Duration>>,
     /// Queues that are being stopped.
     stopping: Cell<usize>,
     weight: Cell<u64>,
     competed_at: Cell<Option<Duration>>,
     used_at: Cell<Option<Duration>>,
-    /// Until when the volume has used the executor's time in advance.
-    owed_until: Cell<Option<Duration>>,
+    line: Rc<Line>,
 }
 
 impl Share {
@@ -238,7 +248,7 @@ impl Share {
             weight: Cell::new(DEFAULT_IO_WEIGHT.into()),
             competed_at: Cell::default(),
             used_at: Cell::default(),
-            owed_until: Cell::default(),
+            line: Rc::default(),
         });
         core.shares.borrow_mut().push(Rc::downgrade(&share));
         share
@@ -247,7 +257,7 @@ impl Share {
     /// Requests that wait follow the new limits from the next tick on.
     pub fn set_limits(&self, limits: &IoLimits) {
         self.weight.set(limits.weight.unwrap_or(DEFAULT_IO_WEIGHT).into());
-        self.throttle.borrow_mut().set(limits, Instant::now());
+        self.throttle.borrow_mut().set(limits, clock::now());
     }
 
     pub fn usage(&self) -> IoUsage {
@@ -271,15 +281,29 @@ impl Share {
         self.core.pump();
     }
 
-    /// Whether a piece may begin without waiting for a turn. The caller then [takes](Share::take) its cost.
+    /// Whether a piece may begin without waiting for a turn. The caller then [pays](Share::pay) its cost.
     #[inline]
     pub fn can_begin(&self, cost: Cost) -> bool {
         // If nobody waits, a batch need not be cut where the turn ends.
         let most = if self.core.waiting.borrow().is_empty() { 2 * TURN_BYTES } else { TURN_BYTES };
         self.core.begun.get() < most
             && self.lanes[cost.lane as usize].waiting.borrow().is_empty()
-            && !self.throttle.borrow().is_limited()
+            && (!self.throttle.borrow().is_limited() || self.has_credit(cost))
             && self.has_room_for(cost)
+    }
+
+    fn has_credit(&self, cost: Cost) -> bool {
+        // Otherwise it could take all of a limit for which another lane waits.
+        self.held_since.get().is_none()
+            && self.throttle.borrow_mut().allows(cost.amounts(1), Duration::ZERO, clock::recently())
+    }
+
+    #[inline]
+    pub fn pay(&self, cost: Cost) {
+        if self.throttle.borrow().is_limited() {
+            self.throttle.borrow_mut().charge(cost.amounts(1));
+        }
+        self.take(cost);
     }
 
     /// Gives back what a piece took.
@@ -296,7 +320,7 @@ impl Share {
         self.core.in_flight.set(self.core.in_flight.get() - cost.memory());
     }
 
-    /// Must follow calls of [`Share::take`] and [`Share::give_back`].
+    /// Must follow calls of [`Share::pay`] and [`Share::give_back`].
     pub fn end_batch(&self) {
         self.used_at.set(Some(clock::recently()));
         self.core.pump();
@@ -318,29 +342,24 @@ impl Share {
         }
     }
 
-    /// Charges what a batch of requests cost to take.
-    pub fn charge(&self, requests: usize, descriptors: usize) {
-        let now = clock::recently();
-        self.used_at.set(Some(now));
-        let units = descriptors + requests * REQUEST_DESCRIPTORS;
-        let from = self.owed_until.get().map_or(now, |until| until.max(now));
-        self.owed_until.set(Some(from + DESCRIPTOR_TIME * units as u32));
+    /// Charges a batch of requests to this turn of the executor.
+    pub fn charge(&self, bytes: u64) {
+        self.used_at.set(Some(clock::recently()));
+        self.core.intake.charge(bytes);
     }
 
-    /// How long a queue is to stay away from its ring, because the volume has used more than its part of the executor's
-    /// time while others are used.
-    pub fn pause(&self) -> Option<Duration> {
-        let until = self.owed_until.get()?;
-        let now = clock::recently();
-        let owed = until.saturating_sub(now);
-        if owed < MAX_OWED {
-            return None;
+    /// Whether a queue may take a batch without waiting.
+    pub fn is_open(&self) -> bool {
+        self.core.intake.is_open()
+    }
+
+    /// Waits until a queue may take a batch. Each queue has its own signal.
+    pub async fn until_admitted(&self, signal: &Rc<Signal>) {
+        if !self.is_open() {
+            self.core.intake.enqueue(&self.line, signal.clone());
+            self.core.pump();
+            signal.wait().await;
         }
-        if self.core.users(now).count < 2 {
-            self.owed_until.set(None);
-            return None;
-        }
-        Some(owed)
     }
 
     fn is_used(&self, now: Duration) -> bool {
@@ -389,12 +408,12 @@ impl Share {
 
     /// Charges a piece to the volume's limits and returns true, or holds its lane until the next tick.
     fn pay_or_hold(self: &Rc<Self>, cost: Cost, work: &dyn Work) -> bool {
-        if !self.throttle.borrow().is_limited() {
+        if !self.throttle.borrow().is_limited() || work.is_paid() {
             return true;
         }
-        let amounts = io_amounts(cost.lane != Lane::Read, u64::from(!work.has_begun()), cost.data());
+        let amounts = cost.amounts(u64::from(!work.has_begun()));
         let overdraft = if self.stopping.get() > 0 { MAX_OVERDRAFT } else { Duration::ZERO };
-        let now = Instant::now();
+        let now = clock::recently();
         if self.throttle.borrow_mut().admit(amounts, overdraft, now) {
             let mut order = self.lane_order.get();
             order.sort_by_key(|lane| *lane == cost.lane);
@@ -416,7 +435,7 @@ impl Share {
 
     fn end_hold(self: &Rc<Self>) {
         let usage = &mut self.throttle.borrow_mut().usage;
-        usage.delayed_for += self.held_since.take().map_or(Duration::ZERO, |since| since.elapsed());
+        usage.delayed_for += self.held_since.take().map_or(Duration::ZERO, |since| clock::now() - since);
         for lane in self.lanes.iter().filter(|lane| lane.is_held.take()) {
             let waiting = lane.waiting.borrow().len();
             usage.delayed_requests += waiting.saturating_sub(lane.delayed.replace(waiting)) as u64;
@@ -425,7 +444,7 @@ impl Share {
     }
 
     #[inline]
-    pub fn take(&self, cost: Cost) {
+    fn take(&self, cost: Cost) {
         let lane = &self.lanes[cost.lane as usize];
         lane.bytes.set(lane.bytes.get() + cost.room());
         lane.pieces.set(lane.pieces.get() + 1);

@@ -1,6 +1,7 @@
 use glommio::timer::sleep;
 use levee_proto::api::IoRates;
 use levee_reactor::run;
+use std::time::Instant;
 
 use super::*;
 
@@ -172,16 +173,37 @@ fn what_nobody_waits_for_is_forgotten() {
 }
 
 #[test]
-fn time_is_owed_only_while_others_are_used() {
+fn a_volume_that_floods_many_queues_gets_no_more_turns_than_its_neighbour() {
     run(|| async {
-        let (loud, quiet) = (Share::new(budget(1, 10)), Share::new(budget(1, 10)));
-        loud.charge(1000, 1 << 20);
-        assert_eq!(loud.pause(), None);
-        expire_count().await;
-        Bytes::submit(&quiet, Lane::Read, 512);
-        loud.charge(1000, 1 << 20);
-        assert!(loud.pause().is_some_and(|pause| pause > MAX_OWED));
-        assert_eq!(quiet.pause(), None);
+        let (shares, order) = ([(); 2].map(|()| Share::new(budget(1, 10))), Rc::new(RefCell::new(Vec::new())));
+        let queue = |volume: usize| {
+            let (share, order, signal) = (shares[volume].clone(), order.clone(), Rc::default());
+            spawn_local(async move {
+                for _ in 0..20 {
+                    share.until_admitted(&signal).await;
+                    share.charge(TURN_BYTES);
+                    share.end_batch();
+                    order.borrow_mut().push(volume);
+                }
+            })
+        };
+        for task in [0; 50].into_iter().chain([1]).map(queue).collect::<Vec<_>>() {
+            task.await;
+        }
+        assert_eq!(order.borrow()[1..41], [0, 1].repeat(20));
+    });
+}
+
+#[test]
+fn a_volume_takes_the_fast_path_until_it_reaches_its_limit() {
+    run(|| async {
+        let (share, cost) = (Share::new(budget(64, 1000)), Cost { lane: Lane::Read, bytes: 4096 });
+        let rates = IoRates { read_bandwidth: Some(1), ..IoRates::default() };
+        share.set_limits(&IoLimits { rates, ..IoLimits::default() });
+        assert!(share.can_begin(cost));
+        share.pay(cost);
+        assert!(!share.can_begin(cost) && share.can_begin(Cost { lane: Lane::Write, ..cost }));
+        assert_eq!(share.usage().used, io_amounts(false, 1, 4096));
     });
 }
 

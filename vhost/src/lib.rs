@@ -43,6 +43,7 @@ mod guard;
 mod handler;
 mod identity;
 mod inflight;
+mod intake;
 mod kick;
 pub mod limits;
 mod log;

@@ -36,12 +36,10 @@ pub const CONTESTED_WINDOW: u64 = 4 << 20;
 /// A volume counts as used for so long after its last request. Tests that need neighbours may run on a machine where
 /// anything takes a second.
 pub const RECENT: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 1 });
-/// What reading one descriptor may cost an executor whose time others want too. About four times what it does cost.
-pub const DESCRIPTOR_TIME: Duration = Duration::from_nanos(200);
-/// What a request costs beside its descriptors, in descriptors.
-pub const REQUEST_DESCRIPTORS: usize = 48;
-/// A volume that has used so much more of the executor's time than it may stays away from it.
-pub const MAX_OWED: Duration = Duration::from_micros(500);
+/// Reading a descriptor takes about as long as serving so many bytes.
+pub const DESCRIPTOR_BYTES: u64 = 256;
+/// The least that a request counts for, however little data it has.
+pub const REQUEST_BYTES: u64 = 4096;
 
 /// How often requests that wait for an I/O limit are looked at again.
 pub const THROTTLE_TICK: Duration = Duration::from_millis(4);

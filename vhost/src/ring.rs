@@ -18,7 +18,9 @@ use crate::dirty::DirtyLog;
 use crate::fair::Lane;
 use crate::guard::Breakage;
 use crate::inflight::{InflightError, InflightQueue};
-use crate::limits::{MAX_BATCH, MAX_BATCH_DESCRIPTORS, MAX_BATCH_READS, PIECE_LEN, TURN_BYTES};
+use crate::limits::{
+    DESCRIPTOR_BYTES, MAX_BATCH, MAX_BATCH_DESCRIPTORS, MAX_BATCH_READS, PIECE_LEN, REQUEST_BYTES, TURN_BYTES,
+};
 use crate::memory::{GuestMemory, GuestRegions};
 use crate::parking::{mark_used_ring, used_entry};
 use crate::request::{self, Refusal, Request};
@@ -88,7 +90,7 @@ pub(crate) struct Taken {
 pub(crate) struct Batch {
     pub taken: Vec<Taken>,
     /// What reading them took.
-    pub descriptors: usize,
+    descriptors: usize,
     reads: usize,
     /// Data of the requests' first pieces.
     bytes: u64,
@@ -101,6 +103,11 @@ impl Batch {
     pub fn drain(&mut self) -> impl Iterator<Item = Taken> {
         (self.descriptors, self.reads, self.bytes) = (0, 0, 0);
         self.taken.drain(..)
+    }
+
+    /// The executor's work on it, in bytes that would take as long.
+    pub fn cost(&self) -> u64 {
+        self.bytes.max(self.descriptors as u64 * DESCRIPTOR_BYTES).max(self.taken.len() as u64 * REQUEST_BYTES)
     }
 
     fn is_full(&self) -> bool {
@@ -173,6 +180,12 @@ impl Ring {
         {
             batch.read(&mem, table, size, head, capacity);
         }
+    }
+
+    pub fn has_requests(&self) -> Result<bool, Broken> {
+        let mut state = self.vring.get_mut();
+        let queue = state.get_queue_mut();
+        Ok(available_index(queue, &self.memory.memory())? != queue.next_avail())
     }
 
     /// Takes what the guest made available into `batch`; more than `most` requests is more than it can have.

@@ -4,7 +4,7 @@
 //! pass, and the average is exact. Buckets start empty and keep their content when limits change: credit can be earned
 //! only by waiting.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use levee_proto::api::{Burst, IoRates, MEASURES};
 
@@ -44,7 +44,7 @@ struct Bucket {
 #[derive(Default)]
 pub(crate) struct Throttle {
     buckets: Vec<Bucket>,
-    filled_at: Option<Instant>,
+    filled_at: Option<Duration>,
     pub usage: IoUsage,
 }
 
@@ -53,7 +53,7 @@ impl Throttle {
         !self.buckets.is_empty()
     }
 
-    pub fn set(&mut self, limits: &IoLimits, now: Instant) {
+    pub fn set(&mut self, limits: &IoLimits, now: Duration) {
         self.fill(now);
         let before = std::mem::take(&mut self.buckets);
         let peaks = IoRates::from_fn(|at| Some((limits.rates.each()[at]? as f64 * limits.burst?.factor()) as u64));
@@ -69,20 +69,27 @@ impl Throttle {
         }
     }
 
-    /// Charges a piece and returns true, unless one of its buckets needs more than `overdraft` to get out of debt.
-    pub fn admit(&mut self, amounts: [u64; MEASURES], overdraft: Duration, now: Instant) -> bool {
-        self.fill(now);
-        let is_spent = |bucket: &Bucket| bucket.tokens + bucket.rate * overdraft.as_secs_f64() < 0.0;
-        if self.buckets.iter().any(|bucket| amounts[bucket.measure] > 0 && is_spent(bucket)) {
-            return false;
-        }
-        self.buckets.iter_mut().for_each(|bucket| bucket.tokens -= amounts[bucket.measure] as f64);
-        self.usage.used.iter_mut().zip(amounts).for_each(|(used, amount)| *used += amount);
-        true
+    /// Charges a piece and returns true, if the limits allow it.
+    pub fn admit(&mut self, amounts: [u64; MEASURES], overdraft: Duration, now: Duration) -> bool {
+        self.allows(amounts, overdraft, now).then(|| self.charge(amounts)).is_some()
     }
 
-    fn fill(&mut self, now: Instant) {
-        let seconds = self.filled_at.replace(now).map_or(0.0, |at| now.saturating_duration_since(at).as_secs_f64());
+    /// True unless one of the piece's buckets needs more than `overdraft` to get out of debt.
+    pub fn allows(&mut self, amounts: [u64; MEASURES], overdraft: Duration, now: Duration) -> bool {
+        if self.filled_at < Some(now) {
+            self.fill(now);
+        }
+        let is_spent = |bucket: &Bucket| bucket.tokens + bucket.rate * overdraft.as_secs_f64() < 0.0;
+        !self.buckets.iter().any(|bucket| amounts[bucket.measure] > 0 && is_spent(bucket))
+    }
+
+    pub fn charge(&mut self, amounts: [u64; MEASURES]) {
+        self.buckets.iter_mut().for_each(|bucket| bucket.tokens -= amounts[bucket.measure] as f64);
+        self.usage.used.iter_mut().zip(amounts).for_each(|(used, amount)| *used += amount);
+    }
+
+    fn fill(&mut self, now: Duration) {
+        let seconds = self.filled_at.replace(now).map_or(0.0, |at| now.saturating_sub(at).as_secs_f64());
         for bucket in &mut self.buckets {
             bucket.tokens = (bucket.tokens + bucket.rate * seconds).min(bucket.capacity);
         }
@@ -98,15 +105,15 @@ mod tests {
         IoRates { iops: Some(rate), ..IoRates::default() }
     }
 
-    fn throttle(limits: &IoLimits) -> (Throttle, Instant) {
-        let (mut throttle, now) = (Throttle::default(), Instant::now());
+    fn throttle(limits: &IoLimits) -> (Throttle, Duration) {
+        let (mut throttle, now) = (Throttle::default(), Duration::ZERO);
         throttle.set(limits, now);
         (throttle, now)
     }
 
     /// Reads as fast as it may, with a timer that is often late, and asserts how many requests pass.
     #[track_caller]
-    fn expect((throttle, now): &mut (Throttle, Instant), bytes: u64, seconds: usize, requests: u64) {
+    fn expect((throttle, now): &mut (Throttle, Duration), bytes: u64, seconds: usize, requests: u64) {
         let mut passed = 0_u64;
         for ms in [4, 9, 4, 83].repeat(10 * seconds) {
             *now += Duration::from_millis(ms);

@@ -21,7 +21,7 @@ use crate::ring::{Batch, Taken};
 impl<D: BlockDevice> Queue<D> {
     /// Starts every request in order, and publishes what was completed at once.
     pub(super) fn start_all(self: &Rc<Self>, batch: &mut Batch, seen: Duration) {
-        self.share.charge(batch.taken.len(), batch.descriptors);
+        self.share.charge(batch.cost());
         let (mem, arrival) = (self.ring.memory.memory(), Arrival { seen, taken: self.device.now() });
         for Taken { head, request } in batch.drain() {
             match request {
@@ -35,7 +35,7 @@ impl<D: BlockDevice> Queue<D> {
                         Some((cost, token)) => {
                             _ = started.borrow_mut().insert(Started { head, request, cost, token, arrival, begun })
                         }
-                        None => self.start_job(head, request, arrival),
+                        None => self.start_job(head, request, arrival, false),
                     }
                 }
                 Err(refusal) => self.refuse(&mem, head, &refusal),
@@ -64,7 +64,7 @@ impl<D: BlockDevice> Queue<D> {
                 tag,
             )?,
         };
-        self.share.take(cost);
+        self.share.pay(cost);
         Some((cost, token))
     }
 
@@ -102,7 +102,7 @@ impl<D: BlockDevice> Queue<D> {
                     let is_write = request.is_change();
                     self.device.answered(&Answered { is_write, offset, len, arrival, begun, returned, done }, trace);
                 }
-                _ => self.start_job(head, request, arrival),
+                _ => self.start_job(head, request, arrival, true),
             }
         }
         results.clear();

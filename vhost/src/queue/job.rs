@@ -26,11 +26,12 @@ struct Job<D: BlockDevice> {
     /// Pieces that the disk has.
     running: Cell<usize>,
     has_begun: Cell<bool>,
+    is_paid: bool,
     outcome: Cell<Outcome>,
 }
 
 impl<D: BlockDevice> Job<D> {
-    fn new(queue: &Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival) -> Rc<Self> {
+    fn new(queue: &Rc<Queue<D>>, head: u16, request: Request, arrival: Arrival, is_paid: bool) -> Rc<Self> {
         let Request { piece, status_at } = request;
         let operation = piece.operation;
         let (rest, running, outcome) = (RefCell::new(Some(piece)), Cell::new(0), Cell::new(Ok(0)));
@@ -43,6 +44,7 @@ impl<D: BlockDevice> Job<D> {
             rest,
             running,
             has_begun: Cell::new(false),
+            is_paid,
             outcome,
         })
     }
@@ -80,6 +82,10 @@ impl<D: BlockDevice> Work for Job<D> {
         self.has_begun.get()
     }
 
+    fn is_paid(&self) -> bool {
+        self.is_paid
+    }
+
     fn begin(self: Rc<Self>) {
         let Some(mut piece) = self.rest.take() else { return };
         self.has_begun.set(true);
@@ -114,8 +120,8 @@ impl<D: BlockDevice> Work for Job<D> {
 
 impl<D: BlockDevice> Queue<D> {
     #[inline(never)]
-    pub(super) fn start_job(self: &Rc<Self>, head: u16, request: Request, arrival: Arrival) {
-        self.share.submit(Job::new(self, head, request, arrival));
+    pub(super) fn start_job(self: &Rc<Self>, head: u16, request: Request, arrival: Arrival, is_paid: bool) {
+        self.share.submit(Job::new(self, head, request, arrival, is_paid));
     }
 
     async fn carry_out(&self, piece: &Piece, arrival: Arrival) -> Outcome {

@@ -103,6 +103,7 @@ struct Queue<D: BlockDevice> {
     share: Rc<Share>,
     completed: RefCell<Vec<Completion>>,
     publish: Signal,
+    admitted: Rc<Signal>,
     polling: Polling,
     /// Guest memory and ring are no longer touched: broken, or left to the next connection.
     detached: Cell<bool>,
@@ -129,6 +130,7 @@ impl<D: BlockDevice> Queue<D> {
             share,
             completed: RefCell::default(),
             publish: Signal::default(),
+            admitted: Rc::default(),
             polling: Polling::new(poll),
             detached: Cell::new(false),
             ended: Cell::new(false),
@@ -145,17 +147,18 @@ impl<D: BlockDevice> Queue<D> {
         // It outlasts kicks, because each new wait for another thread allocates and locks.
         let mut changed = pin!(self.control.changed());
         while self.is_serving() {
-            if let Some(pause) = self.share.pause() {
-                sleep(pause).await;
-            }
             if self.control.take_signal() {
                 self.ring.signal(&self.reactor)?;
             }
-            let (in_flight, seen) = (self.outstanding.get(), self.device.now());
-            self.ring.take(self.size.saturating_sub(in_flight), self.device.capacity(), &mut batch)?;
-            if !batch.taken.is_empty() {
-                self.polling.came(in_flight > 0);
-                self.start_all(&mut batch, seen);
+            // An idle queue does not line up.
+            if self.share.is_open() {
+                self.take(&mut batch)?;
+            } else if self.ring.has_requests()? {
+                self.share.until_admitted(&self.admitted).await;
+                if !self.is_serving() {
+                    break;
+                }
+                self.take(&mut batch)?;
             }
             if self.polling.goes_on(self.outstanding.get() > 0) {
                 turn().await;
@@ -176,6 +179,16 @@ impl<D: BlockDevice> Queue<D> {
         self.ring.check_memory()
     }
 
+    fn take(self: &Rc<Self>, batch: &mut Batch) -> Result<(), Broken> {
+        let (in_flight, seen) = (self.outstanding.get(), self.device.now());
+        self.ring.take(self.size.saturating_sub(in_flight), self.device.capacity(), batch)?;
+        if !batch.taken.is_empty() {
+            self.polling.came(in_flight > 0);
+            self.start_all(batch, seen);
+        }
+        Ok(())
+    }
+
     /// Starts what was in flight when the last connection, or daemon, ended.
     async fn resume(self: &Rc<Self>, batch: &mut Batch) -> Result<(), Broken> {
         let heads = self.ring.resume()?;
@@ -187,10 +200,8 @@ impl<D: BlockDevice> Queue<D> {
             self.ring.read_resumed(&mut heads, self.device.capacity(), batch);
             self.start_all(batch, self.device.now());
             if heads.len() > 0 {
-                match self.share.pause() {
-                    Some(pause) => sleep(pause).await,
-                    None => turn().await,
-                }
+                turn().await;
+                self.share.until_admitted(&self.admitted).await;
             }
         }
         Ok(())
