@@ -64,6 +64,7 @@ mod resume;
 mod rewrite;
 mod root;
 mod scan;
+mod seek_table;
 mod segment_list;
 mod segments;
 mod shard;

@@ -14,6 +14,7 @@
 //! ```
 
 use super::limits::{EDITS_WHILE_PACKED, PAGE_SLOTS};
+use super::seek_table::{Last, SeekTable};
 use super::slot::{Place, Slot};
 use levee_buffer::{List, spare};
 use levee_proto::wire::BlockKind;
@@ -33,6 +34,7 @@ pub struct Packed {
     bytes: Vec<u8>,
     /// How often [`Packed::put`] may still be used.
     edits_left: Cell<u8>,
+    seek: SeekTable,
 }
 
 /// Blocks with one version and seq that lie one after the other, in the page and on the disk.
@@ -44,19 +46,6 @@ pub struct Run<'a> {
     count: u32,
     /// Empty, if there is no data.
     crcs: &'a [u8],
-}
-
-/// What a run is told by.
-#[derive(Clone, Copy)]
-struct Last {
-    version: u32,
-    seq: u64,
-    /// The block after it.
-    end: u32,
-}
-
-impl Last {
-    const NONE: Last = Last { version: u32::MAX, seq: 0, end: 0 };
 }
 
 /// The memory of a page that was opened or evicted. Its size is one of the allocator's.
@@ -91,7 +80,7 @@ impl Packed {
         let mut bytes = room.map_or_else(|| Vec::with_capacity(size), |room| room.0);
         bytes.clear();
         parts.iter().for_each(|part| bytes.extend_from_slice(part));
-        Packed { bytes, edits_left: Cell::new(edits_left) }
+        Packed { bytes, edits_left: Cell::new(edits_left), seek: SeekTable::default() }
     }
 
     /// Bytes that it takes in memory.
@@ -112,8 +101,25 @@ impl Packed {
     /// The entry of a block that a view reads. Only the runs up to it are decoded.
     pub fn visible(&self, block: u32, view: &View) -> Slot {
         let has_block = |run: &Run| (run.block..run.block + run.count).contains(&block);
-        let run = self.runs().find(|run| has_block(run) && view.sees(run.version()));
+        let (start, mut decoded) = (self.seek.start_of(block), 0);
+        let (offset, mut last) = start.unwrap_or((0, Last::NONE));
+        let mut rest = &self.bytes[offset..];
+        let mut runs = std::iter::from_fn(|| decode(&mut rest, &mut last)).inspect(|_| decoded += 1);
+        let run = runs.find(|run| has_block(run) && view.sees(run.version()));
+        if start.is_none() && self.seek.note_lookup(decoded) {
+            self.build_seek_table();
+        }
         run.map_or(Slot::ABSENT, |run| run.slot(block - run.block))
+    }
+
+    #[cold]
+    fn build_seek_table(&self) {
+        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
+        let runs = std::iter::from_fn(|| {
+            let point = (self.bytes.len() - rest.len(), last);
+            decode(&mut rest, &mut last).map(|run| (point, run.block..run.block + run.count))
+        });
+        self.seek.build(&runs.collect::<List<_>>(), self.bytes.len());
     }
 
     /// Whether the next change should be made by [`Packed::put`], instead of unpacking the entries.
@@ -332,10 +338,13 @@ mod tests {
         }
 
         #[test]
-        fn a_view_reads_the_newest_entry_that_it_sees(edits in prop::collection::vec(edits(), 0..60)) {
+        fn a_view_reads_the_newest_entry_that_it_sees(edits in prop::collection::vec(edits(), 0..60), seeks: bool) {
             let present = edits.into_iter().filter(|(_, _, slot)| *slot != Slot::ABSENT);
             let entries = listed(&present.map(|(block, version, slot)| (order(block, version), slot)).collect());
             let packed = Packed::new(&entries);
+            if seeks {
+                packed.build_seek_table();
+            }
             let rolled_back = View { version: Version::MAX, hidden: [(Version(2), Version(2))].into_iter().collect() };
             for view in [View::of(Version(1)), View::of(Version(2)), View::only(Version(2)), rolled_back] {
                 for block in (0..10).chain(250..256) {
@@ -384,6 +393,16 @@ mod tests {
         ];
         assert_eq!(Packed::new(&entries).bytes(), runs.concat());
         assert_eq!(Packed::from_bytes(&runs.concat()).entries().collect::<Vec<_>>(), entries);
+    }
+
+    #[test]
+    fn a_page_that_is_read_often_has_a_seek_table_until_it_changes() {
+        let slot = |version, block: u32| Slot::new(Version(version), Seq(block.into()), block, Place(2 * block));
+        let mut packed = Packed::new(&(0..256).map(|block| (block, slot(1, block))).collect::<Vec<_>>());
+        (0..256).for_each(|block| assert_eq!(packed.visible(block, &View::of(Version(2))), slot(1, block)));
+        assert!(packed.seek.start_of(200).is_some_and(|(offset, _)| offset > 0));
+        packed.put(200, Version(2), slot(2, 200));
+        assert_eq!(packed.visible(200, &View::of(Version(2))), slot(2, 200));
     }
 
     #[test]
