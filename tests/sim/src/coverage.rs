@@ -34,6 +34,8 @@ pub const PLACES: &[&str] = &[
     "entry void at a takeover",
     "extent defragmented",
     "fast path: read",
+    "fast path: inherited blocks were cached",
+    "fast path: inherited blocks were read",
     "fast path: read repeated",
     "fast path: write",
     "fence below the fence",

@@ -155,7 +155,9 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         };
         let (rt, arrived) = (self.0.rt.clone(), self.0.rt.recently());
         let (chunk, version) = (target.chunk, view.version);
-        shard.start_read(chunk, blocks, view, move |shard, read| {
+        // Only a repair hides version 0.
+        let counts_fragments = view.sees(Version(0));
+        shard.start_read(chunk, blocks, view, counts_fragments, move |shard, read| {
             // A damaged replica vouches only for the entries that it has, not for the absence of others.
             let is_held = |e: &BlockEntry| reconcile && e.kind != BlockKind::Absent && e.version == version;
             let is_damaged = || shard.replica(chunk).is_some_and(|r| r.damaged);

@@ -115,15 +115,14 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         blocks: Range<u32>,
         reply: impl Respond,
     ) {
-        let shard = match self.admit_shared(volume, named, &view) {
+        let shard = match self.admit_shared(volume, named, view.version) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
-        let this = self.clone();
-        self.0.rt.spawn(async move {
-            let read = shard.read(named.1, blocks.start, blocks.end - blocks.start, &view).await;
+        let (this, version) = (self.clone(), view.version);
+        shard.start_read(named.1, blocks, view, false, move |_, read| {
             // It may have been found meanwhile that the replica lacks entries.
-            if let Err(refusal) = this.admit_shared(volume, named, &view) {
+            if let Err(refusal) = this.admit_shared(volume, named, version) {
                 return reply(refusal, Bytes::new());
             }
             match read {
@@ -134,7 +133,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     pub(super) fn presence(&self, volume: VolumeId, named: Named, view: View, only_data: bool, reply: impl Respond) {
-        let shard = match self.admit_shared(volume, named, &view) {
+        let shard = match self.admit_shared(volume, named, view.version) {
             Ok(shard) => shard,
             Err(refusal) => return reply(refusal, Bytes::new()),
         };
@@ -142,7 +141,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         self.0.rt.spawn(async move {
             let found = shard.presence(named.1, &view, only_data).await;
             // As above.
-            if let Err(refusal) = this.admit_shared(volume, named, &view) {
+            if let Err(refusal) = this.admit_shared(volume, named, view.version) {
                 return reply(refusal, Bytes::new());
             }
             match found {
@@ -153,7 +152,12 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
     }
 
     /// Admits whoever asks for a snapshot that is complete here.
-    fn admit_shared(&self, volume: VolumeId, (id, chunk, replica): Named, view: &View) -> Result<Shard<D, R>, Reply> {
+    fn admit_shared(
+        &self,
+        volume: VolumeId,
+        (id, chunk, replica): Named,
+        version: Version,
+    ) -> Result<Shard<D, R>, Reply> {
         let Some(disk) = self.disk(id) else { return Err(Reply::error(Status::Io, not_served(id))) };
         let Some((_, shard)) = disk.shard(chunk) else {
             return Err(Reply::error(Status::Invalid, format!("chunk {chunk} is not this core's")));
@@ -163,8 +167,8 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         }
         match shard.replica(chunk).filter(|r| r.replica == replica && r.volume == volume) {
             None => Err(Reply::error(Status::UnknownReplica, format!("replica {replica} is not here"))),
-            Some(r) if r.damaged || r.sealed < view.version => {
-                let detail = format!("version {} is not known to be complete here", view.version);
+            Some(r) if r.damaged || r.sealed < version => {
+                let detail = format!("version {version} is not known to be complete here");
                 Err(Reply::error(Status::NotSealed, detail))
             }
             Some(_) => Ok(shard.clone()),

@@ -2,23 +2,39 @@
 
 use crate::bitmap::BlockSet;
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::wire::{BlockEntry, BlockKind, MAX_BLOCKS, mix};
 use levee_proto::{BLOCKS_PER_CHUNK, Version, VolumeId};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// One chunk of a snapshot.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Source {
     pub volume: VolumeId,
     pub version: Version,
     pub index: u32,
 }
 
+impl Source {
+    /// The same for all blocks of a stripe unit.
+    pub(super) fn hash_at(self, block: u32) -> u64 {
+        mix(mix(self.volume.0 ^ u64::from(self.version.0) << 32)
+            ^ u64::from(self.index) << 32
+            ^ u64::from(block / MAX_BLOCKS))
+    }
+}
+
 /// One block of a source.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
     pub source: Source,
     pub block: u32,
+}
+
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.source.hash_at(self.block) ^ u64::from(self.block));
+    }
 }
 
 /// What a snapshot shows of a block.

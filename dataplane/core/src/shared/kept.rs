@@ -64,6 +64,14 @@ impl Kept {
         self.young.bytes + self.old.bytes
     }
 
+    pub fn is_full(&self) -> bool {
+        self.bytes() + BLOCK_SIZE as u64 + OVERHEAD > self.capacity
+    }
+
+    pub fn contains(&self, key: &Key) -> bool {
+        self.entries.contains_key(key)
+    }
+
     pub fn get(&mut self, key: &Key) -> Option<Content> {
         let entry = self.entries.get_mut(key)?;
         entry.reads = (entry.reads + 1).min(MAX_READS);

@@ -20,21 +20,22 @@
 //! while waiting or copying, and one lock serves all blocks of a request. Waiters are woken from other threads by
 //! [`std::task::Waker::wake`] alone; every other use of a waker, dropping it unused as well, stays on its own thread.
 
+mod admission;
 mod content;
 mod flight;
 mod kept;
 #[cfg(test)]
 mod tests;
 
+use admission::Misses;
 use content::Key;
 pub(crate) use content::{Content, Source};
 pub(crate) use flight::Wait;
 use flight::{Flight, Flights, lock};
 use kept::Kept;
 use levee_buffer::List;
-use levee_proto::BLOCKS_PER_CHUNK;
 use levee_proto::wire::MAX_BLOCKS;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use levee_proto::{BLOCK_SIZE, BLOCKS_PER_CHUNK, VolumeId};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -67,6 +68,7 @@ pub struct SharedBlocks(Arc<[Mutex<Shelf>]>);
 struct Shelf {
     kept: Kept,
     flights: Flights,
+    misses: Misses,
     report: SharedReport,
 }
 
@@ -80,15 +82,43 @@ pub(crate) struct LookUp {
     pub waits: Vec<Wait>,
 }
 
+/// How some blocks are to be read.
+pub(crate) enum Route {
+    /// All of them are cached.
+    Cached(List<Content>),
+    /// With [`SharedBlocks::look_up`], so that they are cached afterwards.
+    Fill,
+    /// From a replica, without caching them.
+    Bypass,
+}
+
 impl SharedBlocks {
     /// Room for so many bytes; `None` for none.
     pub fn new(capacity: u64) -> Option<SharedBlocks> {
         let shelf = || {
             let capacity = capacity / SHELVES as u64;
             let report = SharedReport { capacity, ..SharedReport::default() };
-            Mutex::new(Shelf { kept: Kept::new(capacity), flights: Flights::default(), report })
+            let misses = Misses::new(capacity as usize / BLOCK_SIZE);
+            Mutex::new(Shelf { misses, kept: Kept::new(capacity), flights: Flights::default(), report })
         };
         (capacity > 0).then(|| SharedBlocks((0..SHELVES).map(|_| shelf()).collect()))
+    }
+
+    /// Decides how a volume reads runs of blocks of one stripe unit.
+    pub(crate) fn route(&self, source: Source, runs: &[Range<u32>], reader: VolumeId) -> Route {
+        let Some((first, last)) = runs.first().zip(runs.last()) else { return Route::Cached(List::new()) };
+        let (mut shelf, count) =
+            (self.shelf(source, first.start), runs.iter().map(|run| run.len() as u64).sum::<u64>());
+        let keys = || runs.iter().cloned().flatten().map(|block| Key { source, block });
+        let Some(missing) = keys().find(|key| !shelf.kept.contains(key)) else {
+            shelf.report.hits += count;
+            return Route::Cached(keys().filter_map(|key| shelf.kept.get(&key)).collect());
+        };
+        if !shelf.kept.is_full() || shelf.misses.is_shared(source, missing.block..last.end, reader) {
+            return Route::Fill;
+        }
+        shelf.report.misses += count;
+        Route::Bypass
     }
 
     /// Looks blocks of one stripe unit up. Those that nobody knows and nobody reads are claimed for the caller.
@@ -145,9 +175,7 @@ impl SharedBlocks {
     }
 
     fn shelf(&self, source: Source, block: u32) -> MutexGuard<'_, Shelf> {
-        let mut hasher = DefaultHasher::new();
-        (source, block / GROUP).hash(&mut hasher);
-        lock(&self.0[hasher.finish() as usize % SHELVES])
+        lock(&self.0[source.hash_at(block) as usize % SHELVES])
     }
 }
 

@@ -282,3 +282,15 @@ fn threads_share_and_nobody_is_left_waiting() {
     assert_eq!(cache.report().hits, seen);
     assert!(look(cache, S, 0..120).waits.is_empty(), "nothing is being read");
 }
+
+#[test]
+fn a_full_cache_admits_only_what_a_second_volume_reads() {
+    let (cache, other) = (SharedBlocks::new(1 << 20).unwrap(), Source { index: 2, ..S });
+    let route = |blocks: Range<u32>, reader| cache.route(other, &[blocks], VolumeId(reader));
+    assert!(matches!(route(0..8, 1), Route::Fill));
+    (0..BLOCKS_PER_CHUNK).for_each(|block| cache.put(S, block, &[data(block)]));
+    assert!(matches!([route(0..8, 1), route(0..8, 1), route(8..9, 2)], [Route::Bypass, Route::Bypass, Route::Bypass]));
+    assert!(matches!([route(4..6, 2), route(4..6, 2)], [Route::Fill, Route::Fill]));
+    cache.put(other, 4, &[data(4), data(5)]);
+    assert!(matches!(route(4..6, 1), Route::Cached(found) if found.iter().map(stamp).eq([Some(4), Some(5)])));
+}

@@ -74,20 +74,23 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         chunk: ChunkId,
         blocks: Range<u32>,
         view: View,
+        counts_fragments: bool,
         done: impl FnOnce(&Self, Fetched) + 'static,
     ) {
         let is_valid = !blocks.is_empty() && blocks.end <= BLOCKS_PER_CHUNK;
         if !is_valid || !self.inner().state.borrow().index.stored(chunk, blocks.clone()).is_empty() {
             let read = async move |shard: &Self| {
                 let plan = shard.load_and_plan(chunk, blocks.start, blocks.len() as u32, &view).await?;
-                shard.fetch(chunk, plan.for_gateway(&view)).await
+                shard.fetch(chunk, Plan { counts_fragments, ..plan }).await
             };
             return self.in_task(read, done);
         }
         match self.plan(chunk, |r, each| r.chains.visible(blocks, &view, each)) {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
-            Ok(plan) => self.in_task(async move |shard| shard.fetch(chunk, plan.for_gateway(&view)).await, done),
+            Ok(plan) => {
+                self.in_task(async move |shard| shard.fetch(chunk, Plan { counts_fragments, ..plan }).await, done)
+            }
             Err(e) => done(&self, Err(e)),
         }
     }
@@ -255,11 +258,6 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 }
 
 impl Plan {
-    /// A gateway's read counts towards defragmentation, unless it is for a repair: only that hides version 0.
-    fn for_gateway(self, view: &View) -> Plan {
-        Plan { counts_fragments: view.sees(Version(0)), ..self }
-    }
-
     /// Adds a block to the last run if it continues it within the segment, else begins another.
     fn extend(&mut self, g: &ShardGeometry, location: u32, pin: impl FnOnce(u32) -> Pin) {
         let segment = g.segment_of(location);

@@ -222,3 +222,22 @@ fn a_reader_that_gets_no_answers_is_not_waited_for_for_ever() {
         assert_eq!(behind_one_without_answers(&world, false).await, [1; 20]);
     });
 }
+
+#[test]
+fn inherited_blocks_take_the_fast_path_at_any_depth() {
+    scenario(|world| async move {
+        let (mut parent, mut view) = (VOLUME, image(&world).await);
+        for generation in 1..=4 {
+            parent = world.clone_volume(parent, &view);
+            let (gateway, _) = world.attach_volume(parent);
+            put(&world, &gateway, 100 + generation, 101 + generation).await;
+            get(&world, &gateway, 0).await;
+            for block in (101..100 + generation).chain([1, 41]) {
+                let queue = Default::default();
+                assert!(gateway.start_read(block * BLOCK_SIZE as u64, BLOCK_SIZE, &queue, 0), "{block} was declined");
+                assert_eq!(crate::cases::stamp_of(&queue.single().await.unwrap().0), block + 1);
+            }
+            view = snapshot_of(&world, parent, &gateway).await;
+        }
+    });
+}

@@ -30,6 +30,12 @@ impl Presence {
         blocks.all(|b| written.contains(b) || listed.as_ref().is_some_and(|listed| listed.contains(b)))
     }
 
+    /// Whether the chunk is known to have none of these blocks.
+    pub fn has_none(&self, mut blocks: Range<u32>) -> bool {
+        let (listed, written) = (self.listed.borrow(), self.written.borrow());
+        listed.as_ref().is_some_and(|listed| blocks.all(|b| !written.contains(b) && !listed.contains(b)))
+    }
+
     /// The blocks of a range that the chunk does not have; `None`: not known.
     pub fn missing(&self, blocks: &Range<u32>) -> Option<BlockSet> {
         let listed = self.listed.borrow();

@@ -8,13 +8,15 @@
 
 use super::Ancestors;
 use super::layers::{Kind, Layer, SharedChunk, SharedReplica};
+use super::pending::Open;
 use crate::gateway::cluster::{Answer, Cluster, LinkDown};
 use crate::gateway::volume::Stopped;
 use crate::ports::Runtime;
-use crate::sync::{Receiver, oneshot, timeout};
+use crate::sync::{oneshot, timeout};
 use levee_buffer::{Bytes, List};
 use levee_proto::ChunkId;
 use levee_proto::wire::{Reply, Request};
+use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
@@ -22,7 +24,7 @@ use std::time::Duration;
 use tracing::{debug, warn};
 
 /// For so long the replicas asked so far may be silent before another is asked as well.
-const HEDGE_AFTER: Duration = Duration::from_millis(100);
+pub(super) const HEDGE_AFTER: Duration = Duration::from_millis(100);
 /// So many are asked in this way; where all of these are silent, more of them soon would only be more work for busy
 /// disks.
 const MAX_HEDGES: usize = 3;
@@ -40,10 +42,21 @@ pub trait Question {
         true
     }
 
+    /// The blocks that it reads, if any.
+    fn blocks(&self) -> Option<&Range<u32>> {
+        None
+    }
+
     fn request(&self, replica: &SharedReplica) -> Request;
 
     /// What a reply says, if it is a good one.
-    fn take(&self, replica: &SharedReplica, reply: Reply, data: Bytes) -> Result<Self::Answer, NoAnswer>;
+    fn take(
+        &self,
+        replica: &SharedReplica,
+        is_local: bool,
+        reply: Reply,
+        data: Bytes,
+    ) -> Result<Self::Answer, NoAnswer>;
 }
 
 /// Why an answer was not good.
@@ -67,13 +80,6 @@ pub enum Asked<T> {
     },
 }
 
-/// A question under way.
-struct Open {
-    replica: Rc<SharedReplica>,
-    since: Duration,
-    answered: Receiver<Answer>,
-}
-
 /// How asking each replica once has ended.
 enum Round<T> {
     Answer(T),
@@ -94,6 +100,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         question: &Q,
     ) -> Result<Asked<Q::Answer>, Stopped> {
         let (mut open, mut has_warned) = (List::new(), false);
+        open.extend(question.blocks().and_then(|blocks| self.pending.take_over(index, blocks)));
         while !self.is_empty() {
             let Some(chunk) = self.shared_chunk(layer, index) else { break };
             if chunk.id != id {
@@ -155,7 +162,9 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
                 continue;
             };
             let answer = answer.map_err(|LinkDown(why)| NoAnswer::Other(why));
-            match answer.and_then(|(reply, data)| question.take(&of, reply, data)) {
+            match answer
+                .and_then(|(reply, data)| question.take(&of, self.peers.cluster.is_local(of.place.node), reply, data))
+            {
                 Ok(answer) => return Ok(Round::Answer(answer)),
                 Err(no) => {
                     if matches!(no, NoAnswer::Bad(_)) {

@@ -10,7 +10,9 @@ use std::ops::Range;
 
 pub struct Found {
     pub blocks: Range<u32>,
+    /// Only the `filled` blocks are defined.
     bytes: Buffer,
+    filled: List<bool>,
     /// Nobody who was asked has an entry of them.
     missing: BlockSet,
 }
@@ -24,7 +26,8 @@ impl Found {
 
     /// Nobody has to look for the others.
     pub fn all_but(blocks: Range<u32>, missing: BlockSet) -> Found {
-        Found { bytes: Buffer::zeroed(blocks.len() * BLOCK_SIZE), blocks, missing }
+        let filled = blocks.clone().map(|_| false).collect();
+        Found { bytes: Buffer::new(blocks.len() * BLOCK_SIZE), filled, blocks, missing }
     }
 
     /// Takes in what a layer has, and decrypts it. `data`: that of entries of kind Data, in order.
@@ -34,6 +37,24 @@ impl Found {
             let block = if e.kind == BlockKind::Data { data.next() } else { None };
             self.take_block(e.block, block, cipher);
         }
+    }
+
+    /// The same, but data of the whole range is used in place.
+    pub fn take_owned(&mut self, entries: &[BlockEntry], data: Bytes, cipher: ChunkCipher<'_>) {
+        if data.len() != self.bytes.len() {
+            return self.take(entries, &data, cipher);
+        }
+        let nearer = std::mem::replace(&mut self.bytes, data.into_buffer());
+        let places = self.bytes.chunks_exact_mut(BLOCK_SIZE).zip(nearer.chunks_exact(BLOCK_SIZE));
+        for ((block, is_filled), (place, nearer)) in self.blocks.clone().zip(self.filled.iter_mut()).zip(places) {
+            if self.missing.contains(block) {
+                cipher.decrypt_block(block, place);
+                *is_filled = true;
+            } else if *is_filled && !crate::mutant!("an ancestor's range hides nearer blocks") {
+                place.copy_from_slice(nearer);
+            }
+        }
+        self.missing = BlockSet::default();
     }
 
     /// The same of a run of plain blocks, of which all is known; no data: they are zeros.
@@ -64,6 +85,7 @@ impl Found {
         if let Some(data) = data {
             let place = &mut self.bytes[at..at + BLOCK_SIZE];
             place.copy_from_slice(data);
+            self.filled[at / BLOCK_SIZE] = true;
             cipher.decrypt_block(block, place);
         }
     }
@@ -89,7 +111,9 @@ impl Found {
     }
 
     /// The blocks; what no layer has reads as zeros.
-    pub fn into_bytes(self) -> Bytes {
+    pub fn into_bytes(mut self) -> Bytes {
+        let places = self.bytes.chunks_exact_mut(BLOCK_SIZE).zip(self.filled.iter());
+        places.filter(|(_, is_filled)| !**is_filled).for_each(|(place, _)| place.fill(0));
         self.bytes.into()
     }
 }

@@ -177,6 +177,12 @@ impl SharedChunk {
         all
     }
 
+    /// The first of [`SharedChunk::in_order`].
+    pub fn preferred(&self, node: NodeId) -> Option<&Rc<SharedReplica>> {
+        let (earlier, later) = self.replicas.split_at(self.first.get().checked_rem(self.replicas.len())?);
+        later.iter().chain(earlier).find(|replica| replica.place.node == node).or(later.first())
+    }
+
     /// Whether the view is older than the chunk's pack. The successor has no entry for it, and need not be sealed.
     pub fn is_only_packed(&self, view: &View) -> bool {
         self.pack.as_ref().is_some_and(|pack| view.version < pack.version)

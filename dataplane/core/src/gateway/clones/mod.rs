@@ -7,9 +7,11 @@
 
 mod ask;
 mod backup;
+mod fast_path;
 mod found;
 mod layers;
 mod packed;
+mod pending;
 mod read;
 mod remembered;
 mod replicas;
@@ -48,6 +50,7 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
     is_asking: Cell<bool>,
     /// When it was asked last.
     asked: Cell<Duration>,
+    pending: pending::Pending,
 }
 
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
@@ -55,8 +58,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let layers = layers(volume.opened.parent.as_ref(), volume.id(), &[]);
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
-        let (is_asking, asked) = Default::default();
-        Rc::new(Ancestors { volume, peers, packs, layers, backup, is_asking, asked })
+        let (is_asking, asked, pending) = Default::default();
+        Rc::new(Ancestors { volume, peers, packs, layers, backup, is_asking, asked, pending })
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.

@@ -7,6 +7,7 @@ use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
+use crate::shared::Route;
 use crate::sync::collect_all;
 use levee_buffer::{Bytes, List};
 use levee_proto::api::ByteRange;
@@ -72,18 +73,39 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         part: &Range<u32>,
         found: &mut Found,
     ) -> Result<(), Unread> {
-        let mut runs = found.runs(part);
+        let (mut runs, mut offered) = (found.runs(part), None);
         if !is_last {
             let presence = self.presence(layer, index).await?;
             runs = runs.into_iter().flat_map(|run| presence.runs_in(run)).collect();
+            offered = Some(presence.runs_in(part.clone()).map(|run| run.len()).sum());
         }
+        let cipher = self.volume.ciphers.of(layer.volume, index);
         if let Some(shared) = self.peers.cluster.shared() {
-            return self.read_remembered(shared, layer, index, runs, found).await;
+            match shared.route(layer.source(index), &runs, self.volume.id()) {
+                Route::Cached(contents) => {
+                    runs.into_iter()
+                        .flatten()
+                        .zip(contents)
+                        .for_each(|(block, it)| found.take_content(block, &it, cipher));
+                    return Ok(());
+                }
+                Route::Fill => return Box::pin(self.read_remembered(shared, layer, index, runs, found)).await,
+                Route::Bypass => {}
+            }
+        }
+        // One request is cheaper than several, if the ancestor has few other blocks in the range.
+        let (needed, offered) = (runs.iter().map(Range::len).sum::<usize>(), offered.unwrap_or(part.len()));
+        if runs.len() > 1
+            && 2 * needed >= offered
+            && let Some((entries, data)) = self.try_to_read(layer, index, part).await?
+        {
+            found.take_owned(&entries, data, cipher);
+            return Ok(());
         }
         let reads: List<_> = collect_all(runs.iter().map(|run| self.read_blocks(layer, index, run))).await;
         for read in reads {
             if let Some((entries, data)) = read? {
-                found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
+                found.take_owned(&entries, data, cipher);
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use super::ask::{Asked, NoAnswer, Question, RETRY};
 use super::layers::{Kind, Layer, SharedReplica};
 use crate::bitmap::BlockSet;
 use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{Blocks, is_answer};
+use crate::gateway::peers::{Blocks, are_of, is_answer};
 use crate::gateway::volume::{Stopped, Unread};
 use crate::ports::Runtime;
 use levee_buffer::Bytes;
@@ -15,10 +15,14 @@ use std::ops::Range;
 use std::rc::Rc;
 
 /// To read consecutive blocks of the chunk at a position.
-struct Read<'a>(u32, &'a Range<u32>);
+pub(super) struct Read<'a>(pub u32, pub &'a Range<u32>);
 
 impl Question for Read<'_> {
     type Answer = Blocks;
+
+    fn blocks(&self) -> Option<&Range<u32>> {
+        Some(self.1)
+    }
 
     fn request(&self, replica: &SharedReplica) -> Request {
         let (block, count) = (self.1.start, self.1.end - self.1.start);
@@ -36,10 +40,13 @@ impl Question for Read<'_> {
         }
     }
 
-    fn take(&self, replica: &SharedReplica, reply: Reply, data: Bytes) -> Result<Blocks, NoAnswer> {
+    fn take(&self, replica: &SharedReplica, is_local: bool, reply: Reply, data: Bytes) -> Result<Blocks, NoAnswer> {
+        // A local store hands over the buffer that it has just verified.
+        let is_good =
+            |entries: &[_]| if is_local { are_of(entries, self.1) } else { is_answer(entries, &data, self.1) };
         match reply {
             Reply::Read { mut entries, .. }
-                if is_answer(&entries, &data, self.1) || crate::mutant!("an ancestor's answer is not checked") =>
+                if is_good(&entries) || crate::mutant!("an ancestor's answer is not checked") =>
             {
                 for entry in entries.iter_mut().filter(|e| replica.kind == Kind::Mirror && e.kind == BlockKind::Absent)
                 {
@@ -78,7 +85,7 @@ impl Question for Which {
         }
     }
 
-    fn take(&self, _: &SharedReplica, reply: Reply, _: Bytes) -> Result<BlockSet, NoAnswer> {
+    fn take(&self, _: &SharedReplica, _: bool, reply: Reply, _: Bytes) -> Result<BlockSet, NoAnswer> {
         let Reply::Presence { bits } = reply else { return Err(NoAnswer::Other(format!("{reply:?}"))) };
         BlockSet::from_bits(&bits).ok_or_else(|| NoAnswer::Other("a bitmap of another length".into()))
     }
@@ -121,6 +128,20 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
                 }
             }
         }
+    }
+
+    /// For a range with blocks that are not needed, and so must not make the read fail. `None`: read only the others.
+    pub(super) async fn try_to_read(
+        self: &Rc<Self>,
+        layer: &Layer,
+        index: u32,
+        blocks: &Range<u32>,
+    ) -> Result<Option<Blocks>, Stopped> {
+        let Some(chunk) = layer.chunk(index).filter(|it| it.pack.is_none() && !layer.is_restoring()) else {
+            return Ok(None);
+        };
+        let asked = self.ask(layer, (index, chunk.id), &Read(index, blocks)).await?;
+        Ok(if let Asked::Answer(read) = asked { Some(read) } else { None })
     }
 
     async fn read_singly(

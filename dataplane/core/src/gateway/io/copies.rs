@@ -3,13 +3,12 @@
 use super::Reader;
 use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{Blocks, Waits, hedged};
+use crate::gateway::peers::{Blocks, Waits, hedged, with_zeros};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
 use crate::sync::oneshot;
-use levee_buffer::{Buffer, Bytes};
-use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_buffer::Bytes;
+use levee_proto::wire::BlockEntry;
 use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -90,17 +89,4 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         };
         hedged(read(first, Waits::Guest(late)), is_late, another).await
     }
-}
-
-/// The blocks as the guest sees them: what has no data reads as zeros.
-fn with_zeros(entries: &[BlockEntry], data: Bytes) -> Bytes {
-    if data.len() == entries.len() * BLOCK_SIZE {
-        return data;
-    }
-    let mut whole = Buffer::zeroed(entries.len() * BLOCK_SIZE);
-    let places = whole.chunks_exact_mut(BLOCK_SIZE).zip(entries).filter(|(_, e)| e.kind == BlockKind::Data);
-    for ((place, _), block) in places.zip(data.chunks_exact(BLOCK_SIZE)) {
-        place.copy_from_slice(block);
-    }
-    whole.into()
 }

@@ -76,14 +76,33 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         let index = extent.chunk_index;
         if let Some(chunk) = self.volume.chunks.get(index) {
             self.start_member_read(chunk, &extent, queue, tag)?;
+        } else if !self.volume.chunks.is_untouched(index) || self.confirmer.is_some() {
+            return None;
+        } else if self.ancestors.have(index) && !crate::mutant!("the fast path ignores ancestors") {
+            self.ancestors.start_read(extent, queue, tag)?;
         } else {
-            let is_inherited = self.ancestors.have(index) && !crate::mutant!("the fast path ignores ancestors");
-            let is_known = !is_inherited && self.volume.chunks.is_untouched(index) && self.confirmer.is_none();
-            let zeros = ZEROS.get(..len).filter(|_| is_known)?;
+            let zeros = ZEROS.get(..len)?;
             queue.completer(tag).complete((Bytes::from_static(zeros), Trace::default()));
         }
         self.volume.pace.guest();
         Some(())
+    }
+
+    fn start_inherited_read(
+        &self,
+        chunk: &Chunk,
+        extent: &Extent,
+        queue: &Completions<Completed>,
+        tag: usize,
+    ) -> Option<()> {
+        let is_inherited =
+            chunk.presence.has_none(blocks_of(extent)) || crate::mutant!("the fast path ignores a clone's writes");
+        if !is_inherited || chunk.pack.is_some() || self.confirmer.is_some() {
+            return None;
+        }
+        // Earlier writes go first. Later ones need not wait, since they cannot change an ancestor.
+        drop(chunk.locks.try_acquire(blocks_of(extent), Mode::Shared)?);
+        self.ancestors.start_read(*extent, queue, tag).inspect(|()| chunk.traffic.read(extent.len))
     }
 
     fn start_member_read(
@@ -94,8 +113,11 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         tag: usize,
     ) -> Option<()> {
         let (blocks, is_layered) = (blocks_of(extent), self.is_layered(&chunk));
-        if !chunk.is_served() || (is_layered && !chunk.presence.has_all(blocks.clone())) {
+        if !chunk.is_served() {
             return None;
+        }
+        if is_layered && !chunk.presence.has_all(blocks.clone()) {
+            return self.start_inherited_read(&chunk, extent, queue, tag);
         }
         let slot = self.readable(&chunk, &blocks, Slots::NONE)?;
         let session = self.peers.session_of(&chunk, slot);

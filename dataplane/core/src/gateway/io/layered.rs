@@ -33,7 +33,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             let missing = chunk.presence.missing(&blocks);
             if let Some(own) = own_part(&blocks, missing.as_ref()) {
                 let (entries, data) = self.read_entries(chunk, own, trace).await?;
-                found.take(&entries, &data, self.volume.ciphers.own(index));
+                found.take_owned(&entries, data, self.volume.ciphers.own(index));
             }
             if let Some(pack) = &chunk.pack {
                 Box::pin(self.read_pack(chunk, pack, &mut found)).await?;

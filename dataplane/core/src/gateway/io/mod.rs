@@ -22,6 +22,7 @@ mod zero;
 use super::chunk::{Chunk, WriteOp};
 use super::clones::Ancestors;
 use super::cluster::Cluster;
+use super::extents::{BLOCK, blocks_of, is_aligned, parts_of, trim_to};
 use super::packs::Packs;
 use super::peers::Peers;
 use super::snapshots::Snapshots;
@@ -30,15 +31,10 @@ use crate::ports::{Runtime, Spares};
 use crate::sync::Event;
 use confirm_epoch::Confirmations;
 use confirm_reads::ReadConfirmer;
-use levee_buffer::Bytes;
-use levee_proto::units::{BLOCK_SIZE, Extent};
 pub use lost::Retried;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::rc::Rc;
-
-const BLOCK: u32 = BLOCK_SIZE as u32;
 
 /// Reads blocks, for guests and for upkeep, and notes what cannot be read.
 pub struct Reader<R: Runtime, C: Cluster> {
@@ -96,33 +92,4 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             allocating: RefCell::default(),
         })
     }
-}
-
-/// Whether an extent is whole blocks.
-fn is_aligned(e: &Extent) -> bool {
-    e.offset.is_multiple_of(BLOCK) && e.len.is_multiple_of(BLOCK)
-}
-
-/// What an extent has of its first block, if that is not all; its whole blocks; and what it has of its last one.
-fn parts_of(e: Extent) -> impl Iterator<Item = Extent> {
-    let end = e.offset + e.len;
-    let first_whole = e.offset.next_multiple_of(BLOCK).min(end);
-    let whole = first_whole..(end / BLOCK * BLOCK).max(first_whole);
-    let parts = [e.offset..whole.start, whole.clone(), whole.end..end].into_iter().filter(|part| !part.is_empty());
-    parts.map(move |part| Extent { offset: part.start, len: part.end - part.start, ..e })
-}
-
-/// The blocks that an extent touches.
-fn blocks_of(e: &Extent) -> Range<u32> {
-    e.offset / BLOCK..(e.offset + e.len).div_ceil(BLOCK)
-}
-
-/// An extent's part of the data of the blocks that it touches.
-#[inline]
-fn trim_to(e: &Extent, mut blocks: Bytes) -> Bytes {
-    if !crate::mutant!("a partial read starts at its block") {
-        blocks.advance((e.offset % BLOCK) as usize);
-    }
-    blocks.truncate(e.len as usize);
-    blocks
 }

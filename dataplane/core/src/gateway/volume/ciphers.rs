@@ -52,6 +52,10 @@ pub struct ChunkCipher<'a> {
 impl ChunkCipher<'_> {
     pub const PLAIN: ChunkCipher<'static> = ChunkCipher { key: None, index: 0 };
 
+    pub fn is_plain(self) -> bool {
+        self.key.is_none()
+    }
+
     /// Encrypts consecutive blocks.
     pub fn encrypt(self, first: u32, data: Bytes) -> Bytes {
         let Some(key) = self.key else { return data };

@@ -32,7 +32,8 @@ fn scatter(w: World) -> (World, TestShard, Model) {
 
 fn read(w: &World, shard: &TestShard, view: View) {
     let (sender, result) = oneshot();
-    shard.clone().start_read(CHUNK, 0..8, view, |_, read| sender.send(read));
+    let counts_fragments = view.sees(Version(0));
+    shard.clone().start_read(CHUNK, 0..8, view, counts_fragments, |_, read| sender.send(read));
     w.rt.block_on(result).expect("completes").expect("good");
 }
 

@@ -1,0 +1,133 @@
+//! Reads of blocks that all come from one ancestor, without a task: from the host's cache, or with one request.
+
+use super::Ancestors;
+use super::ask::{HEDGE_AFTER, LOST, Question};
+use super::layers::{Layer, SharedChunk};
+use super::pending::SentRead;
+use super::replicas::Read;
+use crate::gateway::chunk::{Completed, Trace};
+use crate::gateway::cluster::{Answer, Cluster};
+use crate::gateway::extents::{blocks_of, trim_to};
+use crate::gateway::peers::with_zeros;
+use crate::gateway::volume::ChunkCipher;
+use crate::ports::{Completions, Runtime};
+use crate::shared::{Content, Route, SharedBlocks};
+use levee_buffer::{Buffer, Bytes};
+use levee_proto::BLOCK_SIZE;
+use levee_proto::units::Extent;
+use levee_proto::wire::Reply;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Each look for late reads visits all of them.
+const MIN_PAUSE: Duration = Duration::from_millis(2);
+
+impl<R: Runtime, C: Cluster> Ancestors<R, C> {
+    /// The volume itself must have no entry of the blocks, and no write to them in flight. `None`: declined.
+    pub fn start_read(self: &Rc<Self>, extent: Extent, queue: &Completions<Completed>, tag: usize) -> Option<()> {
+        let (layers, index, blocks) = (self.layers(), extent.chunk_index, blocks_of(&extent));
+        let (layer, chunk) = self.only_source(&layers, &extent)?;
+        let route =
+            |shared: &SharedBlocks| shared.route(layer.source(index), std::slice::from_ref(&blocks), self.volume.id());
+        match self.peers.cluster.shared().map_or(Route::Bypass, route) {
+            Route::Cached(contents) => {
+                crate::reached!("fast path: inherited blocks were cached");
+                let data = join(blocks.start, &contents, self.volume.ciphers.of(layer.volume, index));
+                queue.completer(tag).complete((trim_to(&extent, data), Trace::default()));
+            }
+            Route::Fill => return None,
+            Route::Bypass => {
+                let replica = chunk.preferred(self.volume.node).filter(|_| chunk.pack.is_none())?.clone();
+                let (sent, completer) = (self.volume.rt.recently(), queue.completer(tag));
+                self.send(SentRead { extent, replica, ancestor: layer.volume, sent, completer });
+            }
+        }
+        Some(())
+    }
+
+    /// The ancestor that decides about all the blocks, if that is known without a request.
+    fn only_source<'a>(&self, layers: &'a [Layer], extent: &Extent) -> Option<(&'a Layer, &'a SharedChunk)> {
+        let end = self.volume.opened.geometry.address(extent.chunk_index, extent.offset) + u64::from(extent.len);
+        let usable = layers.iter().take_while(|layer| end <= layer.size && !layer.is_restoring());
+        for (position, layer) in usable.enumerate() {
+            let Some(chunk) = layer.chunk(extent.chunk_index) else { continue };
+            if position + 1 == layers.len() {
+                return Some((layer, chunk));
+            }
+            let presence = chunk.presence.borrow();
+            let presence = presence.as_ref()?;
+            let present = blocks_of(extent).filter(|block| presence.contains(*block)).count();
+            if present > 0 && !crate::mutant!("the fast path skips nearer ancestors") {
+                return (present == blocks_of(extent).len()).then_some((layer, chunk));
+            }
+        }
+        None
+    }
+
+    fn send(self: &Rc<Self>, read: SentRead) {
+        let request = Read(read.extent.chunk_index, &blocks_of(&read.extent)).request(&read.replica);
+        let (place, chunk) = (read.replica.place, read.replica.chunk);
+        let (this, key) = (self.clone(), self.pending.insert(read));
+        self.peers.ask_anybody(place, chunk, request, move |response| this.complete(key, response));
+        if !self.pending.is_watched.replace(true) {
+            self.volume.rt.spawn(self.clone().watch());
+        }
+    }
+
+    fn complete(&self, key: usize, response: Answer) {
+        let Some((read, response)) = self.pending.remove(key, response) else { return };
+        let Ok((reply @ Reply::Read { .. }, data)) = response else { return self.pending.repeat(&read).send(response) };
+        let (index, is_local) = (read.extent.chunk_index, self.peers.cluster.is_local(read.replica.place.node));
+        // The ancestors of a flattened volume may have been pruned.
+        if !self.is_empty()
+            && !self.volume.is_stopped()
+            && let Ok((entries, data)) =
+                Read(index, &blocks_of(&read.extent)).take(&read.replica, is_local, reply, data)
+        {
+            crate::reached!("fast path: inherited blocks were read");
+            let data = with_zeros(&entries, self.volume.ciphers.of(read.ancestor, index).decrypt(&entries, data));
+            read.completer.complete((trim_to(&read.extent, data), Trace::default()));
+        }
+    }
+
+    /// Runs while reads are in flight.
+    async fn watch(self: Rc<Self>) {
+        loop {
+            let (now, layers, mut has_late) = (self.volume.rt.now(), self.layers(), false);
+            self.pending.expire(now.saturating_sub(LOST));
+            let oldest = self.pending.repeat_late(|read| {
+                let is_late = read.sent + HEDGE_AFTER <= now;
+                let layer = layers.iter().find(|layer| is_late && layer.volume == read.ancestor);
+                layer.and_then(|layer| layer.chunk(read.extent.chunk_index)).inspect(|chunk| chunk.prefer_next());
+                has_late |= is_late;
+                is_late || self.volume.is_stopped()
+            });
+            if has_late {
+                self.look_for_more();
+            }
+            let Some(oldest) = oldest else { return self.pending.is_watched.set(false) };
+            self.volume.pause((oldest + HEDGE_AFTER - now).max(MIN_PAUSE)).await;
+        }
+    }
+}
+
+/// The plain data of consecutive blocks. A single one is not copied.
+fn join(first: u32, contents: &[Content], cipher: ChunkCipher<'_>) -> Bytes {
+    if cipher.is_plain()
+        && let [Content::Data(data)] = contents
+        && let Ok(block) = Arc::<[u8; BLOCK_SIZE]>::try_from(data.clone())
+    {
+        return Bytes::lent(block);
+    }
+    let mut buffer = Buffer::new(contents.len() * BLOCK_SIZE);
+    for ((block, content), place) in (first..).zip(contents).zip(buffer.chunks_exact_mut(BLOCK_SIZE)) {
+        if let Content::Data(data) = content {
+            place.copy_from_slice(data);
+            cipher.decrypt_block(block, place);
+        } else {
+            place.fill(0);
+        }
+    }
+    buffer.into()
+}
