@@ -68,6 +68,7 @@ impl Foreground {
             rate,
             until,
             area: Some(self.area),
+            seed: Some(0),
         };
         load::run(&options).context("the guests' load")
     }

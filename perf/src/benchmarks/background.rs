@@ -147,6 +147,7 @@ fn overwrite(socket: &std::path::Path, area: u64) -> LoadOptions {
         rate: None,
         until: Until::Elapsed(OVERWRITE),
         area: Some(area),
+        seed: Some(0),
     }
 }
 

@@ -99,7 +99,17 @@ fn stable(read: impl Fn() -> Result<u64>) -> Result<u64> {
 
 /// Requests of 4 KiB all over a volume.
 pub fn random(socket: &Path, pattern: Pattern, depth: usize, until: Until) -> LoadOptions {
-    LoadOptions { socket: socket.into(), pattern, block: BLOCK, depth, queues: 1, rate: None, until, area: None }
+    LoadOptions {
+        socket: socket.into(),
+        pattern,
+        block: BLOCK,
+        depth,
+        queues: 1,
+        rate: None,
+        until,
+        area: None,
+        seed: Some(0),
+    }
 }
 
 /// Measures both volumes, in an order that alternates with the round.

@@ -70,6 +70,7 @@ fn write_and_poll(socket: &Path, time: Duration, api: &Poller, lags: &mut Latenc
         rate: Some(WRITES_PER_SECOND),
         until: Until::Elapsed(time),
         area: None,
+        seed: Some(0),
     };
     std::thread::scope(|scope| {
         let guest = scope.spawn(|| load::run(&options));

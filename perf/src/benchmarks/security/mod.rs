@@ -155,7 +155,17 @@ impl Scene {
 
     fn load(&self, volume: &str, pattern: Pattern, depth: usize, time: Duration) -> Result<Turn> {
         let (socket, until) = (self.sockets[volume].clone(), Until::Elapsed(time));
-        let options = LoadOptions { socket, pattern, block: BLOCK, depth, queues: 1, rate: None, until, area: None };
+        let options = LoadOptions {
+            socket,
+            pattern,
+            block: BLOCK,
+            depth,
+            queues: 1,
+            rate: None,
+            until,
+            area: None,
+            seed: Some(0),
+        };
         let before = cpu_time_of(&self.pids)?;
         let report = load::run(&options)?;
         let cpu = cpu_time_of(&self.pids)? - before;

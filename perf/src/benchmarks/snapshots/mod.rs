@@ -300,5 +300,6 @@ fn one_by_one(socket: &Path, pattern: Pattern, until: Until, area: u64) -> LoadO
         rate: None,
         until,
         area: Some(area),
+        seed: Some(0),
     }
 }

@@ -1,5 +1,6 @@
 //! The virtio-blk driver loop, one thread per queue, on crate `virtio-driver`.
 
+use std::hash::{BuildHasher, RandomState};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -141,6 +142,7 @@ impl Places {
         let (queues, queue) = (options.queues as u64, queue as u64);
         let share = |n: u64| blocks * n / queues;
         let random = options.pattern.is_random();
+        let seed = options.seed.unwrap_or_else(|| RandomState::new().hash_one(()));
         let (first, end) = if random { (0, blocks) } else { (share(queue), share(queue + 1)) };
         Places {
             pattern: options.pattern,
@@ -153,7 +155,7 @@ impl Places {
                 Until::Requests(count) => count,
                 Until::Elapsed(_) | Until::Told(_) => u64::MAX,
             },
-            rng: Rng::new(queue + 1),
+            rng: Rng::new(seed.rotate_left(32) ^ (queue + 1)),
         }
     }
 
@@ -327,6 +329,7 @@ mod tests {
             rate: None,
             until: Until::Covered,
             area: None,
+            seed: Some(0),
         }
     }
 
@@ -360,6 +363,12 @@ mod tests {
             assert!(expected.contains(&writes), "{writes}");
         }
         assert!(!Places::new(&options(Pattern::Randread, 1), 0, 7).is_write());
+    }
+
+    #[test]
+    fn only_runs_with_the_same_seed_choose_the_same_blocks() {
+        let first = |seed| Places::new(&LoadOptions { seed, ..options(Pattern::Randread, 1) }, 0, 1 << 50).next();
+        assert!(first(Some(7)) == first(Some(7)) && first(Some(7)) != first(Some(8)) && first(None) != first(None));
     }
 
     #[test]

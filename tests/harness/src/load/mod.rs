@@ -129,6 +129,9 @@ pub struct LoadOptions {
     /// Size of the area to use, from the start of the volume [default: all]
     #[arg(long = "size", value_parser = parse_size, value_name = "SIZE")]
     pub area: Option<u64>,
+    /// Runs with the same seed choose the same random blocks [default: a new one]
+    #[arg(long, value_name = "NUMBER")]
+    pub seed: Option<u64>,
 }
 
 /// What was measured.
@@ -158,6 +161,7 @@ pub fn fill(socket: &Path, size: u64) -> Result<LoadReport> {
         rate: None,
         until: Until::Covered,
         area: Some(size),
+        seed: Some(0),
     })
 }
 
