@@ -405,3 +405,18 @@ fn a_slow_disk_is_waited_for_and_not_left_alone_while_it_alone_has_something() {
         assert_heals(&world, &gateway).await;
     });
 }
+
+#[test]
+fn a_dead_member_stays_while_another_is_gone_unnoticed() {
+    scenario(4, 2, |world| async move {
+        let (gateway, _) = world.attach();
+        fill(&world, &gateway, 4).await;
+        pass(&world, 60_000).await;
+        world.hang(N2, true);
+        gateway.evacuate(world.set_disk(N3, DiskState::Dead));
+        pass(&world, 10_000).await;
+        assert!(has(&world, N3));
+        world.hang(N2, false);
+        until(&world, "a replacement", || !has(&world, N3)).await;
+    });
+}

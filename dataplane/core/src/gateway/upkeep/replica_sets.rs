@@ -18,14 +18,16 @@
 
 use super::lost_blocks::LostBlocks;
 use super::scrub::Scrub;
-use crate::gateway::chunk::{Chunk, Plan, Topology};
+use crate::gateway::chunk::{Chunk, Plan, Slot, Topology};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::Peers;
 use crate::gateway::volume::{Invalid, Volume, check_chunks};
 use crate::ports::Runtime;
-use crate::sync::timeout;
+use crate::sync::{join_all, timeout};
+use levee_proto::DiskId;
 use levee_proto::api::{ChangedReplicas, ChunkInfo, ReplicaChange};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -74,16 +76,29 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             for plan in plans.iter().filter(|plan| self.drops_a_copy(plan) && self.volume.rt.now() < end) {
                 scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then_some(plan.chunk.id));
             }
+            let responding = self.probe_staying(&plans).await;
             // Background work makes way; then changes are made as they are right by then.
             let still = self.volume.pace.hold_still().await;
             let mut plans = self.plans();
             plans.retain(|plan| !self.drops_a_copy(plan) || scrubbed.contains(&plan.chunk.id));
+            plans.retain(|plan| staying(plan).all(|(disk, _)| responding.contains(&disk)));
             let is_done = self.carry_out(plans).await;
             drop(still);
             if !is_done {
                 self.volume.pause(REFUSED_RETRY).await;
             }
         }
+    }
+
+    /// An idle gateway may not have noticed that a disk is gone. Returns the disks whose probes have ended in time.
+    async fn probe_staying(&self, plans: &[Plan]) -> Vec<DiskId> {
+        let members =
+            plans.iter().flat_map(|plan| staying(plan).map(|(disk, slot)| (disk, (plan.chunk.clone(), slot))));
+        let probes = members.collect::<BTreeMap<_, _>>().into_iter().map(|(disk, (chunk, slot))| async move {
+            let patience = self.volume.options.answer_timeout;
+            timeout(&self.volume.rt, patience, self.peers.probe(&chunk, slot)).await.map(|()| disk)
+        });
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// Whether it may remove a member whose data was not just copied to another one.
@@ -211,6 +226,11 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         self.writer.rejoin_all(chunk);
         self.peers.sessions_of(chunk).iter().for_each(|session| session.changed.notify());
     }
+}
+
+/// The members that stay, if any leaves.
+fn staying(plan: &Plan) -> impl Iterator<Item = (DiskId, Slot)> {
+    plan.attest.iter().filter(|_| !plan.remove.is_empty()).map(|slot| (plan.chunk.place(slot).disk, slot))
 }
 
 fn places(info: &ChunkInfo) -> String {
