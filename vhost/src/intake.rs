@@ -1,8 +1,8 @@
 //! Decides which queue may take requests from its ring.
 //!
-//! In each turn of the executor, all queues together take about [`TURN_BYTES`]. The others wait for a later turn, volume
-//! by volume, so that many queues or long descriptor chains get a volume no larger share. Nobody sleeps: turns are short
-//! if the executor has nothing else to do.
+//! In each turn of the executor, all queues together take about [`TURN_BYTES`]. The others wait for a later turn,
+//! volume by volume, so that many queues or long descriptor chains get a volume no larger share. Nobody sleeps: turns
+//! are short if the executor has nothing else to do.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

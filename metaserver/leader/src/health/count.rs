@@ -100,7 +100,7 @@ fn recount(view: &View<'_>, spread: &Spread<'_>, census: &mut Census, id: Volume
         found.crowded += u32::from(spread.is_crowded(volume, chunk));
         if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
             found.lacks_nodes |= !has_node(chunk);
-            found.is_held_up |= is_offline || !can_change(chunk);
+            found.is_held_up |= is_offline || !can_change(chunk) || (lacks_copies && flaws.lost_version.is_some());
         }
         if is_waiting {
             found.waiting += 1;

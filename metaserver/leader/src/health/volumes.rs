@@ -60,18 +60,7 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
         stranded.extend((degraded.lost > 0).then_some(id));
     }
     stranded.into_iter().take(MAX_CONDITIONS).for_each(|id| advise_salvage(view, id, &mut found));
-    for (id, at) in view.state.repairs().filter(|(id, at)| !view.is_down(at.node) && !is_only_replicated(view, *id)) {
-        let Some(volume) = view.state.volume(id) else { continue };
-        let work = match () {
-            () if volume.history().pack.is_some() => "packed",
-            () if view.redundancy(id).is_complete() && !view.observed.census.of(id).needs_gateway => {
-                "checked or tidied"
-            }
-            () => "repaired",
-        };
-        let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(at.node));
-        found.push(of(&volume.name, ConditionWord::Repairing, Severity::Info, what));
-    }
+    found.extend(view.state.repairs().filter_map(|(id, at)| background_work(view, id, at.node)));
     found.extend(view.state.jobs().filter_map(|(id, job)| unfinished(view, id, job)));
     // Of those that are equally bad the ones that are known stay: what is left out passes for over.
     found.sort_by_key(|condition| (Reverse(condition.severity), view.state.told_since(&condition.key()).is_none()));
@@ -80,6 +69,17 @@ pub fn derive(view: &View<'_>, at_risk: &[(VolumeId, VolumeRedundancy)], all: &m
         problem.doing.extend(explain_name(view, &problem.subject));
     }
     all.append(&mut found);
+}
+
+fn background_work(view: &View<'_>, id: VolumeId, node: NodeId) -> Option<Condition> {
+    let volume = view.state.volume(id).filter(|_| !view.is_down(node) && !is_only_replicated(view, id))?;
+    let work = match () {
+        () if volume.history().pack.is_some() => "packed",
+        () if view.redundancy(id).is_complete() && !view.observed.census.of(id).needs_gateway => "checked or tidied",
+        () => "repaired",
+    };
+    let what = format!("detached volume {} is being {work} on {}", volume.name, view.name(node));
+    Some(of(&volume.name, ConditionWord::Repairing, Severity::Info, what))
 }
 
 /// Losses, damage, and missing quorums of volumes without a gateway.

@@ -14,7 +14,7 @@
 //! Invariants:
 //! - Between asking for a change and knowing its outcome, the attested members remain so.
 //! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
-//! - When the volume is given fewer copies, a chunk is scrubbed before a member leaves: the others may have bad sectors.
+//! - When the number of copies changes, a chunk is scrubbed before a member leaves: the others may have bad sectors.
 
 use super::lost_blocks::LostBlocks;
 use super::scrub::Scrub;
