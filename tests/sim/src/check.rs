@@ -1,6 +1,7 @@
 //! What must hold when faults have stopped.
 
 use crate::guest::Guest;
+use crate::process::SimShard;
 use crate::snapshots;
 use crate::storage;
 use crate::world::World;
@@ -102,7 +103,13 @@ pub async fn compare(world: &World) -> bool {
         let keep = keep(world, &guest);
         for (index, chunk) in chunks {
             let info = chunk.info(index);
-            if let Err(why) = compare_chunk(world, &info, &keep).await {
+            let mut compared = compare_chunk(world, &info, &keep).await;
+            // An index page that was in memory during the verification may be read from its bad sector only now.
+            if compared.is_err() && info.replicas.iter().any(|place| has_unreported_loss(world, info.chunk, place)) {
+                verify(world, &guest).await;
+                compared = compare_chunk(world, &info, &keep).await;
+            }
+            if let Err(why) = compared {
                 if unfinished(world).is_some() {
                     return false;
                 }
@@ -208,11 +215,20 @@ async fn compare_chunk(world: &World, info: &ChunkInfo, keep: &Keep) -> Result<(
     Ok(())
 }
 
-pub(crate) async fn read_copy(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<Copy, String> {
+/// Whether the replica has lost entries, and no gateway has heard of that yet.
+fn has_unreported_loss(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> bool {
+    shard_of(world, chunk, place).is_ok_and(|shard| shard.replica(chunk).is_some_and(|it| it.has_unreported_loss))
+}
+
+fn shard_of(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<SimShard, String> {
     let node = world.nodes().into_iter().find(|n| n.id == place.node).ok_or("no such node")?;
     let process = node.process.borrow().clone().ok_or("its node is down")?;
     let number = (chunk.0 % u64::from(world.setup().shards)) as u16;
-    let shard = process.shards.borrow().get(&(place.disk, number)).cloned().ok_or("its shard is not open")?;
+    Ok(process.shards.borrow().get(&(place.disk, number)).cloned().ok_or("its shard is not open")?)
+}
+
+pub(crate) async fn read_copy(world: &World, chunk: ChunkId, place: &ReplicaPlace) -> Result<Copy, String> {
+    let shard = shard_of(world, chunk, place)?;
     let meta = shard.replica(chunk).filter(|m| m.replica == place.replica).ok_or("it is not there")?;
     shard.load(chunk, 0..BLOCKS_PER_CHUNK).await.map_err(|e| e.to_string())?;
     let (entries, _) = shard.entries(chunk, 0, Version::MAX, usize::MAX, Seq::ZERO);

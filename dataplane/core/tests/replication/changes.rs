@@ -171,6 +171,29 @@ fn the_dead_are_replaced_after_a_takeover_although_too_few_are_left_to_serve() {
 }
 
 #[test]
+fn a_takeover_does_not_rest_on_a_dead_member_that_vanishes() {
+    scenario(4, 3, |world| async move {
+        let (first, number) = world.attach();
+        fill(&world, &first, 10).await;
+        world.cut_off(number);
+        [N3, N4].into_iter().for_each(|node| world.kill(node));
+        let (second, _) = world.attach();
+        pass(&world, 1000).await;
+        // The gateway asks nothing of node 2, so it takes that disk for reachable.
+        world.kill(N2);
+        for node in [N2, N3, N4] {
+            second.evacuate(world.set_disk(node, DiskState::Dead));
+        }
+        pass(&world, 1000).await;
+        for node in [N3, N4] {
+            world.start(node).await;
+            second.evacuate(world.set_disk(node, DiskState::InService));
+        }
+        assert_eq!(get(&world, &second, 1).await, 101);
+    });
+}
+
+#[test]
 fn a_write_while_the_set_changes_is_answered_only_when_all_that_stay_have_it() {
     scenario(4, 2, |world| async move {
         let (gateway, _) = world.attach();

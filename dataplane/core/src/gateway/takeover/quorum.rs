@@ -4,7 +4,6 @@ use super::Takeover;
 use crate::gateway::chunk::{Chunk, Slot, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
-use levee_proto::api::ReplicaPlace;
 use levee_proto::{ConfigNo, Epoch};
 
 /// A member that takes part in a takeover, and the session in which it does.
@@ -22,20 +21,21 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         answered.retain(|(slot, _)| Some(*slot) != away);
         let witnesses = || answered.iter().map(|(slot, _)| *slot).filter(|slot| self.is_witness(chunk, *slot));
         let adopted = witnesses().filter_map(|slot| Some(self.peers.summary(chunk, slot)?.adopted));
-        chunk.nodes_of(answered.iter().map(|(slot, _)| *slot)) >= self.holders_needed(chunk)
+        self.are_enough_holders(chunk, &answered)
             && self.can_decide(chunk, witnesses().collect())
             && has_elder(chunk.config(), adopted)
     }
 
-    /// On how many nodes members have to hold a decided state before any is asked to adopt it: `min_copies`, or, where
-    /// members are dead for good, all others. (It is served only when `min_copies` have adopted: after the dead were
-    /// replaced.)
-    pub(super) fn holders_needed(&self, chunk: &Chunk) -> usize {
-        let leaving = self.volume.leaving.borrow();
-        let may_come = |place: &ReplicaPlace| !leaving.is_dead(place);
+    /// Whether a state that these members hold may be adopted: they are on `min_copies` nodes, or on all nodes with a
+    /// member that is not dead. (It is served only when `min_copies` have adopted: after the dead were replaced.)
+    ///
+    /// Dead members alone never make up for absent ones. If they vanished, the others would have no source.
+    pub(super) fn are_enough_holders(&self, chunk: &Chunk, holders: &[Taken]) -> bool {
+        let (leaving, holders) = (self.volume.leaving.borrow(), holders.iter().map(|(slot, _)| *slot));
+        let is_alive = |slot: &Slot| !leaving.is_dead(&chunk.place(*slot));
         let needed = if crate::mutant!("one holder is enough to adopt") { 1 } else { self.volume.min_copies() };
-        let members = chunk.members();
-        needed.min(chunk.nodes_of(members.iter().filter(|(_, place)| may_come(place)).map(|(slot, _)| *slot)))
+        let alive = chunk.nodes_of(chunk.members().into_iter().map(|(slot, _)| slot).filter(is_alive));
+        chunk.nodes_of(holders.clone()) >= needed || chunk.nodes_of(holders.filter(is_alive)) >= alive.max(1)
     }
 
     /// Whether these members know of everything that was acknowledged: all others are on fewer than `min_copies` nodes.

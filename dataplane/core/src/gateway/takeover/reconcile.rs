@@ -33,9 +33,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         if !self.has_quorum(chunk) {
             return self.salvage(chunk).await;
         }
-        let needed = self.holders_needed(chunk);
-        let nodes = |members: &[Taken]| chunk.nodes_of(members.iter().map(|(slot, _)| *slot));
-        if !self.lists_everything() && nodes(&witnesses) >= needed && self.are_equal(chunk, &witnesses) {
+        let are_enough = |members: &[Taken]| self.are_enough_holders(chunk, members);
+        if !self.lists_everything() && are_enough(&witnesses) && self.are_equal(chunk, &witnesses) {
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");
@@ -58,14 +57,14 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         plan.sort_by_key(|(member, changes)| (spared == Some(*member), changes.len()));
         let mut holders = vec![];
         for (member, changes) in &plan {
-            if nodes(&holders) >= needed && (changes.len() > FEW_BLOCKS || spared == Some(*member)) {
+            if are_enough(&holders) && (changes.len() > FEW_BLOCKS || spared == Some(*member)) {
                 break;
             }
             if self.apply(chunk, *member, changes, &unreadable).await {
                 holders.extend(answered.iter().find(|(slot, _)| slot == member));
             }
         }
-        if nodes(&holders) < needed {
+        if !are_enough(&holders) {
             self.make_room(chunk, &answered).await;
             return None;
         }
