@@ -218,7 +218,13 @@ pub enum PackStep {
     /// Reserves another place for one fragment.
     BeginMove { index: u32, pack: ChunkId, fragment: u8, class: Option<DiskClass> },
     /// That fragment is sealed: it replaces the old one.
-    CommitMove { index: u32, replica: ReplicaId },
+    CommitMove {
+        index: u32,
+        replica: ReplicaId,
+        /// It lacks blocks that the old one may have, which is therefore retired even if its disk has returned.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        keeps_old: bool,
+    },
     /// Drops the reservation.
     Abort,
     /// The pass that the versions with this number asked for is complete.

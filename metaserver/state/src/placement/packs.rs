@@ -68,8 +68,8 @@ impl Change for Placing<ChangePack> {
                 answer.chunk = state.chunk_infos(id, &[index]).pop();
                 outcome
             }
-            PackStep::CommitMove { index, replica } => {
-                let outcome = state.commit_move(id, replica);
+            PackStep::CommitMove { index, replica, keeps_old } => {
+                let outcome = state.commit_move(id, replica, keeps_old);
                 answer.chunk = state.chunk_infos(id, &[index]).pop();
                 outcome
             }
@@ -265,7 +265,7 @@ impl State {
         Chunk { id: pack.successor(), config: ConfigNo::FIRST_OF_SUCCESSOR, replicas, pack: Some(Box::new(pack)) }
     }
 
-    fn commit_move(&mut self, id: VolumeId, replica: ReplicaId) -> Result<(), Error> {
+    fn commit_move(&mut self, id: VolumeId, replica: ReplicaId, keeps_old: bool) -> Result<(), Error> {
         let is_move = |one: &Reservation| one.replaces.is_none() && one.pack.fragments[0].replica == replica;
         let reserved = self.take_reservation(id, is_move).ok_or_else(no_reservation)?;
         let (pack, new) = (reserved.pack.id, reserved.pack.fragments[0]);
@@ -280,7 +280,9 @@ impl State {
         if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
             cold.problem = None;
         }
-        old.iter().for_each(|old| self.retire(pack, old.place(), (id, reserved.index), Some(old.number)));
+        if let Some(old) = old {
+            self.retire(pack, old.place(), (id, reserved.index), Some(old.number), keeps_old);
+        }
         self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
         Ok(())
     }

@@ -18,7 +18,7 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_CHANGES, MAX_COPIES};
-use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, State, invalid, not_found};
+use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, SPREAD, State, invalid, not_found};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
 use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, VolumeId};
@@ -172,7 +172,9 @@ impl State {
         let nodes: BTreeSet<NodeId> = keep.iter().map(|r| r.node).collect();
         let is_moved = |r: &ReplicaPlace| self.moves_under_way().any(|one| one.replica == r.replica);
         let has_reason = leave.iter().any(|r| self.disk_state(r.disk) != DiskState::InService || is_moved(r));
-        if nodes.len() == keep.len() || has_reason {
+        // After `copies` was raised during moves, several nodes may have two.
+        let keeps_nodes = self.level() >= SPREAD && leave.iter().all(|r| nodes.contains(&r.node));
+        if nodes.len() == keep.len() || has_reason || keeps_nodes {
             return Ok(());
         }
         Err(Misplaced.because("two of the members that stay are on one node: one of those is to be removed instead"))
@@ -194,7 +196,9 @@ impl State {
     fn carry_out(&mut self, id: VolumeId, plans: Vec<Plan>) {
         for plan in &plans {
             let chunk = self.tables.volumes[&id].chunks[&plan.index].id;
-            plan.leave.iter().for_each(|place| self.retire(chunk, *place, (id, plan.index), None));
+            plan.leave
+                .iter()
+                .for_each(|place| self.retire(chunk, *place, (id, plan.index), None, !plan.join.is_empty()));
         }
         let mut gone: Vec<(ChunkId, ReplicaPlace)> = Vec::new();
         let tables = &mut self.tables;

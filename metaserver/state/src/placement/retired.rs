@@ -1,7 +1,8 @@
-//! Replicas that were replaced while their disks were dead.
+//! Replicas that were replaced while their disks were dead, or before their replacements were complete.
 //!
-//! Such a disk may return, and then has blocks that the repair could not read elsewhere. So its replicas are *retired*:
-//! they are on its delete list, but its node is not told. They count for no quorum.
+//! Such a disk may return, even before the replacement is committed, and then has blocks that the repair could not read
+//! elsewhere. So its replicas are *retired*: they are on its delete list, but its node is not told. They count for no
+//! quorum.
 //!
 //! Invariant: a retired replica is deleted only when the gateway releases it, its chunk or pack is gone, or an operator
 //! removes its disk by force.
@@ -14,14 +15,23 @@ use std::collections::BTreeSet;
 
 impl State {
     /// To be called just before a replaced replica is put on its delete list. `at`: its volume and index.
-    pub(crate) fn retire(&mut self, chunk: ChunkId, place: ReplicaPlace, at: (VolumeId, u32), fragment: Option<u8>) {
+    /// `is_early`: its replacement is not complete.
+    pub(crate) fn retire(
+        &mut self,
+        chunk: ChunkId,
+        place: ReplicaPlace,
+        at: (VolumeId, u32),
+        fragment: Option<u8>,
+        is_early: bool,
+    ) {
         let is_off = match fragment {
             Some(_) => mutant!("a replaced fragment is deleted at once"),
             None => mutant!("a replaced copy is deleted at once"),
         };
         if self.records_findings()
             && !is_off
-            && let Some(disk) = self.tables.disks.get_mut(&place.disk).filter(|it| it.death.is_some() && !it.removed)
+            && let Some(disk) = self.tables.disks.get_mut(&place.disk).filter(|it| !it.removed)
+            && (is_early || disk.death.is_some())
         {
             disk.retired.insert(chunk, Retired { replica: place.replica, volume: at.0, index: at.1, fragment });
         }

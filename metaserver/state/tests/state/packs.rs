@@ -125,7 +125,7 @@ pub fn begin_move(state: &mut State, name: &str, index: u32, fragment: u8) -> Re
 }
 
 pub fn commit_move(state: &mut State, name: &str, index: u32, new: FragmentInfo) -> Option<String> {
-    step(state, name, PackStep::CommitMove { index, replica: new.replica }).refused
+    step(state, name, PackStep::CommitMove { index, replica: new.replica, keeps_old: false }).refused
 }
 
 pub fn move_fragment(state: &mut State, name: &str, index: u32, fragment: u8) -> FragmentInfo {
@@ -265,7 +265,8 @@ fn a_commit_is_refused_for_good_after_any_change_of_the_chunk_or_the_versions() 
         let reserved = begin(&mut state, "v", 0);
         let stale = commit_step(&state, "v", 0, &reserved);
         change(&mut state);
-        let (old, current) = (chunk(&state, "v", 0), commit_step(&state, "v", 0, &reserved));
+        let retired = state.retired_of(&volume(&state, "v").chunks[&0]).map(|(_, retired)| retired).collect();
+        let (old, current) = (ChunkInfo { retired, ..chunk(&state, "v", 0) }, commit_step(&state, "v", 0, &reserved));
         for attempt in [stale, current] {
             let answer = step(&mut state, "v", attempt);
             assert_eq!((answer.refused.is_some(), answer.chunk.as_ref()), (true, Some(&old)), "{case}");

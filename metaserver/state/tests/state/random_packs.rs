@@ -20,7 +20,7 @@ pub fn command() -> impl Strategy<Value = Command> {
             0..3 => PackStep::Begin { index, chunk: pack, code, class: None },
             3..6 => PackStep::Commit { index, pack, config, number, data_blocks: 9, fragment_blocks: 5 },
             6..8 => PackStep::BeginMove { index, pack, fragment, class: None },
-            8..10 => PackStep::CommitMove { index, replica: ReplicaId(0) },
+            n @ 8..10 => PackStep::CommitMove { index, replica: ReplicaId(0), keeps_old: n == 8 },
             10 => PackStep::Abort,
             _ if fragment == 0 => PackStep::FailPass { number, problem: "no room".into() },
             _ => PackStep::EndPass { number },
@@ -72,7 +72,7 @@ fn aim_step(mut step: PackStep, volume: &Volume) -> Option<PackStep> {
             (*index, *pack, *number) = (reserved?.index, reserved?.pack.id, newest(*number));
             *config = volume.chunks.get(index)?.config;
         }
-        PackStep::CommitMove { index, replica } => {
+        PackStep::CommitMove { index, replica, .. } => {
             (*index, *replica) = (reserved?.index, reserved?.pack.fragments[0].replica);
         }
         PackStep::EndPass { number } | PackStep::FailPass { number, .. } => *number = newest(*number),

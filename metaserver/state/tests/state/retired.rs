@@ -40,6 +40,15 @@ fn a_release_deletes_it_and_a_repeated_removal_does_not() {
 }
 
 #[test]
+fn it_is_kept_if_its_disk_has_returned_just_before_its_replacement() {
+    let (mut state, _, after) = replaced();
+    let old = after.replicas[0];
+    let changed = change(&mut state, "v", EPOCH, &[(&after, &[old.replica], 1)]).unwrap().chunks.remove(0);
+    assert!(!changed.replicas.contains(&old) && !is_deleted(&state, old));
+    state.check().unwrap();
+}
+
+#[test]
 fn it_goes_with_its_chunk() {
     let (mut state, before, after) = replaced();
     let all: Vec<_> = after.replicas.iter().map(|place| place.replica).collect();

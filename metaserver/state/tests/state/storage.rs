@@ -250,6 +250,25 @@ fn two_copies_on_one_node_are_separated_after_copies_were_raised_during_a_move()
 }
 
 #[test]
+fn a_second_copy_on_a_node_leaves_although_another_node_has_two_as_well() {
+    let mut state = mixed(&[None; 4], &[1, 2, 3, 4]);
+    let nodes = |state: &State| chunk(state, 0).replicas.iter().map(|place| place.node).collect::<BTreeSet<_>>().len();
+    let members = chunk(&state, 0).replicas;
+    let spare = state.disks().find(|(_, disk)| members.iter().all(|place| place.node != disk.node)).unwrap().1.node;
+    set(&mut state, Some(ClassChoice::Any), Some(4)).unwrap();
+    let others: Vec<_> = state.disks().filter(|(_, disk)| disk.node == spare).map(|(id, _)| id).collect();
+    others.iter().for_each(|disk| _ = set_disk(&mut state, disk.0, DiskState::Dead, Decider::Operator));
+    for place in &members[..2] {
+        set_disk(&mut state, place.disk.0, DiskState::Draining, Decider::Operator);
+        assert_eq!(resize_set(&mut state, 0, 0, 1), None);
+    }
+    members.iter().for_each(|place| _ = set_disk(&mut state, place.disk.0, DiskState::InService, Decider::Operator));
+    assert_eq!((chunk(&state, 0).replicas.len(), nodes(&state)), (5, 3));
+    assert_eq!(resize_set(&mut state, 0, 1, 0), None);
+    assert_eq!((chunk(&state, 0).replicas.len(), nodes(&state)), (4, 3));
+}
+
+#[test]
 fn impossible_changes_are_refused_and_change_nothing() {
     let mut state = mixed(&[None; 4], &[1, 2]);
     let limit = Some(Limit::Percent(9));

@@ -6,9 +6,9 @@ use crate::damage;
 use crate::world::Node;
 use levee_core::ports::Runtime;
 use levee_core::probe;
-use levee_meta_state::OnVolume;
+use levee_meta_state::{Decider, OnVolume, SetDisk};
 use levee_proto::NodeId;
-use levee_proto::api::{ReplicaPlace, UpdateVolume};
+use levee_proto::api::{DiskState, ReplicaPlace, UpdateVolume};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -110,6 +110,9 @@ impl Scene {
         self.stop_nodes(&absent.iter().map(|place| place.node).collect::<Vec<_>>());
         let is_member =
             || world.meta().state().volume(volume.id).is_some_and(|it| it.places().any(|it| absent.contains(&it.1)));
+        if world.one_in(3) {
+            return self.return_during_replacement(absent, end).await;
+        }
         while is_member() && world.rt().now() < end {
             world.rt().sleep(POLL).await;
         }
@@ -127,6 +130,22 @@ impl Scene {
             self.change_leader();
         }
         world.rt().sleep(world.some_time(10_000)).await;
+        self.start_nodes();
+    }
+
+    /// The disks are back in service after their replacement has begun, and before it is committed.
+    async fn return_during_replacement(&self, absent: &[ReplicaPlace], end: Duration) {
+        let world = &self.world;
+        let is_dead = |place: &ReplicaPlace| world.meta().state().is_on_dead_disk(place);
+        while !absent.iter().all(is_dead) && world.rt().now() < end {
+            world.rt().sleep(Duration::from_millis(1)).await;
+        }
+        world.rt().sleep(world.some_time(100)).await;
+        for ReplicaPlace { disk, .. } in absent {
+            let (disk, state) = (*disk, DiskState::InService);
+            _ = world.meta().apply(&SetDisk { disk, state, reason: None, by: Decider::Operator });
+        }
+        world.rt().sleep(world.some_time(4000)).await;
         self.start_nodes();
     }
 

@@ -34,6 +34,7 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "finished repairs keep their slots",
     "a replaced copy is deleted at once",
     "a replaced fragment is deleted at once",
+    "a fragment that returns in time is deleted",
     "crowded copies go unnoticed",
     "crowded packs go unnoticed",
     "crowded chunks stay crowded",

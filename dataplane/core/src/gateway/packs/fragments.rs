@@ -152,7 +152,7 @@ impl<R: Runtime, C: Cluster> Packs<R, C> {
     }
 
     /// Like a dead member of a chunk, such a fragment is not waited for.
-    pub(super) fn is_gone(&self, of: PackOf<'_>, number: u8) -> bool {
+    pub fn is_gone(&self, of: PackOf<'_>, number: u8) -> bool {
         of.pack.fragment(number).is_none_or(|fragment| self.volume.leaving.borrow().is_dead(&fragment.place()))
     }
 

@@ -26,6 +26,16 @@ enum Need {
     ChangeClass,
 }
 
+/// How much of a fragment was written.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Filled {
+    Completely,
+    /// Blocks were left out that the old fragment has failed to return.
+    WithHoles,
+    /// Blocks were left out while the old fragment's disk was dead. It may still have them.
+    WithoutOld,
+}
+
 impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Drains and changes of class yield to new damage.
     pub(super) async fn repair_all(&self, orders: &ColdOrders) {
@@ -124,7 +134,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     }
 
     async fn rewrite(&self, chunk: &Chunk, pack: &Pack, fragment: &FragmentInfo) -> Result<(), Skipped> {
-        let is_complete = self.fill(chunk, pack, fragment).await?;
+        let is_complete = self.fill(chunk, pack, fragment).await? == Filled::Completely;
         is_complete.then_some(()).ok_or(Unreadable::Lost)?;
         crate::reached!("fragment rewritten");
         info!(volume = %self.volume.name(), pack = %pack.id, "fragment {} was rewritten", fragment.number);
@@ -141,19 +151,13 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let is_expected =
             |new: &PackInfo| new.id == pack.id && new.fragments.len() == 1 && new.fragment(number).is_some();
         let job = async |new: &PackInfo| {
-            let is_complete = self.fill(chunk, pack, &new.fragments[0]).await?;
-            self.commit_move(chunk, pack, &new.fragments[0], is_complete).await
+            let filled = self.fill(chunk, pack, &new.fragments[0]).await?;
+            self.commit_move(chunk, pack, &new.fragments[0], filled).await
         };
         self.with_reservation(begin, is_expected, job).await
     }
 
-    async fn commit_move(
-        &self,
-        chunk: &Chunk,
-        pack: &Pack,
-        new: &FragmentInfo,
-        is_complete: bool,
-    ) -> Result<(), Skipped> {
+    async fn commit_move(&self, chunk: &Chunk, pack: &Pack, new: &FragmentInfo, filled: Filled) -> Result<(), Skipped> {
         let found = |changed: &ChangedPack| changed.chunk.as_ref()?.pack.clone().filter(|info| info.id == pack.id);
         let check = |changed: &ChangedPack| {
             Invalid::unless(
@@ -162,9 +166,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             )
         };
         pack.is_moving.set(true);
-        let changed =
-            self.peers.change_pack(PackStep::CommitMove { index: chunk.index, replica: new.replica }, check).await;
-        let changed = changed.ok_or(Skipped::Busy)?;
+        let keeps_old = filled == Filled::WithoutOld && !crate::mutant!("a fragment that returns in time is deleted");
+        let step = PackStep::CommitMove { index: chunk.index, replica: new.replica, keeps_old };
+        let changed = self.peers.change_pack(step, check).await.ok_or(Skipped::Busy)?;
         changed.chunk.iter().for_each(|info| self.volume.retired.note(info, true));
         let info = found(&changed);
         pack.is_moving.set(false);
@@ -173,24 +177,29 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         if self.peers.fenced(new.disk).is_none() {
             pack.lose_disk(new.disk);
         }
-        if !is_complete {
+        if filled != Filled::Completely {
             pack.mark_bad(new);
         }
         Ok(())
     }
 
-    /// Writes and seals all of a fragment. Returns false if lost blocks had to be left out.
-    async fn fill(&self, chunk: &Chunk, pack: &Pack, to: &FragmentInfo) -> Result<bool, Skipped> {
+    /// Writes and seals all of a fragment. Lost blocks are left out.
+    async fn fill(&self, chunk: &Chunk, pack: &Pack, to: &FragmentInfo) -> Result<Filled, Skipped> {
         let end = self.packs.index(self.packs.own(pack)).await?.header.layout().fragment_blocks();
         let open = self.peers.open_fragment(chunk.index, (pack.id, pack.code), to).await?;
-        let (mut from, mut written) = (0, 0);
+        let (mut from, mut filled) = (0, Filled::Completely);
+        let is_old_gone = || self.packs.is_gone(self.packs.own(pack), to.number);
         while from < end {
             let paced = self.volume.pace.begin().await;
             let blocks = from..(from + paced.blocks.min(CELL_BLOCKS)).min(end);
             from = blocks.end;
             let bytes = (blocks.len() * BLOCK_SIZE) as u64;
-            for (block, data) in self.packs.restore(pack, to.number, blocks).await? {
-                written += data.len();
+            let was_old_gone = is_old_gone();
+            let runs = self.packs.restore(pack, to.number, blocks).await?;
+            if runs.iter().map(|(_, data)| data.len() as u64).sum::<u64>() < bytes {
+                filled = filled.max(if was_old_gone || is_old_gone() { Filled::WithoutOld } else { Filled::WithHoles });
+            }
+            for (block, data) in runs {
                 self.peers.write_fragment(&open, block, data).await?;
             }
             count(&self.volume.counters.copied_bytes, bytes);
@@ -200,6 +209,6 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         self.peers.date_fragment(&open, pack.version).await?;
         self.peers.adopt_fragment(&open).await?;
         self.peers.seal_fragment(&open).await?;
-        Ok(written == end as usize * BLOCK_SIZE)
+        Ok(filled)
     }
 }
