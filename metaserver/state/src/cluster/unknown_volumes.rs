@@ -5,7 +5,8 @@
 //!
 //! Invariants:
 //! - Neither command touches a replica or a chunk that the state knows.
-//! - An adoption deletes no replica. Those that do not return are listed again once the volume is purged.
+//! - An adoption deletes no replica. Those that do not return are listed again once the volume is purged, and so are
+//!   the leftovers of a known volume's moves in the lost part.
 
 use crate::limits::{MAX_COPIES, MAX_UNKNOWN_REPLICAS, MAX_UNKNOWN_VOLUMES};
 use crate::machine::{
@@ -98,19 +99,21 @@ impl State {
         }
     }
 
-    /// Notes replicas and fragments on known disks, if the state lacks their volume.
+    /// Notes replicas and fragments on known disks, if the state lacks their volume, or knows their chunk without them.
     pub(super) fn note_unknown_replicas(&mut self, id: VolumeId, reported: &[HeldReplica]) {
-        if self.level() < UNKNOWN_VOLUMES || self.volume(id).is_some() || !(1..=self.tables.last.volume).contains(&id.0)
-        {
+        if self.level() < UNKNOWN_VOLUMES || !(1..=self.tables.last.volume).contains(&id.0) {
             return;
         }
+        let is_known = self.volume(id).is_some();
         let recovery = &mut self.tables.recovery;
         if recovery.found_volumes.len() >= MAX_UNKNOWN_VOLUMES && !recovery.found_volumes.contains_key(&id) {
             return;
         }
         let mut total: usize = recovery.found_volumes.values().map(|found| found.replicas.len()).sum();
         for held in reported {
-            if !recovery.is_of_lost_part(held.chunk)
+            let is_new = recovery.is_of_lost_part(held.chunk);
+            let is_leftover = !is_new && recovery.unknown.contains(&held.replica);
+            if !(if is_known { is_leftover } else { is_new })
                 || self.tables.disks[&held.disk].deletes_chunk(held.disk, held.chunk)
             {
                 continue;
@@ -120,6 +123,7 @@ impl State {
                 continue;
             }
             found.all_reported = false;
+            found.is_complete &= !is_known;
             if total < MAX_UNKNOWN_REPLICAS {
                 found.replicas.insert(held.replica, *held);
                 total += 1;

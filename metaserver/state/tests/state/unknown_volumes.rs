@@ -5,7 +5,7 @@ use crate::histories::attach_and_open;
 use crate::pack_scene::{Scene, V};
 use crate::packs::{chunk, cluster_in, deletes, reload, replica_ids};
 use crate::recovery::{apply, recover, recovered};
-use levee_meta_state::{AcceptLoss, AdoptUnknown, DeleteVolume, FreeUnknown, RemoveDisk, RemoveNode, State};
+use levee_meta_state::{AcceptLoss, AdoptUnknown, DeleteVolume, Detach, FreeUnknown, RemoveDisk, RemoveNode, State};
 use levee_proto::api::*;
 use levee_proto::*;
 
@@ -123,6 +123,22 @@ fn what_an_adoption_leaves_behind_can_be_freed_after_a_purge() {
     apply(&mut state, DeleteVolume { name: "v".into() }.into());
     apply(&mut state, FreeUnknown { id: V }.into());
     assert_eq!((deletes(&state).len(), unknown(&state)), (4, (0, 0)));
+}
+
+#[test]
+fn a_fragment_of_a_lost_move_can_be_freed_after_a_purge() {
+    let mut scene = Scene::new();
+    scene.pack(0);
+    scene.back_up();
+    let leftover = scene.begin_move(0, 0).unwrap();
+    let mut state = scene.recovered();
+    scene.world.all_tell(&mut state);
+    assert_eq!((unknown(&state), kind(state.apply(&FreeUnknown { id: V }))), ((0, 1), ProblemKind::NotFound));
+    apply(&mut state, Detach { name: "v".into() }.into());
+    apply(&mut state, DeleteVolume { name: "v".into() }.into());
+    assert!(adopt(&mut state, named()).is_err());
+    apply(&mut state, FreeUnknown { id: V }.into());
+    assert!(deletes(&state).contains(&leftover.replica) && unknown(&state) == (0, 0));
 }
 
 #[test]
