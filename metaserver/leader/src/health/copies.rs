@@ -112,7 +112,7 @@ fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
         };
         packs += report.packs.as_ref().map_or(0, |report| u64::from(report.degraded));
         for behind in report.degraded.iter().flat_map(|chunk| &chunk.behind) {
-            excused &= view.is_maintained(behind.node);
+            excused &= view.is_maintained(behind.node) && !view.is_up(behind.node);
             if !view.is_up(behind.node) {
                 away.insert(behind.node);
             }

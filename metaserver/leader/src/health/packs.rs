@@ -99,7 +99,7 @@ pub fn add_unreadable(name: &str, degraded: DegradedPacks, found: &mut Vec<Condi
         }
     };
     if degraded.lost < degraded.unreadable {
-        blocked = blocked.doing("start the nodes that are down, and bring back missing disks: reads wait for them");
+        blocked = blocked.doing("if nodes are down or disks are missing, bring them back: reads wait for them");
     }
     found.push(blocked);
 }

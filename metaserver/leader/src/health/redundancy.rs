@@ -3,6 +3,7 @@
 //! A running gateway knows best. Without one, the answer combines the census with the recorded findings.
 
 use super::view::View;
+use levee_meta_state::Disk;
 use levee_probe::mutant;
 use levee_proto::api::{Flaws, ServeState, VolumeRedundancy, VolumeReport};
 use levee_proto::{NodeId, VolumeId};
@@ -64,6 +65,12 @@ impl<'a> View<'a> {
             unconfirmed: self.is_unconfirmed(id),
             ancestor_incomplete: false,
         }
+    }
+
+    /// The volumes with lost blocks that a disk's retired replicas may have.
+    pub fn lost_without(&self, disk: &Disk) -> impl Iterator<Item = VolumeId> {
+        let volumes: BTreeSet<VolumeId> = disk.retired.values().map(|retired| retired.volume).collect();
+        volumes.into_iter().filter(|id| self.redundancy(*id).lost)
     }
 
     /// The volumes that are not complete, or are crowded. Hidden ones are included: clones read them.

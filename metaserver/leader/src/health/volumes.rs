@@ -116,8 +116,8 @@ fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
         false => format!("the data at {} (bytes) is unreadable in all copies", ranges.join(", ")),
     };
     let mut found = of(name, ConditionWord::Lost, Severity::Error, format!("volume {name}: {data}; reads of it fail"));
-    for (disk, record) in flaws.behind.iter().filter_map(|id| Some((id, view.state.disk(*id)?))) {
-        if !view.observed.census.disks.reachable.contains(disk) {
+    for (disk, record) in view.state.disks().filter(|(disk, _)| !view.observed.census.disks.reachable.contains(disk)) {
+        if flaws.behind.contains(&disk) || record.retired.values().any(|retired| retired.volume == id) {
             found = found.doing(format!("disk {disk} of {} may still have it: bring it back", view.name(record.node)));
         }
     }
@@ -132,6 +132,11 @@ fn lost(view: &View<'_>, id: VolumeId, volume: &Volume) -> Condition {
     }
     if volume.history().deleted {
         return found.doing("restore those ranges in its clones from a backup, and then flatten them");
+    }
+    if volume.is_image() {
+        return found
+            .doing("an image cannot be changed: import it again under a new name, and delete this one")
+            .doing("its clones keep the loss until those ranges are restored in them, and they are flattened");
     }
     let found = found.doing("restore those ranges from a backup, or bring back a disk that still has the data");
     match flaws.lost_version.and_then(|version| volume.history().snapshots.range(version..).next()) {

@@ -3,8 +3,8 @@
 use super::reports::Observed;
 use crate::Moment;
 use levee_meta_state::{State, Volume};
-use levee_proto::NodeId;
 use levee_proto::api::{DiskState, NodeState};
+use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeSet;
 
 /// A node's links in one direction.
@@ -46,6 +46,18 @@ impl Observed {
         // This spares most nodes the look at all links of their peers.
         Links::if_mostly_cut(links.clone().map(|(_, is_cut)| is_cut))?;
         Links::if_mostly_cut(links.filter(|(to, _)| self.cut_inbound(*to, now).is_none()).map(|(_, is_cut)| is_cut))
+    }
+
+    /// Those of the nodes that reach the most of a volume's copies, and so are best for its gateway.
+    pub fn best_linked(&self, nodes: &BTreeSet<NodeId>, state: &State, id: VolumeId, now: Moment) -> BTreeSet<NodeId> {
+        if self.cuts.is_empty() {
+            return nodes.clone();
+        }
+        let mut holders = state.holders(id);
+        holders.retain(|node| self.node_state(*node, now) == NodeState::Up);
+        let cuts = |from: &NodeId| holders.iter().filter(|to| self.is_cut(*from, **to, now)).count();
+        let fewest = nodes.iter().map(cuts).min();
+        nodes.iter().filter(|node| Some(cuts(node)) == fewest).copied().collect()
     }
 
     /// Leaves out the nodes that the volume's gateway, or most other nodes, cannot reach, unless writes need them.

@@ -25,6 +25,9 @@ pub struct Sweep {
     waiting: BTreeMap<VolumeId, Moment>,
     /// The same from the previous sweep. Entries that this one does not carry over are dropped at its end.
     waiting_before: BTreeMap<VolumeId, Moment>,
+    /// For volumes whose last pass has failed: the census's count of disk changes at that time.
+    failed: BTreeMap<VolumeId, u64>,
+    failed_before: BTreeMap<VolumeId, u64>,
     /// Why a placement is impossible, if it is.
     refusals: BTreeMap<Placement, Option<String>>,
     /// What the data in the packs would take as copies.
@@ -50,17 +53,25 @@ impl Sweep {
             if self.is_due(view, id, volume, &cold) && fits && slots > 0 {
                 slots -= 1;
                 self.waiting.remove(&id);
+                self.failed.remove(&id);
                 commands.push(PackUnused { volume: id }.into());
             }
         }
         let ended = std::mem::take(self);
-        self.waiting_before = ended.waiting;
+        (self.waiting_before, self.failed_before) = (ended.waiting, ended.failed);
         Some(ended.survey)
     }
 
     fn is_due(&mut self, view: &View<'_>, id: VolumeId, volume: &Volume, cold: &ColdInfo) -> bool {
+        let changes = view.observed.census.changes;
+        let failed_at = cold.problem.as_ref().map(|_| self.failed_before.get(&id).copied().unwrap_or(changes));
+        self.failed.extend(failed_at.map(|at| (id, at)));
         if !view.state.awaits_pack_pass(volume) {
             return false;
+        }
+        // The cause may have ended with a disk's return, and only a pass ends the warning.
+        if failed_at.is_some_and(|at| at != changes) && view.redundancy(id).is_complete() {
+            return true;
         }
         let since = self.waiting_before.get(&id).copied().unwrap_or(view.now);
         self.waiting.insert(id, since);

@@ -1,7 +1,8 @@
 //! Opens volumes without a user for their [needs](Need), and closes them again.
 //!
 //! A volume stays open while it holds a slot. Repair slots go to the volumes that can lose the fewest further copies,
-//! and are taken from less urgent ones. Work that stalls gives up its slots, and is retried after other work.
+//! and are taken from less urgent ones. Work that stalls gives up its slots, and is retried after other work,
+//! on another node.
 
 use super::needs::Need;
 use super::salvages;
@@ -10,8 +11,8 @@ use crate::health::View;
 use crate::limits::{CONFIRM_WAIT, MAX_DOUBLINGS, REPAIR_REST, REPAIR_SETTLED, REPAIR_STALL, STALL_MEMORY};
 use levee_meta_state::{AttachRepair, Command, DetachRepair, VolumeAttachment};
 use levee_probe::mutant;
-use levee_proto::VolumeId;
 use levee_proto::api::{ServeState, VolumeReport};
+use levee_proto::{NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -33,6 +34,7 @@ struct Open {
 /// The end of a volume's last attachment.
 struct Closed {
     at: Moment,
+    node: NodeId,
     /// How many attachments in a row have stalled.
     stalls: u32,
     /// The census's count of changes. A disk that comes or goes may end the cause of a stall.
@@ -64,7 +66,7 @@ impl Scheduler {
         for (id, attachment) in &running {
             commands.extend(self.watch(view, *id, attachment, wanted.contains(id)).map(Command::from));
         }
-        begin(view, &wanted.into_iter().filter(|id| !running.contains_key(id)).collect(), commands);
+        self.begin(view, &wanted.into_iter().filter(|id| !running.contains_key(id)).collect(), commands);
     }
 
     pub fn free_slots(&self, need: Need) -> usize {
@@ -126,24 +128,29 @@ impl Scheduler {
             () if now >= open.progressed + REPAIR_STALL => before + 1,
             () => return None,
         };
-        self.closed.insert(id, Closed { at: now, stalls, disk_changes: view.observed.census.changes });
+        self.closed
+            .insert(id, Closed { at: now, node: attachment.node, stalls, disk_changes: view.observed.census.changes });
         Some(DetachRepair { volume: id, attachment: attachment.id })
     }
-}
 
-fn begin(view: &View<'_>, volumes: &BTreeSet<VolumeId>, commands: &mut Vec<Command>) {
-    let all = view.observed.best(view.state, view.now);
-    let mut nodes = all.clone();
-    for volume in volumes {
-        // A gateway can read all of a volume, so in a secured cluster it is a node that stores some of it anyway.
-        let holders = if view.state.is_secured() { view.state.holders(*volume) } else { BTreeSet::new() };
-        let choices = [&nodes & &holders, &all & &holders, nodes.clone()];
-        let Some(node) = choices.iter().find_map(|nodes| view.state.repairer(nodes)) else { return };
-        // The next one goes elsewhere if it can.
-        nodes.remove(&node);
-        if nodes.is_empty() {
-            nodes.clone_from(&all);
+    fn begin(&self, view: &View<'_>, volumes: &BTreeSet<VolumeId>, commands: &mut Vec<Command>) {
+        let all = view.observed.best(view.state, view.now);
+        // The nodes that have not been given a volume in this tick.
+        let mut unused = all.clone();
+        for volume in volumes {
+            let mut nodes = view.observed.best_linked(&all, view.state, *volume, view.now);
+            if let Some(closed) = self.closed.get(volume).filter(|closed| closed.stalls > 0 && nodes.len() > 1) {
+                nodes.remove(&closed.node);
+            }
+            // A gateway can read all of a volume, so in a secured cluster it is a node that stores some of it anyway.
+            let holders = if view.state.is_secured() { &view.state.holders(*volume) & &nodes } else { BTreeSet::new() };
+            let choices = [&holders & &unused, holders, &nodes & &unused, nodes];
+            let Some(node) = choices.iter().find_map(|nodes| view.state.repairer(nodes)) else { return };
+            unused.remove(&node);
+            if unused.is_empty() {
+                unused.clone_from(&all);
+            }
+            commands.push(AttachRepair { volume: *volume, node }.into());
         }
-        commands.push(AttachRepair { volume: *volume, node }.into());
     }
 }

@@ -81,18 +81,27 @@ pub fn disk(disk: &DiskInfo, node: &str) -> String {
     let DiskInfo { id, path, replicas, .. } = disk;
     let held = match replicas {
         0 => "it is empty".into(),
-        count => format!("its {} re-replicated", counted(*count, "copy is", "copies are")),
+        count => fate(*count, disk.state == DiskState::Dead),
     };
     format!("This removes disk {id} ({path} on {node}) from the cluster; {held}")
 }
 
 pub fn node(node: &NodeInfo, disks: &[DiskInfo]) -> String {
-    let copies: u64 = disks.iter().filter(|disk| disk.node == node.id).map(|disk| disk.replicas).sum();
-    let held = match copies {
+    let own = || disks.iter().filter(|disk| disk.node == node.id);
+    let held = match own().map(|disk| disk.replicas).sum() {
         0 => "its disks are empty".into(),
-        count => format!("its {} re-replicated", counted(count, "copy is", "copies are")),
+        count => fate(count, own().any(|disk| disk.state == DiskState::Dead && disk.replicas > 0)),
     };
     format!("This removes node {} from the cluster; {held}", node.name)
+}
+
+/// Dead disks also count the retired copies, which a removal does not replace.
+fn fate(copies: u64, is_dead: bool) -> String {
+    let copies = counted(copies, "copy is", "copies are");
+    match is_dead {
+        true => format!("its {copies} given up, and data that no other disk can read is then lost for good"),
+        false => format!("its {copies} re-replicated"),
+    }
 }
 
 /// Refuses to take disks away if there are then fewer nodes than a volume has copies, or its packs have fragments.

@@ -106,6 +106,7 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
 fn guest(volume: &VolumeInfo) -> &'static str {
     let report = redundancy::user(volume).and_then(|attachment| attachment.report.as_ref());
     match report.map(|report| &report.front_end) {
+        Some(front_end) if front_end.connected && report.is_some_and(|report| report.outdated) => "unknown",
         Some(front_end) if front_end.connected && volume.is_served_by_target() => "iSCSI",
         Some(front_end) if front_end.started => "running",
         Some(front_end) if front_end.connected => "connected",
@@ -251,6 +252,7 @@ fn front_end_lines(report: &VolumeReport) -> Vec<String> {
     let used = match (report.socket.is_some(), front_end.connected) {
         (false, _) => None,
         (true, false) => Some("not connected".to_string()),
+        (true, true) if report.outdated => Some("unknown; one was connected when its node went down".to_string()),
         (true, true) => {
             let process = front_end.process.map_or_else(|| "a process".into(), |pid| format!("process {pid}"));
             let state =

@@ -137,6 +137,21 @@ fn a_failed_pass_is_reported_once_and_retried_later() {
 }
 
 #[test]
+fn a_failed_pass_is_retried_as_soon_as_an_absent_node_is_back() {
+    let (mut scene, sweep) = (Scene::cold(), &mut Sweep::default());
+    scene.repair();
+    let beat = scene.beats.remove(&3).unwrap();
+    scene.pass(DOWN * 2);
+    scene.apply(PackVolume { name: "v".into() }.into());
+    let number = scene.state.volume(V).unwrap().history().number;
+    scene.step(PackStep::FailPass { number, problem: "unreadable".into() });
+    assert!(!scene.sweep(sweep, DOWN, 1) && !scene.sweep(sweep, DOWN, 1));
+    scene.beats.insert(3, beat);
+    assert!(scene.sweep(sweep, DOWN, 1));
+    assert!(!scene.sweep(sweep, DOWN, 1), "only once");
+}
+
+#[test]
 fn passes_take_their_own_slots_and_snapshots_do_not_wait_for_them() {
     let (mut scene, repairs) = (Scene::cold(), &mut Scheduler::default());
     let others: Vec<_> = (0..MAX_PACK_PASSES + 2).map(|n| scene.add_volume_to_pack(&format!("p{n}"))).collect();

@@ -143,6 +143,20 @@ fn the_fewest_copies_go_first_and_stalled_repairs_last() {
 }
 
 #[test]
+fn a_repair_runs_on_a_node_that_reaches_the_copies_and_on_another_one_after_a_stall() {
+    let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
+    let id = scene.add_incomplete(&[3]);
+    let node = |scene: &Scene| scene.state.volume(id).unwrap().attachment.as_ref().unwrap().node.0;
+    // Node 2 would be the first choice, since node 1 serves a volume.
+    scene.beats.get_mut(&2).unwrap().links.iter_mut().for_each(|link| link.up = link.node != NodeId(3));
+    assert_eq!((scene.schedule(scheduler, LINK_PATIENCE + DOWN), node(&scene)), (vec![id], 3));
+    for time in [TICK, REPAIR_STALL] {
+        scene.schedule(scheduler, time);
+    }
+    assert_eq!((scene.schedule(scheduler, REPAIR_REST), node(&scene)), (vec![id], 1));
+}
+
+#[test]
 fn a_repair_without_a_free_node_takes_no_slot_and_is_not_said_to_run() {
     let (mut scene, scheduler) = (Scene::recording(), &mut Scheduler::default());
     scene.close(scene.findings(V, Flaws::default()));
