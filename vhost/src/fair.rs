@@ -11,7 +11,8 @@
 //!
 //! A piece also waits here for the volume's I/O limits ([`crate::throttle`]), so it has no buffer yet, and the disk
 //! does not count it as stalled. Its lane is then *held* until the next tick, and costs other volumes nothing. Weights
-//! work through what is in flight, to which a volume's part of busy disks and links is roughly proportional.
+//! work through what is in flight, to which a volume's part of busy disks and links is roughly proportional: see
+//! [`crate::weight`].
 //!
 //! Taking requests from a ring costs the executor time without any piece: see [`crate::intake`].
 
@@ -30,6 +31,7 @@ use crate::limits::{
     TURN_BYTES, WEIGHTED_DEPTH,
 };
 use crate::throttle::{IoLimits, IoUsage, Throttle};
+use crate::weight::Weight;
 
 /// Kinds of requests that must not wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,13 +141,16 @@ impl Core {
         }
         let mut shares = self.shares.borrow_mut();
         shares.retain(|share| share.strong_count() > 0);
-        let mut users = Users::default();
+        // With the greatest weight: the most bytes that such a volume has begun.
+        let (mut count, mut heaviest) = (0, (0, 0));
         for share in shares.iter().filter_map(Weak::upgrade).filter(|share| share.is_used(now)) {
-            users.count += 1;
+            count += 1;
             if share.competed_at.get().is_some_and(|at| now.saturating_sub(at) < COMPETES_FOR) {
-                users.weight = users.weight.max(share.weight.get());
+                heaviest = heaviest.max((share.weight.value.get(), share.weight.begun.get()));
             }
         }
+        shares.iter().filter_map(Weak::upgrade).for_each(|share| share.weight.compare(heaviest.0, heaviest.1));
+        let users = Users { count, weight: heaviest.0 };
         self.users.set(Some((now, users)));
         users
     }
@@ -226,7 +231,7 @@ pub(crate) struct Share {
     held_since: Cell<Option<Duration>>,
     /// Queues that are being stopped.
     stopping: Cell<usize>,
-    weight: Cell<u64>,
+    weight: Weight,
     competed_at: Cell<Option<Duration>>,
     used_at: Cell<Option<Duration>>,
     line: Rc<Line>,
@@ -245,7 +250,7 @@ impl Share {
             throttle: RefCell::default(),
             held_since: Cell::default(),
             stopping: Cell::default(),
-            weight: Cell::new(DEFAULT_IO_WEIGHT.into()),
+            weight: Weight::default(),
             competed_at: Cell::default(),
             used_at: Cell::default(),
             line: Rc::default(),
@@ -256,7 +261,7 @@ impl Share {
 
     /// Requests that wait follow the new limits from the next tick on.
     pub fn set_limits(&self, limits: &IoLimits) {
-        self.weight.set(limits.weight.unwrap_or(DEFAULT_IO_WEIGHT).into());
+        self.weight.value.set(limits.weight.unwrap_or(DEFAULT_IO_WEIGHT).into());
         self.throttle.borrow_mut().set(limits, clock::now());
     }
 
@@ -448,6 +453,7 @@ impl Share {
         let lane = &self.lanes[cost.lane as usize];
         lane.bytes.set(lane.bytes.get() + cost.room());
         lane.pieces.set(lane.pieces.get() + 1);
+        self.weight.begun.set(self.weight.begun.get() + cost.room());
         if lane.pieces.get() >= COMPETING_DEPTH {
             self.competed_at.set(self.used_at.get());
         }
@@ -460,14 +466,14 @@ impl Share {
         if lane.bytes.get() == 0 {
             return true;
         }
-        let (users, weight) = (self.core.users(clock::recently()), self.weight.get());
+        let users = self.core.users(clock::recently());
         let mut most = self.budget.volume;
         if users.count > 1 {
             most = most.min(CONTESTED_WINDOW / users.count);
         }
-        if weight < users.weight {
-            most = most * weight / users.weight;
-            if lane.pieces.get() >= WEIGHTED_DEPTH * weight / users.weight {
+        if self.weight.value.get() < users.weight {
+            most = self.weight.part_of(most, users.weight);
+            if lane.pieces.get() >= self.weight.part_of(WEIGHTED_DEPTH, users.weight) {
                 return false;
             }
         }

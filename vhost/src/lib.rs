@@ -60,6 +60,7 @@ mod shared;
 mod socket;
 mod throttle;
 mod vring;
+mod weight;
 
 pub use device::{Answered, Arrival, BlockDevice, CompletionQueue, IoError, ReadData};
 pub use front_end::{Connected, FrontEnd};
