@@ -1,6 +1,6 @@
 //! Speed of a link between two executors: blocks out, a small acknowledgement back.
 //!
-//! `cargo run --release -p levee-rdma --example link_bench -- [SECONDS [ADDRESS]]`
+//! `cargo run --release -p levee-rdma --example link_bench -- [SECONDS [ADDRESS [KIB DEPTH]]]`
 //!
 //! It is over RDMA if a device has the address.
 
@@ -8,7 +8,9 @@ use glommio::timer::sleep;
 use levee_buffer::{Buffer, Bytes};
 use levee_proto::wire::{BlockKind, Crcs, Reply, Request, Target};
 use levee_proto::{BLOCK_SIZE, Caller, ChunkId, ConfigNo, DiskId, Epoch, NodeId, ReplicaId, Seq, Version, VolumeId};
-use levee_rdma::{Callers, Client, ClientConfig, ClientLimits, Identity, Responder, Server, ServerLimits, Service};
+use levee_rdma::{
+    Callers, Client, ClientConfig, ClientLimits, Identity, RdmaOptions, Responder, Server, ServerLimits, Service,
+};
 use levee_reactor::run;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use std::cell::{Cell, RefCell};
@@ -26,10 +28,17 @@ impl Service for Acknowledge {
 }
 
 fn main() {
+    // The storage daemon's default.
+    RdmaOptions { memory: 32 << 20, traffic_class: None }.install();
     let mut args = std::env::args().skip(1);
     let seconds = args.next().map_or(3, |seconds| seconds.parse().expect("a number of seconds"));
     let address = start_server(format!("{}:0", args.next().as_deref().unwrap_or("127.0.0.1")));
-    for (blocks, depth) in [(1, 1), (1, 32), (32, 1), (32, 8)] {
+    let load: Vec<usize> = args.map(|number| number.parse().expect("a number")).collect();
+    let loads = match load[..] {
+        [kib, depth] => vec![(kib * 1024 / BLOCK_SIZE, depth as u64)],
+        _ => vec![(1, 1), (1, 32), (32, 1), (32, 8)],
+    };
+    for (blocks, depth) in loads {
         let address = address.clone();
         run(move || async move { measure(address, blocks, depth, Duration::from_secs(seconds)).await });
     }
@@ -147,7 +156,7 @@ fn report(depth: u64, elapsed: Duration, latencies: &mut [u32], cpu: Duration) {
     let n = latencies.len();
     let at = |quantile: f64| f64::from(latencies[((n - 1) as f64 * quantile) as usize]) / 1e3;
     println!(
-        "depth {depth:3}: {:8.0}/s  p50 {:7.1} us  p99 {:7.1} us  cpu {:5.2} us per request",
+        "depth {depth:3}: {:8.0}/s  p50 {:7.1} us  p99 {:7.1} us  cpu {:5.2} us each, {n} requests",
         n as f64 / elapsed.as_secs_f64(),
         at(0.5),
         at(0.99),

@@ -31,9 +31,11 @@ pub(super) struct Connection {
     pub arrived: RefCell<VecDeque<Arrived>>,
     /// The peer's first message, which only tests the path, has arrived.
     pub is_probed: Cell<bool>,
-    /// Messages with data, and empty ones, that have not completed.
+    /// Sends that no completion has retired: those that hold a buffer, and the empty and inline ones.
     pub sends: Cell<usize>,
-    pub returns: Cell<usize>,
+    pub unbuffered: Cell<usize>,
+    /// The unbuffered sends since the last signaled one.
+    pub unsignaled: Cell<usize>,
     /// It is among those that wait for a send to complete.
     pub is_waiting: Cell<bool>,
     pub readable: Signal,
@@ -44,9 +46,22 @@ pub(super) struct Connection {
 
 impl Connection {
     pub fn new(pair: Pair, window: u16) -> Connection {
-        let (arrived, is_probed, sends, returns, is_waiting, readable, writable, end) = Default::default();
+        let (arrived, is_probed, sends, unbuffered, unsignaled, is_waiting, readable, writable, end) =
+            Default::default();
         let credits = RefCell::new(Credits::new(window));
-        Connection { pair, credits, arrived, is_probed, sends, returns, is_waiting, readable, writable, end }
+        Connection {
+            pair,
+            credits,
+            arrived,
+            is_probed,
+            sends,
+            unbuffered,
+            unsignaled,
+            is_waiting,
+            readable,
+            writable,
+            end,
+        }
     }
 
     pub fn wake(&self) {

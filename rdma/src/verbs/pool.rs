@@ -16,7 +16,7 @@ use super::connection::{Arrived, Connection};
 use super::device::Device;
 use super::memory::Slot;
 use super::message::Message;
-use super::queues::{Completion, Queues, Work};
+use super::queues::{BATCH, Completion, Queues, Retired, Work};
 use crate::options::RdmaOptions;
 use glommio::Task;
 use levee_buffer::Bytes;
@@ -35,9 +35,11 @@ const SHARED: Setup = Setup { slots: 16, slot_size: 132 << 10 };
 const UNSHARED: Setup = Setup { slots: 8, slot_size: 32 << 10 };
 /// Bytes that are copied into one message, at most.
 const SEND_SIZE: usize = 32 << 10;
-/// Messages with data, and empty ones, that a connection may have in flight.
+/// Sends that a connection may have in flight: those that hold a buffer, and the empty and inline ones.
 const MAX_SENDS: usize = 8;
-const MAX_RETURNS: usize = 2;
+const MAX_UNBUFFERED: usize = 8;
+/// One of so many unbuffered sends is signaled, so a connection at its limit always gets a completion.
+const SIGNAL_INTERVAL: usize = MAX_UNBUFFERED / 2;
 const MAX_CONNECTIONS: usize = 2048;
 /// Time for the work of an ended connection to complete. Destroying it earlier could lose buffers of the shared queue.
 const DRAIN: Duration = Duration::from_millis(250);
@@ -61,7 +63,7 @@ pub(super) struct Pool {
     draining: RefCell<VecDeque<(Instant, Rc<Connection>)>>,
     /// Those that wait for a send to complete.
     waiting: RefCell<Vec<Rc<Connection>>>,
-    /// Receive buffers of no connection; none with a shared queue.
+    /// Receive buffers of no connection. With a shared queue, they wait here for a batch.
     spare: RefCell<Vec<Slot>>,
     /// How many more buffers of the shared queue readers may hold.
     holdable: Cell<usize>,
@@ -107,17 +109,19 @@ impl Pool {
         let (memory, limits) = (RdmaOptions::current().memory as usize, device.limits);
         let is_shared = limits.shared_receives >= 2 * usize::from(SHARED.slots);
         let setup = if is_shared { SHARED } else { UNSHARED };
-        // Buffers take at most half of the completion queue; empty messages get the rest.
+        // Buffers take at most half of the completion queue; unbuffered sends get the rest.
         let send_count = (memory / 4 / SEND_SIZE).min(limits.completions / 4);
         let receives = (memory / 4 * 3 / setup.slot_size as usize).min(limits.completions / 4);
         let shared = receives.min(if is_shared { limits.shared_receives } else { 0 });
         let receives = if is_shared { shared } else { receives };
-        let max_connections = MAX_CONNECTIONS.min(limits.completions / 2 / MAX_RETURNS);
+        let max_connections = MAX_CONNECTIONS.min(limits.completions / 2 / MAX_UNBUFFERED);
         let mut spare = Slot::register(&device, receives, setup.slot_size as usize)?;
         let sends = Slot::register(&device, send_count, SEND_SIZE)?;
-        let completions = receives + send_count + max_connections * MAX_RETURNS;
+        let completions = receives + send_count + max_connections * MAX_UNBUFFERED;
         let queues = Queues::new(device, completions, VECTOR.with(|vector| *vector), shared)?;
-        spare.drain(..shared).try_for_each(|slot| queues.receive(None, slot))?;
+        while is_shared && !spare.is_empty() {
+            queues.receive(None, spare.drain(..spare.len().min(BATCH)))?;
+        }
         let (connections, draining, waiting, ended, lent, has_failed, tasks) = Default::default();
         Ok(Pool {
             setup,
@@ -155,7 +159,7 @@ impl Pool {
         if self.spare.borrow().len() < own {
             return Err(io::Error::other("rdma-memory is used up: the device has no shared receive queue"));
         }
-        let pair = self.queues.create_pair(events, id, MAX_SENDS + MAX_RETURNS, own)?;
+        let pair = self.queues.create_pair(events, id, MAX_SENDS + MAX_UNBUFFERED, own)?;
         let connection = Rc::new(Connection::new(pair, self.setup.slots));
         self.connections.borrow_mut().insert(connection.pair.number, connection.clone());
         let slots: Vec<Slot> = self.spare.borrow_mut().drain(..own).collect();
@@ -181,7 +185,7 @@ impl Pool {
     /// Handles all completions; whether a message has arrived.
     pub fn progress(&self) -> bool {
         let mut has_arrived = false;
-        while let Some(Completion { pair, work, result }) = self.check(self.queues.poll()).flatten() {
+        self.check(self.queues.poll(|Completion { pair, work, result }| {
             let connection = self.connections.borrow().get(&pair).cloned();
             has_arrived |= matches!(work, Work::Receive(_));
             match (connection, work, result) {
@@ -191,9 +195,10 @@ impl Pool {
                     self.finish(&connection, work);
                 }
                 (None, Work::Receive(slot), _) => self.repost(None, slot),
-                (None, Work::Send(_), _) => unreachable!("sends are forgotten together with their connection"),
+                // An unsignaled send of a connection that is gone.
+                (None, Work::Send(sends), _) => assert!(sends.messages.is_empty()),
             }
-        }
+        }));
         if self.lent.borrow().iter().any(|lent| Arc::strong_count(lent) == 1) {
             self.take_back();
         }
@@ -226,10 +231,10 @@ impl Pool {
     fn finish(&self, connection: &Connection, work: Work) {
         match work {
             Work::Receive(slot) => return self.repost(Some(connection), slot),
-            Work::Send(None) => connection.returns.set(connection.returns.get() - 1),
-            Work::Send(Some(message)) => {
-                connection.sends.set(connection.sends.get() - 1);
-                self.sends.borrow_mut().push(message.into_slot());
+            Work::Send(Retired { messages, unbuffered }) => {
+                connection.unbuffered.set(connection.unbuffered.get() - unbuffered);
+                connection.sends.set(connection.sends.get() - messages.len());
+                self.sends.borrow_mut().extend(messages.into_iter().map(Message::into_slot));
             }
         }
         for waiting in self.waiting.take() {
@@ -240,9 +245,15 @@ impl Pool {
 
     fn repost(&self, connection: Option<&Connection>, slot: Slot) {
         match connection.filter(|connection| !connection.has_ended()) {
-            _ if self.queues.has_shared_queue() => _ = self.check(self.queues.receive(None, slot)),
-            Some(connection) => connection.check(self.queues.receive(Some(&connection.pair), slot)),
-            None => self.spare.borrow_mut().push(slot),
+            Some(connection) if !self.queues.has_shared_queue() => {
+                connection.check(self.queues.receive(Some(&connection.pair), [slot].into_iter()));
+            }
+            _ => self.spare.borrow_mut().push(slot),
+        }
+        // At most an eighth of the shared queue's buffers wait.
+        if self.queues.has_shared_queue() && self.spare.borrow().len() >= BATCH.min(self.shared_count / 8) {
+            let posted = self.queues.receive(None, self.spare.borrow_mut().drain(..));
+            self.check(posted);
         }
     }
 
@@ -285,35 +296,54 @@ impl Pool {
         }
     }
 
-    /// A buffer to send from, if the connection may send. Otherwise it is woken when that may have changed.
-    pub fn send_slot(&self, connection: &Rc<Connection>) -> Option<Slot> {
-        self.progress();
-        if connection.has_ended() || !connection.credits.borrow().may_send_data() {
+    /// A buffer for the connection's next message, if it may send one. The message has to be [sent](Pool::send).
+    pub fn send_slot(&self, connection: &Connection) -> Option<Slot> {
+        let limit = if self.sends.borrow().len() > self.send_count / 2 { MAX_SENDS } else { 1 };
+        if connection.has_ended() || !connection.credits.borrow().may_send_data() || connection.sends.get() >= limit {
             return None;
         }
-        let limit = if self.sends.borrow().len() > self.send_count / 2 { MAX_SENDS } else { 1 };
-        let slot = if connection.sends.get() < limit { self.sends.borrow_mut().pop() } else { None };
-        if slot.is_none() {
-            self.wait_for_send(connection);
-        }
-        slot
-    }
-
-    pub fn send(&self, connection: &Connection, message: Message) {
+        let slot = self.sends.borrow_mut().pop()?;
         connection.credits.borrow_mut().send_data();
         connection.sends.set(connection.sends.get() + 1);
-        connection.check(self.queues.send(&connection.pair, Some(message)));
+        Some(slot)
+    }
+
+    /// Wakes the connection when it may be able to send again.
+    pub fn wake_when_writable(&self, connection: &Rc<Connection>) {
+        if connection.credits.borrow().may_send_data() {
+            self.wait_for_send(connection);
+        }
+    }
+
+    /// Sends the messages in one call.
+    pub fn send(&self, connection: &Connection, mut messages: Vec<Message>) {
+        let fits_inline = matches!(&messages[..], [message] if message.len() <= connection.pair.max_inline);
+        if fits_inline && connection.unbuffered.get() < MAX_UNBUFFERED {
+            self.send_unbuffered(connection, messages.first());
+            connection.sends.set(connection.sends.get() - 1);
+            self.sends.borrow_mut().extend(messages.pop().map(Message::into_slot));
+        } else {
+            let unbuffered = connection.unsignaled.take();
+            connection.check(self.queues.send(&connection.pair, Retired { messages, unbuffered }));
+        }
+    }
+
+    fn send_unbuffered(&self, connection: &Connection, message: Option<&Message>) {
+        connection.unbuffered.set(connection.unbuffered.get() + 1);
+        let count = connection.unsignaled.get() + 1;
+        connection.unsignaled.set(count % SIGNAL_INTERVAL);
+        let retires = (count == SIGNAL_INTERVAL).then_some(count);
+        connection.check(self.queues.send_inline(&connection.pair, message, retires));
     }
 
     /// Returns the credits that are due to the peer.
     pub fn return_credits(&self, connection: &Rc<Connection>) {
         while !connection.has_ended() && connection.credits.borrow().is_return_due() {
-            if connection.returns.get() == MAX_RETURNS {
+            if connection.unbuffered.get() == MAX_UNBUFFERED {
                 return self.wait_for_send(connection);
             }
             connection.credits.borrow_mut().send_return();
-            connection.returns.set(connection.returns.get() + 1);
-            connection.check(self.queues.send(&connection.pair, None));
+            self.send_unbuffered(connection, None);
         }
     }
 
@@ -321,7 +351,11 @@ impl Pool {
         if !connection.is_waiting.replace(true) {
             self.waiting.borrow_mut().push(connection.clone());
         }
-        self.notify_or_progress();
+        // Sends have often completed, without a notification.
+        self.progress();
+        if connection.is_waiting.get() {
+            self.notify_or_progress();
+        }
     }
 
     /// Asks for a notification, and handles what had completed before; whether a message has arrived.
@@ -365,18 +399,20 @@ impl Drop for Pool {
     }
 }
 
-/// Handles completions. It polls for the next message first, if that mostly comes soon.
+/// Handles completions. It requests a notification only when a poll finds no message, or, if the next one mostly comes
+/// soon, when none arrives within [`SPIN`].
 async fn poll(pool: Weak<Pool>, ring: Rc<Ring>, notifications: Rc<OwnedFd>) -> Option<()> {
     let (is_quick, working) = (Habit::default(), || pool.upgrade().filter(|pool| !pool.has_failed.get()));
     loop {
-        let (begun, mut has_arrived) = (Instant::now(), false);
-        while !has_arrived && is_quick.pays() && begun.elapsed() < SPIN {
+        let begun = Instant::now();
+        let has_arrived = loop {
             turn().await;
-            has_arrived = working()?.progress();
-        }
-        if !has_arrived && working()?.notify_or_progress() {
-            turn().await;
-        } else if !has_arrived {
+            let has_arrived = working()?.progress();
+            if has_arrived || !is_quick.pays() || begun.elapsed() >= SPIN {
+                break has_arrived;
+            }
+        };
+        if !has_arrived && !working()?.notify_or_progress() {
             let ready = ring.ready(&notifications, false).await;
             let pool = working()?;
             pool.check(ready.and_then(|()| pool.queues.acknowledge()));

@@ -1,4 +1,7 @@
 //! The queues of one core on one device. Work that is posted comes back when it has completed.
+//!
+//! Verbs are called for batches. Sends of a queue pair complete in order, so one signaled send retires the unsignaled
+//! ones before it.
 
 use super::cm::{Events, Id, never_blocks};
 use super::device::Device;
@@ -10,6 +13,7 @@ use slab::Slab;
 use std::cell::{Cell, RefCell};
 use std::ffi::CStr;
 use std::io;
+use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::ptr::{self, NonNull};
 use std::rc::Rc;
@@ -18,10 +22,33 @@ use std::sync::Arc;
 /// A sender that finds the shared receive queue empty retries after 0.16 ms. The default is 655 ms.
 const RNR_TIMER: u8 = 8;
 
+/// The most work requests or completions in one call.
+pub(super) const BATCH: usize = 16;
+/// Sizes of inline data to request, in this order: verbs cannot query the device's limit.
+const INLINE_SIZES: [u32; 2] = [220, 48];
+/// The id of sends that complete only if they fail.
+const UNSIGNALED: u64 = u64::MAX;
+
 pub(super) enum Work {
     Receive(Slot),
-    /// `None`: an empty message.
-    Send(Option<Message>),
+    Send(Retired),
+}
+
+/// The sends that one completion retires.
+#[derive(Default)]
+pub(super) struct Retired {
+    pub messages: Vec<Message>,
+    /// Empty and inline sends, which hold no buffer.
+    pub unbuffered: usize,
+}
+
+/// The completions that raise the next notification.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Armed {
+    #[default]
+    None,
+    Solicited,
+    All,
 }
 
 pub(super) struct Completion {
@@ -49,6 +76,7 @@ pub(super) struct Queues {
     serial: Cell<u64>,
     /// The serial of the latest completion from the shared queue.
     last_shared: Cell<u64>,
+    armed: Cell<Armed>,
     /// Readable after [`Queues::notify`].
     pub notifications: Rc<OwnedFd>,
     pub device: Arc<Device>,
@@ -57,6 +85,8 @@ pub(super) struct Queues {
 /// The queue pair of one connection. The id is released before its events.
 pub(super) struct Pair {
     pub number: u32,
+    /// The longest message that can be sent inline.
+    pub max_inline: usize,
     pub id: Id,
     pub events: Events,
 }
@@ -70,12 +100,19 @@ impl Drop for SharedQueue {
     }
 }
 
-struct CompletionQueue(NonNull<ibv_cq>);
+struct CompletionQueue {
+    raw: NonNull<ibv_cq>,
+    /// Notifications that were consumed. They need an acknowledgement only before the queue is destroyed.
+    events: Cell<u32>,
+}
 
 impl Drop for CompletionQueue {
     fn drop(&mut self) {
-        // SAFETY: its queue pairs were destroyed, and all events were acknowledged.
-        released("ibv_destroy_cq", unsafe { ibv_destroy_cq(self.0.as_ptr()) });
+        // SAFETY: its queue pairs were destroyed, and each event is acknowledged once.
+        unsafe {
+            ibv_ack_cq_events(self.raw.as_ptr(), self.events.get());
+            released("ibv_destroy_cq", ibv_destroy_cq(self.raw.as_ptr()));
+        }
     }
 }
 
@@ -97,13 +134,13 @@ impl Queues {
             let channel = CompletionChannel(created("ibv_create_comp_channel", ibv_create_comp_channel(context))?);
             let notifications = never_blocks(channel.0.as_ref().fd)?;
             let raw = ibv_create_cq(context, completions as i32, ptr::null_mut(), channel.0.as_ptr(), vector);
-            let completions = CompletionQueue(created("ibv_create_cq", raw)?);
+            let completions = CompletionQueue { raw: created("ibv_create_cq", raw)?, events: Cell::new(0) };
             let mut wanted: ibv_srq_init_attr = std::mem::zeroed();
             (wanted.attr.max_wr, wanted.attr.max_sge) = (shared_receives as u32, 1);
             let create = || created("ibv_create_srq", ibv_create_srq(device.domain(), &mut wanted)).map(SharedQueue);
             let shared = (shared_receives > 0).then(create).transpose()?;
-            let (posted, serial, last_shared) = Default::default();
-            Ok(Queues { shared, completions, channel, posted, serial, last_shared, notifications, device })
+            let (posted, serial, last_shared, armed) = Default::default();
+            Ok(Queues { shared, completions, channel, posted, serial, last_shared, armed, notifications, device })
         }
     }
 
@@ -113,7 +150,7 @@ impl Queues {
 
     /// Creates the queue pair of an id on this device, with room for so many work requests.
     pub fn create_pair(&self, events: Events, id: Id, sends: usize, receives: usize) -> io::Result<Pair> {
-        let queue = self.completions.0.as_ptr();
+        let queue = self.completions.raw.as_ptr();
         // SAFETY: zeros stand for "none"; all that is pointed to outlives the queue pair.
         unsafe {
             let mut wanted: ibv_qp_init_attr = std::mem::zeroed();
@@ -123,8 +160,15 @@ impl Queues {
                 Some(shared) => wanted.srq = shared.0.as_ptr(),
                 None => (wanted.cap.max_recv_wr, wanted.cap.max_recv_sge) = (receives as u32, 1),
             }
-            check("rdma_create_qp", rdma_create_qp(id.as_ptr(), self.device.domain(), &mut wanted))?;
-            Ok(Pair { number: (*(*id.as_ptr()).qp).qp_num, id, events })
+            let mut create = |max_inline| {
+                wanted.cap.max_inline_data = max_inline;
+                let created = rdma_create_qp(id.as_ptr(), self.device.domain(), &mut wanted);
+                check("rdma_create_qp", created).map(|()| max_inline as usize)
+            };
+            let is_refused = |e: &io::Error| e.kind() == io::ErrorKind::InvalidInput;
+            let attempt = INLINE_SIZES.into_iter().map(&mut create).find(|it| !it.as_ref().is_err_and(is_refused));
+            let max_inline = attempt.unwrap_or_else(|| create(0))?;
+            Ok(Pair { number: (*(*id.as_ptr()).qp).qp_num, max_inline, id, events })
         }
     }
 
@@ -139,37 +183,72 @@ impl Queues {
         keys.into_iter().map(|key| posted.remove(key).work).collect()
     }
 
-    /// Gives a slot to a queue pair, or with `None` to the shared queue, to receive one message into. If that fails,
-    /// the slot stays here until its queue is destroyed.
-    pub fn receive(&self, pair: Option<&Pair>, slot: Slot) -> io::Result<()> {
-        let mut piece = slot.piece(0, slot.len());
-        let wr_id = self.insert(pair, Work::Receive(slot));
-        let mut request = ibv_recv_wr { wr_id, next: ptr::null_mut(), sg_list: &mut piece, num_sge: 1 };
-        let mut bad = ptr::null_mut();
-        // SAFETY: the slot is out of reach until the device is done with it; the request is copied.
+    /// Gives up to [`BATCH`] slots to a queue pair, or with `None` to the shared queue, each to receive one message
+    /// into. If that fails, they stay here until their queue is destroyed.
+    pub fn receive(&self, pair: Option<&Pair>, slots: impl Iterator<Item = Slot>) -> io::Result<()> {
+        // SAFETY: both are plain numbers and pointers.
+        let (mut pieces, mut requests): ([ibv_sge; BATCH], [ibv_recv_wr; BATCH]) = unsafe { std::mem::zeroed() };
+        let mut count = 0;
+        for slot in slots {
+            pieces[count] = slot.piece(0, slot.len());
+            requests[count].wr_id = self.insert(pair, Work::Receive(slot));
+            count += 1;
+        }
+        let (mut first, mut bad) = (ptr::null_mut(), ptr::null_mut());
+        for (request, piece) in requests.iter_mut().zip(&mut pieces).take(count).rev() {
+            (request.next, request.sg_list, request.num_sge) = (first, piece, 1);
+            first = request;
+        }
+        // SAFETY: the slots are out of reach until the device is done with them; the requests are copied.
         unsafe {
             match (pair, &self.shared) {
-                (Some(pair), _) => check("ibv_post_recv", ibv_post_recv(pair.raw()?, &mut request, &mut bad)),
+                (Some(pair), _) => check("ibv_post_recv", ibv_post_recv(pair.raw()?, first, &mut bad)),
                 (None, Some(shared)) => {
-                    check("ibv_post_srq_recv", ibv_post_srq_recv(shared.0.as_ptr(), &mut request, &mut bad))
+                    check("ibv_post_srq_recv", ibv_post_srq_recv(shared.0.as_ptr(), first, &mut bad))
                 }
                 (None, None) => unreachable!("without a shared queue, slots go to their queue pairs"),
             }
         }
     }
 
-    /// Sends a message, or an empty one. If that fails, it stays here until the queue pair is destroyed.
-    pub fn send(&self, pair: &Pair, message: Option<Message>) -> io::Result<()> {
-        let (mut pieces, count) = message.as_ref().map_or((message::NONE, 0), Message::pieces);
-        let wr_id = self.insert(Some(pair), Work::Send(message));
-        // SAFETY: as for receiving.
-        unsafe {
-            let mut request: ibv_send_wr = std::mem::zeroed();
-            (request.wr_id, request.opcode) = (wr_id, ibv_wr_opcode::IBV_WR_SEND);
-            (request.sg_list, request.num_sge) = (pieces.as_mut_ptr(), count as i32);
-            request.send_flags = (ibv_send_flags::IBV_SEND_SIGNALED | ibv_send_flags::IBV_SEND_SOLICITED).0;
-            check("ibv_post_send", ibv_post_send(pair.raw()?, &mut request, &mut ptr::null_mut()))
+    /// Sends 1 to [`BATCH`] messages. Only the last one is signaled, and wakes the peer. If that fails, they stay here
+    /// until the queue pair is destroyed.
+    pub fn send(&self, pair: &Pair, sends: Retired) -> io::Result<()> {
+        let count = sends.messages.len();
+        assert!((1..=BATCH).contains(&count));
+        let mut pieces = [(message::NONE, 0); BATCH];
+        pieces.iter_mut().zip(&sends.messages).for_each(|(pieces, message)| *pieces = message.pieces());
+        let wr_id = self.insert(Some(pair), Work::Send(sends));
+        let mut requests = [const { MaybeUninit::<ibv_send_wr>::uninit() }; BATCH];
+        let mut next: *mut ibv_send_wr = ptr::null_mut();
+        for (request, (pieces, used)) in requests.iter_mut().zip(&mut pieces).take(count).rev() {
+            let request = request.write(ibv_send_wr { next, ..send_request(&mut pieces[..*used]) });
+            if next.is_null() {
+                request.wr_id = wr_id;
+                request.send_flags = (ibv_send_flags::IBV_SEND_SIGNALED | ibv_send_flags::IBV_SEND_SOLICITED).0;
+            }
+            next = request;
         }
+        // SAFETY: the messages are out of reach until the last one has completed; the requests are copied.
+        unsafe { check("ibv_post_send", ibv_post_send(pair.raw()?, next, &mut ptr::null_mut())) }
+    }
+
+    /// Sends an empty message, or one of up to [`Pair::max_inline`] bytes, whose buffer is free again at once. It is
+    /// signaled if it `retires` a number of such sends, which includes itself.
+    pub fn send_inline(&self, pair: &Pair, message: Option<&Message>, retires: Option<usize>) -> io::Result<()> {
+        assert!(message.map_or(0, Message::len) <= pair.max_inline);
+        let (mut pieces, count) = message.map_or((message::NONE, 0), Message::pieces);
+        let mut request = send_request(&mut pieces[..count]);
+        request.send_flags = ibv_send_flags::IBV_SEND_SOLICITED.0;
+        if count > 0 {
+            request.send_flags |= ibv_send_flags::IBV_SEND_INLINE.0;
+        }
+        if let Some(unbuffered) = retires {
+            request.wr_id = self.insert(Some(pair), Work::Send(Retired { messages: Vec::new(), unbuffered }));
+            request.send_flags |= ibv_send_flags::IBV_SEND_SIGNALED.0;
+        }
+        // SAFETY: the request and its data are copied.
+        unsafe { check("ibv_post_send", ibv_post_send(pair.raw()?, &mut request, &mut ptr::null_mut())) }
     }
 
     fn insert(&self, pair: Option<&Pair>, work: Work) -> u64 {
@@ -178,26 +257,43 @@ impl Queues {
         serial << 32 | key as u64
     }
 
-    /// The next completion, if there is one. After an error, the queues cannot be used.
-    pub fn poll(&self) -> io::Result<Option<Completion>> {
+    /// Passes all completions to `handle`. After an error, the queues cannot be used.
+    pub fn poll(&self, mut handle: impl FnMut(Completion)) -> io::Result<()> {
+        let mut batch = [const { MaybeUninit::<ibv_wc>::uninit() }; BATCH];
         loop {
-            // SAFETY: a completion is plain numbers.
-            let (found, done) = unsafe {
-                let mut done: ibv_wc = std::mem::zeroed();
-                (ibv_poll_cq(self.completions.0.as_ptr(), 1, &mut done), done)
-            };
-            if found <= 0 {
-                return if found == 0 { Ok(None) } else { Err(io::Error::other("ibv_poll_cq failed")) };
-            }
-            let (posted, key) = (&mut *self.posted.borrow_mut(), done.wr_id as u32 as usize);
-            if posted.get(key).is_some_and(|posted| posted.serial as u32 == (done.wr_id >> 32) as u32) {
-                let Posted { pair, work, serial } = posted.remove(key);
-                if pair.is_none() {
-                    self.last_shared.set(serial);
-                }
-                return Ok(Some(Completion { pair: pair.unwrap_or(done.qp_num), work, result: result_of(&done) }));
+            // SAFETY: the array has room for that many.
+            let found = unsafe { ibv_poll_cq(self.completions.raw.as_ptr(), BATCH as i32, batch.as_mut_ptr().cast()) };
+            let found = usize::try_from(found).map_err(|_| io::Error::other("ibv_poll_cq failed"))?;
+            batch[..found].iter().filter_map(|done| self.complete(done)).for_each(&mut handle);
+            if found < BATCH {
+                return Ok(());
             }
         }
+    }
+
+    /// `None` if its queue pair was destroyed.
+    fn complete(&self, done: &MaybeUninit<ibv_wc>) -> Option<Completion> {
+        let done = done.as_ptr();
+        // SAFETY: the device has set these fields, and the length of a successful receive.
+        let (wr_id, number, status) = unsafe { ((*done).wr_id, (*done).qp_num, (*done).status) };
+        if wr_id == UNSIGNALED {
+            // It has the cause of the failure. The signaled send after it is only flushed.
+            return Some(Completion {
+                pair: number,
+                work: Work::Send(Retired::default()),
+                result: result_of(status, 0),
+            });
+        }
+        let (posted, key) = (&mut *self.posted.borrow_mut(), wr_id as u32 as usize);
+        posted.get(key).filter(|posted| posted.serial as u32 == (wr_id >> 32) as u32)?;
+        let Posted { pair, work, serial } = posted.remove(key);
+        if pair.is_none() {
+            self.last_shared.set(serial);
+        }
+        let is_received = matches!(work, Work::Receive(_)) && status == ibv_wc_status::IBV_WC_SUCCESS;
+        // SAFETY: as above.
+        let len = if is_received { unsafe { (*done).byte_len } } else { 0 };
+        Some(Completion { pair: pair.unwrap_or(number), work, result: result_of(status, len) })
     }
 
     pub fn last_shared(&self) -> u64 {
@@ -211,28 +307,43 @@ impl Queues {
 
     /// Asks for a notification of the next message or error; with `sends`, also of the next send that completes.
     pub fn notify(&self, sends: bool) -> io::Result<()> {
+        let wanted = if sends { Armed::All } else { Armed::Solicited };
+        // An earlier request stands, or its notification is pending.
+        if self.armed.get() >= wanted {
+            return Ok(());
+        }
+        self.armed.set(wanted);
         // SAFETY: the queue exists.
-        check("ibv_req_notify_cq", unsafe { ibv_req_notify_cq(self.completions.0.as_ptr(), i32::from(!sends)) })
+        check("ibv_req_notify_cq", unsafe { ibv_req_notify_cq(self.completions.raw.as_ptr(), i32::from(!sends)) })
     }
 
-    /// Consumes the notifications.
+    /// Consumes one notification.
     pub fn acknowledge(&self) -> io::Result<()> {
         let (mut queue, mut context) = (ptr::null_mut(), ptr::null_mut());
-        loop {
-            // SAFETY: the channel exists.
-            let taken = unsafe { ibv_get_cq_event(self.channel.0.as_ptr(), &mut queue, &mut context) };
-            match check("ibv_get_cq_event", taken) {
-                // SAFETY: each event is acknowledged once.
-                Ok(()) => unsafe { ibv_ack_cq_events(queue, 1) },
-                Err(e) => return if e.kind() == io::ErrorKind::WouldBlock { Ok(()) } else { Err(e) },
-            }
+        self.armed.set(Armed::None);
+        // SAFETY: the channel exists.
+        let taken = unsafe { ibv_get_cq_event(self.channel.0.as_ptr(), &mut queue, &mut context) };
+        match check("ibv_get_cq_event", taken) {
+            Ok(()) => self.completions.events.set(self.completions.events.get().wrapping_add(1)),
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+            Err(e) => return Err(e),
         }
+        Ok(())
     }
 }
 
-fn result_of(done: &ibv_wc) -> io::Result<usize> {
-    match done.status {
-        ibv_wc_status::IBV_WC_SUCCESS => Ok(done.byte_len as usize),
+/// An unsignaled send.
+fn send_request(pieces: &mut [ibv_sge]) -> ibv_send_wr {
+    // SAFETY: it is plain numbers and pointers.
+    let mut request: ibv_send_wr = unsafe { std::mem::zeroed() };
+    (request.wr_id, request.opcode) = (UNSIGNALED, ibv_wr_opcode::IBV_WR_SEND);
+    (request.sg_list, request.num_sge) = (pieces.as_mut_ptr(), pieces.len() as i32);
+    request
+}
+
+fn result_of(status: ibv_wc_status::Type, len: u32) -> io::Result<usize> {
+    match status {
+        ibv_wc_status::IBV_WC_SUCCESS => Ok(len as usize),
         ibv_wc_status::IBV_WC_WR_FLUSH_ERR => Err(io::ErrorKind::ConnectionAborted.into()),
         // SAFETY: it returns a static string for every number.
         status => Err(io::Error::other(unsafe { CStr::from_ptr(ibv_wc_status_str(status)) }.to_string_lossy())),

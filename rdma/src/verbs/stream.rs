@@ -20,6 +20,8 @@ use std::rc::Rc;
 
 /// Messages of at least so many bytes are used where they arrived.
 const LENT_FROM: usize = 16 << 10;
+/// Only the last message of a call wakes the peer, so no more are added beyond this many bytes.
+const POSTED_TOGETHER: usize = 128 << 10;
 
 /// A connected stream, shared by the task that reads and the task that writes.
 pub(crate) struct Stream {
@@ -140,17 +142,32 @@ impl Stream {
 
     async fn send_all(&self, batch: &mut Batch) -> io::Result<()> {
         while !batch.is_sent() {
-            if let Some(slot) = self.pool.send_slot(&self.connection) {
-                let message = Message::next_of(batch, slot, self.pool.device(), self.max_message);
-                batch.advance(message.len());
-                self.pool.send(&self.connection, message);
+            let messages = self.next_messages(batch);
+            if !messages.is_empty() {
+                self.pool.send(&self.connection, messages);
             } else if self.connection.has_ended() {
                 return self.check().and(Err(io::ErrorKind::BrokenPipe.into()));
             } else {
+                self.pool.wake_when_writable(&self.connection);
                 self.connection.writable.wait().await;
             }
         }
         self.check()
+    }
+
+    /// Takes from the batch what can be posted in one call.
+    fn next_messages(&self, batch: &mut Batch) -> Vec<Message> {
+        let (mut messages, mut len) = (Vec::new(), 0);
+        while !batch.is_sent()
+            && len < POSTED_TOGETHER
+            && let Some(slot) = self.pool.send_slot(&self.connection)
+        {
+            let message = Message::next_of(batch, slot, self.pool.device(), self.max_message);
+            batch.advance(message.len());
+            len += message.len();
+            messages.push(message);
+        }
+        messages
     }
 
     /// Ends the connection both ways; whoever waits on it wakes up with an error or the end.

@@ -100,7 +100,7 @@ cluster() {
     tail -n 4 /tmp/faults.log
 }
 
-# perftest PROGRAM OPTIONS...: its one line of figures. With -e it waits in vain now and then.
+# perftest PROGRAM OPTIONS...: its one line of figures.
 perftest() {
     timeout 30 "$@" -d rxe0 -F >/dev/null 2>&1 &
     sleep 1
@@ -109,11 +109,55 @@ perftest() {
     wait
 }
 
+# counted THREADS BYTES COMMAND...: runs a command that prints its requests, and prints what each of them took.
+counted() {
+    threads=$1 bytes=$2
+    shift 2
+    count-verbs "$threads" "$@" >/tmp/counts.log || fail "cannot count: $*"
+    awk -v bytes="$bytes" '
+        $1 == "count" { n[$2] = $3 }
+        $1 == "\"ios\":" { requests = $2 + 0 }
+        $1 == "\"iops\":" { printf "%.0f IOPS\n", $2 }
+        /^RDMA/ { requests = $(NF - 1); print }
+        END {
+            verbs = n["post_send"] + n["post_recv"] + n["poll_cq"] + n["notify"] + n["events"]
+            printf "    per request: %.2f verbs calls (", verbs / requests
+            split("post_send post_recv poll_cq notify events", names)
+            for (i = 1; i <= 5; i++) printf "%s %.2f%s", names[i], n[names[i]] / requests, i < 5 ? ", " : "),\n"
+            printf "    %.2f system calls outside the provider, ", (n["system_calls"] - n["provider_calls"]) / requests
+            printf "%.2f messages, %.2f completions, ", n["messages"] / requests, n["completions"] / requests
+            printf "%.2f empty polls, %.2f copies\n", n["empty_polls"] / requests, n["copied_bytes"] / bytes / requests
+        }' /tmp/counts.log
+}
+
+count_links() {
+    for load in '4 1' '4 32' '128 8'; do
+        counted 'unnamed*' $((${load% *} * 1024)) env LD_PRELOAD=/count-verbs.so link_bench 5 $HOST $load
+    done
+}
+
+count_volume() {
+    LD_PRELOAD=/count-verbs.so LEVEE_MEMORY_DISKS=1 levee --dir $CLUSTER up --detach --network $HOST --base-port $PORT \
+        --disk-size 512M --timeout 5m >/tmp/up.log 2>&1 || fail 'the cluster does not start'
+    until_so 'all links use RDMA' links_use_rdma
+    levee --dir $CLUSTER volume create vol --size 16M >/dev/null
+    levee --dir $CLUSTER volume attach vol --node node-1 >/tmp/attach.log 2>&1 || fail 'the volume is not served'
+    set -- levee-bench --socket $CLUSTER/run/vol.sock --rw randwrite --qd 32 --json
+    "$@" --time 3 >/dev/null
+    printf 'A volume with three copies, writes of 4 KiB, depth 32, all daemons: '
+    counted 'core-*' 4096 "$@" --time 10
+    levee --dir $CLUSTER down >/dev/null 2>&1
+}
+
 bench() {
+    mount -t tracefs tracing /sys/kernel/tracing
     link_bench 3 $HOST
+    LEVEE_RDMA=off link_bench 3 $HOST
     perftest ib_send_lat -s 4096 -n 2000
-    perftest ib_send_lat -e -s 4096 -n 2000
-    perftest ib_write_bw -s 131072 -n 1000
+    perftest ib_send_bw -s 4096 -t 32 -n 10000
+    perftest ib_send_bw -s 131072 -t 8 -n 500
+    count_links
+    count_volume
 }
 
 # Disks grow with what is written.
