@@ -105,14 +105,18 @@ impl State {
             return;
         }
         let is_known = self.volume(id).is_some();
-        let recovery = &mut self.tables.recovery;
-        if recovery.found_volumes.len() >= MAX_UNKNOWN_VOLUMES && !recovery.found_volumes.contains_key(&id) {
+        let places = self.volume(id).into_iter().flat_map(Volume::places);
+        let members: BTreeSet<_> = places.map(|(_, place)| place.replica).collect();
+        // Leftovers only take space, so they leave room for volumes that can be adopted.
+        let (recovery, divisor) = (&mut self.tables.recovery, if is_known { 4 } else { 1 });
+        if recovery.found_volumes.len() >= MAX_UNKNOWN_VOLUMES / divisor && !recovery.found_volumes.contains_key(&id) {
             return;
         }
         let mut total: usize = recovery.found_volumes.values().map(|found| found.replicas.len()).sum();
         for held in reported {
             let is_new = recovery.is_of_lost_part(held.chunk);
-            let is_leftover = !is_new && recovery.unknown.contains(&held.replica);
+            // Those that become members are forgotten when all nodes have reported.
+            let is_leftover = !is_new && !members.contains(&held.replica);
             if !(if is_known { is_leftover } else { is_new })
                 || self.tables.disks[&held.disk].deletes_chunk(held.disk, held.chunk)
             {
@@ -124,7 +128,7 @@ impl State {
             }
             found.all_reported = false;
             found.is_complete &= !is_known;
-            if total < MAX_UNKNOWN_REPLICAS {
+            if total < MAX_UNKNOWN_REPLICAS / divisor {
                 found.replicas.insert(held.replica, *held);
                 total += 1;
             } else {

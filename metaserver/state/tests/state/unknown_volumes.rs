@@ -132,7 +132,6 @@ fn a_fragment_of_a_lost_move_can_be_freed_after_a_purge() {
     scene.back_up();
     let leftover = scene.begin_move(0, 0).unwrap();
     let mut state = scene.recovered();
-    scene.world.all_tell(&mut state);
     assert_eq!((unknown(&state), kind(state.apply(&FreeUnknown { id: V }))), ((0, 1), ProblemKind::NotFound));
     apply(&mut state, Detach { name: "v".into() }.into());
     apply(&mut state, DeleteVolume { name: "v".into() }.into());
