@@ -23,6 +23,6 @@ def pytest_runtest_call(item):
     result = yield
     for _, template, scenario in SCENARIOS:
         if item.name == f"test_advice_{scenario}":
-            pattern = re.sub(r"\{\w*\}", r"\\S+", template.replace("{option}", r"( --node \S+)?"))
+            pattern = re.sub(r"\{\w*\}", r"\\S+", template.replace("+", r"\+").replace("{option}", r"( --node \S+)?"))
             assert any(re.fullmatch(pattern, command) for command in item.stash[PASTED]), f"`{template}` was not pasted"
     return result

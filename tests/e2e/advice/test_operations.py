@@ -110,7 +110,10 @@ def test_advice_packs(start):
 
     admin.levee("node drain node-3 --force --wait")
     assert "is not fully packed" in admin.attempt("volume pack v --wait").stderr
+    # The cluster also retries by itself once the node is back.
+    condition = admin.sees("cannot be packed", "volume pack")
     admin.levee("node undrain node-3")
-    admin.follow("cannot be packed", "volume pack")
+    admin.paste(condition, "volume pack")
+    admin.sees_end_of("cannot be packed")
     assert admin.levee("volume show v")["cold"]["packs"] > 0
     admin.check_data("v")

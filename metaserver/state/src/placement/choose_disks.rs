@@ -4,7 +4,7 @@
 //! every further copy goes where the fewest of its siblings are, and only then where the smallest share of space is
 //! used. A node without a zone is one by itself. Disks whose bytes are above the warning level come after the others.
 
-use crate::machine::{Disk, FreeSpace, Node, State};
+use crate::machine::{Disk, FreeSpace, Node, SPREAD, State};
 use crate::placement::spread::crowd;
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT};
 use levee_proto::wire::mix;
@@ -102,7 +102,7 @@ pub(crate) struct Need {
 pub(crate) struct Taken {
     /// Nodes of members that stay.
     pub nodes: BTreeSet<NodeId>,
-    /// Those of them that are about to lose theirs: better than nothing.
+    /// Those of them that are about to lose theirs. They are taken if no free node is as good for the spread.
     pub last_resort: BTreeSet<NodeId>,
     /// Of members, those that leave included.
     pub disks: BTreeSet<DiskId>,
@@ -210,8 +210,7 @@ impl<'a> Room<'a> {
 
     /// A place for one more member of a chunk, on a live node; it is not taken yet.
     pub fn pick(&self, taken: &Taken) -> Option<(NodeId, DiskId)> {
-        let free = |node: &NodeId| !taken.nodes.contains(node);
-        let node = self.best(taken, free).or_else(|| self.best(taken, |n| taken.last_resort.contains(n)))?;
+        let node = self.best(taken)?;
         let disks = &self.nodes.get(&node)?.disks;
         let fitting = disks.iter().filter(|(id, _)| self.fits(**id, taken));
         let (&disk, _) = fitting.min_by_key(|(id, share)| (share.ratio(), **id))?;
@@ -251,15 +250,26 @@ impl<'a> Room<'a> {
     }
 
     /// The live node that is the best place among those that have a disk for it.
-    fn best(&self, taken: &Taken, fits: impl Fn(&NodeId) -> bool) -> Option<NodeId> {
+    fn best(&self, taken: &Taken) -> Option<NodeId> {
+        let is_vacated = |id: &NodeId| taken.last_resort.contains(id);
+        let fits = |id: &NodeId| !taken.nodes.contains(id) || is_vacated(id);
+        // Earlier levels count a drained member as a neighbour, and so crowd the chunk once that has left.
+        let looks_ahead = self.state.level() >= SPREAD;
         let has_disk = |at: &NodeRoom<'_>| at.disks.keys().any(|disk| self.fits(*disk, taken));
         let alive = |id: &NodeId| self.scope.alive.contains(id);
         let fitting = self.nodes.iter().filter(|(id, at)| alive(id) && fits(id) && has_disk(at));
         let group = self.state.group_of(taken.nodes.iter());
         let rank = |(id, at): &(&NodeId, &NodeRoom<'_>)| {
-            let others = taken.nodes.iter().filter(|other| other != id);
+            let others = taken.nodes.iter().filter(|other| other != id && !(looks_ahead && is_vacated(other)));
             let is_stranger = group.is_some() && at.node.group != group;
-            (is_stranger, self.state.crowd(**id, others), at.ratio, **id)
+            (
+                is_vacated(id) && !looks_ahead,
+                is_stranger,
+                self.state.crowd(**id, others),
+                is_vacated(id),
+                at.ratio,
+                **id,
+            )
         };
         fitting.min_by_key(rank).map(|(id, _)| *id)
     }

@@ -7,9 +7,9 @@
 //!
 //! A chunk has `copies` members, fewer if it began so (`placement`), or one more while a member is moved: first the
 //! newcomer joins, and when it is whole the other leaves. A newcomer goes to a live node without a member that stays.
-//! Where there is none, it may go to another disk of a node all of whose members are on dead or draining disks, so that
-//! a disk can be replaced in a cluster with no more nodes than copies. After `copies` was lowered, a chunk may have
-//! several members too many, and gets no newcomer until they have left.
+//! Where there is none, or none as good for the spread, it may go to another disk of a node all of whose members are on
+//! dead or draining disks, so that a disk can be replaced in a cluster with no more nodes than copies. After `copies`
+//! was lowered, a chunk may have several members too many, and gets no newcomer until they have left.
 //!
 //! A change in which all members leave and none comes frees the chunk: its gateway says that it holds no data, and
 //! writes nothing to it any more. A chunk that is gone is not mentioned in the answer; asking again is no error. Chunks

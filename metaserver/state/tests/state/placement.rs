@@ -83,6 +83,22 @@ fn copies_are_in_distinct_zones_and_where_there_are_too_few_in_distinct_racks() 
 }
 
 #[test]
+fn a_drained_copy_stays_in_its_zone_even_on_the_same_node() {
+    let mut state = build(&[host("a", "1"), host("b", "1"), host("a", "2"), host("b", "2")]);
+    let only = node_named("n5", 105, &[(1005, 10_000), (2005, 10_000)]);
+    register(&mut state, &RegisterNode { zone: Some("c".into()), ..only }).unwrap();
+    let chunks = filled(&mut state, "v", None, 1, 12);
+    let epoch = state.volume_named("v").unwrap().epoch;
+    for (chunk, position) in chunks.iter().zip((0..3).cycle()) {
+        let old = chunk.replicas[position];
+        set_disk(&mut state, old.disk.0, DiskState::Draining, levee_meta_state::Decider::Operator);
+        let new = change(&mut state, "v", epoch, &[(chunk, &[], 1)]).unwrap().chunks[0].replicas[3];
+        assert_eq!(state.node(new.node).unwrap().zone, state.node(old.node).unwrap().zone);
+        set_disk(&mut state, old.disk.0, DiskState::InService, levee_meta_state::Decider::Operator);
+    }
+}
+
+#[test]
 fn a_newcomer_goes_to_the_zone_that_lost_its_copy() {
     let mut state =
         build(&[host("a", "1"), host("b", "1"), host("c", "1"), host("a", "2"), host("b", "2"), host("c", "2")]);

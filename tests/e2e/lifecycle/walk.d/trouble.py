@@ -4,7 +4,7 @@ import time
 
 from alert import fires, holds
 from hosts import REPAIR_AFTER_S, Failed, wait_for
-from shared import DATA, DATA_HOST, GUEST_HOST, VM
+from shared import DATA, DATA_HOST, GUEST_HOST, IDLE, VM
 from truth import ANY, COPIED, COPYING, DEGRADED, Happened, Word, down, silent
 
 # Of packaging/monitoring/alerts.yml.
@@ -103,7 +103,7 @@ def stall(walk):
         guest="waits", guest_wait_s=60, events=[
             *[Happened("node", name, "down") for name in chosen], Happened("volume", VM, "stall|wait"),
             Happened("repair", "cluster", "held")],
-        may_events=[*COPIED, Happened("volume", DATA, ANY)])
+        may_events=[*COPIED, Happened("volume", DATA, ANY), Happened("volume", IDLE, "blocked")])
     if not fires(cluster, STALLED):
         raise Failed(f"the alert {STALLED} does not fire while the guest waits")
     for name in chosen:
