@@ -60,7 +60,7 @@ FROM ?= 0
 
 comma := ,
 .DEFAULT_GOAL := help
-.PHONY: help help-all build demo quick check test test-full lint e2e sim model mutants faults fuzz bench deb docs clean
+.PHONY: help help-all build demo quick check test test-full lint e2e sim model mutants faults fuzz bench deb dist docs clean
 
 LIST = sed -n 's/^\([a-z0-9-]*\):.*\#\# \(.*\)/\1|\2/p' $(1) | awk -F '|' '{ printf "  %-$(2)s %s\n", $$1, $$2 }'
 
@@ -120,10 +120,13 @@ faults: build deps ## Do N rounds of faults to a cluster under verified load; SE
 
 fuzz: fuzz-ports fuzz-api ## Send random and mutated messages to the daemons' ports and to the API
 
-bench: bench-$(or $(ONLY),suite) ## Compare with the raw disk and qemu-storage-daemon, or run the benchmark ONLY=NAME
+bench: $(addprefix bench-,$(or $(ONLY),suite $(if $(filter default,$(WORKLOADS)),host))) ## Compare with the raw disk and qemu-storage-daemon, or run the benchmark ONLY=NAME
 
 deb: build ## Make the Debian package out of them (target/deb)
 	@packaging/debian/build
+
+dist: build ## Make that package with a faster storage daemon: LTO and profile-guided optimization (target/dist)
+	@packaging/dist/build
 
 docs: build ## Render the documentation as a site that works offline (target/docs/site)
 	RUSTDOCFLAGS="--cap-lints allow" $(CARGO) doc --release --workspace --no-deps --quiet $(FEATURES)
