@@ -3,7 +3,7 @@
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
-	bench-packs bench-pebibyte bench-replication bench-hostile bench-iscsi
+	bench-packs bench-pebibyte bench-replication bench-hostile bench-iscsi bench-host bench-fio bench-xts
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -19,6 +19,13 @@ bench-suite: build deps ## Compare with the raw disk and qemu-storage-daemon: RO
 		$(if $(PEERS),--systems $(USUAL_SYSTEMS)$(comma)$(PEERS)) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/$(or $(RELEASE),latest).json
 
+bench-host: build ## Measure neighbours and kinds of volumes (6 GiB in /dev/shm); PARTS=builds compares with BASELINE
+	$(BIN)/levee-bench host $(if $(PARTS),--parts $(PARTS)) $(if $(findstring builds,$(PARTS)),$(BASELINE_OPTION)) \
+		--rounds $(or $(ROUNDS),5) --out $(TARGET)/bench/host.json
+
+bench-fio: build deps ## Run the jobs of perf/fio with fio on a volume's socket, TIME seconds each (builds fio once)
+	@perf/scripts/bench-fio --time $(TIME)
+
 bench-memory: build deps ## Compare one daemon on a disk in memory with qemu-storage-daemon's null device (4 GiB in /dev/shm)
 	$(BIN)/levee-bench suite --workloads memory --time $(TIME) --rounds $(or $(ROUNDS),3) \
 		--dir $(TARGET)/bench --out $(TARGET)/bench/memory/latest.json
@@ -28,6 +35,10 @@ bench-instructions: build deps ## Count instructions per request by layer, under
 
 bench-erasure: deps ## Compare the erasure code's rates and output with those of ISA-L
 	$(CARGO) run --release -p levee-erasure --example erasure_bench
+
+bench-xts: deps ## Compare the rate of the volumes' encryption with that of OpenSSL
+	$(CARGO) build --release -p levee-xts -p levee-workspace --example xts_bench
+	$(BIN)/examples/xts_bench
 
 bench-packs: build ## Compare packed volumes with plain ones (root); PARTS=space,reads selects parts, IMAGE=FILE adds a raw image
 	$(BIN)/levee-bench packs $(if $(PARTS),--parts $(PARTS)) $(if $(IMAGE),--image $(IMAGE)) \
@@ -47,8 +58,8 @@ bench-export: build deps ## Compare reads through every kind of export with thos
 bench-iscsi: build deps ## Compare the iSCSI target with tgt, and confirmed reads with plain ones (root, tgt)
 	@perf/scripts/bench-iscsi
 
-bench-rdma: build deps ## Compare links over RDMA with perftest, on a device that a guest's kernel plays
-	$(CARGO) build --release -p levee-rdma --example link_bench
+bench-rdma: build deps ## Compare links over RDMA with TCP and perftest, and count their verbs, on a device that a guest's kernel plays
+	$(CARGO) build --release -p levee-rdma -p levee-workspace --example link_bench
 	tests/e2e/rdma/guest-rdma --bench $(BIN)/examples/link_bench
 
 bench-guest: build deps ## Let a guest compare a volume with a plain virtio disk: ROUNDS rounds, TIME seconds per run

@@ -135,7 +135,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-compatibility-tests", &["levee-frontend", "levee-harness", "levee-proto"]),
     ("levee-tidy", &[]),
     ("levee-workspace", &[]),
-    ("levee-perf", &["levee-client", "levee-faults", "levee-frontend", "levee-harness", "levee-proto"]),
+    (
+        "levee-perf",
+        &["levee-client", "levee-faults", "levee-frontend", "levee-harness", "levee-options", "levee-proto"],
+    ),
     ("levee-model", &[]),
 ];
 

@@ -3,6 +3,7 @@
 //! - [`api`]: how many changes a second the meta server takes.
 //! - [`background`]: what a steady load notices of scrubbing, snapshots and compaction.
 //! - [`failover`]: how long changes wait when the leader of the meta servers is taken away.
+//! - [`host`]: volumes beside neighbours, and with snapshots, limits and encryption.
 //! - [`index`]: how much memory a daemon with a full disk takes, and how soon it serves after a crash.
 //! - [`instructions`]: instructions per request, by layer, and their budget.
 //! - [`moves`]: what a new node, an emptied node and a removed disk take, and what guests notice of it.
@@ -11,6 +12,7 @@
 //! - [`repair`]: how fast lost copies are re-replicated, and what that costs guests.
 //! - [`replication`]: what a second site costs, and campaigns of faults between two clusters.
 //! - [`scale`]: what hundreds of nodes and thousands of volumes cost the meta servers.
+//! - [`scratch`]: an existing cluster, with the jobs of `perf/fio/`.
 //! - [`security`]: what authenticated and encrypted links cost guests, and what tokens cost callers of the API.
 //! - [`snapshots`]: what snapshots and clones cost those who take them, and those who go on working.
 //! - [`soak`]: whether a nearly full cluster under load evicts copies, or stalls.
@@ -19,6 +21,7 @@
 pub mod api;
 pub mod background;
 pub mod failover;
+pub mod host;
 pub mod index;
 pub mod instructions;
 pub mod moves;
@@ -27,6 +30,7 @@ pub mod qos;
 pub mod repair;
 pub mod replication;
 pub mod scale;
+pub mod scratch;
 pub mod security;
 pub mod snapshots;
 pub mod soak;

@@ -9,6 +9,7 @@ use levee_harness::load::{self, LoadOptions};
 use levee_perf::benchmarks::api::{self, ApiOptions};
 use levee_perf::benchmarks::background::{self, UpkeepOptions};
 use levee_perf::benchmarks::failover::{self, FailoverOptions};
+use levee_perf::benchmarks::host::{self, HostOptions};
 use levee_perf::benchmarks::index::{self, IndexOptions};
 use levee_perf::benchmarks::instructions::{self, InstructionOptions};
 use levee_perf::benchmarks::moves::{self, MoveOptions};
@@ -18,6 +19,7 @@ use levee_perf::benchmarks::repair::{self, RepairOptions};
 use levee_perf::benchmarks::replication::{self, ReplicationOptions};
 use levee_perf::benchmarks::scale::pebibyte::{self, PebibyteOptions};
 use levee_perf::benchmarks::scale::{self, ManyOptions};
+use levee_perf::benchmarks::scratch::{self, ScratchOptions};
 use levee_perf::benchmarks::security::{self, SecurityOptions};
 use levee_perf::benchmarks::snapshots::{self, SnapshotOptions};
 use levee_perf::benchmarks::soak::{self, SoakOptions};
@@ -33,6 +35,7 @@ use levee_perf::results::page::{self, ReportOptions};
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     after_help = "Examples:
+  levee-bench cluster                                          measure your cluster with a scratch volume
   levee-bench --socket vol.sock --rw randread --qd 32
   levee-bench --socket vol.sock --rw write --bs 128K --qd 8    OVERWRITES the volume
   levee-bench suite --time 5 --rounds 3                        compare Levee with the raw disk and other systems
@@ -42,6 +45,7 @@ use levee_perf::results::page::{self, ReportOptions};
   levee-bench failover --rounds 100                            fail the meta servers' leader, and measure the failover
   levee-bench moves                                            rebalance to a new node, drain a node, remove a disk
   levee-bench api                                              measure how fast volumes are created
+  levee-bench host                                             measure neighbours, clones, limits and encryption
   levee-bench index --disk /dev/zram0                          fill a disk, and measure the memory of its daemon
   levee-bench instructions --functions 30                      count instructions per request under callgrind
   levee-bench many                                             simulate 300 nodes, and measure the meta servers
@@ -67,6 +71,10 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure an existing cluster with a scratch volume; all other commands start a cluster of their own
+    Cluster(ScratchOptions),
+    /// Measure volumes beside neighbours, and with snapshots, limits and encryption, in memory
+    Host(HostOptions),
     /// Compare Levee with the raw disk and qemu-storage-daemon on the same file system
     Suite(SuiteOptions),
     /// Regenerate charts and tables from a result
@@ -106,7 +114,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match bench(Args::parse()) {
+    match bench(levee_options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("levee-bench: {e:#}");
@@ -117,6 +125,12 @@ fn main() -> ExitCode {
 
 fn bench(args: Args) -> Result<()> {
     let (table, figures) = match args.command {
+        Some(Command::Cluster(options)) => {
+            let report = scratch::run(&options)?;
+            print!("{}", if options.json { serde_json::to_string_pretty(&report)? + "\n" } else { report.table() });
+            return Ok(());
+        }
+        Some(Command::Host(options)) => (host::run(&options)?, options.out),
         Some(Command::Suite(options)) => (suite::run(&options)?, options.out),
         Some(Command::Report(options)) => (page::run(&options)?, options.file),
         Some(Command::Compare(options)) => {

@@ -49,6 +49,10 @@ def test_package(home, reserve_ports):
     package = subprocess.check_output([ROOT / "packaging/debian/build", home], env=environment, text=True).strip()
     subprocess.run(["dpkg-deb", "--extract", package, home / "root"], check=True)
     use(home / "root/usr/bin", home, reserve_ports())
+    subprocess.run([home / "root/usr/bin/levee-bench", "cluster", "--help"], check=True)
+    assert sorted(os.listdir(home / "root/usr/share/levee/fio")) == sorted(
+        path.name for path in ROOT.glob("perf/fio/*.fio")
+    )
 
 
 @pytest.mark.slow

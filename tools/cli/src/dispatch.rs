@@ -6,7 +6,7 @@ use crate::cli::{
 use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
-    image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
+    hold, image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
     placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage,
     test_link, token, top, transfer, trash, verify, version, volume,
 };
@@ -221,8 +221,11 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::Flatten { name, timeout } => clones::flatten(&meta, name, *timeout, out).await,
         Volume::AcceptLoss { name } => volume::accept_loss(&meta, name, out).await,
         Volume::Salvage { name } => salvage::salvage(&meta, name, out).await,
-        Volume::Attach { name, node, timeout } => {
-            let node = node::name_of(&meta, node.as_deref()).await?;
+        Volume::Attach { name, node, here, timeout } => {
+            let node = match here {
+                true => Some(hold::local_node(&meta, None).await?),
+                false => node::name_of(&meta, node.as_deref()).await?,
+            };
             attach::attach(&meta, name, node.as_deref(), *timeout, out).await
         }
         Volume::Detach { name, force } => volume::detach(&meta, name, *force, out).await,

@@ -12,7 +12,7 @@ type Rules = &'static [(&'static str, &'static [&'static str])];
 const BYTES: Rules = &[
     ("checksums", &["crc32c::", "levee_checksum::"]),
     ("copies", &["memcpy", "memmove", "memset", "memcmp", "bcmp"]),
-    ("encryption", &["ring::aead::", "ring_core_", "_aesni_"]),
+    ("encryption", &["ring::aead::", "ring_core_", "_aesni_", "levee_xts::"]),
 ];
 
 const LAYERS: Rules = &[

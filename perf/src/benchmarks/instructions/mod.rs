@@ -1,6 +1,6 @@
 //! Instructions per 4 KiB request, by layer: the real daemons under callgrind, on a disk in memory.
 //!
-//! One of two nodes stores the data, and each serves a volume with one copy. With more copies, the order of responses
+//! One of two nodes stores the data, and both serve volumes with one copy. With more copies, the order of responses
 //! would change the count. The daemons and the load generator run one at a time, on a simulated clock (`preload.c`), so
 //! that a core finds whole batches. Timers and cold index pages only add instructions, so the cheapest sample counts.
 //! It includes no compaction or checkpoint, and nothing that the kernel does.
@@ -37,6 +37,9 @@ const BATCH: u64 = levee_frontend::limits::SLOTS_PER_QUEUE as u64;
 const BATCHES: u64 = 8;
 const SAMPLES: usize = 5;
 const VOLUME_SIZE: u64 = 64 << 20;
+/// The typical volume's snapshots, and the bytes that are written before each.
+const TYPICAL_SNAPSHOTS: usize = 7;
+const TYPICAL_CHANGE: u64 = 1 << 20;
 /// Blocks between consecutive requests. It is odd, so that no block repeats.
 const STRIDE: u64 = 6257;
 const LOCK_RETRY: Duration = Duration::from_millis(1);
@@ -135,7 +138,11 @@ fn measure(place: &Place) -> Result<Report> {
     let shape = ["--nodes", "2", "--disk-size", "2G"];
     let cluster = Cluster::create_with_program(program("levee")?, dir.path(), place.base_port, &shape, MEMORY_DISKS)?;
     cluster.levee(&["disk", "drain", &cluster.disk_of("node-2")?["id"].to_string()])?;
-    let sockets = [create_volume(&cluster, "local", "node-1")?, create_volume(&cluster, "remote", "node-2")?];
+    let sockets = [
+        create_volume(&cluster, &["local"], "node-1")?,
+        create_volume(&cluster, &["remote"], "node-2")?,
+        create_typical(&cluster)?,
+    ];
     say("restarting the storage daemons under callgrind");
     let lock_path = dir.path().join("callgrind.lock");
     let lock = File::create(&lock_path)?;
@@ -146,20 +153,40 @@ fn measure(place: &Place) -> Result<Report> {
     count(&daemons, &sockets, &lock).inspect_err(|_| daemons.iter().for_each(|daemon| say(&daemon.log())))
 }
 
-fn create_volume(cluster: &Cluster, name: &str, node: &str) -> Result<PathBuf> {
-    cluster.levee(&["volume", "create", name, "--size", &VOLUME_SIZE.to_string(), "--copies", "1"])?;
-    let socket = cluster.attach_at(name, node)?.socket;
+/// `arguments` are the name, and further options.
+fn create_volume(cluster: &Cluster, arguments: &[&str], node: &str) -> Result<PathBuf> {
+    cluster.levee(&[&["volume", "create", "--size", &VOLUME_SIZE.to_string(), "--copies", "1"], arguments].concat())?;
+    let socket = cluster.attach_at(arguments[0], node)?.socket;
     load::fill(&socket, VOLUME_SIZE).map(|_| socket)
 }
 
-fn count(daemons: &[Profiled], sockets: &[PathBuf; 2], lock: &File) -> Result<Report> {
-    let mut guests = [Guest::connect(&sockets[0], lock)?, Guest::connect(&sockets[1], lock)?];
+fn create_typical(cluster: &Cluster) -> Result<PathBuf> {
+    create_volume(cluster, &["image", "--encrypt"], "node-1")?;
+    cluster.snapshot("image@base")?;
+    cluster.detach("image", TIMEOUT)?;
+    cluster.levee(&["volume", "create", "typical", "--from", "image@base"])?;
+    cluster.levee(&["qos", "set", "typical", "--iops", "5000000"])?;
+    let socket = cluster.attach_at("typical", "node-1")?.socket;
+    for n in 0..TYPICAL_SNAPSHOTS {
+        load::fill(&socket, TYPICAL_CHANGE)?;
+        cluster.snapshot(&format!("typical@s{n}"))?;
+    }
+    Ok(socket)
+}
+
+fn count(daemons: &[Profiled], sockets: &[PathBuf; 3], lock: &File) -> Result<Report> {
+    let mut guests = sockets.iter().map(|socket| Guest::connect(socket, lock)).collect::<Result<Vec<_>>>()?;
     daemons.iter().try_for_each(Profiled::start_counting)?;
     let mut cases = Vec::new();
-    for name in CASES {
+    for (n, name) in CASES.into_iter().enumerate() {
         say(name);
-        let guest = &mut guests[usize::from(name.starts_with("remote"))];
+        let guest = &mut guests[n / 2];
+        let start = guest.offset;
         let sample = |_| {
+            // The first sample fills the clones' cache, and the others read from it.
+            if name == "typical read" {
+                guest.offset = start;
+            }
             (0..BATCHES).try_for_each(|_| guest.run_batch(name.ends_with("write")))?;
             let mut profile = Profile::default();
             for daemon in daemons {
@@ -239,7 +266,7 @@ mod tests {
         report.check().unwrap();
         for case in &report.cases {
             let is_encrypted = case.layers["encryption"] > BLOCK_SIZE as u64 / 4;
-            assert_eq!(is_encrypted, case.name.starts_with("remote"), "{} took the wrong path", case.name);
+            assert_eq!(is_encrypted, !case.name.starts_with("local"), "{} took the wrong path", case.name);
         }
     }
 }

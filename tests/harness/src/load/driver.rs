@@ -17,6 +17,7 @@ use virtio_driver::{
 
 use super::latency::Latencies;
 use super::{LoadOptions, Pattern, Until};
+use crate::interrupt;
 use crate::limits::{LOAD_MAX_DEPTH, LOAD_RING_SIZE, LOAD_STALL, MAX_QUEUES};
 use crate::rng::Rng;
 use levee_frontend::GuestMemory;
@@ -221,6 +222,7 @@ impl Worker<'_> {
         let mut latencies = Latencies::default();
         let mut idle: Vec<usize> = (0..self.options.depth).collect();
         loop {
+            interrupt::check()?;
             let is_over = self.submit_all(&mut idle)?;
             if self.queue.avail_notif_needed() {
                 notifier.notify().context("cannot notify the device")?;

@@ -297,6 +297,9 @@ Examples:
         /// Node that serves it [default: the meta server picks one]
         #[arg(long, value_parser = values::name)]
         node: Option<String>,
+        /// Serve it on the node of this host
+        #[arg(long, conflicts_with = "node")]
+        here: bool,
         /// How long to wait until it is served
         #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
         timeout: Duration,

@@ -1,0 +1,52 @@
+"""`levee-bench cluster` measures an existing cluster, and leaves nothing in it."""
+
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+from framework.paths import BIN, ROOT
+
+JOBS = ["randwrite-qd1", "randwrite-qd32", "randread-qd1", "randread-qd32", "write", "read", "mixed-70-30"]
+
+
+def start(cluster, *options):
+    command = [BIN / "levee-bench", "cluster", "--dir", cluster.directory, "--size", "8M", "--json", *options]
+    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
+    return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def check_jobs(printed):
+    jobs = json.loads(printed)["jobs"]
+    assert [job["job"] for job in jobs] == JOBS
+    assert all(job["iops"] > 0 and job["p99_us"] >= job["p50_us"] > 0 for job in jobs)
+
+
+@pytest.mark.fast
+def test_scratch_volume(cluster):
+    site = cluster("--nodes", "1", "--disk-size", "2G")
+    site.levee("volume", "create", "other", "--size", "8M", "--copies", "1")
+
+    def ends(bench, status):
+        printed, said = bench.communicate()
+        assert bench.returncode == status, said
+        assert [volume["name"] for volume in site.levee("volume", "list")] == ["other"]
+        assert site.levee("trash", "list") == []
+        return printed, said
+
+    check_jobs(ends(start(site, "--time", "1", "--", "--copies", "1", "--encrypt"), 0)[0])
+    assert "nowhere" in ends(start(site, "--node", "nowhere", "--", "--copies", "1"), 1)[1]
+    assert "libblkio" in ends(start(site, "--fio", "/bin/true"), 1)[1]
+    interrupted = start(site, "--time", "3600", "--", "--copies", "1")
+    next(line for line in interrupted.stderr if line.startswith("filling"))
+    interrupted.send_signal(signal.SIGINT)
+    assert "interrupted" in ends(interrupted, 1)[1]
+
+
+@pytest.mark.slow
+def test_fio(reserve_ports):
+    command = [ROOT / "perf/scripts/bench-fio", "--size", "64M", "--time", "1", "--json"]
+    printed = subprocess.check_output(command, env={**os.environ, "BASE_PORT": str(reserve_ports())}, text=True)
+    check_jobs(printed)
+    assert json.loads(printed)["generator"].startswith("fio-")
