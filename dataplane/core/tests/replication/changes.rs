@@ -171,7 +171,12 @@ fn the_dead_are_replaced_after_a_takeover_although_too_few_are_left_to_serve() {
 }
 
 #[test]
-fn a_takeover_does_not_rest_on_a_dead_member_that_vanishes() {
+fn a_takeover_does_not_rest_on_a_member_that_has_vanished() {
+    [[N2, N3, N4], [N3, N4, N2]].into_iter().for_each(take_over_while_node_2_is_gone);
+}
+
+/// The disks are declared dead in this order.
+fn take_over_while_node_2_is_gone(order: [NodeId; 3]) {
     scenario(4, 3, |world| async move {
         let (first, number) = world.attach();
         fill(&world, &first, 10).await;
@@ -181,8 +186,9 @@ fn a_takeover_does_not_rest_on_a_dead_member_that_vanishes() {
         pass(&world, 1000).await;
         // The gateway asks nothing of node 2, so it takes that disk for reachable.
         world.kill(N2);
-        for node in [N2, N3, N4] {
+        for node in order {
             second.evacuate(world.set_disk(node, DiskState::Dead));
+            pass(&world, 200).await;
         }
         pass(&world, 1000).await;
         for node in [N3, N4] {

@@ -34,7 +34,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             return self.salvage(chunk).await;
         }
         let are_enough = |members: &[Taken]| self.are_enough_holders(chunk, members);
-        if !self.lists_everything() && are_enough(&witnesses) && self.are_equal(chunk, &witnesses) {
+        // Fewer than `min_copies` are asked again: if they have vanished since the fence, no source would be left.
+        let is_redundant = chunk.nodes_of(witnesses.iter().map(|(slot, _)| *slot)) >= self.volume.min_copies();
+        if !self.lists_everything() && is_redundant && self.are_equal(chunk, &witnesses) {
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");
