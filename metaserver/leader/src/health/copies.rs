@@ -22,7 +22,7 @@ pub fn derive(view: &View<'_>, at_risk: &AtRisk, all: &mut Vec<Condition>) {
         let what = format!("repair is held: {held}");
         all.push(condition(EventKind::Repair, "cluster", ConditionWord::Held, Severity::Warning, what));
     }
-    all.extend(degraded(view, at_risk));
+    all.extend(degraded(view, at_risk).or_else(|| retired(view)));
     all.extend(unconfirmed(view, at_risk));
     all.extend(crowded(view, at_risk));
     if leaving > 0 {
@@ -144,6 +144,18 @@ fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
             });
     }
     Some(found)
+}
+
+/// A gateway's last report can predate a replacement, but the replaced copy stays until the new one is complete. Dead
+/// disks have their own conditions.
+fn retired(view: &View<'_>) -> Option<Condition> {
+    let disks = view.state.disks().filter(|(_, disk)| disk.death.is_none());
+    let count: u64 = disks.map(|(_, disk)| disk.retired.len() as u64).sum();
+    (count > 0).then(|| {
+        let what = format!("the replacements of {} are not known to be complete", copies_of(count));
+        let found = condition(EventKind::Repair, "cluster", ConditionWord::Degraded, Severity::Warning, what);
+        found.doing("the old copies are kept until then")
+    })
 }
 
 /// A volume whose gateway's node is down, or that is blocked, has its own condition.

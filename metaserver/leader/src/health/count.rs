@@ -35,7 +35,7 @@ fn note_doubts(view: &View<'_>, census: &mut Census) {
         flaws if flaws.degraded_chunks > 0 || !flaws.damaged.is_empty() => Some((id, view.now)),
         // Its gateway may put empty copies into the map before its first report.
         _ if census.of(id).degraded > 0 => view.lacks_proof(id).then_some((id, view.now)),
-        _ => view.lacks_proof(id).then(|| (id, census.doubtful.get(&id).copied().unwrap_or_else(|| first(id)))),
+        _ => view.lacks_proof(id).then(|| (id, census.doubtful.get(&id).map_or(first(id), |at| first(id).min(*at)))),
     });
     census.doubtful = doubtful.collect();
 }

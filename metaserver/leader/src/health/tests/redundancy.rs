@@ -242,6 +242,33 @@ fn detached_volumes_are_checked_after_a_restart_and_health_waits_unless_it_was_p
 }
 
 #[test]
+fn a_restart_ends_the_wait_for_the_findings_of_a_detach() {
+    let mut scene = Scene::recording();
+    scene.pass(TICK);
+    scene.apply(Detach { name: "v".into() }.into());
+    scene.pass(TICK);
+    assert!(!scene.view().is_unconfirmed(V));
+    scene.apply(RegisterNode { software: Some(Software::current()), ..registration(3, 33) }.into());
+    scene.beats.get_mut(&3).unwrap().incarnation = Uuid::from_u128(33);
+    scene.pass(TICK);
+    assert!(scene.view().is_unconfirmed(V));
+}
+
+#[test]
+fn a_replacement_counts_as_incomplete_before_its_gateway_reports_it() {
+    let mut scene = Scene::recording();
+    scene.apply(RegisterNode { software: Some(Software::current()), ..registration(4, 4) }.into());
+    scene.beats.insert(4, beat(4));
+    let (volume, alive) = (scene.state.volume(V).unwrap(), BTreeSet::from_iter(scene.state.node_ids()));
+    let (index, chunk) = volume.chunks.iter().next().unwrap();
+    let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![chunk.replicas[1].replica], add: 1 };
+    let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
+    scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
+    scene.pass(TICK);
+    assert!(scene.said().contains("the replacements of 1 copy are not known to be complete"), "{}", scene.said());
+}
+
+#[test]
 fn a_degraded_volume_stays_a_problem_until_its_new_gateway_reports() {
     let mut scene = Scene::recording();
     scene.close(scene.findings(V, Flaws::default()));
