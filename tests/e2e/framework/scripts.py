@@ -14,6 +14,7 @@ import pytest
 POLL_S = 0.2
 # Time for a terminated program to clean up before it is killed.
 CLEANUP_S = 120
+INTERRUPTIONS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGALRM)
 
 
 def run(command, environment):
@@ -41,13 +42,31 @@ def started(command, **options):
     A shell runs its traps only after its foreground command has exited, so the whole group needs the signal. Signals to
     pytest's group do not reach it, so no second one interrupts its cleanup.
     """
-    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, process_group=0, **options)
+    process = None
     try:
+        # An exception inside Popen would lose a process that already runs.
+        with interruptions_deferred():
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, process_group=0, **options)
         yield process
     finally:
-        if process.poll() is None:
+        if process and process.poll() is None:
             terminate_group(process.pid)
             process.wait()
+
+
+@contextmanager
+def interruptions_deferred():
+    """Runs the signal handlers after the block. A signal mask would not do, because children inherit it."""
+    received = []
+    handled = [number for number in INTERRUPTIONS if callable(signal.getsignal(number))]
+    handlers = {number: signal.signal(number, lambda number, _frame: received.append(number)) for number in handled}
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+        for number in received:
+            signal.raise_signal(number)
 
 
 def terminate_group(group):

@@ -58,6 +58,24 @@ def test_interruptions(tmp_path):
         assert (directory / "cleaned").exists() and (directory / "torn-down").exists(), number.name
 
 
+@pytest.mark.fast
+def test_interrupted_start(monkeypatch, request):
+    processes = []
+
+    class Interrupted(subprocess.Popen):
+        def __init__(self, *arguments, **options):
+            super().__init__(*arguments, **options)
+            processes.append(self)
+            signal.raise_signal(signal.SIGINT)
+
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    request.addfinalizer(lambda: signal.signal(signal.SIGINT, handler))
+    monkeypatch.setattr(subprocess, "Popen", Interrupted)
+    with pytest.raises(KeyboardInterrupt), scripts.started(["sleep", "60"]):
+        pass
+    assert processes[0].poll() == -signal.SIGTERM
+
+
 def interrupt_hanging_test(directory, number):
     """Returns pytest's output."""
     directory.mkdir()
