@@ -29,6 +29,7 @@ mod readers;
 mod replica;
 mod restore;
 mod salvage;
+mod set_copies;
 mod shared;
 mod slow_ancestors;
 mod slow_disks;

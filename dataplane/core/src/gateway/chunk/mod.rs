@@ -92,6 +92,8 @@ pub struct Chunk {
     pub zeroed: Cell<bool>,
     /// When the meta server refused the last change of its replica set, if it did.
     pub refused_at: Cell<Option<Duration>>,
+    /// The last change of its replica set added a member in place of one that is to leave.
+    pub has_replacement: Cell<bool>,
     /// It is being freed or replaced: its members are not changed, and writes wait.
     pub closing: Cell<bool>,
     pub swap: Cell<Swap>,
@@ -133,6 +135,7 @@ impl Chunk {
             creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
             refused_at: Cell::new(None),
+            has_replacement: Cell::new(false),
             closing: Cell::new(false),
             swap: Cell::default(),
             pack,

@@ -31,11 +31,17 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     ///
     /// Dead members alone never make up for absent ones. If they vanished, the others would have no source.
     pub(super) fn are_enough_holders(&self, chunk: &Chunk, holders: &[Taken]) -> bool {
-        let (leaving, holders) = (self.volume.leaving.borrow(), holders.iter().map(|(slot, _)| *slot));
+        let leaving = self.volume.leaving.borrow();
         let is_alive = |slot: &Slot| !leaving.is_dead(&chunk.place(*slot));
-        let needed = if crate::mutant!("one holder is enough to adopt") { 1 } else { self.volume.min_copies() };
         let alive = chunk.nodes_of(chunk.members().into_iter().map(|(slot, _)| slot).filter(is_alive));
-        chunk.nodes_of(holders.clone()) >= needed || chunk.nodes_of(holders.filter(is_alive)) >= alive.max(1)
+        let alive_holders = chunk.nodes_of(holders.iter().map(|(slot, _)| *slot).filter(is_alive));
+        self.are_redundant(chunk, holders) || alive_holders >= alive.max(1)
+    }
+
+    /// Whether these members are on `min_copies` nodes.
+    pub(super) fn are_redundant(&self, chunk: &Chunk, members: &[Taken]) -> bool {
+        let needed = if crate::mutant!("one holder is enough to adopt") { 1 } else { self.volume.min_copies() };
+        chunk.nodes_of(members.iter().map(|(slot, _)| *slot)) >= needed
     }
 
     /// Whether these members know of everything that was acknowledged: all others are on fewer than `min_copies` nodes.

@@ -35,8 +35,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         }
         let are_enough = |members: &[Taken]| self.are_enough_holders(chunk, members);
         // Fewer than `min_copies` are asked again: if they have vanished since the fence, no source would be left.
-        let is_redundant = chunk.nodes_of(witnesses.iter().map(|(slot, _)| *slot)) >= self.volume.min_copies();
-        if !self.lists_everything() && is_redundant && self.are_equal(chunk, &witnesses) {
+        if !self.lists_everything() && self.are_redundant(chunk, &witnesses) && self.are_equal(chunk, &witnesses) {
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");

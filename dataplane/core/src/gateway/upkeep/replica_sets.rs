@@ -14,7 +14,8 @@
 //! Invariants:
 //! - Between asking for a change and knowing its outcome, the attested members remain so.
 //! - A member is removed only while all that stay are attested. Adding one alone needs no attestation.
-//! - When the number of copies changes, a chunk is scrubbed before a member leaves: the others may have bad sectors.
+//! - When the number of copies changes, a chunk is scrubbed before a member leaves without a replacement: the others
+//!   may have bad sectors.
 
 use super::lost_blocks::LostBlocks;
 use super::scrub::Scrub;
@@ -25,9 +26,11 @@ use crate::gateway::peers::Peers;
 use crate::gateway::volume::{Invalid, Volume, check_chunks};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
-use levee_proto::DiskId;
 use levee_proto::api::{ChangedReplicas, ChunkInfo, ReplicaChange};
+use levee_proto::{ChunkId, DiskId};
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -42,7 +45,7 @@ const RETRY: Duration = Duration::from_millis(100);
 const REFUSED_RETRY: Duration = Duration::from_secs(2);
 /// How long members that stay are waited for before the change is put off. Writes wait for the slowest meanwhile.
 const MAX_ATTEST: Duration = Duration::from_millis(500);
-/// No further chunk is scrubbed after this time, since repairs wait meanwhile.
+/// No further chunk is scrubbed after this time, so that the results are fresh when copies leave.
 const SCRUB_TIME: Duration = Duration::from_secs(1);
 /// Chunks changed with one request.
 const BATCH: usize = 64;
@@ -63,30 +66,59 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     /// Changes what should be changed, for as long as the gateway runs.
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
-            let changed = self.volume.changed.listen();
-            self.lost_blocks.retry();
-            let plans = self.plans();
-            if plans.is_empty() {
-                let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
-                timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
+            let is_changing = self.volume.versions.told().domains.is_some();
+            let drops = if is_changing { self.plans(|plan| self.drops_a_copy(plan)) } else { Vec::new() };
+            if drops.is_empty() {
+                self.change_once(&[]).await;
                 continue;
             }
-            let mut scrubbed = Vec::new();
-            let end = self.volume.rt.now() + SCRUB_TIME;
-            for plan in plans.iter().filter(|plan| self.drops_a_copy(plan) && self.volume.rt.now() < end) {
-                scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then_some(plan.chunk.id));
-            }
-            let responding = self.probe_staying(&plans).await;
-            // Background work makes way; then changes are made as they are right by then.
-            let still = self.volume.pace.hold_still().await;
-            let mut plans = self.plans();
-            plans.retain(|plan| !self.drops_a_copy(plan) || scrubbed.contains(&plan.chunk.id));
-            plans.retain(|plan| staying(plan).all(|(disk, _)| responding.contains(&disk)));
-            let is_done = self.carry_out(plans).await;
-            drop(still);
-            if !is_done {
-                self.volume.pause(REFUSED_RETRY).await;
-            }
+            // A scrub takes seconds while a guest works, and repairs must not wait for it.
+            let scrubbed = OnceCell::new();
+            let scrub = async {
+                let chunks = self.scrub_some(&drops).await;
+                scrubbed.get_or_init(|| chunks);
+                self.volume.changed.notify();
+            };
+            let others = async {
+                while scrubbed.get().is_none() && !self.volume.is_stopped() {
+                    self.change_once(&[]).await;
+                }
+            };
+            let both: [Pin<Box<dyn Future<Output = ()>>>; 2] = [Box::pin(scrub), Box::pin(others)];
+            join_all(both).await;
+            self.change_once(&scrubbed.into_inner().unwrap_or_default()).await;
+        }
+    }
+
+    /// Returns the chunks whose damage is now fully known.
+    async fn scrub_some(&self, plans: &[Plan]) -> Vec<ChunkId> {
+        let (mut scrubbed, end) = (Vec::new(), self.volume.rt.now() + SCRUB_TIME);
+        for plan in plans.iter().take_while(|_| self.volume.rt.now() < end) {
+            scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then_some(plan.chunk.id));
+        }
+        scrubbed
+    }
+
+    /// Makes one batch of changes, or waits until there may be some. Only the `scrubbed` chunks may drop a copy.
+    async fn change_once(&self, scrubbed: &[ChunkId]) {
+        let changed = self.volume.changed.listen();
+        self.lost_blocks.retry();
+        let is_allowed = |plan: &Plan| !self.drops_a_copy(plan) || scrubbed.contains(&plan.chunk.id);
+        let plans = self.plans(is_allowed);
+        if plans.is_empty() {
+            let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
+            timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
+            return;
+        }
+        let responding = self.probe_staying(&plans).await;
+        // Background work makes way; then changes are made as they are right by then.
+        let still = self.volume.pace.hold_still().await;
+        let mut plans = self.plans(is_allowed);
+        plans.retain(|plan| staying(plan).all(|(disk, _)| responding.contains(&disk)));
+        let is_done = self.carry_out(plans).await;
+        drop(still);
+        if !is_done {
+            self.volume.pause(REFUSED_RETRY).await;
         }
     }
 
@@ -104,13 +136,14 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     /// Whether it may remove a member whose data was not just copied to another one.
     fn drops_a_copy(&self, plan: &Plan) -> bool {
         plan.add == 0
+            && !(plan.chunk.has_replacement.get() && plan.remove.len() == 1)
             && self.volume.versions.told().domains.is_some()
             && plan.chunk.is_served()
             && !crate::mutant!("a copy is dropped without reading the others")
     }
 
     /// What should be changed now: first what has the fewest copies. Changes that were refused come last, in turns.
-    fn plans(&self) -> Vec<Plan> {
+    fn plans(&self, is_wanted: impl Fn(&Plan) -> bool) -> Vec<Plan> {
         let leaving = self.volume.leaving.borrow();
         let copies = usize::from(self.volume.copies());
         let mut chunks = if leaving.is_empty() { self.volume.needing_attention() } else { self.volume.chunks.all() };
@@ -126,7 +159,9 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let topology = told.domains.as_deref().map(|domains| Topology::new(domains, self.volume.node));
         let mut plans = vec![];
         for chunk in &chunks {
-            let Some(plan) = chunk.plan(copies, &leaving, &full, topology.as_ref()) else { continue };
+            let Some(plan) = chunk.plan(copies, &leaving, &full, topology.as_ref()).filter(&is_wanted) else {
+                continue;
+            };
             // A newcomer beside a stuck or dead member is a repair.
             let is_move = plan.remove.is_empty() && plan.attest.len() == chunk.copies();
             let slots = usize::from(plan.add) + if is_move { REPAIR_SLOTS } else { 0 };
@@ -221,6 +256,8 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     fn apply(&self, chunk: &Rc<Chunk>, info: &ChunkInfo) {
         let volume = self.volume.name();
         info!(%volume, chunk = %chunk.id, config = %info.config, "copies are now {}", places(info));
+        let copies = chunk.copies().max(self.volume.copies().into());
+        chunk.has_replacement.set(info.replicas.len() > copies);
         chunk.change(info, self.volume.rt.now());
         self.volume.retired.note(info, true);
         self.writer.rejoin_all(chunk);

@@ -12,7 +12,7 @@ use crate::ports::Runtime;
 use crate::sync::join_all;
 use levee_proto::BLOCKS_PER_CHUNK;
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::Digest;
+use levee_proto::wire::{Digest, MAX_BLOCKS};
 use std::rc::Rc;
 use std::time::Duration;
 use tracing::warn;
@@ -144,21 +144,22 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
 
     /// Reads a copy back; whether all of it could be looked at.
     async fn scrub_member(&self, chunk: &Rc<Chunk>, slot: Slot, found: &mut Scrubbed) -> Result<bool, Stopped> {
-        let mut from = 0;
+        let (mut from, mut sparseness) = (0, 1);
         while from < BLOCKS_PER_CHUNK {
             self.volume.check_stopped()?;
             if !chunk.look(slot, |m| m.is_known()) {
                 return Ok(false);
             }
             let paced = self.volume.pace.begin().await;
-            let end = (from + paced.blocks).min(BLOCKS_PER_CHUNK);
+            let end = (from + (paced.blocks * sparseness).min(MAX_BLOCKS)).min(BLOCKS_PER_CHUNK);
             match self.peers.scan(chunk, slot, from..end, Waits::Nobody).await {
                 Ok(scanned) => {
                     found.blocks += u64::from(scanned.blocks);
                     found.bad += scanned.bad.len() as u64;
                     count(&self.volume.counters.scrubbed_blocks, u64::from(scanned.blocks));
                     self.reader.note_bad_blocks(chunk, slot, &scanned.bad).await;
-                    from = end;
+                    // Where few blocks are stored, a step covers more of the chunk.
+                    (from, sparseness) = (end, ((end - from) / scanned.blocks.max(1)).max(1));
                     paced.end(u64::from(scanned.blocks) * BLOCK_SIZE as u64).await;
                 }
                 Err(_) => {
