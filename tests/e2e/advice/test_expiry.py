@@ -1,11 +1,21 @@
 """Advice that is due after days or years. The daemons and commands run under libfaketime."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
 
 LIBRARY = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
 pytestmark = pytest.mark.skipif(not LIBRARY, reason="needs libfaketime (Debian: faketime)")
+
+
+@pytest.fixture(autouse=True)
+def shared_memory(monkeypatch):
+    """Otherwise each process creates files in /dev/shm, and leaves them behind. `faketime` removes its own."""
+    command = ["faketime", "-f", "+0", "sh", "-c", 'echo "$FAKETIME_SHARED"; exec cat']
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as owner:
+        monkeypatch.setenv("FAKETIME_SHARED", owner.stdout.readline().strip())
+        yield
 
 
 def restart_on_day(admin, day):
