@@ -13,6 +13,10 @@ CAMPAIGN = --seeds $(SEEDS) --from $(FROM) --progress $(TARGET)/campaigns
 # The ports stay reserved until the recipe's shell ends.
 FREE_PORTS := --base-port $$(tests/e2e/framework/reserve-ports $$$$)
 
+# A build would replace the programs under test.
+REFUSE_DURING_TESTS = [ ! -e $(TARGET)/test.lock ] || flock --shared --nonblock $(TARGET)/test.lock true || \
+	{ echo 'tests are running in $(TARGET)' >&2; exit 1; }
+
 # SC2034 and SC2154: a file that is sourced has variables of the other's. SC2054: the commas are QEMU's.
 SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
 
@@ -78,16 +82,19 @@ build: ## Build the daemons and the tools (target/release)
 
 # Unoptimized and without RDMA, which makes the build a third as long.
 demo: ## Build the programs, kill daemons under a guest that writes, and check every acknowledged byte
+	@$(REFUSE_DURING_TESTS)
 	@tools/dev/deps demo
 	$(CARGO) build --no-default-features -p levee-tools -p levee-metaserver -p levee-dataplane
 	tests/e2e/demo/demo --unoptimized
 
 quick: deps-check ## Build and test one crate: CRATE=core, and optionally FILTER=part_of_a_name
+	@$(REFUSE_DURING_TESTS)
 	@tools/dev/quick '$(CRATE)' $(FILTER)
 
 # If only Rust source has changed, the lints of scripts and dependencies have nothing new to read.
 CHANGED = $(shell git diff --name-only --no-renames HEAD; git ls-files --others --exclude-standard)
 check: ## Check format and lints, and test the crates that uncommitted changes affect: for use before each commit
+	@$(REFUSE_DURING_TESTS)
 	@$(MAKE) --no-print-directory $(if $(filter-out %.rs,$(or $(CHANGED),none)),lint,format clippy)
 	@tools/dev/test-affected
 

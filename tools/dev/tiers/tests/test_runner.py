@@ -1,6 +1,7 @@
 """The runner of the tiers, with shell commands as steps."""
 
 import contextlib
+import fcntl
 import io
 import subprocess
 import tempfile
@@ -45,6 +46,16 @@ class Runner(unittest.TestCase):
         Path("fixed").touch()
         self.assertEqual(self.run_steps(steps), ("b", None))
         self.assertEqual(self.run_steps(steps), ("ab", None))
+
+    def test_other_targets_do_not_build_during_a_run(self):
+        root = Path(main.__file__).parents[3]
+        with open("test.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            for target in "quick", "check", "demo":
+                command = ["make", "-C", root, "--assume-old=deps-check", target, f"TARGET={self.directory}"]
+                done = subprocess.run(command, capture_output=True, text=True, check=False)
+                self.assertNotEqual(done.returncode, 0)
+                self.assertIn("tests are running", done.stderr)
 
     def test_results_of_other_sources_count_only_on_request(self):
         steps = [self.step("a"), self.step("b", "false")]
