@@ -18,7 +18,7 @@ fn scenario<F: Future<Output = ()>>(nodes: u32, story: impl FnOnce(World) -> F) 
 }
 
 /// Nothing is copied to this node for now.
-fn starve(world: &World, starved: NodeId) {
+pub fn starve(world: &World, starved: NodeId) {
     world.rule(move |_, node, r| match r {
         Request::Repair { .. } if node == starved => Fate::Refuse(Status::Full),
         _ => Fate::Deliver,

@@ -2,7 +2,7 @@
 
 use crate::cases::{N2, N3, N4, N5, assert_heals, get, pass, told};
 use crate::changes::{fill, until};
-use crate::moves::until_at;
+use crate::moves::{starve, until_at};
 use crate::world::{Fate, TestGateway, VOLUME, World};
 use levee_proto::api::DiskState;
 use levee_proto::wire::Request;
@@ -48,6 +48,26 @@ fn a_move_to_another_class_scrubs_nothing() {
         until_at(&world, &gateway, &[N3, N4, N5]).await;
         assert_eq!(steps.get(), 0);
         assert_heals(&world, &gateway).await;
+    });
+}
+
+#[test]
+fn a_newcomer_that_stays_as_a_further_copy_spares_no_later_scrub() {
+    told(5, 5, 2, |world| async move {
+        let (gateway, _) = world.attach();
+        fill(&world, &gateway, 20).await;
+        set_copies(&world, &gateway, 3);
+        starve(&world, N5);
+        gateway.move_replicas(world.move_copy(0, N2, N5));
+        until(&world, "a newcomer", || world.members(0).len() == 4).await;
+        set_copies(&world, &gateway, 4);
+        gateway.move_replicas(world.move_nothing());
+        let steps = count_scrub_steps(&world, || Fate::Deliver);
+        until_at(&world, &gateway, &[N2, N3, N4, N5]).await;
+
+        set_copies(&world, &gateway, 3);
+        until(&world, "fewer copies", || world.members(0).len() == 3).await;
+        assert!(steps.get() >= 4 * BLOCKS_PER_CHUNK / 256, "{} steps", steps.get());
     });
 }
 

@@ -92,8 +92,8 @@ pub struct Chunk {
     pub zeroed: Cell<bool>,
     /// When the meta server refused the last change of its replica set, if it did.
     pub refused_at: Cell<Option<Duration>>,
-    /// The last change of its replica set added a member in place of one that is to leave.
-    pub has_replacement: Cell<bool>,
+    /// If the last change of its replica set added a surplus member: the number of the volume's versions at that time.
+    pub move_began_at: Cell<Option<u64>>,
     /// It is being freed or replaced: its members are not changed, and writes wait.
     pub closing: Cell<bool>,
     pub swap: Cell<Swap>,
@@ -135,7 +135,7 @@ impl Chunk {
             creation_awaited_since: Cell::new(None),
             zeroed: Cell::new(false),
             refused_at: Cell::new(None),
-            has_replacement: Cell::new(false),
+            move_began_at: Cell::new(None),
             closing: Cell::new(false),
             swap: Cell::default(),
             pack,

@@ -135,9 +135,13 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
 
     /// Whether it may remove a member whose data was not just copied to another one.
     fn drops_a_copy(&self, plan: &Plan) -> bool {
+        let told = self.volume.versions.told();
+        // After another change of the volume, the newcomer may have become one of its copies.
+        let is_recent = |number| number == told.number || crate::mutant!("a move of the past spares a scrub");
+        let ends_a_move = plan.chunk.move_began_at.get().is_some_and(is_recent) && plan.remove.len() == 1;
         plan.add == 0
-            && !(plan.chunk.has_replacement.get() && plan.remove.len() == 1)
-            && self.volume.versions.told().domains.is_some()
+            && !ends_a_move
+            && told.domains.is_some()
             && plan.chunk.is_served()
             && !crate::mutant!("a copy is dropped without reading the others")
     }
@@ -257,7 +261,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let volume = self.volume.name();
         info!(%volume, chunk = %chunk.id, config = %info.config, "copies are now {}", places(info));
         let copies = chunk.copies().max(self.volume.copies().into());
-        chunk.has_replacement.set(info.replicas.len() > copies);
+        chunk.move_began_at.set((info.replicas.len() > copies).then(|| self.volume.versions.told().number));
         chunk.change(info, self.volume.rt.now());
         self.volume.retired.note(info, true);
         self.writer.rejoin_all(chunk);
