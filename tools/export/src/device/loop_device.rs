@@ -42,7 +42,8 @@ pub fn grow(number: u32, file: &Path) -> Result<()> {
 
 pub fn exists(number: u32, file: &Path) -> bool {
     let backing = std::fs::read_to_string(format!("/sys/block/loop{number}/loop/backing_file"));
-    backing.is_ok_and(|backing| Path::new(backing.trim_end()) == file)
+    // The path is `/` once the file's mount is detached, as when the mount namespace of a killed process ends.
+    backing.is_ok_and(|backing| [file, Path::new("/")].contains(&Path::new(backing.trim_end())))
 }
 
 pub fn remove(number: u32, file: &Path) -> Result<()> {
