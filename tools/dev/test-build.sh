@@ -18,7 +18,8 @@ run_tests() (
     # Short rounds of the property tests, and of the simulations of backups and of the iSCSI target.
     [ "${NEXTEST_PROFILE:-}" != fast ] || export PROPTEST_CASES=${PROPTEST_CASES:-24} SEEDS=${SEEDS:-20}
     # Several runs go on at once, so each needs a report of its own.
-    work=$(mktemp -d)
+    mkdir -p "$TARGET/tmp"
+    work=$(realpath "$(mktemp -dp "$TARGET/tmp")")
     trap 'rm -rf "$work"' EXIT
     printf '[profile.default.junit]\npath = "%s"\nstore-success-output = true\n' "$work/junit.xml" >"$work/config.toml"
     "$@" --tool-config-file "levee:$work/config.toml"

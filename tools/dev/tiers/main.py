@@ -4,6 +4,7 @@ import argparse
 import fcntl
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -33,8 +34,15 @@ def matches(step: Step, subject: str) -> bool:
     return any(words(subject) in words(name) for name in (step.name, *step.subjects))
 
 
-def select(steps: list[Step], only: str) -> list[Step]:
+def subjects(only: str) -> list[str]:
     wanted = only.replace(",", " ").split()
+    if only and not wanted:
+        raise UsageError(f"'{only}' names no subject")
+    return wanted
+
+
+def select(steps: list[Step], only: str) -> list[Step]:
+    wanted = subjects(only)
     for subject in wanted:
         if not any(matches(step, subject) for step in steps):
             names = " ".join(sorted(step.name for step in steps))
@@ -126,11 +134,15 @@ def run_tier(options: argparse.Namespace) -> None:
     prepare([catalog.make("unit-build")] if options.list else catalog.preparation(steps, options.full), logs)
     tests = built_tests(known, options.full)
     steps = [step for step in steps if step.name in tests]
-    if not steps:
-        raise UsageError(f"this tier has no test of '{options.only}'")
+    for subject in subjects(options.only):
+        if not any(matches(step, subject) for step in steps):
+            raise UsageError(f"this tier has no test of '{subject}'")
     if options.list:
         print(*(f"{step.name} {test}" for step in steps for test in tests[step.name]), sep="\n")
         return
+    # Tests that were killed have left their directories.
+    shutil.rmtree(TARGET / "tmp", ignore_errors=True)
+    (TARGET / "tmp").mkdir(exist_ok=True)
     # Steps must not build again: cargo would make them wait for each other.
     os.environ["BUILT"] = "1"
     run(steps, logs, progress, options.resume or ("unchanged" if options.full else "never"))
@@ -155,12 +167,14 @@ def main() -> None:
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)
     TARGET.mkdir(parents=True, exist_ok=True)
-    with open(TARGET / "test.lock", "w") as lock:
+    with open(TARGET / "test.lock", "w+") as lock:
         try:
             # Tests have fixed directories below the target directory.
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             sys.exit(f"tests are already running in {TARGET}")
+        # Supervisors inherit it as their input, so it is held until they have cleaned up, even if this is killed.
+        os.dup2(lock.fileno(), 0)
         try:
             run_tier(options)
         except UsageError as error:

@@ -50,7 +50,7 @@ def start(step: Step, logs: Path) -> Job:
     priority = ["nice", "-n", "3"] if "compute" in step.resources else []
     with open(logs / f"{step.name}.log", "wb") as log:
         command = [*supervisor, *priority, *step.command]
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0)
+        process = subprocess.Popen(command, stdout=log, stderr=log, process_group=0)
     return Job(step, process, time.monotonic())
 
 
@@ -75,6 +75,8 @@ def run(steps: list[Step], logs: Path, report: Callable[[Outcome], None]) -> Non
                 elapsed_s = time.monotonic() - ended.begun
                 report(Outcome(ended.step.name, status == 0, elapsed_s, usage.ru_utime + usage.ru_stime))
     finally:
+        if jobs:
+            print("waiting for clean-up:", *(job.step.name for job in jobs.values()), file=sys.stderr)
         for job in jobs.values():
             job.process.send_signal(signal.SIGTERM)
         for job in jobs.values():

@@ -73,7 +73,10 @@ def main(seconds: str, *arguments: str) -> int:
             raise OSError(ctypes.get_errno(), "prctl")
     # Python ignores some signals, and so does a shell for its background jobs. The command must not inherit that.
     defaults = STOP_SIGNALS | {signal.SIGPIPE, signal.SIGXFSZ, signal.SIGQUIT}
-    command = os.posix_spawnp(arguments[0], arguments, os.environ, setpgroup=0, setsigmask=(), setsigdef=defaults)
+    no_input = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
+    command = os.posix_spawnp(
+        arguments[0], arguments, os.environ, file_actions=no_input, setpgroup=0, setsigmask=(), setsigdef=defaults
+    )
     status = wait(command, float(seconds), STOP_SIGNALS)
     if status is None:
         os.killpg(command, signal.SIGTERM)

@@ -125,6 +125,8 @@ class Runner(unittest.TestCase):
         self.assertEqual(main.select(steps, "csi,backup"), steps[1:])
         with self.assertRaisesRegex(main.UsageError, "no subject 'back'.*cluster-backups"):
             main.select(steps, "csi,back")
+        with self.assertRaisesRegex(main.UsageError, "names no subject"):
+            main.select(steps, ",")
 
     def test_a_feature_without_its_test_is_reported(self):
         rows = ["| feature | test |", "| --- | --- |", "| `x` | `a` |", "| y | `a`, `b` |", "| z | none |"]
