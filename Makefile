@@ -14,8 +14,8 @@ CAMPAIGN = --seeds $(SEEDS) --from $(FROM) --progress $(TARGET)/campaigns
 FREE_PORTS := --base-port $$(tests/e2e/framework/reserve-ports $$$$)
 
 # A build would replace the programs under test.
-REFUSE_DURING_TESTS = [ ! -e $(TARGET)/test.lock ] || flock --shared --nonblock $(TARGET)/test.lock true || \
-	{ echo 'tests are running in $(TARGET)' >&2; exit 1; }
+REFUSE_DURING_TESTS = [ ! -e $(TARGET)/test.lock ] || [ "$$LEVEE_LOCKED_TARGET" -ef $(TARGET) ] || \
+	flock --shared --nonblock $(TARGET)/test.lock true || { echo 'tests are running in $(TARGET)' >&2; exit 1; }
 
 # SC2034 and SC2154: a file that is sourced has variables of the other's. SC2054: the commas are QEMU's.
 SHELLCHECK := shellcheck --severity warning --shell bash --external-sources --source-path SCRIPTDIR --exclude SC2034,SC2154,SC2054
@@ -78,6 +78,7 @@ help-all:
 
 # Set BUILT=1 to skip the build.
 build: ## Build the daemons and the tools (target/release)
+	@$(if $(BUILT),,$(REFUSE_DURING_TESTS))
 	$(if $(BUILT),,$(CARGO) build --release --workspace --exclude levee-sim --exclude levee-workspace $(FEATURES))
 
 # Unoptimized and without RDMA, which makes the build a third as long.
@@ -140,6 +141,7 @@ docs: build ## Render the documentation as a site that works offline (target/doc
 	@tools/dev/docs
 
 clean: ## Remove everything built, downloaded or left by a failed run
+	@$(REFUSE_DURING_TESTS)
 	$(CARGO) clean
 
 include tools/dev/targets.mk tests/targets.mk perf/targets.mk

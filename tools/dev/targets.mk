@@ -34,6 +34,7 @@ alone: ## Check that each of the three programs compiles alone, as `cargo instal
 	$(CARGO) clippy --locked -p levee-dataplane --no-default-features -- -D warnings
 
 unit-build: deps-check
+	@$(REFUSE_DURING_TESTS)
 	@tools/dev/unit build
 
 unit: deps build $(if $(BUILT),,unit-build) ## All of the crates' own tests, with the optimized programs

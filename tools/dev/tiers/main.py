@@ -128,6 +128,8 @@ def run_tier(options: argparse.Namespace) -> None:
     # BUILT=1 would skip the builds, and make also passes it on in MAKEFLAGS.
     for variable in ("BUILT", "MAKEFLAGS"):
         os.environ.pop(variable, None)
+    # Lets the steps run the targets that refuse to start during a run.
+    os.environ["LEVEE_LOCKED_TARGET"] = str(TARGET)
     progress = Progress(logs, lambda: digest_of_sources(Path.cwd()))
     known = catalog.all_steps(options.full)
     steps = select(known, options.only)
@@ -163,6 +165,8 @@ def main() -> None:
         help="when to skip the steps that an unfinished run has passed; with --full, if the sources are unchanged",
     )
     options = parser.parse_args()
+    if not Path(".git").exists():
+        sys.exit("the tests need a git clone: they list the sources with git")
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, signal.default_int_handler)

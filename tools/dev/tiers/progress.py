@@ -7,7 +7,18 @@ from collections.abc import Callable
 from pathlib import Path
 
 # These environment variables change how much the tests check.
-PARAMETERS = ("FROM", "KILLS", "LEVEE_SEEDS", "PROPTEST_CASES", "ROUNDS", "SEED", "SEEDS")
+PARAMETERS = (
+    "FROM",
+    "KILLS",
+    "LEVEE_BLESS",
+    "LEVEE_SEEDS",
+    "MAX_PAUSE_S",
+    "PAUSE_LIMIT_MS",
+    "PROPTEST_CASES",
+    "ROUNDS",
+    "SEED",
+    "SEEDS",
+)
 
 
 def digest_of_sources(root: Path) -> str:

@@ -51,8 +51,9 @@ class Runner(unittest.TestCase):
         root = Path(main.__file__).parents[3]
         with open("test.lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            for target in "quick", "check", "demo":
+            for target in "quick", "check", "demo", "build", "unit-build", "clean":
                 command = ["make", "-C", root, "--assume-old=deps-check", target, f"TARGET={self.directory}"]
+                command += ["BUILT=", "CARGO=true"]
                 done = subprocess.run(command, capture_output=True, text=True, check=False)
                 self.assertNotEqual(done.returncode, 0)
                 self.assertIn("tests are running", done.stderr)
