@@ -19,6 +19,19 @@ def test_advice_operations(start):
     admin.check_data("v")
 
 
+def test_advice_repair_in_maintenance(start):
+    admin = start(2)
+    admin.fill("v", "--copies 2")
+    admin.levee("up --detach --nodes 3")
+    admin.sees_end_of("is being|not known|not reported")
+    admin.levee("maintenance start --for 1h", f"disk fail {admin.disk('node-2')}")
+    admin.sees("degraded", "waits until the cluster's maintenance ends")
+    admin.sees("have to move", "wait until the cluster's maintenance ends")
+    admin.follow("cluster is in maintenance", "maintenance stop")
+    admin.sees_end_of("degraded")
+    admin.check_data("v")
+
+
 def test_advice_schedules(start):
     admin = start(1)
     admin.levee("schedule create never '*' --at '0 3 31 4 *' --keep-last 1")

@@ -76,14 +76,22 @@ fn elsewhere(view: &View<'_>, leaving: u64) -> Condition {
         let why = "add disks of its class, or raise the weight of disks that have none";
         return condition(EventKind::Repair, "cluster", ConditionWord::NoPlace, Severity::Warning, what).doing(why);
     }
+    let (have, are) = if leaving == 1 { ("has", "is") } else { ("have", "are") };
     let progress = match census.all().find(|(_, it)| it.is_held_up).and_then(|(id, _)| view.state.volume(id)) {
         Some(Volume { name, .. }) => {
-            format!("have to move; those of volume {name} wait for an unreachable node or disk")
+            format!("{have} to move; those of volume {name} wait for an unreachable node or disk")
         }
-        None => "are being moved to other disks".into(),
+        None if census.all().any(|(id, _)| awaits_maintenance(view, id)) => {
+            format!("{have} to move; those of detached volumes wait until the cluster's maintenance ends")
+        }
+        None => format!("{are} being moved to other disks"),
     };
     let what = format!("{} on dead or draining disks {progress}", copies_of(leaving));
     condition(EventKind::Repair, "cluster", ConditionWord::Leaving, Severity::Info, what)
+}
+
+fn awaits_maintenance(view: &View<'_>, id: VolumeId) -> bool {
+    view.observed.census.of(id).needs_gateway && !view.may_replace_copies(id)
 }
 
 /// How many nodes could take a copy, or may be able to: right after a change of leader not all have been heard.
@@ -102,6 +110,7 @@ fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
         let (counted, report) = (census.of(*id), view.serving(*id));
         is_repairable |= !counted.lacks_nodes
             && !counted.is_held_up
+            && !awaits_maintenance(view, *id)
             && !redundancy.lost
             && redundancy.waiting_chunks < redundancy.degraded_chunks;
         let Some(report) = report else {
@@ -140,6 +149,9 @@ fn degraded(view: &View<'_>, at_risk: &AtRisk) -> Option<Condition> {
         found =
             found.doing(match is_repairable && !view.state.disks().any(is_missing) && too_few_nodes(view).is_none() {
                 true => "they are being repaired; `levee status` shows the progress",
+                false if at_risk.iter().all(|(id, _)| awaits_maintenance(view, *id)) => {
+                    "their repair waits until the cluster's maintenance ends"
+                }
                 false => "their repair waits until the other problems are solved",
             });
     }

@@ -60,7 +60,7 @@ fn away(view: &View<'_>, id: NodeId, name: &str) -> Condition {
         return of(Severity::Info, format!("node {name} {state}; it holds no data"));
     }
     let found = of(Severity::Warning, format!("node {name} {state}"));
-    if let Some(volume) = disks.iter().find_map(|(_, disk)| view.lost_without(disk).next()) {
+    if let Some(volume) = disks.iter().find_map(|(id, disk)| view.lost_without(*id, disk).next()) {
         let name = view.state.volume(volume).map_or("", |volume| &volume.name);
         return found.doing(format!("start its daemon, and do not wipe it: it may have data that volume {name} lacks"));
     }

@@ -6,7 +6,7 @@ use super::view::View;
 use levee_meta_state::Disk;
 use levee_probe::mutant;
 use levee_proto::api::{Flaws, ServeState, VolumeRedundancy, VolumeReport};
-use levee_proto::{NodeId, VolumeId};
+use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
 impl<'a> View<'a> {
@@ -67,10 +67,21 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The volumes with lost blocks that a disk's retired replicas may have.
-    pub fn lost_without(&self, disk: &Disk) -> impl Iterator<Item = VolumeId> {
-        let volumes: BTreeSet<VolumeId> = disk.retired.values().map(|retired| retired.volume).collect();
-        volumes.into_iter().filter(|id| self.redundancy(*id).lost)
+    /// The volumes with unreadable blocks that a disk's members or retired replicas may have.
+    pub fn lost_without(&self, disk_id: DiskId, disk: &Disk) -> impl Iterator<Item = VolumeId> {
+        let retired: BTreeSet<VolumeId> = disk.retired.values().map(|retired| retired.volume).collect();
+        let waits = move |id: &VolumeId| {
+            self.state
+                .doubt_of(*id)
+                .is_some_and(|it| !it.flaws.damaged.is_empty() && it.flaws.behind.contains(&disk_id))
+        };
+        let waiting = self.observed.census.doubtful.keys().copied().filter(waits);
+        retired.into_iter().filter(|id| self.redundancy(*id).lost).chain(waiting)
+    }
+
+    /// During maintenance of the whole cluster, no volume is opened for that.
+    pub fn may_replace_copies(&self, id: VolumeId) -> bool {
+        !self.state.is_maintained(self.now_ms) || self.state.is_attached(id)
     }
 
     /// The volumes that are not complete, or are crowded. Hidden ones are included: clones read them.

@@ -83,7 +83,7 @@ fn repairs(view: &View<'_>) -> BTreeSet<VolumeId> {
     let replaced = census.all().filter(|(id, it)| it.needs_gateway && !is_done(*id)).map(|(id, _)| id);
     let damaged = damage.iter().filter(|(_, damage)| !damage.is_blocking).map(|(id, _)| *id);
     let others = replaced.chain(damaged).chain(state.moving_volumes());
-    ids.extend(others.filter(|id| !state.is_maintained(view.now_ms) || state.is_attached(*id)));
+    ids.extend(others.filter(|id| view.may_replace_copies(*id)));
     ids
 }
 

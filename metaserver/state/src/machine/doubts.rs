@@ -41,6 +41,10 @@ impl State {
         for id in used.map(|(id, _)| *id).collect::<Vec<_>>() {
             // Otherwise the scrubs of all old volumes would be due at once.
             self.begin_doubt(id, mix(id.0) % SCRUB_PERIOD_MS);
+            // A running gateway gets its first scrub orders with the versions.
+            if self.doubt_of(id).is_some_and(|doubt| doubt.gateway.is_some()) {
+                self.versions_moved(id);
+            }
         }
     }
 

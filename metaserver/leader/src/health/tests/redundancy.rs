@@ -38,15 +38,20 @@ impl Scene {
         self.apply(RecordFindings { findings: vec![(NodeId(1), findings)], is_final: true }.into());
     }
 
-    /// A detached volume with one chunk, whose copies on these disks are incomplete.
-    fn add_incomplete(&mut self, disks: &[u32]) -> VolumeId {
+    fn add_opened(&mut self) -> OpenedVolume {
         let (name, alive) = (format!("w{}", self.state.counts()[2]), BTreeSet::from_iter(self.state.node_ids()));
         let (size, options) = (4096, Default::default());
         self.apply(CreateVolume { name: name.clone(), size, copies: 3, min_copies: 2, class: None, options }.into());
-        let attach = Attach { name: name.clone(), node: Some("n1".into()), alive: alive.clone() };
+        let attach = Attach { name: name.clone(), node: Some("n1".into()), alive };
         let attachment = self.state.apply(&attach).unwrap().attachment.unwrap().attachment;
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
-        let opened = self.state.apply(&OnVolume { name: name.clone(), request }).unwrap();
+        self.state.apply(&OnVolume { name, request }).unwrap()
+    }
+
+    /// A detached volume with one chunk, whose copies on these disks are incomplete.
+    fn add_incomplete(&mut self, disks: &[u32]) -> VolumeId {
+        let opened = self.add_opened();
+        let (name, alive) = (opened.name.clone(), BTreeSet::from_iter(self.state.node_ids()));
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
         self.apply(Placing { name, request, alive, full: BTreeSet::new(), space: None }.into());
         self.close(self.findings(opened.id, behind(disks)));
@@ -314,4 +319,39 @@ fn a_loss_in_the_trash_is_counted_and_has_its_own_advice() {
     scene.pass(TICK);
     assert!(scene.said().contains("purge it") && scene.said().contains("volume v in the trash"), "{}", scene.said());
     assert_eq!(health(&scene.view(), &scene.members).degraded_chunks, Some(1));
+}
+
+#[test]
+fn a_dead_node_must_not_be_wiped_while_a_damaged_chunk_waits_for_it() {
+    for damaged in [vec![], vec![ChunkRange::of(0)]] {
+        let (mut scene, is_needed) = (Scene::recording(), !damaged.is_empty());
+        scene.close(scene.findings(V, Flaws { damaged, ..behind(&[3]) }));
+        scene.beats.remove(&3);
+        scene.set_disk(3, DiskState::Dead);
+        scene.pass(DOWN * 2);
+        assert_eq!(scene.said().contains("it may have data that volume v lacks"), is_needed, "{}", scene.said());
+    }
+}
+
+#[test]
+fn an_upgrade_sends_scrub_orders_to_running_gateways() {
+    let mut scene = Scene::well();
+    let before = scene.state.volume_versions("v").unwrap();
+    scene.enable_findings();
+    let after = scene.state.volume_versions("v").unwrap();
+    assert!(before.scrub.is_none() && after.scrub.is_some() && after.number > before.number);
+}
+
+#[test]
+fn an_upgrade_spreads_the_scrubs_over_their_period() {
+    let mut scene = Scene::well();
+    let ids: Vec<_> = (0..40).map(|_| scene.add_opened().id).collect();
+    scene.state.set_clock(SCRUB_PERIOD_MS);
+    scene.enable_findings();
+    let mut quarters = [0; 4];
+    for id in ids {
+        let age_ms = SCRUB_PERIOD_MS - scene.state.volume(id).unwrap().scrub.as_ref().unwrap().passed_ms;
+        quarters[(4 * age_ms / SCRUB_PERIOD_MS) as usize] += 1;
+    }
+    assert!(quarters.iter().all(|count| (3..20).contains(count)), "{quarters:?}");
 }
