@@ -14,7 +14,7 @@ use levee_buffer::Bytes;
 use levee_core::control::Leaving;
 use levee_core::gateway::{Gateway, GatewayReport, Options};
 use levee_proto::api::{
-    AttachIntent, Claimed, Findings, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, OpenedVolume,
+    AttachIntent, Claimed, Findings, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, MemberReport, OpenedVolume,
     REPOSITORY_FAILS, STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
 };
 use levee_proto::wire::Reply;
@@ -384,7 +384,8 @@ fn what_waits(gateway: &GatewayReport) -> Option<String> {
 fn unreached(gateway: &GatewayReport) -> String {
     let behind =
         gateway.degraded.iter().filter(|chunk| !chunk.served || chunk.current < chunk.wanted).flat_map(|c| &c.behind);
-    let nodes: BTreeSet<NodeId> = behind.map(|member| member.node).collect();
+    let nodes: BTreeSet<NodeId> =
+        behind.filter(|it| it.doing != MemberReport::AWAITS_QUORUM).map(|it| it.node).collect();
     let names: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
     if names.is_empty() { String::new() } else { format!(", on nodes {}", names.join(", ")) }
 }

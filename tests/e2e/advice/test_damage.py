@@ -68,6 +68,34 @@ def test_advice_damaged_quorum(start):
     check_verify_repairs(admin, "would have to be salvaged")
 
 
+def damage_first_block(admin, volume, node):
+    with disk_of(admin, node) as disk:
+        at = disk.find((admin.directory / f"{volume}.raw").read_bytes()[:BLOCK])
+        assert at > 0
+        disk[at : at + BLOCK] = os.urandom(BLOCK)
+
+
+def test_advice_dead_source(start):
+    """One copy is behind, one has a bad block, and the third is dead."""
+    admin = start(3, size="512M")
+    admin.levee("down node-2 --kill")
+    for name in "v", "kept":
+        admin.fill(name)
+        damage_first_block(admin, name, "node-1")
+    admin.levee("down node-3 --kill", "up --detach --nodes 4 node-2 node-4", f"disk fail {admin.disk('node-3')}")
+    admin.sees("node-3 is down", "do not wipe it")
+    admin.levee("volume attach v --node node-1")
+    admin.sees(r"volume v is blocked.* on nodes \d\n")
+    admin.levee("volume detach v")
+    admin.follow("volume v is blocked", "volume salvage")
+    admin.sees(r"volume v: the data at 0\+4096")
+    admin.sees("volume kept is blocked", "unless a dead disk can return")
+    admin.levee("up --detach node-3")
+    admin.sees_end_of("volume kept|volume v")
+    for name in "v", "kept":
+        admin.check_data(name)
+
+
 def test_advice_retained_copies(start):
     """A dead disk has the last good copy of a block."""
     admin = start(2, "--repair-after=5", size="512M")
@@ -75,10 +103,7 @@ def test_advice_retained_copies(start):
     # Damage at the end of a log would look like a torn write.
     admin.fill("later", "--copies 2")
     admin.levee("up --detach --nodes 3")
-    with disk_of(admin, "node-1") as disk:
-        at = disk.find((admin.directory / "v.raw").read_bytes()[:BLOCK])
-        assert at > 0
-        disk[at : at + BLOCK] = os.urandom(BLOCK)
+    damage_first_block(admin, "v", "node-1")
     admin.levee("down node-2 --kill", f"disk fail {admin.disk('node-2')}")
     admin.sees("of node-2 may still have it")
     admin.follow("of node-2 is dead", "--force")

@@ -132,11 +132,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         }
     }
 
-    /// Completes when every chunk that has its quorum is served.
+    /// Completes when every chunk is served, or waits for an absent member.
     pub async fn ready(&self) -> Result<(), Stopped> {
         let volume = &self.0.volume;
         let grace = volume.rt.now() + volume.options.takeover_grace * 2;
-        let is_done = || volume.chunks.all().iter().all(|c| c.is_served() || !self.0.takeover.has_quorum(c));
+        let is_done = || volume.chunks.all().iter().all(|c| c.is_served() || self.0.takeover.is_blocked(c));
         loop {
             let changed = volume.changed.listen();
             volume.check_stopped()?;

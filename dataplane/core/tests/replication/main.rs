@@ -8,6 +8,7 @@ mod confirmed;
 mod cores;
 mod corruption;
 mod damage;
+mod dead_sources;
 mod encryption;
 mod epochs;
 mod fast_path;

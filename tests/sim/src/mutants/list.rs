@@ -59,6 +59,7 @@ pub const MUTANTS: &[&str] = &[
     "a start forgets the space that was allocated ahead",
     "a stuck copy leaves before its successor is filled",
     "a surplus copy accepts a loss",
+    "a takeover forgets the damage that it finds",
     "a takeover gives a block up for a move",
     "a takeover gives a block up unconfirmed",
     "a torn tail is taken for whole",
@@ -212,6 +213,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
         "store::tests::history::only_a_disk_of_version_2_records_the_index_of_a_chunk",
     ),
     ("a move of the past spares a scrub", "set_copies::a_newcomer_that_stays_as_a_further_copy_spares_no_later_scrub"),
+    (
+        "a takeover forgets the damage that it finds",
+        "dead_sources::a_takeover_without_a_source_opens_the_volume_and_reports_the_chunk",
+    ),
     ("a move gives a block up", "lost_blocks::a_move_is_put_off_until_the_block_is_readable"),
     ("a restart makes a block readable", "lost_blocks::a_restarted_replica_does_not_complete_the_move"),
     ("a surplus copy accepts a loss", "lost_blocks::the_next_gateway_puts_the_move_off_too"),

@@ -105,6 +105,37 @@ impl Scene {
         Some(())
     }
 
+    /// The gateway finds a block unreadable in two of three copies, before the third one's disk is declared dead.
+    pub async fn dead_source(&self) -> Option<()> {
+        let (world, volume) = (&self.world, self.some_volume());
+        let sectors = self.damage_last_write(volume, 2).await?;
+        let members = || Some(world.meta().state().volume(volume.id)?.chunks.get(&0)?.replicas.clone());
+        let source = members()?.into_iter().find(|place| sectors.iter().all(|it| it.node.id != place.node))?;
+        let gateway = sectors.first()?.node.id;
+        self.stop_nodes(&[source.node]);
+        if let Some(user) = self.attach(volume, gateway).await {
+            world.rt().sleep(POLL).await;
+            user.run(world, RECOVERY, async |gateway| gateway.scrub(|_, _| {}).await).await;
+        }
+        let has_spare = world.setup().nodes > 3;
+        let end = world.rt().now() + if has_spare { RECOVERY } else { ABSENCE };
+        while members()?.contains(&source) && world.rt().now() < end {
+            world.rt().sleep(POLL).await;
+        }
+        if has_spare && members()?.contains(&source) {
+            world.fail("stuck", &format!("{source:?} is not replaced: {:?}", self.health().conditions));
+        }
+        if world.one_in(2) {
+            self.detach(volume);
+        }
+        world.rt().sleep(world.some_time(10_000)).await;
+        self.start_nodes();
+        self.settle().await;
+        self.verify_and_detach(volume, gateway).await;
+        self.settle().await;
+        Some(())
+    }
+
     async fn replace_absent(&self, volume: &Volume, absent: &[ReplicaPlace]) {
         let (world, end) = (&self.world, self.world.rt().now() + ABSENCE);
         self.stop_nodes(&absent.iter().map(|place| place.node).collect::<Vec<_>>());

@@ -12,7 +12,7 @@ impl Scene {
     pub async fn strike(&self) {
         let (world, node) = (&self.world, self.world.some_node().id);
         let zone = world.nodes().into_iter().map(|it| it.id).filter(|id| Domains::of(*id) == Domains::of(node));
-        match world.below(12) {
+        match world.below(13) {
             0 | 1 => self.outage(&[node]).await,
             2 | 3 => self.outage(&zone.collect::<Vec<_>>()).await,
             4 => self.block(node).await,
@@ -20,6 +20,7 @@ impl Scene {
             6 => self.lose_leader().await,
             7 => _ = self.bad_last_batch().await,
             8 => _ = self.fewer_copies().await,
+            9 => _ = self.dead_source().await,
             _ => self.bad_sector().await,
         }
     }

@@ -41,6 +41,7 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "a blocked node keeps its copies",
     "a restarted disk is taken for complete",
     "a copy is dropped without reading the others",
+    "a dead source holds up its own replacement",
 ];
 
 /// Within which all must be well again. A node counts as flapping for two minutes.

@@ -4,7 +4,7 @@
 
 use super::leaving::Leaving;
 use super::member::Member;
-use super::slots::Slot;
+use super::slots::{Slot, Slots};
 use super::state::State;
 use super::{Chunk, Stage};
 use levee_proto::{BLOCKS_PER_CHUNK, Version};
@@ -56,13 +56,19 @@ impl Chunk {
 
     /// Versions of these blocks that are lost.
     pub fn lost(&self, blocks: &Range<u32>) -> Vec<(u32, Version)> {
+        self.lost_without(blocks, Slots::NONE)
+    }
+
+    /// The same, but the `dead` members do not count while they are unreachable.
+    pub fn lost_without(&self, blocks: &Range<u32>, dead: Slots) -> Vec<(u32, Version)> {
         let state = self.state.borrow();
+        let counted = || state.present().filter(|(slot, m)| m.is_live() || !dead.contains(*slot));
         let is_there = |m: &Member| m.is_known() || crate::mutant!("a copy that is away counts as bad");
         // A chunk may need a newcomer in order to be served, and that is not filled until it has accepted the loss.
-        if !matches!(state.stage, Stage::Adopting | Stage::Served) || !state.present().all(|(_, m)| is_there(m)) {
+        if !matches!(state.stage, Stage::Adopting | Stage::Served) || !counted().all(|(_, m)| is_there(m)) {
             return vec![];
         }
-        let mut bad: Vec<(u32, Version)> = state.present().flat_map(|(_, m)| m.bad.within(blocks)).collect();
+        let mut bad: Vec<(u32, Version)> = counted().flat_map(|(_, m)| m.bad.within(blocks)).collect();
         bad.sort_unstable();
         bad.dedup();
         let everywhere = |(block, version): &(u32, Version)| {
@@ -73,9 +79,9 @@ impl Chunk {
         bad
     }
 
-    /// What a member misses and is lost; at most `most` entries.
-    pub fn lost_to(&self, slot: Slot, most: usize) -> Vec<(u32, Version)> {
-        let mut lost = self.lost(&(0..BLOCKS_PER_CHUNK));
+    /// What a member misses and is lost without the `dead` ones; at most `most` entries.
+    pub fn lost_to(&self, slot: Slot, dead: Slots, most: usize) -> Vec<(u32, Version)> {
+        let mut lost = self.lost_without(&(0..BLOCKS_PER_CHUNK), dead);
         let state = self.state.borrow();
         lost.retain(|(block, version)| state[slot].misses(*block, *version));
         lost.truncate(most);

@@ -98,6 +98,10 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         count(&self.volume.counters.bad_blocks, 1);
         if chunk.stage() == Stage::InDoubt {
             chunk.unreadable.borrow_mut().entry((block, version)).or_default().insert(slot);
+            // A member's entries are unknown until the takeover ends, so a scrub has to find this one again.
+            if !crate::mutant!("a takeover forgets the damage that it finds") {
+                self.volume.suspects.chunks.borrow_mut().insert(chunk.index, false);
+            }
         }
         if chunk.mark_corrupt(slot, block, version) {
             self.peers.session_of(chunk, slot).changed.notify();

@@ -1,7 +1,7 @@
 //! Blocks that no copy can give although all copies are there.
 
 use super::Reader;
-use crate::gateway::chunk::{Chunk, Slot};
+use crate::gateway::chunk::{Chunk, Slot, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::PeerError;
 use crate::ports::Runtime;
@@ -51,8 +51,15 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
     /// Has the members that could not read an entry try once more.
     pub async fn retry_bad(&self, chunk: &Rc<Chunk>, block: u32, version: Version) -> Retried {
-        let retried = self.retry_at(chunk, chunk.bad_holders(block, version), block, version).await;
-        let is_lost = retried != Retried::NotLost && chunk.lost(&(block..block + 1)).contains(&(block, version));
+        self.retry_without(chunk, block, version, Slots::NONE).await
+    }
+
+    /// The same, but the `dead` members do not count while they are unreachable.
+    pub async fn retry_without(&self, chunk: &Rc<Chunk>, block: u32, version: Version, dead: Slots) -> Retried {
+        let mut holders = chunk.bad_holders(block, version);
+        holders.retain(|slot| !dead.contains(*slot));
+        let retried = self.retry_at(chunk, holders, block, version).await;
+        let is_lost = chunk.lost_without(&(block..block + 1), dead).contains(&(block, version));
         if is_lost { retried } else { Retried::NotLost }
     }
 

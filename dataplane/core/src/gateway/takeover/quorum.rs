@@ -1,7 +1,7 @@
 //! Whether enough members of a chunk have answered to decide its state, and enough are there to serve it.
 
 use super::Takeover;
-use crate::gateway::chunk::{Chunk, Slot, Slots};
+use crate::gateway::chunk::{Chunk, Slot, Slots, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use levee_proto::{ConfigNo, Epoch};
@@ -13,6 +13,13 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     /// Whether enough members answered to decide a chunk's state, and enough are there to serve it.
     pub fn has_quorum(&self, chunk: &Chunk) -> bool {
         self.has_quorum_without(chunk, None)
+    }
+
+    /// Whether the chunk waits for an absent member: for a quorum, or for an entry that the others cannot read.
+    pub fn is_blocked(&self, chunk: &Chunk) -> bool {
+        let lacks_an_entry = chunk.stage() == Stage::InDoubt && !chunk.unreadable.borrow().is_empty();
+        let answered = || self.answered(chunk).into_iter().map(|(slot, _)| slot).collect();
+        !self.has_quorum(chunk) || (lacks_an_entry && !self.are_all_but_given_up(chunk, answered()))
     }
 
     /// As [`Takeover::has_quorum`], if one member were away.

@@ -7,7 +7,7 @@
 //! replaces older ones.
 
 use super::compare::Settled;
-use crate::gateway::chunk::{Chunk, Slot, Step, Swap, ToCopy};
+use crate::gateway::chunk::{Chunk, Slot, Slots, Step, Swap, ToCopy};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried, Writer};
 use crate::gateway::peers::{Blocks, Peers, Session};
@@ -201,7 +201,8 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     /// is, and the chunk its redundancy for all the rest. Whether anything came of it.
     async fn accept_losses(&self, of: &Behind<'_>) -> bool {
         let (chunk, slot) = (of.chunk, of.slot);
-        let lost = chunk.lost_to(slot, LOST_AT_A_TIME);
+        let dead = self.replaceable(chunk);
+        let lost = chunk.lost_to(slot, dead, LOST_AT_A_TIME);
         let (copies, leaving) = (self.volume.copies(), &self.volume.leaving);
         let is_surplus = || chunk.can_do_without(slot, copies, &leaving.borrow(), &self.peers.full_disks());
         let never_got = |(block, version): &(u32, Version)| !chunk.bad_holders(*block, *version).contains(&slot);
@@ -210,7 +211,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
             return false;
         }
         for (block, version) in &lost {
-            match self.reader.retry_bad(chunk, *block, *version).await {
+            match self.reader.retry_without(chunk, *block, *version, dead).await {
                 Retried::NotLost => return true,
                 Retried::NoResponse => return false,
                 Retried::Lost => {}
@@ -228,10 +229,22 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
         !lost.is_empty()
     }
 
+    /// The unreachable members on dead disks. They can be replaced only when the others are up to date, so these must
+    /// not wait for them. That loses nothing if the meta servers keep replaced copies.
+    fn replaceable(&self, chunk: &Chunk) -> Slots {
+        if !self.volume.suspects.are_recorded() || crate::mutant!("a dead source holds up its own replacement") {
+            return Slots::NONE;
+        }
+        let leaving = self.volume.leaving.borrow();
+        let slots = chunk.members().into_iter().map(|(slot, _)| slot);
+        slots.filter(|slot| chunk.look(*slot, |m| !m.is_live() && leaving.is_dead(&m.place))).collect()
+    }
+
     /// Has the member note an entry whose data is on no copy any more.
     async fn hand_on_loss(&self, of: &Behind<'_>, block: u32, version: Version) -> bool {
         let (chunk, slot) = (of.chunk, of.slot);
-        let Some(holder) = chunk.bad_holders(block, version).first().copied() else { return false };
+        let is_reachable = |holder: &Slot| chunk.look(*holder, |m| m.is_live());
+        let Some(holder) = chunk.bad_holders(block, version).into_iter().find(is_reachable) else { return false };
         let Ok(entries) = self.peers.list_block(chunk, holder, block).await else { return false };
         let Some(entry) = entries.into_iter().find(|e| e.version == version) else { return false };
         let noted = self.peers.repair(chunk, slot, Scope::Gone, vec![entry], Bytes::new()).await;

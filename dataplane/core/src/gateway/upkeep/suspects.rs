@@ -1,4 +1,4 @@
-//! Scrubs the chunks in which other gateways have found damage. What is still bad is then repaired as usual.
+//! Scrubs the chunks in which damage was found before they were served. What is still bad is then repaired as usual.
 
 use super::scrub::{Scrub, Scrubbed};
 use crate::gateway::cluster::Cluster;

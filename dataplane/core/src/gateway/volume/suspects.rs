@@ -14,7 +14,8 @@ const REPORT_TIME: Duration = Duration::from_secs(5);
 pub struct Suspects {
     /// That of the last orders.
     serial: Cell<Option<u64>>,
-    /// The chunks in which other gateways have found damage, and whether their reachable copies were scrubbed since.
+    /// The chunks in which other gateways or the takeover have found damage, and whether their reachable copies were
+    /// scrubbed since.
     pub chunks: RefCell<BTreeMap<u32, bool>>,
     /// Each with the end of its report.
     ancestors: RefCell<BTreeMap<AncestorChunk, Duration>>,
@@ -35,6 +36,11 @@ impl Suspects {
     /// Whether unreadable blocks were found in the chunk or its pack, by any gateway.
     pub fn is_damaged(&self, chunk: &Chunk) -> bool {
         chunk.has_damage() || self.chunks.borrow().contains_key(&chunk.index)
+    }
+
+    /// Whether the meta servers record findings and retire replaced copies. Only then do they send orders.
+    pub fn are_recorded(&self) -> bool {
+        self.serial.get().is_some()
     }
 
     pub fn serial(&self) -> u64 {
