@@ -50,11 +50,12 @@ pub fn compare(cluster: &Cluster, disks: &[Disk]) {
 }
 
 /// This also checks the parity of packs.
-pub fn verify_copies(cluster: &Cluster, disks: &[Disk]) {
+pub fn verify_copies(cluster: &Cluster) {
     cluster.wait_until_healthy();
-    in_parallel(volumes(disks), |volume| {
-        let verdict = cluster.ok(&["volume", "verify", &volume.name, "--timeout", "60s"]);
-        assert_eq!(verdict["equal"], true, "{verdict:#}");
+    in_parallel(cluster.ok(&["volume", "list"]).as_array().unwrap(), |volume| {
+        let name = volume["name"].as_str().unwrap();
+        let ran = Ran::of(&mut cluster.command(&["volume", "verify", name, "--timeout", "60s", "--json"]));
+        assert!(ran.status == 0 && ran.json()["equal"] == true, "a stored copy is bad: {}{}", ran.stdout, ran.stderr);
     });
 }
 
@@ -140,8 +141,9 @@ fn volumes(disks: &[Disk]) -> impl Iterator<Item = &Disk> {
 /// The commands mostly wait for volumes to be attached and detached.
 fn in_parallel<T: Send>(items: impl IntoIterator<Item = T>, work: impl Fn(T) + Sync) {
     std::thread::scope(|scope| {
-        for item in items {
-            scope.spawn(|| work(item));
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(|| work(item))).collect();
+        for thread in threads {
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         }
     });
 }

@@ -4,9 +4,12 @@
 //! with the same ports take turns.
 
 use levee_harness::command::{Ran, built, levee};
+use levee_harness::guest::BLOCK;
 use levee_harness::ports::LOCK_PORT_OFFSET;
 use serde_json::Value;
+use std::fs::File;
 use std::net::TcpListener;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -99,6 +102,29 @@ impl Cluster {
     /// Returns the path of the volume's socket.
     pub fn attach(&self, volume: &str, node: &str) -> PathBuf {
         self.ok(&["volume", "attach", volume, "--node", node, "--timeout", "60s"])["socket"].as_str().unwrap().into()
+    }
+
+    /// A read that finds a bad copy succeeds and heals it, so only the logs tell.
+    pub fn assert_nothing_was_healed(&self) {
+        for log in std::fs::read_dir(self.dir().join("log")).unwrap() {
+            let text = std::fs::read_to_string(log.unwrap().path()).unwrap();
+            let report = text.lines().find(|line| line.contains("bad copy") || line.contains("their checksums"));
+            assert_eq!(report, None, "a stored copy is bad");
+        }
+    }
+
+    /// Damages the blocks of a stopped node that begin with `prefix`.
+    pub fn damage_blocks(&self, node: &str, prefix: &[u8]) {
+        let disk = File::options().read(true).write(true).open(self.dir().join(node).join("disk-1.img")).unwrap();
+        let (mut start, mut damaged) = (vec![0; prefix.len()], 0);
+        for offset in (0..disk.metadata().unwrap().len()).step_by(BLOCK) {
+            disk.read_exact_at(&mut start, offset).unwrap();
+            if start == prefix {
+                disk.write_all_at(&[0xa5; 64], offset + 2000).unwrap();
+                damaged += 1;
+            }
+        }
+        assert!(damaged > 0, "{node} has no such block");
     }
 
     fn print_logs(&self) {

@@ -29,7 +29,10 @@ fn releases() -> PathBuf {
 }
 
 fn opens_with_all_data(fixture: &str) {
-    let cluster = Cluster::unpack(&releases().join(fixture));
+    check_all_data(Cluster::unpack(&releases().join(fixture)));
+}
+
+fn check_all_data(cluster: Cluster) {
     let contents = Contents::read(&cluster.root);
     cluster.up();
     let _target = services::start_target(&cluster, &contents);
@@ -40,8 +43,8 @@ fn opens_with_all_data(fixture: &str) {
     checks::settings_and_tokens(&cluster, &contents);
     let mut disks = contents.disks.clone();
     disks.extend(checks::undelete(&cluster, &contents));
+    checks::verify_copies(&cluster);
     checks::compare(&cluster, &disks);
-    checks::verify_copies(&cluster, &disks);
     checks::restore_backups(&cluster, &contents);
     checks::import_diffs(&cluster, &contents);
     services::iscsi(&cluster, &contents);
@@ -51,6 +54,7 @@ fn opens_with_all_data(fixture: &str) {
     cluster.start();
     checks::compare(&cluster, &disks);
     cluster.wait_until_healthy();
+    cluster.assert_nothing_was_healed();
 }
 
 fn recovers_from_its_metadata_backup(fixture: &str) {
@@ -107,6 +111,25 @@ fn release_0_3_0_stopped_cleanly_and_recovered() {
 #[test]
 fn release_0_3_0_killed_and_recovered() {
     recovers_from_its_metadata_backup("0.3.0/killed.tar.xz");
+}
+
+/// Redundancy must not hide a copy that today's programs cannot read.
+fn check_with_damage(node: &str, prefix: &[u8]) {
+    let cluster = Cluster::unpack(&releases().join("0.3.0/clean.tar.xz"));
+    cluster.damage_blocks(node, prefix);
+    check_all_data(cluster);
+}
+
+#[test]
+#[should_panic(expected = "a stored copy is bad")]
+fn a_damaged_fragment_fails_the_test() {
+    check_with_damage("node-4", b"LVPACK01");
+}
+
+#[test]
+#[should_panic(expected = "a stored copy is bad")]
+fn a_damaged_copy_of_the_iscsi_volume_fails_the_test() {
+    check_with_damage("node-2", b"shared write");
 }
 
 #[test]

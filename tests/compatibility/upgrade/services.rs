@@ -84,6 +84,7 @@ pub fn replication(primary: &Cluster, contents: &Contents) {
     primary.ok(&["replication", "sync", group, "--timeout", "2m"]);
     assert_eq!(sent_bytes() - before, *unsent_bytes, "the transfer must start from the release's recovery point");
     drill(&standby, group, "new", &contents.replicated);
+    standby.assert_nothing_was_healed();
 }
 
 fn drill(standby: &Cluster, group: &str, suffix: &str, volumes: &[Disk]) {

@@ -166,3 +166,13 @@ fn the_format_has_these_bytes() {
     let kinds: Vec<_> = built.index().merged_with(vec![]).iter().map(|entry| (entry.block, entry.kind)).collect();
     assert_eq!(kinds, [(5, BlockKind::Data), (6, BlockKind::Zero), (7, BlockKind::Zero)]);
 }
+
+/// Nor do these: two full stripes and a short one, not compressed, as in a pack of an encrypted volume.
+#[test]
+fn several_stripes_have_these_bytes() {
+    let frames: Vec<_> = (0..110).map(|frame| (frame * 4, 4, 1 + frame % 2, 1)).collect();
+    let built = build(PackCode { data: 3, parity: 2 }, false, &frames);
+    assert!(built.header.layout().fragment_blocks() > 2 * layout::CELL_BLOCKS + 2);
+    let sums: Vec<_> = built.fragments.iter().map(|fragment| checksum(fragment)).collect();
+    assert_eq!(sums, [1460038469, 3908432452, 3591210022, 1778261287, 2817906534]);
+}
