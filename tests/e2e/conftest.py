@@ -1,5 +1,6 @@
 """The option --only, timeouts, interruptions, and the fixtures of all end-to-end tests."""
 
+import fcntl
 import os
 import signal
 import tempfile
@@ -14,7 +15,7 @@ from framework.paths import TARGET
 # Only a hang takes this long, even on an overloaded machine.
 FAST_TIMEOUT_S = 900
 TIMEOUT_S = 3600
-# These variables turn a test into a campaign of any length, which has no timeout.
+# These variables turn a test that is not fast into a campaign of any length, which has no timeout.
 CAMPAIGN_VARIABLES = ("ROUNDS", "KILLS", "PACKS_MIB")
 
 
@@ -41,13 +42,13 @@ def pytest_configure():
 
 def pytest_itemcollected(item):
     """Sets the timeout: that of --timeout, none in a campaign, that of the test's marker, or that of its tier."""
-    seconds = item.config.getoption("timeout")
-    if seconds is None and any(map(os.environ.get, CAMPAIGN_VARIABLES)):
+    seconds, is_fast = item.config.getoption("timeout"), item.get_closest_marker("fast")
+    if seconds is None and not is_fast and any(map(os.environ.get, CAMPAIGN_VARIABLES)):
         seconds = 0
     if seconds is not None:
         item.add_marker(pytest.mark.timeout(seconds), append=False)
     elif not item.get_closest_marker("timeout"):
-        item.add_marker(pytest.mark.timeout(FAST_TIMEOUT_S if item.get_closest_marker("fast") else TIMEOUT_S))
+        item.add_marker(pytest.mark.timeout(FAST_TIMEOUT_S if is_fast else TIMEOUT_S))
 
 
 def pytest_collection_modifyitems(config, items):
@@ -63,6 +64,18 @@ def pytest_collection_modifyitems(config, items):
         names = {name(item) for item in items} | {item.path.parent.name for item in items}
         raise pytest.UsageError(f"there is no test '{only}'; choose one of: {' '.join(sorted(names))}")
     items[:] = chosen
+
+
+@pytest.fixture(scope="session", autouse=True)
+def exclude_runs_of_tiers():
+    """Such a run would replace the programs under test."""
+    with open(TARGET / "test.lock", "a") as lock:
+        if os.environ.get("LEVEE_LOCKED_TARGET") != str(TARGET):
+            try:
+                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                pytest.exit(f"tests are running in {TARGET}", 1)
+        yield
 
 
 @pytest.fixture

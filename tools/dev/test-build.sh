@@ -19,9 +19,12 @@ run_tests() (
     [ "${NEXTEST_PROFILE:-}" != fast ] || export PROPTEST_CASES=${PROPTEST_CASES:-24} SEEDS=${SEEDS:-20}
     # Several runs go on at once, so each needs a report of its own.
     mkdir -p "$TARGET/tmp"
+    # A run of a tier removes that directory, and replaces the programs.
+    exec 9>>"$TARGET/test.lock"
+    [ "${LEVEE_LOCKED_TARGET:-}" -ef "$TARGET" ] || flock --shared --nonblock 9 || die "tests are running in $TARGET"
     work=$(realpath "$(mktemp -dp "$TARGET/tmp")")
     trap 'rm -rf "$work"' EXIT
     printf '[profile.default.junit]\npath = "%s"\nstore-success-output = true\n' "$work/junit.xml" >"$work/config.toml"
-    "$@" --tool-config-file "levee:$work/config.toml"
+    "$@" --tool-config-file "levee:$work/config.toml" 9>&-
     sed -nE 's/^(.*<system-err>)?skipped: /SKIPPED: /p' "$work/junit.xml" | sort -u
 )

@@ -84,7 +84,8 @@ def interrupt_hanging_test(directory, number):
     (directory / "hang").write_text(HANGING_SCRIPT)
     (directory / "hang").chmod(0o755)
     command = [sys.executable, "-m", "pytest", "-c", ROOT / "tests/e2e/pyproject.toml", "--confcutdir=.", "."]
-    environment = {name: os.environ[name] for name in ("PATH", "PYTHONPYCACHEPREFIX") if name in os.environ}
+    inherited = ("CARGO_TARGET_DIR", "LEVEE_LOCKED_TARGET", "PATH", "PYTHONPYCACHEPREFIX")
+    environment = {name: os.environ[name] for name in inherited if name in os.environ}
     environment["REPEAT"] = "" if number == signal.SIGALRM else number.name
     with scripts.started(command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True) as process:
         wait_until("the script's start", lambda: (directory / "started").exists() or process.poll() is not None)

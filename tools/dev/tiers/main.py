@@ -9,16 +9,19 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Mapping
 from pathlib import Path
 
 import catalog
 import scheduler
-from progress import Progress, digest_of_sources
+from progress import COUNTS, Progress, digest_of_sources
 from scheduler import Outcome, Step
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 TAIL_LINES = 60
-MAX_PANICS = 5
+MAX_REASONS = 5
+# BUILT=1 would skip the builds, and make also passes it on in MAKEFLAGS. The others could skip or repeat tests.
+IGNORED_VARIABLES = ("BUILT", "MAKEFLAGS", "NEXTEST_RETRIES", "PYTEST_ADDOPTS")
 
 
 class UsageError(Exception):
@@ -50,6 +53,13 @@ def select(steps: list[Step], only: str) -> list[Step]:
     return [step for step in steps if not wanted or any(matches(step, subject) for subject in wanted)]
 
 
+def check_counts(environment: Mapping[str, str]) -> None:
+    """With a count of 0, tests would pass without checking anything."""
+    for name in COUNTS:
+        if not re.fullmatch(r"[1-9]\d*", environment.get(name) or "1"):
+            raise UsageError(f"{name} must be a positive number")
+
+
 def read_log(logs: Path, step: str) -> str:
     log = logs / f"{step}.log"
     return log.read_text(errors="replace") if log.exists() else ""
@@ -63,10 +73,10 @@ def skips(logs: Path, step: str) -> list[str]:
 def fail(logs: Path, failed: list[str]) -> None:
     for step in failed:
         log = read_log(logs, step)
-        # A script prints its reason before the cluster's state, and a Rust test long before the end.
+        # A script prints its reason before the cluster's state, pytest after it, and a Rust test long before the end.
         tail = log.split("\nThe cluster's state:")[0].splitlines()[-TAIL_LINES:]
-        panics = re.findall(r"panicked at.*(?:\n.*){0,3}", log)[:MAX_PANICS]
-        print(f"\n=== {logs / step}.log:", *tail, *panics, sep="\n")
+        reasons = re.findall(r"panicked at.*(?:\n.*){0,3}|^E .*", log, re.MULTILINE)[:MAX_REASONS]
+        print(f"\n=== {logs / step}.log:", *tail, *reasons, sep="\n")
     sys.exit(f"failed: {' '.join(failed)}")
 
 
@@ -125,9 +135,9 @@ def run_tier(options: argparse.Namespace) -> None:
     logs.mkdir(exist_ok=True)
     os.environ["LEVEE_PROGRAMS"] = str(TARGET / ("release" if options.full else "debug"))
     os.environ["NEXTEST_PROFILE"] = "default" if options.full else "fast"
-    # BUILT=1 would skip the builds, and make also passes it on in MAKEFLAGS.
-    for variable in ("BUILT", "MAKEFLAGS"):
+    for variable in IGNORED_VARIABLES:
         os.environ.pop(variable, None)
+    check_counts(os.environ)
     # Lets the steps run the targets that refuse to start during a run.
     os.environ["LEVEE_LOCKED_TARGET"] = str(TARGET)
     progress = Progress(logs, lambda: digest_of_sources(Path.cwd()))

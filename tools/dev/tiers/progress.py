@@ -6,25 +6,17 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-# These environment variables change how much the tests check.
-PARAMETERS = (
-    "FROM",
-    "KILLS",
-    "LEVEE_BLESS",
-    "LEVEE_SEEDS",
-    "MAX_PAUSE_S",
-    "PAUSE_LIMIT_MS",
-    "PROPTEST_CASES",
-    "ROUNDS",
-    "SEED",
-    "SEEDS",
-)
+# These environment variables, and all with these prefixes, change what the tests check.
+COUNTS = ("KILLS", "LEVEE_SEEDS", "PACKS_MIB", "PROPTEST_CASES", "ROUNDS", "SEEDS")
+PARAMETERS = (*COUNTS, "FROM", "MAX_PAUSE_S", "PAUSE_LIMIT_MS", "SEED")
+PREFIXES = ("LEVEE_", "NEXTEST_", "PROPTEST_", "PYTEST_")
 
 
 def digest_of_sources(root: Path) -> str:
     """Covers the parameters, and every file that git does not ignore, committed or not."""
     names = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=root)
-    digest = hashlib.sha256(repr([os.environ.get(name) for name in PARAMETERS]).encode())
+    parameters = sorted(item for item in os.environ.items() if item[0] in PARAMETERS or item[0].startswith(PREFIXES))
+    digest = hashlib.sha256(repr(parameters).encode())
     for name in sorted(set(names.split(b"\0"))):
         path = root / os.fsdecode(name)
         if path.is_file():

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import supervise
+
 # How many steps may use each resource at once. Most tests wait for daemons, so three of them fit on two cores. One step
 # that only computes takes the idle time, at a lower priority. Loop devices belong to the whole machine, and daemons
 # in an emulated guest time out beside a second guest.
@@ -46,7 +48,7 @@ class Job:
 
 
 def start(step: Step, logs: Path) -> Job:
-    supervisor = [sys.executable, str(Path(__file__).with_name("supervise.py")), str(step.timeout_s)]
+    supervisor = [sys.executable, supervise.__file__, str(step.timeout_s)]
     priority = ["nice", "-n", "3"] if "compute" in step.resources else []
     with open(logs / f"{step.name}.log", "wb") as log:
         command = [*supervisor, *priority, *step.command]
@@ -62,6 +64,8 @@ def run(steps: list[Step], logs: Path, report: Callable[[Outcome], None]) -> Non
     def is_free(resource: str) -> bool:
         return sum(resource in job.step.resources for job in jobs.values()) < CAPACITY[resource]
 
+    # The processes of a killed supervisor become children of this one.
+    supervise.prctl(supervise.PR_SET_CHILD_SUBREAPER, 1)
     try:
         while waiting or jobs:
             for step in list(waiting):
@@ -81,3 +85,4 @@ def run(steps: list[Step], logs: Path, report: Callable[[Outcome], None]) -> Non
             job.process.send_signal(signal.SIGTERM)
         for job in jobs.values():
             job.process.wait()
+        supervise.stop_children()

@@ -65,12 +65,15 @@ def stop_children() -> None:
             reap()
 
 
+def prctl(option: int, value: int) -> None:
+    if ctypes.CDLL(None, use_errno=True).prctl(option, ctypes.c_ulong(value)) != 0:
+        raise OSError(ctypes.get_errno(), "prctl")
+
+
 def main(seconds: str, *arguments: str) -> int:
     signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS | {signal.SIGCHLD})
-    libc = ctypes.CDLL(None, use_errno=True)
-    for option, value in ((PR_SET_CHILD_SUBREAPER, 1), (PR_SET_PDEATHSIG, signal.SIGTERM)):
-        if libc.prctl(option, ctypes.c_ulong(value)) != 0:
-            raise OSError(ctypes.get_errno(), "prctl")
+    prctl(PR_SET_CHILD_SUBREAPER, 1)
+    prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
     # Python ignores some signals, and so does a shell for its background jobs. The command must not inherit that.
     defaults = STOP_SIGNALS | {signal.SIGPIPE, signal.SIGXFSZ, signal.SIGQUIT}
     no_input = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]

@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 import unittest
 from pathlib import Path
+from unittest import mock
 
 import catalog
 import main
@@ -79,6 +80,8 @@ class Runner(unittest.TestCase):
         Path("log").touch()
         subprocess.run(["git", "add", "source"], check=True)
         self.assertEqual(digest_of_sources(self.directory), before)
+        with mock.patch.dict("os.environ", LEVEE_MUTANT="any"):
+            self.assertNotEqual(digest_of_sources(self.directory), before)
         Path("source").write_text("2")
         self.assertNotEqual(digest_of_sources(self.directory), before)
 
@@ -87,6 +90,29 @@ class Runner(unittest.TestCase):
         self.assertIn("timed out", self.output.getvalue())
         self.assertEqual(self.run_steps([self.step("b", f"{DAEMON}; kill -KILL $$")])[1], "failed: b")
         self.assert_daemon_is_gone()
+
+    def test_a_killed_supervisor_leaves_no_daemon(self):
+        self.assertEqual(self.run_steps([self.step("a", f"{DAEMON}; kill -KILL $PPID")])[1], "failed: a")
+        self.assert_daemon_is_gone()
+
+    def test_the_reason_of_pytest_is_shown(self):
+        self.run_steps([self.step("a", "echo; echo \"The cluster's state:\"; echo 'E   Failed: Timeout'; false")])
+        self.assertIn("Failed: Timeout", self.output.getvalue())
+
+    def test_a_count_of_zero_is_refused(self):
+        main.check_counts({"SEEDS": "10", "ROUNDS": "", "FROM": "0"})
+        with self.assertRaisesRegex(main.UsageError, "SEEDS must be"):
+            main.check_counts({"SEEDS": "0"})
+
+    def test_tests_outside_the_runner_and_a_run_exclude_each_other(self):
+        root = Path(main.__file__).parents[3]
+        script = f". {root}/tools/dev/lib.sh; . {root}/tools/dev/test-build.sh"
+        script += "; run_tests sh -c '! flock -n test.lock true'"
+        command = ["env", f"CARGO_TARGET_DIR={self.directory}", "bash", "-ec", script]
+        self.assertEqual(subprocess.run(command, capture_output=True, check=False).returncode, 0)
+        with open("test.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.assertIn(b"tests are running", subprocess.run(command, capture_output=True, check=False).stderr)
 
     def test_an_interruption_lets_steps_clean_up_and_stops_their_daemons(self):
         def interrupt(_):
