@@ -82,7 +82,9 @@ def test_advice_dead_source(start):
     for name in "v", "kept":
         admin.fill(name)
         damage_first_block(admin, name, "node-1")
-    admin.levee("down node-3 --kill", "up --detach --nodes 4 node-2 node-4", f"disk fail {admin.disk('node-3')}")
+    # A gateway that is still open would need no takeover, and so no salvage.
+    admin.levee("down node-3 --kill", "down node-1", "up --detach --nodes 4 node-1 node-2 node-4")
+    admin.levee(f"disk fail {admin.disk('node-3')}")
     admin.sees("node-3 is down", "do not wipe it")
     admin.levee("volume attach v --node node-1")
     admin.sees(r"volume v is blocked.* on nodes \d\n")
@@ -148,8 +150,10 @@ def test_advice_salvage_of_working_disk(start):
     admin.fill("v")
     admin.levee("down node-2 node-3 --kill", *(f"disk fail {admin.disk(node)}" for node in ("node-2", "node-3")))
     admin.sees("volume v is blocked", "volume salvage")
-    admin.levee("up --detach --nodes 5 node-2 node-4 node-5")
+    # A salvage needs spare nodes. If they were up, a repair would replace the copies first.
+    admin.levee("up --detach --nodes 5 node-4 node-5", "down node-4 node-5", "up --detach node-2")
     admin.sees_end_of("node-2 is down|has not reported")
     admin.paste(admin.attempt("volume salvage v").stderr, "disk undrain")
+    admin.levee("up --detach node-4 node-5")
     admin.sees_end_of("volume v is blocked")
     admin.check_data("v")
