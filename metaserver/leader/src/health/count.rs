@@ -8,6 +8,7 @@ use crate::observed::census::{Census, Counted, DiskSets, Shortfall};
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::{Chunk, Spread, State, Volume};
+use levee_probe::mutant;
 use levee_proto::api::{DiskState, Flaws, PackInfo, ReplicaPlace};
 use levee_proto::{DiskId, VolumeId};
 use std::collections::BTreeSet;
@@ -16,8 +17,12 @@ use std::collections::BTreeSet;
 pub fn count_copies(state: &State, observed: &mut Observed, policy: Policy, now: Moment, now_ms: u64) {
     let mut census = std::mem::take(&mut observed.census);
     let view = View::new(state, observed, policy, now, now_ms);
-    note_doubts(&view, &mut census);
     let disks = disk_sets(&view);
+    // The sweep can come too late to see a lost disk's copies in the map, since gateways replace them at once.
+    if !census.disks.good.is_subset(&disks.good) || (census.is_after_loss(now) && census.uncounted > 0) {
+        census.disk_lost_at = Some(now);
+    }
+    note_doubts(&view, &mut census);
     if disks != census.disks || census.changes == 0 {
         (census.disks, census.changes, census.uncounted) = (disks, census.changes + 1, state.counts()[2]);
     }
@@ -27,9 +32,10 @@ pub fn count_copies(state: &State, observed: &mut Observed, policy: Policy, now:
 
 /// A volume is in doubt for a moment whenever it is attached or detached. That is no news if it was complete before.
 fn note_doubts(view: &View<'_>, census: &mut Census) {
+    let is_calm = census.changes > 0 && (!census.is_after_loss(view.now) || mutant!("a lost disk raises no doubt"));
     let first = |id| {
         let has_run = view.state.doubt_of(id).is_some_and(|doubt| doubt.gateway.is_some() || doubt.is_final);
-        if census.changes > 0 && has_run { view.now + CONFIRM_WAIT } else { view.now }
+        if is_calm && has_run { view.now + CONFIRM_WAIT } else { view.now }
     };
     let doubtful = view.state.doubted_volumes().filter_map(|id| match view.flaws(id) {
         flaws if flaws.degraded_chunks > 0 || !flaws.damaged.is_empty() => Some((id, view.now)),

@@ -1,6 +1,7 @@
 //! What the maps and the state of the disks say about each volume's copies. `health/count.rs` keeps it up to date.
 
 use crate::Moment;
+use crate::limits::CONFIRM_WAIT;
 use levee_proto::{DiskId, Epoch, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,15 @@ pub struct Census {
     pub cursor: VolumeId,
     /// How many volumes it has to visit until all were counted with the present `disks`.
     pub uncounted: usize,
+    /// When a disk last stopped being good, or when the sweep after that ended.
+    pub disk_lost_at: Option<Moment>,
+}
+
+impl Census {
+    /// Whether gateways may have replaced copies that neither they nor the sweep have reported.
+    pub fn is_after_loss(&self, now: Moment) -> bool {
+        self.disk_lost_at.is_some_and(|at| now < at + CONFIRM_WAIT)
+    }
 }
 
 #[derive(Default, PartialEq, Eq)]

@@ -42,6 +42,7 @@ pub const REPAIR_MUTANTS: &[&str] = &[
     "a restarted disk is taken for complete",
     "a copy is dropped without reading the others",
     "a dead source holds up its own replacement",
+    "a lost disk raises no doubt",
 ];
 
 /// Within which all must be well again. A node counts as flapping for two minutes.

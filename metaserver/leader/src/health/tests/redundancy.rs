@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::{CONFIRM_WAIT, MAX_REPAIRS, REPAIR_REST, REPAIR_SCAN, REPAIR_SETTLED, REPAIR_STALL};
 use crate::work::scheduler::Scheduler;
 use levee_meta_state::limits::SCRUB_PERIOD_MS;
-use levee_meta_state::{EnableFeature, RecordFindings, SetNodeSoftware};
+use levee_meta_state::{EnableFeature, RecordFindings, RemoveDisk, SetNodeSoftware};
 
 const V: VolumeId = VolumeId(1);
 const TICK: Duration = Duration::from_secs(1);
@@ -271,6 +271,24 @@ fn a_replacement_counts_as_incomplete_before_its_gateway_reports_it() {
     scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
     scene.pass(TICK);
     assert!(scene.said().contains("the replacements of 1 copy are not known to be complete"), "{}", scene.said());
+}
+
+#[test]
+fn a_removed_disk_whose_copy_is_replaced_between_two_ticks_is_not_overlooked() {
+    let mut scene = Scene::recording();
+    scene.apply(RegisterNode { software: Some(Software::current()), ..registration(4, 4) }.into());
+    scene.beats.insert(4, beat(4));
+    scene.pass(TICK);
+    let (volume, alive) = (scene.state.volume(V).unwrap(), BTreeSet::from_iter(scene.state.node_ids()));
+    let (index, chunk) = volume.chunks.iter().next().unwrap();
+    let old = *chunk.replicas.iter().find(|it| it.node != NodeId(1)).unwrap();
+    let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![old.replica], add: 1 };
+    let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
+    scene.apply(RemoveDisk { disk: old.disk, force: true }.into());
+    scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
+    scene.close(scene.findings(V, Flaws { is_unfinished: true, ..Flaws::default() }));
+    scene.pass(TICK);
+    assert!(scene.found().contains(&UNCONFIRMED), "{}", scene.said());
 }
 
 #[test]
