@@ -142,7 +142,7 @@ impl Scene {
         let is_member =
             || world.meta().state().volume(volume.id).is_some_and(|it| it.places().any(|it| absent.contains(&it.1)));
         if world.one_in(3) {
-            return self.return_during_replacement(absent, end).await;
+            return self.return_during_replacement(volume, absent, end).await;
         }
         while is_member() && world.rt().now() < end {
             world.rt().sleep(POLL).await;
@@ -165,13 +165,21 @@ impl Scene {
     }
 
     /// The disks are back in service after their replacement has begun, and before it is committed.
-    async fn return_during_replacement(&self, absent: &[ReplicaPlace], end: Duration) {
+    async fn return_during_replacement(&self, volume: &Volume, absent: &[ReplicaPlace], end: Duration) {
         let world = &self.world;
         let is_dead = |place: &ReplicaPlace| world.meta().state().is_on_dead_disk(place);
         while !absent.iter().all(is_dead) && world.rt().now() < end {
             world.rt().sleep(Duration::from_millis(1)).await;
         }
-        world.rt().sleep(world.some_time(100)).await;
+        // The move of a fragment is too short to be hit by chance.
+        let is_moving = || Some(world.meta().state().volume(volume.id)?.cold.as_ref()?.reserved.is_some());
+        let end = world.rt().now() + Duration::from_secs(5);
+        while is_moving() == Some(false) && world.rt().now() < end {
+            world.rt().sleep(Duration::from_millis(1)).await;
+        }
+        if is_moving() != Some(true) {
+            world.rt().sleep(world.some_time(100)).await;
+        }
         for ReplicaPlace { disk, .. } in absent {
             let (disk, state) = (*disk, DiskState::InService);
             _ = world.meta().apply(&SetDisk { disk, state, reason: None, by: Decider::Operator });
