@@ -1,7 +1,7 @@
 # Steps of `make test` and `make test-full`.
 
 .PHONY: deps deps-check deps-test format clippy lint-sources runner-test alone unit-build unit deb-check levee-sim \
-	guest-image unit-paths sim-backups sim-sites sim-fencing sim-repair
+	guest-image unit-paths sim-backups sim-sites sim-fencing sim-repair sim-profile
 
 deps: ## Install what tests, demo and benchmarks need (Debian, apt)
 	@tools/dev/deps
@@ -57,7 +57,10 @@ sim-backups: ## Simulate SEEDS backup repositories under faults, from seed FROM 
 		$(CARGO) test --profile sim -p levee-backup --lib -- --nocapture no_complete_backup_is_lost
 
 levee-sim:
-	$(CARGO) build --profile sim -q -p levee-sim --features mutants
+	@tools/dev/build-sim
+
+sim-profile: ## Record a profile that speeds up all later campaigns of the simulator (needs llvm-profdata)
+	@tools/dev/build-sim --train
 
 unit-paths: $(if $(BUILT),,unit-build)
 	@tools/dev/unit paths
