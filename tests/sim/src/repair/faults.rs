@@ -12,7 +12,7 @@ impl Scene {
     pub async fn strike(&self) {
         let (world, node) = (&self.world, self.world.some_node().id);
         let zone = world.nodes().into_iter().map(|it| it.id).filter(|id| Domains::of(*id) == Domains::of(node));
-        match world.below(13) {
+        match world.below(14) {
             0 | 1 => self.outage(&[node]).await,
             2 | 3 => self.outage(&zone.collect::<Vec<_>>()).await,
             4 => self.block(node).await,
@@ -21,6 +21,7 @@ impl Scene {
             7 => _ = self.bad_last_batch().await,
             8 => _ = self.fewer_copies().await,
             9 => _ = self.dead_source().await,
+            10 => _ = self.removal_between_ticks().await,
             _ => self.bad_sector().await,
         }
     }
@@ -75,11 +76,11 @@ impl Scene {
     async fn lose_leader(&self) {
         self.use_volumes().await;
         self.world.log(|| "-- the meta servers go down".into());
-        self.is_meta_down.set(true);
+        self.is_leader_paused.set(true);
         self.world.meta().set_up(false);
         self.world.rt().sleep(self.world.some_time(5000)).await;
         self.world.meta().set_up(true);
-        self.is_meta_down.set(false);
+        self.is_leader_paused.set(false);
         self.change_leader();
     }
 

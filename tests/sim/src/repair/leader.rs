@@ -37,7 +37,7 @@ impl Scene {
     pub async fn lead(&self) {
         for step in 0_u32.. {
             self.world.rt().sleep(REPAIR_TICK / HEARTBEATS_PER_TICK).await;
-            if self.is_meta_down.get() {
+            if self.is_leader_paused.get() {
                 continue;
             }
             self.world.meta().set_clock(self.world.clock_ms());
@@ -103,7 +103,7 @@ impl Scene {
     }
 
     pub fn is_well(&self) -> bool {
-        !self.is_meta_down.get() && self.health().healthy
+        !self.is_leader_paused.get() && self.health().healthy
     }
 }
 

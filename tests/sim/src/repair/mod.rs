@@ -59,7 +59,8 @@ struct Scene {
     unread: RefCell<Vec<ReplicaId>>,
     /// How many more disks the operator replaces.
     replacements: Cell<u64>,
-    is_meta_down: Cell<bool>,
+    /// The leader hears no heartbeats and does not tick.
+    is_leader_paused: Cell<bool>,
 }
 
 pub fn run(seed: u64, logging: bool) -> Outcome {
@@ -93,8 +94,9 @@ async fn story(world: &World) -> u64 {
     world.log(|| format!("{:?}", world.setup()));
     world.meta().set_clock(world.clock_ms());
     let (volumes, leader) = (volumes::create(world), RefCell::new(leader::Term::new(world)));
-    let (struck, unread, replacements, is_meta_down) = Default::default();
-    let scene = Rc::new(Scene { world: world.clone(), leader, volumes, struck, unread, replacements, is_meta_down });
+    let (struck, unread, replacements, is_leader_paused) = Default::default();
+    let scene =
+        Rc::new(Scene { world: world.clone(), leader, volumes, struck, unread, replacements, is_leader_paused });
     world.nodes().iter().for_each(|node| world.start(node));
     let (leading, operating) = (scene.clone(), scene.clone());
     world.rt().spawn(async move { leading.lead().await });

@@ -5,9 +5,12 @@ use levee_core::ports::Runtime;
 use levee_core::probe;
 use levee_meta_state::{Decider, RemoveDisk, SetDisk};
 use levee_proto::api::DiskState;
+use std::time::Duration;
 
 /// Polls between two comparisons with the disks while health stays good.
 const CHECK_INTERVAL: u32 = 10;
+/// Shorter than the silence after which a node counts as down.
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
 impl Scene {
     pub async fn operate(&self) {
@@ -26,6 +29,37 @@ impl Scene {
                 self.replace_disk().await;
             }
         }
+    }
+
+    /// A disk is removed, and the gateways replace its copies and close, all between two ticks of the leader.
+    pub async fn removal_between_ticks(&self) -> Option<()> {
+        let world = &self.world;
+        self.settle().await;
+        let place = world.meta().state().volume(self.some_volume().id)?.chunks.get(&0)?.replicas[0];
+        let uses_disk = |id| world.meta().state().volume(id).unwrap().places().any(|(_, it)| it.disk == place.disk);
+        let other = world.nodes().into_iter().find(|node| node.id != place.node)?.id;
+        let mut open: Vec<_> = self.volumes.iter().filter(|volume| uses_disk(volume.id)).collect();
+        for volume in &open {
+            self.attach(volume, other).await?;
+        }
+        let position = world.node(place.node).disks.iter().position(|disk| disk.id.get() == place.disk)?;
+        self.settle().await;
+
+        self.is_leader_paused.set(true);
+        world.log(|| format!("-- disk {} is removed", place.disk));
+        world.replace_disk(place.node, position).await;
+        _ = world.meta().apply(&RemoveDisk { disk: place.disk, force: true });
+        let end = world.rt().now() + LONGEST_PAUSE;
+        while !open.is_empty() && world.rt().now() < end {
+            world.rt().sleep(Duration::from_millis(1)).await;
+            open.extract_if(.., |volume| !uses_disk(volume.id)).for_each(|volume| self.detach(volume));
+        }
+        self.is_leader_paused.set(false);
+        // A removal needs no time to be noticed, so health must be right at once.
+        self.check_if_well().await;
+        self.begin_fault(|| "the leader goes on".into());
+        self.settle().await;
+        Some(())
     }
 
     async fn replace_disk(&self) {
