@@ -17,11 +17,11 @@ test_cargo() {
 run_tests() (
     # Short rounds of the property tests, and of the simulations of backups and of the iSCSI target.
     [ "${NEXTEST_PROFILE:-}" != fast ] || export PROPTEST_CASES=${PROPTEST_CASES:-24} SEEDS=${SEEDS:-20}
-    # Several runs go on at once, so each needs a report of its own.
     mkdir -p "$TARGET/tmp"
     # A run of a tier removes that directory, and replaces the programs.
     exec 9>>"$TARGET/test.lock"
     [ "${LEVEE_LOCKED_TARGET:-}" -ef "$TARGET" ] || flock --shared --nonblock 9 || die "tests are running in $TARGET"
+    # Several runs go on at once, so each needs a report of its own.
     work=$(realpath "$(mktemp -dp "$TARGET/tmp")")
     trap 'rm -rf "$work"' EXIT
     printf '[profile.default.junit]\npath = "%s"\nstore-success-output = true\n' "$work/junit.xml" >"$work/config.toml"

@@ -55,7 +55,9 @@ pub fn verify_copies(cluster: &Cluster) {
     in_parallel(cluster.ok(&["volume", "list"]).as_array().unwrap(), |volume| {
         let name = volume["name"].as_str().unwrap();
         let ran = Ran::of(&mut cluster.command(&["volume", "verify", name, "--timeout", "60s", "--json"]));
-        assert!(ran.status == 0 && ran.json()["equal"] == true, "a stored copy is bad: {}{}", ran.stdout, ran.stderr);
+        let Some(is_equal) = ran.json()["equal"].as_bool() else { panic!("{name} was not verified: {}", ran.stderr) };
+        assert!(is_equal, "a stored copy is bad: {}{}", ran.stdout, ran.stderr);
+        ran.expect(0);
     });
 }
 
