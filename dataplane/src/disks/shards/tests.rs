@@ -89,9 +89,12 @@ fn a_disk_that_hangs_in_a_discard_gets_no_more_of_them() {
     test(|shards| async move {
         for is_discarding in [false, true] {
             let (of_core, (_, disk)) = (shards.disks.borrow()[&0].clone(), live(&shards));
-            let discarding = disk.clone();
-            let discard =
-                is_discarding.then(|| glommio::spawn_local(async move { discarding.discard(200 << 20, 4096).await }));
+            let mut discard = None;
+            // A discard runs in another thread, which can finish before this one looks.
+            while is_discarding && !disk.watch().is_discarding() {
+                let disk = disk.clone();
+                discard = Some(glommio::spawn_local(async move { disk.discard(200 << 20, 4096).await }));
+            }
             of_core.mine[&0].fail_stalled(disk.watch());
             assert_eq!(disk.watch().failed().unwrap().contains("discard"), is_discarding);
             if let Some(discard) = discard {
