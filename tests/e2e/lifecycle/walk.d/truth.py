@@ -80,6 +80,8 @@ MOVING = [Word("repair", "cluster", "leaving", "info"), Word("volume", ANY, "rep
 DEGRADED = Word("repair", "cluster", "degraded", ANY)
 # While copies that are missing are made.
 COPYING = [*MOVING, DEGRADED]
+# A gateway has opened a degraded volume, and has not reported yet.
+UNCONFIRMED = Word("repair", "cluster", "unknown", "warning")
 
 # Copies were missing for a while.
 COPIED = [Happened("repair", "cluster", ANY)]
