@@ -17,6 +17,12 @@ fn a_few_seeds_of_each_simulation_pass() {
     }
 }
 
+/// The dead disk of a fragment returns while a repair of its pack fails. Other scenes need another seed.
+#[test]
+fn a_pack_is_repaired_from_a_disk_that_returns_during_a_failing_repair() {
+    assert_eq!(Simulation::Repair.run(600_940, false).failure, None);
+}
+
 #[test]
 fn clusters_survive_what_happens_to_them() {
     for seed in SEEDS {

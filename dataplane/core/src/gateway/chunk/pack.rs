@@ -161,7 +161,8 @@ impl Pack {
     /// The fragment's disk is fenced, and has reported this about it.
     pub fn found(&self, fragment: &FragmentInfo, summary: Option<&ReplicaSummary>) {
         self.mark(&self.away, fragment.number, false);
-        self.is_retry_due.set(self.is_retry_due.get() || self.is_lost());
+        // A repair that is under way may yet fail for lack of this fragment.
+        self.is_retry_due.set(true);
         let is_intact = summary.is_some_and(|s| s.chunk == self.id && !s.damaged && s.sealed >= Version::FIRST);
         if !is_intact && !crate::mutant!("a lost fragment goes unnoticed") {
             crate::reached!("fragment found damaged or missing");
