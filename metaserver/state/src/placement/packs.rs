@@ -282,6 +282,7 @@ impl State {
         }
         if let Some(old) = old {
             self.retire(pack, old.place(), (id, reserved.index), Some(old.number), keeps_old);
+            self.doubt_replacements(id, std::iter::once(old.place()));
         }
         self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
         Ok(())

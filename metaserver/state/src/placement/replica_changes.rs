@@ -200,6 +200,7 @@ impl State {
                 .iter()
                 .for_each(|place| self.retire(chunk, *place, (id, plan.index), None, !plan.join.is_empty()));
         }
+        self.doubt_replacements(id, plans.iter().flat_map(|plan| plan.leave.iter().copied()));
         let mut gone: Vec<(ChunkId, ReplicaPlace)> = Vec::new();
         let tables = &mut self.tables;
         let Some(volume) = tables.volumes.get_mut(&id) else { return };

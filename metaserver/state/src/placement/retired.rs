@@ -37,6 +37,18 @@ impl State {
         }
     }
 
+    /// A removed disk retires nothing, so only a later report of the gateway shows whether these replicas'
+    /// replacements are complete.
+    pub(crate) fn doubt_replacements(&mut self, id: VolumeId, mut replaced: impl Iterator<Item = ReplicaPlace>) {
+        if replaced.any(|place| self.disk(place.disk).is_some_and(|disk| disk.removed))
+            && let Some(doubt) = self.tables.doubts.get_mut(&id)
+        {
+            doubt.serial += 1;
+            doubt.replaced = doubt.serial;
+            self.versions_moved(id);
+        }
+    }
+
     /// What a change releases. The repetition of the change that has retired a replica has an older config number.
     pub(crate) fn released_by(&self, chunk: &Chunk, change: &ReplicaChange) -> Vec<(DiskId, ChunkId)> {
         let named = self.retired_of(chunk).filter(|(_, retired)| change.remove.contains(&retired.place.replica));

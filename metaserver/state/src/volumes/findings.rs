@@ -55,6 +55,11 @@ impl Change for RecordFindings {
 }
 
 impl Doubt {
+    /// Whether these findings of the newest gateway may lack replacements that are still empty.
+    pub fn is_newer_than(&self, findings: &Findings) -> bool {
+        findings.serial < self.replaced && !mutant!("an old report covers the replacements of a removed disk")
+    }
+
     /// The flaws, given these findings of the newest gateway.
     pub fn with(&self, findings: &Findings) -> Flaws {
         let mut flaws = findings.flaws.clone();

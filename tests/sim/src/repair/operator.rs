@@ -31,7 +31,7 @@ impl Scene {
         }
     }
 
-    /// A disk is removed, and the gateways replace its copies and close, all between two ticks of the leader.
+    /// A disk is removed, and the gateways replace its copies and may close, all between two ticks of the leader.
     pub async fn removal_between_ticks(&self) -> Option<()> {
         let world = &self.world;
         self.settle().await;
@@ -49,10 +49,12 @@ impl Scene {
         world.log(|| format!("-- disk {} is removed", place.disk));
         world.replace_disk(place.node, position).await;
         _ = world.meta().apply(&RemoveDisk { disk: place.disk, force: true });
-        let end = world.rt().now() + LONGEST_PAUSE;
+        let (end, closes) = (world.rt().now() + LONGEST_PAUSE, world.one_in(2));
         while !open.is_empty() && world.rt().now() < end {
             world.rt().sleep(Duration::from_millis(1)).await;
-            open.extract_if(.., |volume| !uses_disk(volume.id)).for_each(|volume| self.detach(volume));
+            open.extract_if(.., |volume| !uses_disk(volume.id))
+                .filter(|_| closes)
+                .for_each(|volume| self.detach(volume));
         }
         self.is_leader_paused.set(false);
         // A removal needs no time to be noticed, so health must be right at once.

@@ -273,8 +273,8 @@ fn a_replacement_counts_as_incomplete_before_its_gateway_reports_it() {
     assert!(scene.said().contains("the replacements of 1 copy are not known to be complete"), "{}", scene.said());
 }
 
-#[test]
-fn a_removed_disk_whose_copy_is_replaced_between_two_ticks_is_not_overlooked() {
+/// A disk is removed by force, and the gateway has just replaced its only copy with an empty one.
+fn after_forced_removal() -> Scene {
     let mut scene = Scene::recording();
     scene.apply(RegisterNode { software: Some(Software::current()), ..registration(4, 4) }.into());
     scene.beats.insert(4, beat(4));
@@ -286,9 +286,27 @@ fn a_removed_disk_whose_copy_is_replaced_between_two_ticks_is_not_overlooked() {
     let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
     scene.apply(RemoveDisk { disk: old.disk, force: true }.into());
     scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
+    scene
+}
+
+#[test]
+fn a_removed_disk_whose_copy_is_replaced_between_two_ticks_is_not_overlooked() {
+    let mut scene = after_forced_removal();
     scene.close(scene.findings(V, Flaws { is_unfinished: true, ..Flaws::default() }));
     scene.pass(TICK);
     assert!(scene.found().contains(&UNCONFIRMED), "{}", scene.said());
+}
+
+#[test]
+fn a_report_from_before_the_replacement_of_a_removed_copy_proves_nothing() {
+    let mut scene = after_forced_removal();
+    let ordered = scene.state.volume_versions("v").unwrap().scrub.unwrap().serial;
+    for (serial, is_unconfirmed) in [(0, true), (ordered, false)] {
+        let findings = Findings { serial, ..scene.findings(V, Flaws::default()) };
+        scene.beats.get_mut(&1).unwrap().volumes[0].findings = Some(Box::new(findings));
+        scene.pass(TICK);
+        assert_eq!(scene.found().contains(&UNCONFIRMED), is_unconfirmed, "{}", scene.said());
+    }
 }
 
 #[test]

@@ -17,8 +17,10 @@ pub struct Doubt {
     pub recheck: bool,
     #[serde(skip_serializing_if = "Flaws::is_empty")]
     pub flaws: Flaws,
-    /// Grows when another gateway than the newest reports damage.
+    /// Grows when another gateway than the newest reports damage, and with `replaced`.
     pub serial: u64,
+    /// The serial number of the last replacement of a replica on a removed disk.
+    pub replaced: u64,
     /// The version at which a replicator has rewritten the whole volume. It hides older losses.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rewritten: Option<Version>,
