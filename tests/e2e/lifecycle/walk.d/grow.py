@@ -72,9 +72,10 @@ def rebalance(walk):
         walk.note(f"hosts have joined, and `levee rebalance plan` has nothing to move at first: {first['remark']}")
         wait_for("a rebalance to have something to move", lambda: plan()["count"])
     job = walk.cluster.begin("rebalance", "run", "--tolerance", "1", "--wait", "--timeout", "60s")
-    wait_for("it to begin", lambda: walk.cluster.levee("rebalance", "status")["state"] == "running", 10)
+    runs = lambda: walk.cluster.levee("rebalance", "status")["state"] == "running"
+    wait_for("it to begin", runs, 10)
     walk.moment("it is under way", must=[Word("rebalance", "cluster", "running", "info")], may=MOVING, patience_s=0,
-                events=[Happened("rebalance", "cluster", "begins")])
+                events=[Happened("rebalance", "cluster", "begins")], lasts=runs)
     answer, status = job.result(80), walk.cluster.levee("rebalance", "status")
     if status["state"] != "done" or not status["done"] or status["skipped"]:
         raise Failed(f"the rebalance has not done what it should: it answered {answer}; its status is {status}")
@@ -96,7 +97,8 @@ def drain(walk):
     job = walk.cluster.begin("node", "drain", "h2", "--reason", "a new mainboard", "--wait", "--timeout", "60s")
     wait_for("copies to leave", lambda: walk.report(DATA).get("leaving_replicas"), 10)
     walk.moment("h2 is being drained", **state, may=[*MOVING, *disk_words], must=[Word("node", "h2", "draining", "info")], patience_s=0,
-                events=[Happened("node", "h2", "being drained")])
+                events=[Happened("node", "h2", "being drained")],
+                lasts=lambda: any(d["replicas"] for d in walk.cluster.disks() if d["id"] in disks))
     job.result(80)
     walk.moment("h2 is drained", **state, may=[*MOVING, *disk_words], must=[Word("node", "h2", "drained", "info")], events=[
         Happened("node", "h2", "is drained")])

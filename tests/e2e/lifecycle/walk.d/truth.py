@@ -7,6 +7,7 @@ is a contradiction.
 """
 
 import re
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 ANY = ".*"
@@ -73,6 +74,8 @@ class Moment:
     guest_wait_s: float = 1.0
     # How long outputs may take to become true.
     patience_s: float = 10.0
+    # For work that ends by itself: whether it is still under way.
+    lasts: Callable[[], bool] = lambda: True
 
 
 # While copies are moved: none is missing meanwhile.
