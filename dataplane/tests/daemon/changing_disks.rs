@@ -154,6 +154,27 @@ fn a_broken_disk_is_removed_whatever_was_on_it_and_another_takes_its_place() {
 }
 
 #[test]
+fn a_disk_that_was_removed_by_force_is_replaced_without_a_restart() {
+    let (node, meta) = (Node::new(2), FakeMeta::start());
+    let daemon = running(&node, &meta);
+    let remove_last = || meta.say(|t| t.removed.push(t.registered.as_ref().unwrap().disks[1].uuid));
+    let new = text(&node.dir.path().join("disk-new"));
+    remove_last();
+    let (status, added) = add(&daemon, json!({"path": new, "format": true, "size": 256 * MIB}));
+    assert_eq!((status, &added["disk"]), (200, &json!(3)), "{added}");
+    until_reports(&meta, &[1, 3]);
+
+    // In the same place, but not with its old content.
+    remove_last();
+    let (status, problem) = add(&daemon, json!({"path": new}));
+    assert!(status == 409 && problem["detail"].as_str().unwrap().contains("format it again"), "{problem}");
+    let (status, added) = add(&daemon, json!({"path": new, "format": true, "force": true, "size": 256 * MIB}));
+    assert_eq!((status, &added["disk"]), (200, &json!(4)), "{added}");
+    until_reports(&meta, &[1, 4]);
+    daemon.stop();
+}
+
+#[test]
 fn a_removed_disk_that_is_still_configured_does_not_stop_the_next_start() {
     let (node, meta) = (Node::new(2), FakeMeta::start());
     let daemon = running(&node, &meta);

@@ -38,6 +38,10 @@ impl Registration {
     pub async fn add_disk(&self, ask: AddDisk) -> Outcome<AddedDisk> {
         let _one = self.changing.lock().await;
         let joined = self.joined_or_unavailable()?;
+        // Releases the disks that were removed by force: the new one may be at the path of one of them.
+        if let Err(e) = self.register_again().await {
+            warn!("cannot check which disks were removed: {e}");
+        }
         self.check_new(&ask)?;
         let disk = self.take_disk(&ask).await?;
         if disk.cluster().is_some_and(|cluster| cluster != joined.cluster) {
@@ -162,7 +166,9 @@ impl Registration {
         }
         self.register_again().await?;
         let id = self.node.joined().and_then(|joined| joined.ids().get(&position).copied());
-        let id = id.ok_or_else(|| Problem::new(ProblemKind::Internal, "the disk got no id"))?;
+        let id = id.ok_or_else(|| {
+            conflict(format!("disk {} was removed from the cluster: format it again to use it", path.display()))
+        })?;
         self.node.cores.ask_all(|done| Command::ServeDisk { position, disk: id, done }).await;
         Ok((id, capacity))
     }

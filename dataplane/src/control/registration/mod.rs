@@ -9,7 +9,7 @@ pub use disks::Disks;
 use super::addresses::announced;
 use super::complaint::{Complaint, RETRY};
 use super::meta::MetaError;
-use super::node::Node;
+use super::node::{Joined, Node};
 use crate::core::Command;
 use crate::disks::Disk;
 use anyhow::{Context, Result, bail};
@@ -21,7 +21,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use tracing::{info, warn};
-use uuid::Uuid;
 
 /// The node's disks, and what the cluster is told of them.
 pub struct Registration {
@@ -52,8 +51,7 @@ impl Registration {
         let cores = self.node.cores.report().await;
         let described = self.disks.borrow().describe(&cores)?;
         let registered = self.register(&described).await?;
-        let described = self.leave_out(&registered.removed, described).await;
-        let joined = self.disks.borrow_mut().settle(&registered, &described)?;
+        let joined = self.accept(&registered, described).await?;
         let (cluster, node) = (*registered.cluster.as_bytes(), registered.node);
         let incarnation = self.node.incarnation.into_bytes();
         let join = |done| Command::Join { cluster, node, incarnation, disks: joined.ids(), done };
@@ -70,7 +68,7 @@ impl Registration {
         let mut complaint = Complaint::default();
         loop {
             // A wildcard address can be replaced only once there is a route.
-            let request = RegisterNode { leave_out_removed: true, ..self.introduction(described).await? };
+            let request = self.introduction(described).await?;
             let refused = match self.node.meta.register(&request).await {
                 Ok(registered) => return Ok(registered),
                 Err(e) => e,
@@ -100,7 +98,7 @@ impl Registration {
             disks: described.values().cloned().collect(),
             zone: args.zone.clone(),
             rack: args.rack.clone(),
-            leave_out_removed: false,
+            leave_out_removed: true,
             locks: disks.locks(),
             missing: disks.missing(),
             seen,
@@ -116,10 +114,10 @@ impl Registration {
         Seen { state: self.node.controller.borrow().seen(), node, disks, volume, chunk, replica }
     }
 
-    /// Goes on without the disks that the cluster does not want any more: the others are needed.
-    async fn leave_out(&self, removed: &[Uuid], described: Described) -> Described {
+    /// Releases the disks that the cluster has removed, and claims the others.
+    async fn accept(&self, registered: &Registered, described: Described) -> Result<Joined> {
         let (gone, stay): (Described, Described) =
-            described.into_iter().partition(|(_, disk)| removed.contains(&disk.uuid));
+            described.into_iter().partition(|(_, disk)| registered.removed.contains(&disk.uuid));
         for (position, disk) in gone {
             let (path, uuid) = (disk.path, disk.uuid);
             warn!(
@@ -128,7 +126,7 @@ impl Registration {
             );
             self.let_go(position).await;
         }
-        stay
+        self.disks.borrow_mut().settle(registered, &stay)
     }
 
     /// Registers again: the cluster may not know this process any more, or not how much it has seen.
@@ -156,8 +154,7 @@ impl Registration {
         let described = self.disks.borrow().describe(&cores).map_err(internal)?;
         let request = self.introduction(&described).await.map_err(internal)?;
         let registered = self.node.meta.register(&request).await?;
-        let joined = self.disks.borrow_mut().settle(&registered, &described).map_err(internal)?;
-        self.node.set_joined(joined);
+        self.node.set_joined(self.accept(&registered, described).await.map_err(internal)?);
         Ok(())
     }
 

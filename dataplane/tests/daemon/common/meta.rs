@@ -28,6 +28,8 @@ pub struct Told {
     pub states: BTreeMap<DiskId, DiskState>,
     /// Replicas on each disk.
     pub replicas: BTreeMap<DiskId, u64>,
+    /// Disks that were removed without their daemon's knowledge.
+    pub removed: Vec<Uuid>,
     /// URLs of all meta servers.
     pub members: Vec<String>,
     /// Another daemon is the node that asks.
@@ -125,10 +127,15 @@ fn fenced<T>() -> Answer<T> {
     Err((axum::http::StatusCode::CONFLICT, Json(problem)))
 }
 
-async fn register(State(told): State<Shared>, Json(node): Json<RegisterNode>) -> Answer<Registered> {
+async fn register(State(told): State<Shared>, Json(mut node): Json<RegisterNode>) -> Answer<Registered> {
     let told = &mut *told.lock().unwrap();
     if told.fenced {
         return fenced();
+    }
+    let removed = Vec::from_iter(node.disks.extract_if(.., |d| told.removed.contains(&d.uuid)).map(|d| d.uuid));
+    if !removed.is_empty() && !node.leave_out_removed {
+        let problem = Problem::new(ProblemKind::Conflict, "a disk was removed from the cluster");
+        return Err((axum::http::StatusCode::CONFLICT, Json(problem)));
     }
     let mut id = |uuid: Uuid| {
         let known = told.disks.iter().position(|d| *d == uuid);
@@ -146,7 +153,7 @@ async fn register(State(told): State<Shared>, Json(node): Json<RegisterNode>) ->
         Some(position) => told.nodes[position] = node,
         None => told.nodes.push(node),
     }
-    Ok(Json(Registered { cluster: Uuid::from_u128(1), node: NodeId(position as u32 + 1), disks, removed: vec![] }))
+    Ok(Json(Registered { cluster: Uuid::from_u128(1), node: NodeId(position as u32 + 1), disks, removed }))
 }
 
 async fn heartbeat(
