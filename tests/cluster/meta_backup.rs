@@ -136,6 +136,9 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         cluster.until("node-1 has reported", |_| (!doctor().contains("node 'node-1' reports")).then_some(()));
         assert!(doctor().contains(reason), "{}", doctor());
         assert!(cluster.run(&["snapshot", "create", "vol@early"]).expect(1).stdout.contains(reason));
+        // The node registers again, so the meta server waits for another report.
+        let disk = cluster.dir.join(format!("node-1/added-{}.img", options.len())).display().to_string();
+        cluster.ok(&["disk", "add", "node-1", &disk, "--format", "--size", "1G"]);
 
         cluster.up();
         if options.is_empty() {

@@ -237,6 +237,11 @@ impl Controller {
         self.wanted.peers_mark
     }
 
+    /// The node may have registered again. A recovery then waits for another inventory, as the disks may have changed.
+    pub fn repeat_inventory(&mut self) {
+        self.actual.reported = 0;
+    }
+
     /// The newest state of the meta servers that an intent came of.
     pub fn seen(&self) -> StateMark {
         self.actual.state

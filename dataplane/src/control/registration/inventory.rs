@@ -9,6 +9,7 @@ use tracing::info;
 impl Registration {
     /// Reports what the disks hold. The node has to be registered in this generation of the meta servers' state.
     pub async fn report_inventory(&self, generation: u64) -> Result<(), MetaError> {
+        let _one = self.changing.lock().await;
         let mut all = Holdings::default();
         let parts = self.node.cores.ask_all(|done| Command::Holdings { done }).await;
         parts.into_iter().for_each(|part| all.join(part));

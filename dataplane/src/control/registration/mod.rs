@@ -27,7 +27,7 @@ pub struct Registration {
     node: Rc<Node>,
     /// Held to the end: others are to find them locked until this process is dead.
     disks: RefCell<Disks>,
-    /// Held by whoever registers, or changes the disks.
+    /// Held by whoever registers, changes the disks, or reports what they hold.
     changing: tokio::sync::Mutex<()>,
 }
 
@@ -153,8 +153,10 @@ impl Registration {
         let cores = self.node.cores.report().await;
         let described = self.disks.borrow().describe(&cores).map_err(internal)?;
         let request = self.introduction(&described).await.map_err(internal)?;
-        let registered = self.node.meta.register(&request).await?;
-        self.node.set_joined(self.accept(&registered, described).await.map_err(internal)?);
+        let registered = self.node.meta.register(&request).await;
+        // Also after an error: the request may have taken effect.
+        self.node.controller.borrow_mut().repeat_inventory();
+        self.node.set_joined(self.accept(&registered?, described).await.map_err(internal)?);
         Ok(())
     }
 

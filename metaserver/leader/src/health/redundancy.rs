@@ -43,17 +43,17 @@ impl<'a> View<'a> {
             && !mutant!("a crash leaves no doubt")
     }
 
-    /// Whether the gateway's report says that all is complete, but predates a replacement.
-    fn has_outdated_report(&self, id: VolumeId) -> bool {
-        let findings = self.serving(id).filter(|it| it.degraded_chunks == 0).and_then(|it| it.findings.as_deref());
-        self.state.doubt_of(id).zip(findings).is_some_and(|(doubt, findings)| doubt.is_newer_than(findings))
-    }
-
     /// The same, but not while a complete volume is just being attached or detached.
     pub fn is_unconfirmed(&self, id: VolumeId) -> bool {
         let census = &self.observed.census;
         let is_due = census.doubtful.get(&id).map_or(census.changes == 0, |from| *from <= self.now);
         (is_due || self.has_outdated_report(id)) && self.lacks_proof(id)
+    }
+
+    /// Whether the gateway's report says that all is complete, but predates a replacement.
+    fn has_outdated_report(&self, id: VolumeId) -> bool {
+        let findings = self.serving(id).filter(|it| it.degraded_chunks == 0).and_then(|it| it.findings.as_deref());
+        self.state.doubt_of(id).zip(findings).is_some_and(|(doubt, findings)| doubt.is_newer_than(findings))
     }
 
     pub fn redundancy(&self, id: VolumeId) -> VolumeRedundancy {
