@@ -38,9 +38,9 @@ impl Registration {
     pub async fn add_disk(&self, ask: AddDisk) -> Outcome<AddedDisk> {
         let _one = self.changing.lock().await;
         let joined = self.joined_or_unavailable()?;
-        // Releases the disks that were removed by force: the new one may be at the path of one of them.
-        if let Err(e) = self.register_again().await {
-            warn!("cannot check which disks were removed: {e}");
+        if self.disks.borrow().used_paths().any(|path| path == Path::new(&ask.path)) {
+            // Releases the disk at that path if it was removed by force.
+            self.register_again().await?;
         }
         self.check_new(&ask)?;
         let disk = self.take_disk(&ask).await?;
