@@ -45,6 +45,51 @@ fn a_detached_volume_catches_up_before_all_is_well() {
 }
 
 #[test]
+fn a_removed_disk_is_replaced_at_its_path_when_its_copies_have_no_other_place() {
+    let cluster = start(&[]);
+    with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
+    for (node, is_swapped) in [("node-1", false), ("node-2", true), ("node-3", false)] {
+        until_well(&cluster);
+        let old = disk_of(&cluster, node);
+        let path = old["path"].as_str().unwrap();
+        let add = |options: &[&'static str]| [&["disk", "add", node, path], options].concat();
+        let check_refusal = || assert!(cluster.refused(&add(&["--format", "--force"]), 1).contains("remove it first"));
+        let remove = || cluster.ok(&["disk", "remove", &old["id"].to_string(), "--force"]);
+        check_refusal();
+        remove();
+        cluster.ok(&["disk", "undrain", &old["id"].to_string()]);
+        check_refusal();
+        remove();
+        let refusal = cluster.refused(&add(&[]), 1);
+        assert!(refusal.contains("--format --force"), "{refusal}");
+        if is_swapped {
+            std::fs::remove_file(path).unwrap();
+        }
+        cluster.ok(&add(if is_swapped { &["--format", "--size", "512M"] } else { &["--format", "--force"] }));
+        cluster.until("the old disk has left", |c| (disk_of(c, node)["id"] != old["id"]).then_some(()));
+    }
+    until_well(&cluster);
+    cluster.verify_equal("vol");
+    with_guest(&cluster, "vol", "node-1", |guest| guest.check(0, LEN));
+}
+
+#[test]
+fn the_only_disk_of_a_node_is_replaced_at_its_path_after_its_copies_have_moved() {
+    let cluster = start(&[]);
+    cluster.ok(&["volume", "set", "vol", "--copies", "2"]);
+    with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
+    until_well(&cluster);
+    let old = disk_of(&cluster, "node-1");
+    assert_ne!(old["replicas"], 0);
+    let path = old["path"].as_str().unwrap();
+    cluster.ok(&["disk", "remove", &old["id"].to_string(), "--force"]);
+    cluster.until("the old disk has left", |c| (!c.ok(&["disk", "list"]).to_string().contains(path)).then_some(()));
+    cluster.ok(&["disk", "add", "node-1", path, "--format", "--force"]);
+    until_well(&cluster);
+    with_guest(&cluster, "vol", "node-1", |guest| guest.check(0, LEN));
+}
+
+#[test]
 fn a_block_returns_with_the_copy_that_was_replaced() {
     lose_a_block_until_its_node_returns(true);
 }

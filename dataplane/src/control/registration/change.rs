@@ -38,12 +38,15 @@ impl Registration {
     pub async fn add_disk(&self, ask: AddDisk) -> Outcome<AddedDisk> {
         let _one = self.changing.lock().await;
         let joined = self.joined_or_unavailable()?;
-        if self.disks.borrow().used_paths().any(|path| path == Path::new(&ask.path)) {
-            // Releases the disk at that path if it was removed by force.
-            self.register_again().await?;
-        }
-        self.check_new(&ask)?;
-        let disk = self.take_disk(&ask).await?;
+        self.check_request(&ask)?;
+        let disk = match self.removed_disk_at(&ask.path, &joined).await? {
+            Some(old) => self.take_instead_of(old, &ask).await?,
+            None if self.disks.borrow().len() >= MAX_DISKS => {
+                let detail = format!("the daemon has reached its limit of {MAX_DISKS} disks");
+                return Err(Problem::new(ProblemKind::NoSpace, detail));
+            }
+            None => self.take_disk(&ask).await?,
+        };
         if disk.cluster().is_some_and(|cluster| cluster != joined.cluster) {
             return Err(conflict(format!(
                 "disk {} belongs to another cluster: format it again to use it here",
@@ -97,7 +100,7 @@ impl Registration {
         self.node.joined().ok_or_else(waiting)
     }
 
-    fn check_new(&self, ask: &AddDisk) -> Outcome<()> {
+    fn check_request(&self, ask: &AddDisk) -> Outcome<()> {
         let path = Path::new(&ask.path);
         if !path.is_absolute() {
             return Err(invalid(format!("'{}' is not an absolute path", shown_name(&ask.path))));
@@ -116,20 +119,41 @@ impl Registration {
             );
             return Err(Problem::new(ProblemKind::Forbidden, detail));
         }
-        let disks = self.disks.borrow();
-        if disks.used_paths().any(|p| p == path) {
-            return Err(conflict(format!(
-                "disk {} is one of this daemon's already: remove it first to put another in its place",
-                ask.path
-            )));
+        Ok(())
+    }
+
+    /// The position of the disk at `path`, if it was removed by force and its copies are not replaced yet. Fails if the
+    /// path has a disk that was not removed.
+    async fn removed_disk_at(&self, path: &str, joined: &Joined) -> Outcome<Option<usize>> {
+        let Some(position) = self.disks.borrow().position_at(Path::new(path)) else { return Ok(None) };
+        let record = match joined.disks.get(&position) {
+            Some(disk) => self.node.meta.disk(disk.id).await?,
+            None => None,
+        };
+        match record.filter(|disk| self.disks.borrow().position_of(disk.uuid) == Some(position)) {
+            Some(disk) if disk.removed && disk.state == DiskState::Dead => return Ok(Some(position)),
+            Some(_) => {}
+            // A restored state can lack a disk, too. Registering releases it only if it was removed.
+            None => self.register_again().await?,
         }
-        match disks.len() < MAX_DISKS {
-            true => Ok(()),
-            false => Err(Problem::new(
-                ProblemKind::NoSpace,
-                format!("the daemon has reached its limit of {MAX_DISKS} disks"),
-            )),
+        match self.disks.borrow().get(position) {
+            Some(_) => Err(conflict(format!(
+                "disk {path} is one of this daemon's already: remove it first to put another in its place"
+            ))),
+            None => Ok(None),
         }
+    }
+
+    /// The old disk may have the last copy of a block, so it is served until it is erased or swapped.
+    async fn take_instead_of(&self, old: usize, ask: &AddDisk) -> Outcome<Disk> {
+        if ask.format && ask.force {
+            self.let_go(old).await;
+            return self.take_disk(ask).await;
+        }
+        let advice = "if this is still the disk that was removed, --format --force erases and reuses it";
+        let disk = self.take_disk(ask).await.map_err(|problem| conflict(format!("{}; {advice}", problem.detail)))?;
+        self.let_go(old).await;
+        Ok(disk)
     }
 
     /// Formats the disk if asked to, locks it and reads what it is.
@@ -212,7 +236,7 @@ impl Registration {
     fn named_in_vain(&self, was: &Path) -> Option<&Path> {
         let disks = self.disks.borrow();
         let named = self.node.args.disk.iter().map(|named| named.path.as_path());
-        let empty: Vec<&Path> = named.filter(|path| !disks.used_paths().any(|p| p == path)).collect();
+        let empty: Vec<&Path> = named.filter(|path| disks.position_at(path).is_none()).collect();
         empty.iter().find(|path| **path == was).or(empty.first()).copied()
     }
 

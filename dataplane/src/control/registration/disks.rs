@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use levee_proto::api::{RegisterDisk, Registered};
 use levee_proto::{DiskId, NodeId};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tracing::{error, warn};
 use uuid::Uuid;
 
@@ -78,9 +78,10 @@ impl Disks {
         self.all.iter().map(|(position, disk)| (*position, disk.path.clone())).collect()
     }
 
-    /// Where disks are that are at hand.
-    pub(super) fn used_paths(&self) -> impl Iterator<Item = &PathBuf> {
-        self.all.values().filter(|disk| matches!(disk.state, DiskState::Owned(_))).map(|disk| &disk.path)
+    /// The position of the open disk at a path.
+    pub(super) fn position_at(&self, path: &Path) -> Option<usize> {
+        let is_there = |disk: &Disk| matches!(disk.state, DiskState::Owned(_)) && disk.path == path;
+        self.all.iter().find(|(_, disk)| is_there(disk)).map(|(position, _)| *position)
     }
 
     /// The cluster that the disks belong to, if any of them has joined one.

@@ -209,7 +209,7 @@ async fn open(State(told): State<Shared>) -> Answer<OpenedVolume> {
 }
 
 fn info(told: &Told, id: DiskId) -> Option<DiskInfo> {
-    let uuid = *told.disks.get(id.0 as usize - 1)?;
+    let uuid = *told.disks.get(id.0 as usize - 1).filter(|uuid| !told.removed.contains(uuid))?;
     let json = serde_json::json!({
         "id": id, "uuid": uuid, "node": 1, "path": "/somewhere", "capacity": 1 << 28, "used": null, "shards": 1,
         "replicas": told.replicas.get(&id).copied().unwrap_or(0),

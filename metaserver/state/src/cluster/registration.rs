@@ -176,9 +176,11 @@ impl State {
         }
         let (removed, present): (Vec<_>, Vec<_>) =
             request.disks.iter().partition(|disk| self.tables.removed_disks.contains(&disk.uuid));
+        // A daemon that starts with only removed disks may be a removed node. A running one can be given new disks.
+        let is_running = known.and_then(|id| self.node(id)).is_some_and(|node| node.incarnation == request.incarnation);
+        let may_stay = !present.is_empty() || (is_running && self.level() >= REINSTALLS);
         match removed.first() {
-            // A node without any other disk has itself been removed, or might as well be.
-            Some(disk) if !request.leave_out_removed || present.is_empty() => Err(conflict(format!(
+            Some(disk) if !request.leave_out_removed || !may_stay => Err(conflict(format!(
                 "disk {} ({}) was removed from the cluster: format it again to use it, or start the daemon without it",
                 disk.uuid, disk.path
             ))),

@@ -71,7 +71,10 @@ fn a_disk_leaves_when_it_is_empty_and_stays_out() {
     let back = node_named("n2", 102, &[(1002, 100)]);
     refused(&mut state, &Command::RegisterNode(back.clone()), "format it again");
     let mut willing = RegisterNode { leave_out_removed: true, ..back };
-    refused(&mut state, &Command::RegisterNode(willing.clone()), "format it again");
+    let restarted = RegisterNode { incarnation: uuid(202), ..willing.clone() };
+    refused(&mut state, &Command::RegisterNode(restarted), "format it again");
+    let running = register(&mut state, &willing).expect("a running daemon can release its only disk");
+    assert_eq!((running.disks.len(), running.removed), (0, vec![willing.disks[0].uuid]));
     willing.disks.extend(node_named("n2", 102, &[(1702, 100)]).disks);
     let taken = register(&mut state, &willing).expect("the other disk is welcome");
     assert_eq!((taken.disks.len(), taken.removed), (1, vec![willing.disks[0].uuid]));
@@ -79,6 +82,14 @@ fn a_disk_leaves_when_it_is_empty_and_stays_out() {
     register(&mut state, &node_named("n2", 102, &[(1802, 100)])).expect("another disk is welcome");
     state.apply(&remove(5, false)).expect("an empty disk leaves at once");
     state.check().unwrap();
+}
+
+#[test]
+fn level_13_refuses_a_running_daemon_whose_only_disk_was_removed() {
+    let mut state = cluster_at(13, &[100]);
+    state.apply(&RemoveDisk { disk: DiskId(1), force: false }).unwrap();
+    let request = RegisterNode { leave_out_removed: true, ..node_named("n1", 101, &[(1001, 100)]) };
+    refused(&mut state, &Command::RegisterNode(request), "format it again");
 }
 
 #[test]
