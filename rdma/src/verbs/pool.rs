@@ -5,6 +5,8 @@
 //! - Readers hold at most half of a shared receive queue's buffers. Further messages are copied, so a connection that
 //!   is not read stops no other.
 //! - Once half of the send buffers are taken, a connection gets only one, so stalled peers do not take them all.
+//! - The messages with data in flight are bounded for the core as a whole: by the send buffers, and a quarter as many
+//!   inline ones. Credits overcommit a shared receive queue, so a burst over all links would flood it with retries.
 //! - Without a shared receive queue, each connection has its own small buffers from the pool. When these are used up,
 //!   further links use TCP.
 //!
@@ -73,6 +75,8 @@ pub(super) struct Pool {
     lent: RefCell<Vec<Arc<Lent>>>,
     sends: RefCell<Vec<Slot>>,
     send_count: usize,
+    /// The sum of [`Connection::unbuffered`].
+    unbuffered: Cell<usize>,
     has_failed: Cell<bool>,
     tasks: OnceCell<[Task<Option<()>>; 3]>,
     queues: Queues,
@@ -136,6 +140,7 @@ impl Pool {
             lent,
             sends: RefCell::new(sends),
             send_count,
+            unbuffered: Cell::new(0),
             has_failed,
             tasks,
             queues,
@@ -232,7 +237,7 @@ impl Pool {
         match work {
             Work::Receive(slot) => return self.repost(Some(connection), slot),
             Work::Send(Retired { messages, unbuffered }) => {
-                connection.unbuffered.set(connection.unbuffered.get() - unbuffered);
+                self.set_unbuffered(connection, connection.unbuffered.get() - unbuffered);
                 connection.sends.set(connection.sends.get() - messages.len());
                 self.sends.borrow_mut().extend(messages.into_iter().map(Message::into_slot));
             }
@@ -318,7 +323,7 @@ impl Pool {
     /// Sends the messages in one call.
     pub fn send(&self, connection: &Connection, mut messages: Vec<Message>) {
         let fits_inline = matches!(&messages[..], [message] if message.len() <= connection.pair.max_inline);
-        if fits_inline && connection.unbuffered.get() < MAX_UNBUFFERED {
+        if fits_inline && connection.unbuffered.get() < MAX_UNBUFFERED && self.unbuffered.get() < self.send_count / 4 {
             self.send_unbuffered(connection, messages.first());
             connection.sends.set(connection.sends.get() - 1);
             self.sends.borrow_mut().extend(messages.pop().map(Message::into_slot));
@@ -329,11 +334,15 @@ impl Pool {
     }
 
     fn send_unbuffered(&self, connection: &Connection, message: Option<&Message>) {
-        connection.unbuffered.set(connection.unbuffered.get() + 1);
+        self.set_unbuffered(connection, connection.unbuffered.get() + 1);
         let count = connection.unsignaled.get() + 1;
         connection.unsignaled.set(count % SIGNAL_INTERVAL);
         let retires = (count == SIGNAL_INTERVAL).then_some(count);
         connection.check(self.queues.send_inline(&connection.pair, message, retires));
+    }
+
+    fn set_unbuffered(&self, connection: &Connection, count: usize) {
+        self.unbuffered.set(self.unbuffered.get() + count - connection.unbuffered.replace(count));
     }
 
     /// Returns the credits that are due to the peer.
@@ -389,6 +398,8 @@ impl Pool {
         for (_, connection) in drained {
             self.connections.borrow_mut().remove(&connection.pair.number);
             self.queues.destroy(&connection.pair).into_iter().for_each(|work| self.finish(&connection, work));
+            // Its unsignaled sends never complete.
+            self.set_unbuffered(&connection, 0);
         }
     }
 }

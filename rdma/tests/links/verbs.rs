@@ -15,6 +15,7 @@ use std::time::Duration;
 /// Names the verb that is to fail, and after how many calls; -1: always.
 const FAULT_FILE: &str = "/tmp/failing-verb";
 const FAILED_FILE: &str = "/tmp/failed-verb";
+const BURST_FILE: &str = "/tmp/longest-burst";
 const VERBS: [&str; 21] = [
     "rdma_create_event_channel",
     "rdma_create_id",
@@ -70,6 +71,11 @@ fn pinned_kib() -> u64 {
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
+fn rnr_naks() -> u64 {
+    let counter = std::fs::read_to_string("/sys/class/infiniband/rxe0/ports/1/hw_counters/send_rnr_err");
+    counter.unwrap().trim().parse().unwrap()
+}
+
 fn rdma(arguments: &str) {
     assert!(Command::new("rdma").args(arguments.split(' ')).status().unwrap().success(), "rdma {arguments}");
 }
@@ -88,8 +94,28 @@ fn two_hundred_links_lock_no_more_memory_than_ten_and_all_get_their_turn() {
         }
         println!("pinned with 10 and 200 links: {pinned:?} KiB");
         assert!(pinned[0] > 0 && pinned[1] * 10 <= pinned[0] * 12);
+        let before = rnr_naks();
         let answers = join_all(clients.iter().map(|client| client.request(Request::Ping, payload()))).await;
+        println!("{} messages found the receive queue empty", rnr_naks() - before);
         assert!(answers.iter().all(Result::is_ok) && clients.iter().all(Client::is_rdma));
+        server.stop().await;
+    });
+}
+
+#[test]
+#[ignore = "needs an RDMA device and faulty-verbs.c"]
+fn a_burst_of_small_messages_over_many_links_waits_for_completions() {
+    run(|| async {
+        let (server, mut clients) = (serve(Rc::new(Unused)).await, vec![]);
+        while clients.len() < 80 {
+            clients.push(client(&server));
+            ping(&clients[clients.len() - 1]).await;
+        }
+        let answers = join_all(clients.iter().map(|client| client.request(Request::Ping, Bytes::new()))).await;
+        assert!(answers.iter().all(Result::is_ok) && clients.iter().all(Client::is_rdma));
+        // The smallest pool has 32 send buffers, and allows 8 inline messages.
+        let burst: usize = std::fs::read_to_string(BURST_FILE).unwrap().parse().unwrap();
+        assert!(burst <= 40, "{burst} messages were sent without a poll");
         server.stop().await;
     });
 }

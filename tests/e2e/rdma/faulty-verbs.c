@@ -2,7 +2,7 @@
 //
 // /tmp/failing-verb holds "NAME N": that verb fails once after N calls, or with -1 always. /tmp/failed-verb appears
 // when it does. With SMALL_CARD set, the device is like an iWARP card: three scatter entries, no shared receive queue,
-// and nothing but plain sends.
+// and nothing but plain sends. /tmp/longest-burst holds the most messages with data that were sent between two polls.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -70,13 +70,26 @@ int rdma_create_qp(struct rdma_cm_id *id, struct ibv_pd *pd, struct ibv_qp_init_
 // The remaining verbs are called through the context.
 static struct ibv_context_ops real;
 
+static __thread int burst, longest_burst;
+
+static void count_burst(struct ibv_send_wr *request) {
+    for (; request; request = request->next) burst += request->num_sge > 0;
+    if (burst <= longest_burst) return;
+    longest_burst = burst;
+    FILE *file = fopen("/tmp/longest-burst", "w");
+    fprintf(file, "%d", burst);
+    fclose(file);
+}
+
 static int post_send(struct ibv_qp *q, struct ibv_send_wr *w, struct ibv_send_wr **bad) {
+    count_burst(w);
     return (is_small() && w->opcode != IBV_WR_SEND) || fails("post_send") ? EINVAL : real.post_send(q, w, bad);
 }
 static int post_srq_recv(struct ibv_srq *q, struct ibv_recv_wr *w, struct ibv_recv_wr **bad) {
     return fails("post_srq_recv") ? EIO : real.post_srq_recv(q, w, bad);
 }
 static int poll_cq(struct ibv_cq *q, int n, struct ibv_wc *done) {
+    burst = 0;
     return fails("poll_cq") ? -1 : real.poll_cq(q, n, done);
 }
 static int req_notify_cq(struct ibv_cq *q, int solicited) {

@@ -47,6 +47,7 @@ link_tests() {
     LD_PRELOAD=/faulty-verbs.so SMALL_CARD=1 links calls:: || exit
     LD_PRELOAD=/faulty-verbs.so links --ignored --nocapture whichever_verb_fails || exit
     LD_PRELOAD=/faulty-verbs.so links --ignored failed_pool || exit
+    LD_PRELOAD=/faulty-verbs.so links --ignored burst_of_small_messages || exit
     links --ignored --nocapture two_hundred_links || exit
     links --ignored device_is_away
 }
