@@ -74,6 +74,24 @@ fn a_removed_disk_is_replaced_at_its_path_when_its_copies_have_no_other_place() 
 }
 
 #[test]
+fn a_removed_disk_is_still_served_after_its_replacement_was_refused() {
+    let cluster = start(&[]);
+    with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, LEN));
+    let old = disk_of(&cluster, "node-1");
+    let (id, path) = (old["id"].to_string(), old["path"].as_str().unwrap());
+    cluster.ok(&["disk", "remove", &id, "--force"]);
+    let link = format!("{path}.link");
+    std::os::unix::fs::symlink(path, &link).unwrap();
+    assert!(cluster.refused(&["disk", "add", "node-1", &link], 1).contains("was removed"));
+    let refusal = cluster.refused(&["disk", "add", "node-1", &link, "--format", "--force", "--size", "1G"], 1);
+    assert!(refusal.contains("leave --size out"), "{refusal}");
+    cluster.ok(&["disk", "undrain", &id]);
+    assert!(cluster.refused(&["disk", "add", "node-1", path], 1).contains("remove it first"));
+    until_well(&cluster);
+    cluster.verify_equal("vol");
+}
+
+#[test]
 fn the_only_disk_of_a_node_is_replaced_at_its_path_after_its_copies_have_moved() {
     let cluster = start(&[]);
     cluster.ok(&["volume", "set", "vol", "--copies", "2"]);

@@ -10,7 +10,7 @@
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -82,6 +82,9 @@ pub fn join(file: &impl AsRawFd) -> io::Result<()> {
 /// What others know a lock by: the kernel that keeps it and the file that it is on. A copy has another name, and so has
 /// the same disk as another host sees it.
 pub fn name(file: &File) -> Result<String> {
-    let file = file.metadata()?;
-    Ok(format!("{}:{}:{}", BOOT.as_str(), file.dev(), file.ino()))
+    Ok(name_of(&file.metadata()?))
+}
+
+pub fn name_of(file: &Metadata) -> String {
+    format!("{}:{}:{}", BOOT.as_str(), file.dev(), file.ino())
 }

@@ -71,6 +71,7 @@ impl Follower {
                 asked = meta.intent(self.node.id(), *incarnation, revision, peers, wait) => asked,
                 // What was done about this intent is not any more.
                 () = self.stopped.notified() => continue,
+                () = self.registration.changed.notified() => continue,
             };
             match asked {
                 Ok(intent) => {

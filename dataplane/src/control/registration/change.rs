@@ -39,44 +39,92 @@ impl Registration {
         let _one = self.changing.lock().await;
         let joined = self.joined_or_unavailable()?;
         self.check_request(&ask)?;
-        let disk = match self.removed_disk_at(&ask.path, &joined).await? {
-            Some(old) => self.take_instead_of(old, &ask).await?,
+        let same = self.position_of_file(&ask.path).await;
+        let old = same.or_else(|| self.disks.borrow().position_at(Path::new(&ask.path)));
+        match self.check_removed(old, &ask.path, &joined).await? {
+            Some(old) if same.is_some() => self.reformat(old, &ask, &joined).await,
             None if self.disks.borrow().len() >= MAX_DISKS => {
                 let detail = format!("the daemon has reached its limit of {MAX_DISKS} disks");
-                return Err(Problem::new(ProblemKind::NoSpace, detail));
+                Err(Problem::new(ProblemKind::NoSpace, detail))
             }
-            None => self.take_disk(&ask).await?,
+            old => self.adopt(self.take_disk(&ask).await?, old, &joined).await,
+        }
+    }
+
+    /// The position of the open disk that `path` leads to, under any name.
+    async fn position_of_file(&self, path: &str) -> Option<usize> {
+        let path = PathBuf::from(path);
+        let file = tokio::task::spawn_blocking(|| std::fs::metadata(path)).await.ok()?.ok()?;
+        self.disks.borrow().position_of_lock(&disks::lock::name_of(&file))
+    }
+
+    /// Erases a removed disk, and adds it as a new one. It may have the last copy of a block, so it is served again if
+    /// formatting is refused.
+    async fn reformat(&self, old: usize, ask: &AddDisk, joined: &Joined) -> Outcome<AddedDisk> {
+        if !(ask.format && ask.force) {
+            let path = &ask.path;
+            return Err(conflict(format!("disk {path} was removed: --format --force erases it and adds it again")));
+        }
+        let old = self.let_go(old).await.map(|disk| (disk.uuid(), disk.path, disk.class, disk.added));
+        let (uuid, path, class, added) = old.expect("disks change only under the caller's lock");
+        let refusal = match self.take_disk(ask).await {
+            Ok(disk) => return self.adopt(disk, None, joined).await,
+            Err(problem) => problem,
         };
+        let is_served = match self.take_disk(&AddDisk { format: false, ..ask.clone() }).await {
+            Ok(disk) if disk.uuid() == uuid => {
+                self.adopt(Disk { path, class, added, ..disk }, None, joined).await.is_ok()
+            }
+            _ => false,
+        };
+        if !is_served {
+            self.report_absence(&ask.path).await;
+        }
+        Err(refusal)
+    }
+
+    /// Serves and registers a locked disk, after releasing the one at the position `replaced`.
+    async fn adopt(&self, disk: Disk, replaced: Option<usize>, joined: &Joined) -> Outcome<AddedDisk> {
+        let path = disk.path.display().to_string();
         if disk.cluster().is_some_and(|cluster| cluster != joined.cluster) {
-            return Err(conflict(format!(
-                "disk {} belongs to another cluster: format it again to use it here",
-                ask.path
-            )));
+            return Err(conflict(format!("disk {path} belongs to another cluster: format it again to use it here")));
         }
         let Some(superblock) = disk.superblock().cloned() else {
-            return Err(conflict(format!("disk {} cannot be used", ask.path)));
+            return Err(conflict(format!("disk {path} cannot be used")));
         };
         let uuid = Uuid::from_bytes(superblock.disk_uuid);
-        let missing = self.make_way(uuid, &ask.path).await?;
+        let missing = self.make_way(uuid, &path).await?;
+        if let Some(old) = replaced {
+            self.let_go(old).await;
+        }
         let position = self.disks.borrow_mut().next_position();
-        let added = self.bring_in(position, disk, superblock).await;
-        match added {
+        match self.bring_in(position, disk, superblock).await {
             Ok((disk, capacity)) => {
-                info!("disk {} ({disk}) was added", ask.path);
+                info!("disk {path} ({disk}) was added");
                 Ok(AddedDisk { disk, uuid, capacity })
             }
             Err(problem) => {
-                warn!("disk {} was not added: {problem}", ask.path);
+                warn!("disk {path} was not added: {problem}");
                 self.let_go(position).await;
                 if let Some(missing) = missing {
                     self.disks.borrow_mut().insert(position, missing);
                 }
-                // It may have heard of the disk.
-                if let Err(e) = self.register_again().await {
-                    warn!("the cluster was not told that disk {} is gone again: {e}", ask.path);
-                }
+                // The cluster may have heard of the disk.
+                self.report_absence(&path).await;
                 Err(problem)
             }
+        }
+    }
+
+    async fn register_change(&self) -> Outcome<()> {
+        let registered = self.register_again().await;
+        self.changed.notify_one();
+        registered
+    }
+
+    async fn report_absence(&self, path: &str) {
+        if let Err(e) = self.register_change().await {
+            warn!("the cluster was not told that disk {path} is gone: {e}; it hears so at the daemon's next start");
         }
     }
 
@@ -122,10 +170,10 @@ impl Registration {
         Ok(())
     }
 
-    /// The position of the disk at `path`, if it was removed by force and its copies are not replaced yet. Fails if the
-    /// path has a disk that was not removed.
-    async fn removed_disk_at(&self, path: &str, joined: &Joined) -> Outcome<Option<usize>> {
-        let Some(position) = self.disks.borrow().position_at(Path::new(path)) else { return Ok(None) };
+    /// Fails unless the `old` disk was removed by force. Returns its position if its copies are not replaced yet, and
+    /// otherwise releases it.
+    async fn check_removed(&self, old: Option<usize>, path: &str, joined: &Joined) -> Outcome<Option<usize>> {
+        let Some(position) = old else { return Ok(None) };
         let record = match joined.disks.get(&position) {
             Some(disk) => self.node.meta.disk(disk.id).await?,
             None => None,
@@ -134,7 +182,7 @@ impl Registration {
             Some(disk) if disk.removed && disk.state == DiskState::Dead => return Ok(Some(position)),
             Some(_) => {}
             // A restored state can lack a disk, too. Registering releases it only if it was removed.
-            None => self.register_again().await?,
+            None => self.register_change().await?,
         }
         match self.disks.borrow().get(position) {
             Some(_) => Err(conflict(format!(
@@ -142,18 +190,6 @@ impl Registration {
             ))),
             None => Ok(None),
         }
-    }
-
-    /// The old disk may have the last copy of a block, so it is served until it is erased or swapped.
-    async fn take_instead_of(&self, old: usize, ask: &AddDisk) -> Outcome<Disk> {
-        if ask.format && ask.force {
-            self.let_go(old).await;
-            return self.take_disk(ask).await;
-        }
-        let advice = "if this is still the disk that was removed, --format --force erases and reuses it";
-        let disk = self.take_disk(ask).await.map_err(|problem| conflict(format!("{}; {advice}", problem.detail)))?;
-        self.let_go(old).await;
-        Ok(disk)
     }
 
     /// Formats the disk if asked to, locks it and reads what it is.
@@ -188,7 +224,7 @@ impl Registration {
             let unusable = |e: Error| Error::because(e.kind, format!("disk {} cannot be used", path.display()))(e);
             capacity += part.map_err(unusable)?;
         }
-        self.register_again().await?;
+        self.register_change().await?;
         let id = self.node.joined().and_then(|joined| joined.ids().get(&position).copied());
         let id = id.ok_or_else(|| {
             conflict(format!("disk {} was removed from the cluster: format it again to use it", path.display()))
@@ -216,11 +252,7 @@ impl Registration {
             warn!("{e:#}; disk {path} will be taken again at the next start");
         }
         info!("disk {path} ({id}) was removed");
-        if let Err(problem) = self.register_again().await {
-            warn!(
-                "the cluster was not told that disk {path} is gone: {problem}; it hears so at the daemon's next start"
-            );
-        }
+        self.report_absence(&path).await;
         let note = self.named_in_vain(&disk.path).map(|path| {
             let path = path.display();
             format!(

@@ -78,6 +78,12 @@ impl Disks {
         self.all.iter().map(|(position, disk)| (*position, disk.path.clone())).collect()
     }
 
+    /// The position of the disk whose lock has this name.
+    pub(super) fn position_of_lock(&self, name: &str) -> Option<usize> {
+        let has_it = |disk: &Disk| matches!(&disk.state, DiskState::Owned(owned) if owned.lock_name == name);
+        self.all.iter().find(|(_, disk)| has_it(disk)).map(|(position, _)| *position)
+    }
+
     /// The position of the open disk at a path.
     pub(super) fn position_at(&self, path: &Path) -> Option<usize> {
         let is_there = |disk: &Disk| matches!(disk.state, DiskState::Owned(_)) && disk.path == path;

@@ -20,6 +20,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
+use tokio::sync::Notify;
 use tracing::{info, warn};
 
 /// The node's disks, and what the cluster is told of them.
@@ -29,11 +30,18 @@ pub struct Registration {
     disks: RefCell<Disks>,
     /// Held by whoever registers, changes the disks, or reports what they hold.
     changing: tokio::sync::Mutex<()>,
+    /// An operator has changed the disks, so an inventory may be due.
+    pub changed: Notify,
 }
 
 impl Registration {
     pub fn new(node: Rc<Node>, disks: Disks) -> Registration {
-        Registration { node, disks: RefCell::new(disks), changing: tokio::sync::Mutex::default() }
+        Registration {
+            node,
+            disks: RefCell::new(disks),
+            changing: tokio::sync::Mutex::default(),
+            changed: Notify::new(),
+        }
     }
 
     /// The locks that the daemon holds, as others know them.
