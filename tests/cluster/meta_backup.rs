@@ -139,6 +139,8 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         // The node registers again, so the meta server waits for another report.
         let disk = cluster.dir.join(format!("node-1/added-{}.img", options.len())).display().to_string();
         cluster.ok(&["disk", "add", "node-1", &disk, "--format", "--size", "1G"]);
+        let said = doctor();
+        assert!(!said.contains("remove node-1") || said.contains("node-1 is down"), "{said}");
 
         cluster.up();
         if options.is_empty() {

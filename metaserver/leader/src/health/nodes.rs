@@ -18,7 +18,10 @@ pub fn derive(view: &View<'_>, all: &mut Vec<Condition>) {
             let what = format!(
                 "volumes stay offline until node '{name}' reports its disks: the meta servers lost their latest state"
             );
-            let way_out = format!("start its daemon; if it is lost: `levee node remove {name} --force`");
+            let way_out = match view.is_up(id) {
+                true => "its daemon is running: wait for its report, and see its log if that takes long".to_string(),
+                false => format!("start its daemon; if it is lost: `levee node remove {name} --force`"),
+            };
             all.push(of(ConditionWord::Awaited, Severity::Error, what).doing(way_out));
         }
         if view.is_down(id) {
