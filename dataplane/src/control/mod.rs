@@ -120,6 +120,7 @@ impl Control {
             other = self.reporter.beat(&news) => other,
             other = self.follower.follow() => other,
             never = self.follower.carry_out_deletes() => match never {},
+            never = self.registration.keep_current() => match never {},
             never = identity.keep_current() => match never {},
             () = self.gateways.answer(&asked) => return Ok(()),
         };

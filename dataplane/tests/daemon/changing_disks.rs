@@ -175,6 +175,32 @@ fn a_disk_that_was_removed_by_force_is_replaced_without_a_restart() {
 }
 
 #[test]
+fn a_disk_with_copies_stays_until_its_replacement_is_registered() {
+    let (node, meta) = (Node::new(2), FakeMeta::start());
+    let daemon = running(&node, &meta);
+    let path = meta.told(|t| t.registered.as_ref().unwrap().disks[1].path.clone());
+    meta.say(|t| {
+        t.states.insert(DiskId(2), DiskState::Dead);
+        (t.leaving, t.is_unavailable) = (vec![DiskId(2)], true);
+    });
+    let request = json!({"path": path, "format": true, "force": true, "size": 300 * MIB});
+    assert_eq!(add(&daemon, request.clone()).0, 409, "the file has another size");
+    meta.forget();
+    until_reports(&meta, &[1, 2]);
+
+    std::fs::remove_file(&path).unwrap();
+    assert_eq!(add(&daemon, request.clone()).0, 503);
+    meta.forget();
+    until_reports(&meta, &[1, 2]);
+
+    meta.say(|t| t.is_unavailable = false);
+    until("the registration is retried", || meta.told(|t| t.registered.clone()));
+    assert_eq!(add(&daemon, request).0, 200);
+    until_reports(&meta, &[1, 3]);
+    daemon.stop();
+}
+
+#[test]
 fn a_removed_disk_that_is_still_configured_does_not_stop_the_next_start() {
     let (node, meta) = (Node::new(2), FakeMeta::start());
     let daemon = running(&node, &meta);

@@ -11,7 +11,6 @@ use crate::control::node::Joined;
 use crate::core::Command;
 use crate::disks::{self, Disk, DiskState as Standing};
 use crate::error::Error;
-use levee_core::store::Superblock;
 use levee_proto::DiskId;
 use levee_proto::api::*;
 use std::path::{Path, PathBuf};
@@ -43,7 +42,7 @@ impl Registration {
         let old = same.or_else(|| self.disks.borrow().position_at(Path::new(&ask.path)));
         match self.check_removed(old, &ask.path, &joined).await? {
             Some(old) if same.is_some() => self.reformat(old, &ask, &joined).await,
-            None if self.disks.borrow().len() >= MAX_DISKS => {
+            _ if self.disks.borrow().len() >= MAX_DISKS => {
                 let detail = format!("the daemon has reached its limit of {MAX_DISKS} disks");
                 Err(Problem::new(ProblemKind::NoSpace, detail))
             }
@@ -60,47 +59,52 @@ impl Registration {
 
     /// Erases a removed disk, and adds it as a new one. It may have the last copy of a block, so it is served again if
     /// formatting is refused.
-    async fn reformat(&self, old: usize, ask: &AddDisk, joined: &Joined) -> Outcome<AddedDisk> {
+    async fn reformat(&self, position: usize, ask: &AddDisk, joined: &Joined) -> Outcome<AddedDisk> {
+        let id = joined.disks[&position].id;
         if !(ask.format && ask.force) {
-            let path = &ask.path;
-            return Err(conflict(format!("disk {path} was removed: --format --force erases it and adds it again")));
+            return Err(conflict(format!(
+                "disk {} was removed, and its copies are not replaced yet: `levee disk undrain {id}` uses them again, \
+                 and --format --force erases them",
+                ask.path
+            )));
         }
-        let old = self.let_go(old).await.map(|disk| (disk.uuid(), disk.path, disk.class, disk.added));
+        let old = self.let_go(position).await.map(|disk| (disk.uuid(), disk.path, disk.class, disk.added));
         let (uuid, path, class, added) = old.expect("disks change only under the caller's lock");
         let refusal = match self.take_disk(ask).await {
             Ok(disk) => return self.adopt(disk, None, joined).await,
             Err(problem) => problem,
         };
-        let is_served = match self.take_disk(&AddDisk { format: false, ..ask.clone() }).await {
-            Ok(disk) if disk.uuid() == uuid => {
-                self.adopt(Disk { path, class, added, ..disk }, None, joined).await.is_ok()
-            }
+        // The cluster has seen no change, so this needs no meta server.
+        let is_open = match self.take_disk(&AddDisk { format: false, ..ask.clone() }).await {
+            Ok(disk) if disk.uuid() == uuid => self.open(position, Disk { path, class, added, ..disk }).await.is_ok(),
             _ => false,
         };
-        if !is_served {
+        if is_open {
+            self.node.set_joined(joined.clone());
+            self.node.cores.ask_all(|done| Command::ServeDisk { position, disk: id, done }).await;
+        } else {
+            self.let_go(position).await;
             self.report_absence(&ask.path).await;
         }
         Err(refusal)
     }
 
-    /// Serves and registers a locked disk, after releasing the one at the position `replaced`.
+    /// Serves and registers a locked disk. Only then is the one at the position `replaced` released.
     async fn adopt(&self, disk: Disk, replaced: Option<usize>, joined: &Joined) -> Outcome<AddedDisk> {
         let path = disk.path.display().to_string();
         if disk.cluster().is_some_and(|cluster| cluster != joined.cluster) {
             return Err(conflict(format!("disk {path} belongs to another cluster: format it again to use it here")));
         }
-        let Some(superblock) = disk.superblock().cloned() else {
-            return Err(conflict(format!("disk {path} cannot be used")));
-        };
-        let uuid = Uuid::from_bytes(superblock.disk_uuid);
+        let uuid = disk.uuid();
         let missing = self.make_way(uuid, &path).await?;
-        if let Some(old) = replaced {
-            self.let_go(old).await;
-        }
         let position = self.disks.borrow_mut().next_position();
-        match self.bring_in(position, disk, superblock).await {
+        match self.bring_in(position, disk).await {
             Ok((disk, capacity)) => {
                 info!("disk {path} ({disk}) was added");
+                if let Some(old) = replaced {
+                    self.let_go(old).await;
+                    self.report_absence(&path).await;
+                }
                 Ok(AddedDisk { disk, uuid, capacity })
             }
             Err(problem) => {
@@ -116,15 +120,9 @@ impl Registration {
         }
     }
 
-    async fn register_change(&self) -> Outcome<()> {
-        let registered = self.register_again().await;
-        self.changed.notify_one();
-        registered
-    }
-
     async fn report_absence(&self, path: &str) {
         if let Err(e) = self.register_change().await {
-            warn!("the cluster was not told that disk {path} is gone: {e}; it hears so at the daemon's next start");
+            warn!("the cluster does not know yet that disk {path} is gone: {e}");
         }
     }
 
@@ -213,9 +211,9 @@ impl Registration {
         taken.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(format!("{e:#}")))
     }
 
-    /// Has the disk served and known; its id and capacity.
-    async fn bring_in(&self, position: usize, disk: Disk, superblock: Superblock) -> Outcome<(DiskId, u64)> {
-        let path = disk.path.clone();
+    /// Has every core recover its shards of a locked disk. Returns the capacity.
+    async fn open(&self, position: usize, disk: Disk) -> Outcome<u64> {
+        let (path, superblock) = (disk.path.clone(), disk.superblock().expect("a locked disk was read").clone());
         self.disks.borrow_mut().insert(position, disk);
         let add =
             |done| Command::AddDisk { position, path: path.clone(), superblock: Box::new(superblock.clone()), done };
@@ -224,6 +222,13 @@ impl Registration {
             let unusable = |e: Error| Error::because(e.kind, format!("disk {} cannot be used", path.display()))(e);
             capacity += part.map_err(unusable)?;
         }
+        Ok(capacity)
+    }
+
+    /// Has the disk served and known; its id and capacity.
+    async fn bring_in(&self, position: usize, disk: Disk) -> Outcome<(DiskId, u64)> {
+        let path = disk.path.clone();
+        let capacity = self.open(position, disk).await?;
         self.register_change().await?;
         let id = self.node.joined().and_then(|joined| joined.ids().get(&position).copied());
         let id = id.ok_or_else(|| {

@@ -18,6 +18,7 @@ use levee_core::store::LargestIds;
 use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen, Software};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::rc::Rc;
 use tokio::sync::Notify;
@@ -32,6 +33,8 @@ pub struct Registration {
     changing: tokio::sync::Mutex<()>,
     /// An operator has changed the disks, so an inventory may be due.
     pub changed: Notify,
+    /// The meta servers were unavailable for such a change.
+    unregistered: Notify,
 }
 
 impl Registration {
@@ -41,6 +44,7 @@ impl Registration {
             disks: RefCell::new(disks),
             changing: tokio::sync::Mutex::default(),
             changed: Notify::new(),
+            unregistered: Notify::new(),
         }
     }
 
@@ -153,6 +157,29 @@ impl Registration {
         if let Err(e) = self.renew().await {
             warn!("the cluster does not know this node any more, and rejects it: {e}");
         }
+    }
+
+    /// Retries the registration of changed disks. Until it succeeds, the cluster counts on a disk that is gone.
+    pub async fn keep_current(&self) -> Infallible {
+        loop {
+            self.unregistered.notified().await;
+            tokio::time::sleep(RETRY).await;
+            let _one = self.changing.lock().await;
+            match self.register_change().await {
+                Err(e) if e.kind != ProblemKind::Unavailable => warn!("the cluster rejects this node's disks: {e}"),
+                _ => {}
+            }
+        }
+    }
+
+    /// Registers an operator's change of the disks. The caller holds `changing`.
+    async fn register_change(&self) -> Result<(), Problem> {
+        let registered = self.register_again().await;
+        match &registered {
+            Err(e) if e.kind == ProblemKind::Unavailable => self.unregistered.notify_one(),
+            _ => self.changed.notify_one(),
+        }
+        registered
     }
 
     /// Tells the cluster which disks there are now. Only for whoever holds `changing`.

@@ -30,6 +30,10 @@ pub struct Told {
     pub replicas: BTreeMap<DiskId, u64>,
     /// Disks that were removed without their daemon's knowledge.
     pub removed: Vec<Uuid>,
+    /// Disks that were removed by force, and still have copies.
+    pub leaving: Vec<DiskId>,
+    /// Registrations fail as if there were no leader.
+    pub is_unavailable: bool,
     /// URLs of all meta servers.
     pub members: Vec<String>,
     /// Another daemon is the node that asks.
@@ -132,6 +136,10 @@ async fn register(State(told): State<Shared>, Json(mut node): Json<RegisterNode>
     if told.fenced {
         return fenced();
     }
+    if told.is_unavailable {
+        let problem = Problem::new(ProblemKind::Unavailable, "there is no leader");
+        return Err((axum::http::StatusCode::SERVICE_UNAVAILABLE, Json(problem)));
+    }
     let removed = Vec::from_iter(node.disks.extract_if(.., |d| told.removed.contains(&d.uuid)).map(|d| d.uuid));
     if !removed.is_empty() && !node.leave_out_removed {
         let problem = Problem::new(ProblemKind::Conflict, "a disk was removed from the cluster");
@@ -213,6 +221,7 @@ fn info(told: &Told, id: DiskId) -> Option<DiskInfo> {
     let json = serde_json::json!({
         "id": id, "uuid": uuid, "node": 1, "path": "/somewhere", "capacity": 1 << 28, "used": null, "shards": 1,
         "replicas": told.replicas.get(&id).copied().unwrap_or(0),
+        "removed": told.leaving.contains(&id),
         "state": told.states.get(&id).copied().unwrap_or_default(),
     });
     Some(serde_json::from_value(json).unwrap())
