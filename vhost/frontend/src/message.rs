@@ -5,8 +5,10 @@ use std::io::Read;
 use std::os::fd::RawFd;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
+use vmm_sys_util::errno;
 use vmm_sys_util::sock_ctrl_msg::ScmSocket;
 
 use crate::limits::{MAX_MESSAGE, REPLY_TIMEOUT};
@@ -108,8 +110,8 @@ impl Channel {
         }
         message.extend_from_slice(&payload.0);
         // Messages are far smaller than a socket buffer, so they go out whole or not at all.
-        let sent =
-            self.stream.send_with_fds(&[&message[..]], fds).with_context(|| format!("cannot send {request:?}"))?;
+        let sent = retry_interrupted(|| self.stream.send_with_fds(&[&message[..]], fds))
+            .with_context(|| format!("cannot send {request:?}"))?;
         ensure!(sent == message.len(), "{request:?} was sent in part only");
         Ok(())
     }
@@ -118,13 +120,9 @@ impl Channel {
         let context = || format!("no answer to {request:?}");
         let mut header = [0u8; HEADER_LEN];
         // Files come with the first byte of a message.
-        let (mut have, file) = self.stream.recv_with_fd(&mut header).with_context(context)?;
+        let (have, file) = retry_interrupted(|| self.stream.recv_with_fd(&mut header)).with_context(context)?;
         ensure!(have > 0, "the daemon closed the connection instead of answering {request:?}");
-        while have < header.len() {
-            let n = self.stream.read(&mut header[have..]).with_context(context)?;
-            ensure!(n > 0, "the daemon closed the connection within its answer to {request:?}");
-            have += n;
-        }
+        self.stream.read_exact(&mut header[have..]).with_context(context)?;
         let [code, flags, size] =
             [0, 4, 8].map(|at| u32::from_ne_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]));
         ensure!(code == request as u32, "the daemon answered {request:?} with an answer to request {code}");
@@ -158,5 +156,46 @@ impl Channel {
             0 => Ok(()),
             code => bail!("the daemon refused {request:?} (code {code})"),
         }
+    }
+}
+
+/// The kernel never restarts a call on a socket with a timeout, not even after `SIGCHLD` or `SIGCONT`.
+fn retry_interrupted<T>(mut call: impl FnMut() -> errno::Result<T>) -> errno::Result<T> {
+    let deadline = Instant::now() + REPLY_TIMEOUT;
+    loop {
+        // Read before the call, so that a process that was stopped for long tries again.
+        let is_late = Instant::now() >= deadline;
+        match call() {
+            Err(e) if e.errno() == nix::libc::EINTR && !is_late => {}
+            result => return result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use nix::libc::{c_int, c_void, siginfo_t};
+    use std::io::Write;
+    use std::time::Duration;
+    use vmm_sys_util::signal::{Killable, SIGRTMIN, register_signal_handler};
+
+    extern "C" fn ignore(_: c_int, _: *mut siginfo_t, _: *mut c_void) {}
+
+    #[test]
+    fn signals_do_not_fail_a_request() {
+        register_signal_handler(SIGRTMIN(), ignore).unwrap();
+        let (stream, mut daemon) = UnixStream::pair().unwrap();
+        let client = std::thread::spawn(|| Channel { stream, acknowledges: false }.ask_u64(Request::GetFeatures));
+        daemon.read_exact(&mut [0; HEADER_LEN]).unwrap();
+        for byte in Payload::default().u32(Request::GetFeatures as u32).u32(VERSION | FLAG_REPLY).u32(8).u64(7).0 {
+            // The pauses only make it likely that a signal finds the client blocked.
+            for _ in 0..3 {
+                _ = client.kill(SIGRTMIN());
+                std::thread::sleep(Duration::from_millis(1));
+            }
+            _ = daemon.write(&[byte]);
+        }
+        assert_eq!(client.join().unwrap().unwrap(), 7);
     }
 }
