@@ -64,6 +64,27 @@ fn kill(world: &World, gateway: &(TestGateway, u64)) {
 }
 
 #[test]
+fn disks_record_the_deletion_of_a_snapshot_that_the_gateway_never_saw() {
+    scenario(|world| async move {
+        let (gateway, _) = world.attach();
+        put(&world, &gateway, 1, 1).await;
+        // A volume's first snapshot starts a pass of pruning.
+        snapshot(&world, &gateway).await;
+        pass(&world, 5000).await;
+        let (_, view) = world.begin_snapshot(VOLUME);
+        let mut versions = world.delete_snapshot(VOLUME, &view);
+        // Pruning would record it too, but may begin only after a repair has omitted the snapshot's data.
+        (versions.pending, versions.prune) = (None, false);
+        gateway.set_versions(versions).unwrap();
+        pass(&world, 100).await;
+        for node in [N1, N2, N3] {
+            assert!(world.histories(node, VOLUME).iter().any(|history| history.has_deleted(view.version)));
+        }
+        gateway.stop("the test ends");
+    });
+}
+
+#[test]
 fn a_snapshot_keeps_what_was_acknowledged_before_it() {
     scenario(|world| async move {
         let (gateway, _) = world.attach();

@@ -137,6 +137,7 @@ pub const MUTANTS: &[&str] = &[
     "space is freed without an absent adopter",
     "stored checksums ignored",
     "takeover with one answer too few",
+    "the deletion of an unseen snapshot is not recorded",
     "the fast path ignores ancestors",
     "the fast path ignores a clone's writes",
     "the fast path skips nearer ancestors",
@@ -211,6 +212,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "a checkpoint shifts the index of a chunk",
         "store::tests::history::only_a_disk_of_version_2_records_the_index_of_a_chunk",
+    ),
+    (
+        "the deletion of an unseen snapshot is not recorded",
+        "snapshots::disks_record_the_deletion_of_a_snapshot_that_the_gateway_never_saw",
     ),
     ("a move of the past spares a scrub", "set_copies::a_newcomer_that_stays_as_a_further_copy_spares_no_later_scrub"),
     (

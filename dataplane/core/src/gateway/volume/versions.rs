@@ -96,9 +96,12 @@ pub fn live_views(versions: &VolumeVersions) -> Vec<View> {
     views
 }
 
-/// Whether a snapshot that was live `before` is gone `now`.
+/// Whether a snapshot may have been deleted since `before`. The gateway can miss updates, so each version that the head
+/// has left since then counts as a snapshot.
 pub fn has_deletions(before: &VolumeVersions, now: &VolumeVersions) -> bool {
-    now.snapshots.iter().filter(|view| view.version < before.version).count() < before.snapshots.len()
+    let frozen = now.version.0.saturating_sub(before.version.0) as usize;
+    let frozen = if crate::mutant!("the deletion of an unseen snapshot is not recorded") { 0 } else { frozen };
+    now.snapshots.len() < before.snapshots.len() + frozen
 }
 
 /// Whether versions, as the meta server described them, can be followed.
