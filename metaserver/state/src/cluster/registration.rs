@@ -196,10 +196,12 @@ impl State {
             && request.disks.iter().all(|disk| !self.index.disk_by_uuid.contains_key(&disk.uuid))
     }
 
-    /// Whether the daemon has only disks that are leaving, as the old host has after a reinstall.
+    /// Whether the daemon has only disks that are leaving, as the old host has after a reinstall. The node's current
+    /// daemon is exempt: it drops a new disk whose registration timed out.
     fn is_replaced(&self, node: &Node, request: &RegisterNode) -> bool {
         let is_leaving = |id: &DiskId| self.disk(*id).is_some_and(|disk| disk.removed);
         self.level() >= REINSTALLS
+            && request.incarnation != node.incarnation
             && !node.disks.iter().all(is_leaving)
             && !request.disks.is_empty()
             && request.disks.iter().all(|disk| self.index.disk_by_uuid.get(&disk.uuid).is_some_and(is_leaving))

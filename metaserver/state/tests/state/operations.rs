@@ -196,6 +196,21 @@ fn a_decision_is_answered_with_what_it_came_to() {
 }
 
 #[test]
+fn a_running_daemon_can_withdraw_the_replacement_of_its_only_disk() {
+    let mut state = cluster(&[100, 100, 100]);
+    create(&mut state, "v", 1 << 40, 3).unwrap();
+    attach(&mut state, "v", Some("n1")).unwrap();
+    let epoch = open(&mut state, "v", 101).unwrap().epoch;
+    allocate(&mut state, "v", epoch, &[0]).unwrap();
+    state.apply(&RemoveDisk { disk: DiskId(3), force: true }).unwrap();
+    let (old, new) = ((1003, 100), (1903, 100));
+    register(&mut state, &node_named("n3", 103, &[old, new])).unwrap();
+    refused(&mut state, &node_named("n3", 999, &[old]).into(), "was removed");
+    assert_eq!(register(&mut state, &node_named("n3", 103, &[old])).unwrap().disks, [DiskId(3)]);
+    state.check().unwrap();
+}
+
+#[test]
 fn a_reinstalled_host_takes_the_name_and_the_copies_of_a_removed_node() {
     let mut state = cluster(&[100, 100, 100]);
     create(&mut state, "v", 1 << 40, 3).unwrap();
