@@ -176,6 +176,19 @@ fn a_disk_that_was_removed_meanwhile_does_not_stop_its_daemon() {
     guest.check(0, MIB);
 }
 
+#[test]
+fn a_dead_disk_that_is_added_again_is_not_said_to_be_in_service() {
+    let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "512M"]);
+    let [path, moved] = ["second", "moved"].map(|name| cluster.disk("node-1").with_file_name(name));
+    let id = cluster.ok(&["disk", "add", "node-1", shown(&path), "--format", "--size", "512M"])["id"].to_string();
+    cluster.ok(&["disk", "fail", &id]);
+    cluster.kill("node-1");
+    std::fs::rename(&path, &moved).unwrap();
+    cluster.up();
+    let said = cluster.careful(&["disk", "add", "node-1", shown(&moved)]).expect(0).stdout;
+    assert!(said.contains("is dead") && said.contains(&format!("levee disk undrain {id}")), "{said}");
+}
+
 fn shown(path: &Path) -> &str {
     path.to_str().expect("plain paths")
 }

@@ -47,12 +47,14 @@ pub async fn resolve(meta: &MetaClient, name: &DiskName) -> anyhow::Result<DiskI
 
 pub async fn add(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> anyhow::Result<()> {
     let disk = take(meta, node, new, out).await?;
-    out.result(&disk, || {
-        format!(
+    out.result(&disk, || match disk.state {
+        DiskState::InService => format!(
             "Disk {} of {node} is in service, with {}. `levee rebalance run` moves copies to it.",
             disk.id,
             show_size(disk.capacity)
-        )
+        ),
+        // A disk that returns keeps its state.
+        DiskState::Draining | DiskState::Dead => describe(&disk, node),
     })
 }
 
