@@ -83,8 +83,8 @@ impl State {
     pub(crate) fn check_all_told(&self) -> Result<(), Problem> {
         let recovery = &self.tables.recovery;
         let (name, way_out) = if let Some(node) = recovery.awaited.iter().find(|node| self.is_awaited(**node)) {
-            let name = self.node_name(*node);
-            (name.clone(), format!("remove it with `levee node remove {name} --force`"))
+            // The state does not know whether the node is up, so it must not advise a removal.
+            (self.node_name(*node), "see `levee doctor` if it is running or lost".to_string())
         } else if let Some(name) = recovery.unregistered().next() {
             (name.clone(), "give it up with `levee meta confirm-nodes`".into())
         } else if recovery.needs_confirmation() {
