@@ -1,6 +1,7 @@
 //! All meta directories are lost, and a metadata backup is older than the volumes' chunks.
 
 use crate::cluster::Cluster;
+use crate::repair::disk_of;
 use crate::snapshots::with_guest;
 use levee_harness::command::{Ran, program};
 use levee_harness::guest::Guest;
@@ -135,7 +136,8 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         let doctor = || cluster.doctor().expect(1).stdout;
         cluster.until("node-1 has reported", |_| (!doctor().contains("node 'node-1' reports")).then_some(()));
         assert!(doctor().contains(reason), "{}", doctor());
-        assert!(cluster.run(&["snapshot", "create", "vol@early"]).expect(1).stdout.contains(reason));
+        let refusal = cluster.run(&["snapshot", "create", "vol@early"]).expect(1).stdout;
+        assert!(refusal.contains(reason) && !refusal.contains("node remove"), "{refusal}");
         // The node registers again, so the meta server waits for another report.
         let disk = cluster.dir.join(format!("node-1/added-{}.img", options.len())).display().to_string();
         cluster.ok(&["disk", "add", "node-1", &disk, "--format", "--size", "1G"]);
@@ -152,6 +154,40 @@ fn volumes_wait_for_a_node_that_is_newer_than_the_backup_and_down() {
         guest.check(0, MIB);
         guest.close();
     }
+}
+
+#[test]
+fn a_slow_change_of_disks_delays_no_attach_after_a_recovery() {
+    let cluster = Cluster::start(&["--disk-size", "512M"]);
+    cluster.create("vol", &["--size", "4M"]);
+    with_guest(&cluster, "vol", "node-1", |guest| guest.write(0, MIB));
+    let [backup, spare] = ["metadata.backup", "node-1/spare"].map(|name| cluster.dir.join(name).display().to_string());
+    let id = cluster.ok(&["meta", "backup", &backup])["cluster"].as_str().unwrap().to_string();
+    cluster.kill_all();
+    recover(&cluster, &backup, &id);
+
+    let old = disk_of(&cluster, "node-1");
+    let path = old["path"].as_str().unwrap();
+    cluster.ok(&["disk", "add", "node-1", &spare, "--format", "--size", "512M"]);
+    cluster.ok(&["disk", "remove", &old["id"].to_string(), "--force"]);
+    cluster.until("the old disk has left", |c| (!c.ok(&["disk", "list"]).to_string().contains(path)).then_some(()));
+    std::fs::remove_file(path).unwrap();
+    let mut format = Command::new(program("levee-stored").unwrap());
+    Ran::of(format.args(["format", path, "--size", "512M", "--cores", "1"])).expect(0);
+
+    // The node registers to release the old disk, and then waits for the lock. An attach that waited too would
+    // outlast the node's patience.
+    let lock = std::fs::File::open(path).unwrap();
+    lock.lock().unwrap();
+    let mut add = cluster.command(&["disk", "add", "node-1", path]);
+    let add = std::thread::spawn(move || Ran::of(&mut add));
+    let log = || std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap();
+    let waits = format!("{path} is still in use");
+    let is_waiting = |log: &str| log.split_once("was added").is_some_and(|(_, later)| later.contains(&waits));
+    cluster.until("the node waits", |_| is_waiting(&log()).then_some(()));
+    cluster.attach("vol", "node-1");
+    drop(lock);
+    add.join().unwrap().expect(0);
 }
 
 #[test]

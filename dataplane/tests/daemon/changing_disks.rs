@@ -175,6 +175,18 @@ fn a_disk_that_was_removed_by_force_is_replaced_without_a_restart() {
 }
 
 #[test]
+fn a_disk_that_was_removed_by_force_and_pulled_does_not_stop_the_next_start() {
+    let (node, meta) = (Node::new(2), FakeMeta::start());
+    running(&node, &meta).stop();
+    meta.say(|t| t.removed.push(t.registered.as_ref().unwrap().disks[1].uuid));
+    running(&node, &meta).stop();
+    std::fs::write(&node.disks[1], "junk").unwrap();
+    let daemon = running(&node, &meta);
+    until_reports(&meta, &[1]);
+    daemon.stop();
+}
+
+#[test]
 fn a_disk_with_copies_stays_until_its_replacement_is_registered() {
     let (node, meta) = (Node::new(2), FakeMeta::start());
     let daemon = running(&node, &meta);

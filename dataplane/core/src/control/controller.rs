@@ -50,6 +50,8 @@ struct Actual {
     /// The generation in which the node has registered again, and the one in which it has reported what its disks hold.
     registered: u64,
     reported: u64,
+    /// The node may have registered since its last report.
+    is_report_stale: bool,
     served: BTreeMap<VolumeId, Serving>,
     standby: BTreeMap<VolumeId, Tenure>,
     not_served: BTreeMap<VolumeId, NotServed>,
@@ -106,7 +108,11 @@ impl Controller {
             // intent says is not done.
             return vec![Action::Register];
         }
-        let steps = [Self::preparations, Self::reports, Self::openings];
+        // A repeated report can wait long for a change of disks to end, and must not delay guests.
+        let steps = match self.actual.reported == self.wanted.state.generation {
+            true => [Self::preparations, Self::openings, Self::reports],
+            false => [Self::preparations, Self::reports, Self::openings],
+        };
         steps.iter().map(|step| step(self)).find(|actions| !actions.is_empty()).unwrap_or_default()
     }
 
@@ -148,7 +154,7 @@ impl Controller {
 
     fn has_reported(&self) -> bool {
         let generation = self.wanted.state.generation;
-        generation == 0 || self.actual.reported == generation
+        generation == 0 || (self.actual.reported == generation && !self.actual.is_report_stale)
     }
 
     fn openings(&self) -> Vec<Action> {
@@ -183,7 +189,9 @@ impl Controller {
             (Action::StandBy(want), Outcome::Done) => drop(actual.standby.insert(want.volume, want.tenure)),
             (Action::StandBy(want), _) => drop(self.pass.failed.insert(want.volume)),
             (Action::Register, Outcome::Done) if !is_outdated => actual.registered = generation,
-            (Action::ReportInventory { generation }, Outcome::Done) => actual.reported = generation,
+            (Action::ReportInventory { generation }, Outcome::Done) => {
+                (actual.reported, actual.is_report_stale) = (generation, false);
+            }
             (Action::Open(open), Outcome::Serving(serving)) => {
                 actual.standby.remove(&open.want.volume);
                 actual.not_served.remove(&open.want.volume);
@@ -239,7 +247,7 @@ impl Controller {
 
     /// The node may have registered again. A recovery then waits for another inventory, as the disks may have changed.
     pub fn repeat_inventory(&mut self) {
-        self.actual.reported = 0;
+        self.actual.is_report_stale = true;
     }
 
     /// The newest state of the meta servers that an intent came of.

@@ -199,6 +199,23 @@ fn each_generation_hears_what_the_disks_hold_before_anything_is_opened_or_delete
 }
 
 #[test]
+fn a_repeated_inventory_delays_deletions_but_no_guest() {
+    let mut controller = Controller::default();
+    let replica = ReplicaRef { disk: DiskId(1), chunk: ChunkId(1), replica: ReplicaId(1) };
+    let state = StateMark { generation: 2, applied: 9 };
+    controller.follow(Intent { state, ..intent(1, vec![]) });
+    succeed(&mut controller, 0);
+    succeed(&mut controller, 0);
+    controller.repeat_inventory();
+    controller.follow(Intent { state, deletes: vec![replica], ..intent(2, vec![want(7, 1, 1)]) });
+    assert_eq!(controller.plan(), [open(want(7, 1, 1), None)]);
+    succeed(&mut controller, 1);
+    assert_eq!((controller.plan(), controller.deletes()), (vec![Action::ReportInventory { generation: 2 }], vec![]));
+    succeed(&mut controller, 0);
+    assert_eq!((controller.plan(), controller.deletes()), (vec![], vec![replica]));
+}
+
+#[test]
 fn an_intent_of_an_older_state_is_not_followed() {
     let mut controller = Controller::default();
     let of = |generation, applied, attach| {

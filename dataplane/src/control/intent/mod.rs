@@ -113,6 +113,10 @@ impl Follower {
     async fn carry_out(&self, action: &Action) -> Outcome {
         let cores = &self.node.cores;
         match action {
+            // Both would wait for the change, and so would every later intent.
+            Action::Register | Action::ReportInventory { .. } if self.registration.is_changing() => {
+                return Outcome::Failed;
+            }
             Action::Register => return self.register().await,
             Action::SetPeers(peers) => {
                 let names = peers.iter().map(|peer| (peer.node, Principal::Node(peer.name.clone()))).collect();

@@ -249,13 +249,10 @@ impl Registration {
         if !self.is_broken(position).await {
             self.check_empty(id).await?;
         }
-        let Some(disk) = self.let_go(position).await else {
+        let Some(disk) = self.retire(position).await else {
             return Err(Problem::new(ProblemKind::Internal, format!("disk {id} has no place")));
         };
         let path = disk.path.display().to_string();
-        if let Err(e) = self.disks.borrow_mut().forget(&disk) {
-            warn!("{e:#}; disk {path} will be taken again at the next start");
-        }
         info!("disk {path} ({id}) was removed");
         self.report_absence(&path).await;
         let note = self.named_in_vain(&disk.path).map(|path| {

@@ -53,6 +53,11 @@ impl Registration {
         self.disks.borrow().locks()
     }
 
+    /// Whether disks are being added or removed. That can take minutes.
+    pub fn is_changing(&self) -> bool {
+        self.changing.try_lock().is_err()
+    }
+
     /// Where each disk is, or was last, by position.
     pub fn paths(&self) -> BTreeMap<usize, PathBuf> {
         self.disks.borrow().paths()
@@ -136,7 +141,7 @@ impl Registration {
                 "disk {path} ({uuid}) was removed from the cluster and is not used: start the daemon without it, or \
                  format it again to use it"
             );
-            self.let_go(position).await;
+            self.retire(position).await;
         }
         self.disks.borrow_mut().settle(registered, &stay)
     }
@@ -193,6 +198,15 @@ impl Registration {
         self.node.controller.borrow_mut().repeat_inventory();
         self.node.set_joined(self.accept(&registered?, described).await.map_err(internal)?);
         Ok(())
+    }
+
+    /// Releases a disk that has left the cluster. The next start does not need it, even if the configuration names it.
+    async fn retire(&self, position: usize) -> Option<Disk> {
+        let disk = self.let_go(position).await?;
+        if let Err(e) = self.disks.borrow_mut().forget(&disk) {
+            warn!("{e:#}; disk {} will be taken again at the next start", disk.path.display());
+        }
+        Some(disk)
     }
 
     /// The cores let go of a disk, and so does the daemon.
