@@ -168,10 +168,11 @@ impl State {
                 request.name
             )));
         }
-        if known.and_then(|id| self.node(id)).is_some_and(|node| self.is_replaced(node, request)) {
-            let name = &request.name;
+        if let Some(path) = known.and_then(|id| self.replacement_path(self.node(id)?, request)) {
             return Err(conflict(format!(
-                "each disk of this daemon was removed, and node '{name}' has others: stop it"
+                "each disk of this daemon was removed, and node '{}' has {path} instead: start the daemon with that \
+                 disk, or leave it stopped if its host was replaced",
+                request.name
             )));
         }
         let (removed, present): (Vec<_>, Vec<_>) =
@@ -196,15 +197,17 @@ impl State {
             && request.disks.iter().all(|disk| !self.index.disk_by_uuid.contains_key(&disk.uuid))
     }
 
-    /// Whether the daemon has only disks that are leaving, as the old host has after a reinstall. The node's current
-    /// daemon is exempt: it drops a new disk whose registration timed out.
-    fn is_replaced(&self, node: &Node, request: &RegisterNode) -> bool {
+    /// The path of a disk that the node keeps, if a starting daemon has only disks that are leaving. That is the old
+    /// host after a reinstall, or a daemon that crashed while it added the disk. The running daemon is exempt: it drops
+    /// a new disk whose registration timed out.
+    fn replacement_path(&self, node: &Node, request: &RegisterNode) -> Option<&str> {
         let is_leaving = |id: &DiskId| self.disk(*id).is_some_and(|disk| disk.removed);
-        self.level() >= REINSTALLS
+        let is_replaced = self.level() >= REINSTALLS
             && request.incarnation != node.incarnation
-            && !node.disks.iter().all(is_leaving)
             && !request.disks.is_empty()
-            && request.disks.iter().all(|disk| self.index.disk_by_uuid.get(&disk.uuid).is_some_and(is_leaving))
+            && request.disks.iter().all(|disk| self.index.disk_by_uuid.get(&disk.uuid).is_some_and(is_leaving));
+        let kept = node.disks.iter().filter_map(|id| self.disk(*id)).find(|disk| !disk.removed);
+        kept.filter(|_| is_replaced).map(|disk| disk.path.as_str())
     }
 
     /// The old disks of a reinstalled node still leave once their copies are replaced.

@@ -204,9 +204,12 @@ fn a_running_daemon_can_withdraw_the_replacement_of_its_only_disk() {
     allocate(&mut state, "v", epoch, &[0]).unwrap();
     state.apply(&RemoveDisk { disk: DiskId(3), force: true }).unwrap();
     let (old, new) = ((1003, 100), (1903, 100));
-    register(&mut state, &node_named("n3", 103, &[old, new])).unwrap();
-    refused(&mut state, &node_named("n3", 999, &[old]).into(), "was removed");
+    let both = node_named("n3", 103, &[old, new]);
+    register(&mut state, &both).unwrap();
+    let advice = format!("has {} instead: start the daemon with that disk", both.disks[1].path);
+    refused(&mut state, &node_named("n3", 999, &[old]).into(), &advice);
     assert_eq!(register(&mut state, &node_named("n3", 103, &[old])).unwrap().disks, [DiskId(3)]);
+    assert_eq!(register(&mut state, &node_named("n3", 999, &[old, new])).unwrap().disks.len(), 2);
     state.check().unwrap();
 }
 
