@@ -94,7 +94,8 @@ fn a_timeout_does_not_end_the_wait_for_a_node() {
     register_late_node(&mut state);
     set_disk(&mut state, 2, DiskState::Dead, Decider::Silence);
     world.tell(&mut state, &[KNOWN]);
-    assert!(refusal(&mut state).contains("levee node remove n2 --force"));
+    let said = refusal(&mut state);
+    assert!(said.contains("until node 'n2' reports") && said.contains("see `levee doctor`"), "{said}");
     apply(&mut state, RemoveNode { node: LATE, force: true }.into());
     world.tell(&mut state, &[KNOWN]);
     assert!(!state.is_recovering());
