@@ -229,7 +229,10 @@ fn a_peer_that_is_slow_to_say_hello_gets_more_time() {
 #[test]
 fn an_idle_link_stays_up_by_its_pings() {
     run(|| async {
-        let limits = ServerLimits { tick: Duration::from_millis(10), idle_ticks: 100, ..ServerLimits::default() };
+        // The default number of these short ticks would leave only 60 ms for the hello.
+        let (hello_ticks, frame_ticks) = (u32::MAX, u32::MAX);
+        let tick = Duration::from_millis(10);
+        let limits = ServerLimits { tick, idle_ticks: 100, hello_ticks, frame_ticks, ..ServerLimits::default() };
         let server = serve_with(Rc::new(Hold::default()), limits).await;
         let mut config = config(server.local_addr());
         config.limits.tick = Duration::from_millis(10);
@@ -240,7 +243,7 @@ fn an_idle_link_stays_up_by_its_pings() {
         answers.call(&client, 1);
         sleep(Duration::from_secs(2)).await;
         assert!(client.is_up());
-        assert_eq!((server.links(), answers.len()), (1, 0));
+        assert_eq!((server.links(), answers.len()), (1, 0), "{:?}", answers.0.borrow());
         server.stop().await;
     });
 }
