@@ -207,6 +207,7 @@ impl Shelf {
     }
 
     fn put(&mut self, source: Source, first: u32, contents: &[Content]) {
+        self.misses.forget(source, first..first + contents.len() as u32);
         for (block, content) in (first..).zip(contents) {
             self.kept.put(Key { source, block }, content.clone());
         }

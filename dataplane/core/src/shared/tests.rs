@@ -294,3 +294,15 @@ fn a_full_cache_admits_only_what_a_second_volume_reads() {
     cache.put(other, 4, &[data(4), data(5)]);
     assert!(matches!(route(4..6, 1), Route::Cached(found) if found.iter().map(stamp).eq([Some(4), Some(5)])));
 }
+
+#[test]
+fn one_miss_of_another_volume_admits_a_block_only_once() {
+    let (cache, other) = (SharedBlocks::new(8 << 20).unwrap(), Source { index: 2, ..S });
+    let route = |reader| cache.route(other, std::slice::from_ref(&(4..5)), VolumeId(reader));
+    (0..BLOCKS_PER_CHUNK).for_each(|block| cache.put(Source { index: 3, ..S }, block, &[data(block)]));
+    assert!(matches!([route(1), route(2)], [Route::Bypass, Route::Fill]));
+    cache.put(other, 4, &[data(4)]);
+    // This evicts the block, and notes no miss.
+    (0..BLOCKS_PER_CHUNK).for_each(|block| cache.shelf(other, 4).kept.put(Key { source: S, block }, data(block)));
+    assert!(matches!([route(2), route(2), route(1)], [Route::Bypass, Route::Bypass, Route::Fill]));
+}
