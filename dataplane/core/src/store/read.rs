@@ -1,6 +1,6 @@
 //! Reading: from the index to verified data.
 
-use super::coalesce::coalesce;
+use super::coalesce::{coalesce, join_in_place};
 use super::error::StoreError;
 use super::layout::ShardGeometry;
 use super::limits::*;
@@ -182,16 +182,23 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             self.inner().state.borrow_mut().index.fragmented.note(chunk, span(entries.iter().map(|e| e.block)));
             self.inner().background.notify();
         }
-        let reads = join_all(merged.iter().map(|range| self.read_at(range.start, range.end - range.start))).await;
-        let mut pieces = List::new();
-        for run in runs {
+        let mut reads = join_all(merged.iter().map(|range| self.read_at(range.start, range.end - range.start))).await;
+        let locate = |run: &Run| {
             let at = merged
                 .iter()
                 .position(|range| range.start <= run.location && run.location + run.count <= range.end)
                 .expect("every run is covered");
             let start = (run.location - merged[at].start) as usize * BLOCK;
+            (at, start..start + run.count as usize * BLOCK)
+        };
+        let places: List<_> = runs.iter().map(locate).collect();
+        if let Some(whole) = join_in_place(&mut reads, &places) {
+            return Ok([Piece::Stored(whole)].into());
+        }
+        let mut pieces = List::new();
+        for (run, (at, place)) in runs.iter().zip(places) {
             match &reads[at] {
-                Ok(data) => pieces.push(Piece::Stored(data.slice(start..start + run.count as usize * BLOCK))),
+                Ok(data) => pieces.push(Piece::Stored(data.slice(place))),
                 // The bad sector may be in a gap, or in another run.
                 Err(e) => pieces.extend(Box::pin(self.retry_by_block(run, e)).await?),
             }
