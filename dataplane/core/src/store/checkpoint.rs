@@ -20,6 +20,7 @@ use super::segments::State as Use;
 use crate::ports::{Disk, Runtime, is_no_space};
 use levee_proto::{ChunkId, ReplicaId, Version};
 use std::io;
+use std::time::Duration;
 use zerocopy::{Immutable, IntoBytes};
 
 /// How an attempt ended, if the disk did not fail.
@@ -144,26 +145,32 @@ struct Cursor {
 /// Replicas from a position on, and the position to go on with. Their pages go to the log just before they are listed.
 /// Otherwise, writes all over a disk would have changed most of them since, and a start would have to load them all.
 async fn entries_piece<D: Disk, R: Runtime>(inner: &Inner<D, R>, from: Cursor) -> (Vec<u8>, Option<Cursor>) {
-    let (mut payload, mut next) = (Vec::new(), Some(from));
+    let (mut payload, mut next, mut budget) = (Vec::new(), Some(from), checkpoint_slice());
     while let Some(from) = next.filter(|_| payload.len() < PIECE_TARGET) {
         let until = inner.store_pages_from(from.chunk).await;
-        next = list(&inner.state.borrow().index, from, until, &mut payload);
+        let is_stored = |next: &Cursor| until.is_none_or(|until| next.chunk < until);
+        while let Some(from) = next.filter(|next| budget > 0 && payload.len() < PIECE_TARGET && is_stored(next)) {
+            next = list_part(&inner.state.borrow().index, from, &mut budget, &mut payload);
+        }
+        if budget == 0 {
+            budget = checkpoint_slice();
+            // Shrinking lets requests run, too.
+            if !inner.shrink_meanwhile().await {
+                inner.rt.sleep(Duration::from_micros(1)).await;
+            }
+        }
     }
     (payload, next)
 }
 
-/// Adds replicas of chunks below `until`, as long as the piece is not full. Returns the position to go on with.
-fn list(index: &Index, mut next: Cursor, until: Option<ChunkId>, payload: &mut Vec<u8>) -> Option<Cursor> {
-    loop {
-        let r = index.first_from(next.chunk)?;
-        let after = next.after.filter(|(replica, ..)| (r.chunk, r.replica) == (next.chunk, *replica));
-        if payload.len() >= PIECE_TARGET || until.is_some_and(|until| r.chunk >= until) {
-            return Some(Cursor { chunk: r.chunk, after });
-        }
-        next = match encode_part(r, after.map(|(_, block, version)| (block, version)), payload) {
-            Some((block, version)) => Cursor { chunk: r.chunk, after: Some((r.replica, block, version)) },
-            None => Cursor { chunk: ChunkId(r.chunk.0.checked_add(1)?), after: None },
-        };
+/// Adds the next part of a replica, and returns the position to go on with.
+fn list_part(index: &Index, from: Cursor, budget: &mut usize, payload: &mut Vec<u8>) -> Option<Cursor> {
+    let r = index.first_from(from.chunk)?;
+    let after = from.after.filter(|(replica, ..)| (r.chunk, r.replica) == (from.chunk, *replica));
+    let last = encode_part(r, after.map(|(_, block, version)| (block, version)), budget, payload);
+    match last.filter(|_| !crate::mutant!("a checkpoint has only a replica's first part")) {
+        Some((block, version)) => Some(Cursor { chunk: r.chunk, after: Some((r.replica, block, version)) }),
+        None => Some(Cursor { chunk: index.first_from(ChunkId(r.chunk.0.checked_add(1)?))?.chunk, after: None }),
     }
 }
 

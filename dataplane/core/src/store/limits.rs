@@ -96,6 +96,10 @@ pub const LEAST_OPEN_PAGES: u64 = 4;
 /// writes that are scattered over many pages are thus spared.
 pub const EDITS_WHILE_PACKED: u8 = 4;
 
+/// Entries that a checkpoint lists before requests get a turn. A full piece would hold them up for milliseconds.
+pub fn checkpoint_slice() -> usize {
+    if is_scaled_down() { 64 } else { 2048 }
+}
 /// A piece of a checkpoint is closed when it is this long; one replica's entries may exceed it.
 pub const PIECE_TARGET: usize = 256 << 10;
 /// Most bytes of one checkpoint piece: the target and one replica with an entry for every block.

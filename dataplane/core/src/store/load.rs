@@ -166,7 +166,7 @@ mod tests {
     }
 
     /// The parts of a replica with two and a half times as many entries as there are blocks.
-    fn parts(r: &mut Replica) -> Vec<Part> {
+    fn parts(r: &mut Replica, budget: usize) -> Vec<Part> {
         for version in 1..=3 {
             for block in (0..BLOCKS_PER_CHUNK).filter(|b| version < 3 || b % 2 == 0) {
                 let slot = Slot::new(Version(version), Seq(u64::from(version)), 0, Place::ZERO);
@@ -176,12 +176,23 @@ mod tests {
         let (mut parts, mut after) = (Vec::new(), None);
         loop {
             let mut bytes = Vec::new();
-            after = encode_part(r, after, &mut bytes);
+            after = encode_part(r, after, &mut { budget }, &mut bytes);
             parts.extend(decode_replicas(&bytes, 1000).expect("well-formed"));
             if after.is_none() {
                 return parts;
             }
         }
+    }
+
+    #[test]
+    fn a_part_ends_with_the_page_that_uses_up_its_budget() {
+        let (mut r, mut loader) = (replica(ChunkId(3)), Loader::default());
+        // A page has 640 entries.
+        let parts = parts(&mut r, 1000);
+        assert_eq!(parts.len(), 32);
+        parts.into_iter().for_each(|part| loader.entries(part, &mut Unheard));
+        assert!(loader.with_entries.contains(&r.chunk));
+        assert_eq!(loader.index.get(r.chunk).expect("there").meta(), r.meta());
     }
 
     /// A replica is whole only with all of its parts.
@@ -190,7 +201,7 @@ mod tests {
         let chunk = ChunkId(3);
         for missing in [None, Some(0), Some(1), Some(2)] {
             let mut r = replica(chunk);
-            let parts = parts(&mut r);
+            let parts = parts(&mut r, usize::MAX);
             assert_eq!(parts.len(), 3);
             let mut loader = Loader::default();
             loader.index.insert(replica(chunk), &mut Unheard);

@@ -121,11 +121,13 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         Ok(())
     }
 
-    /// Shrinks between two steps of long background work, unless space is waiting for that work.
-    pub async fn shrink_meanwhile(&self) {
-        if self.state.borrow().index.wants_to_shrink() && !self.state.borrow().is_low() {
+    /// Shrinks between two steps of long background work, unless space is waiting for that work. Returns whether it has.
+    pub async fn shrink_meanwhile(&self) -> bool {
+        let is_due = self.state.borrow().index.wants_to_shrink() && !self.state.borrow().is_low();
+        if is_due {
             self.shrink().await;
         }
+        is_due
     }
 
     /// Gives memory back: leaves entries to the log that it has, or else writes some there. It yields unless there is

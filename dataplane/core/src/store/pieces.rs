@@ -33,7 +33,7 @@ const CONTINUES: u32 = 4;
 /// The flags from this bit on hold the chunk's index plus one; 0 if it is unknown, as always in format version 1.
 const INDEX_SHIFT: u32 = 4;
 
-/// Most entries in one part: those of a replica without snapshots are never cut.
+/// Most entries in one part, so that it fits a piece.
 const PART_ENTRIES: usize = BLOCKS_PER_CHUNK as usize;
 
 #[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
@@ -120,30 +120,44 @@ pub fn raw_seal(r: &Replica) -> impl IntoBytes + Immutable {
 }
 
 /// A replica and its entries, or as many of those behind `after` as fit a part; the last of them if there are more.
-pub fn encode_part(r: &Replica, after: Option<(u32, Version)>, out: &mut Vec<u8>) -> Option<(u32, Version)> {
+/// Entries in memory count against `budget`. Once that is used up, the part ends with its page.
+pub fn encode_part(
+    r: &Replica,
+    after: Option<(u32, Version)>,
+    budget: &mut usize,
+    out: &mut Vec<u8>,
+) -> Option<(u32, Version)> {
     let (block, version) = after.unwrap_or((0, Version::MAX));
     let behind = |listed: &Listed| match listed {
         Listed::Entry(b, s) => after.is_none() || *b > block || s.version < version,
         Listed::Image(first, _) => after != Some(end_of(*first)),
     };
-    let mut all = r.chains.list(block, version).filter(behind);
+    let mut all = r.chains.list(block, version).filter(behind).peekable();
     let at = out.len();
     out.extend_from_slice(raw_replica(r, 0, 0).as_bytes());
     let mut part: Vec<(u32, Slot)> = Vec::new();
     let mut last = None;
-    for listed in all.by_ref().take(PART_ENTRIES) {
-        last = Some(match listed {
+    for _ in 0..PART_ENTRIES {
+        let Some(listed) = all.next() else { break };
+        let listed = match listed {
             Listed::Entry(block, slot) => {
                 part.push((block, slot));
+                *budget = budget.saturating_sub(1);
                 (block, slot.version)
             }
             Listed::Image(first, image) => {
                 encode_image(first, image, out);
                 end_of(first)
             }
-        });
+        };
+        last = Some(listed);
+        let page = listed.0 - listed.0 % PAGE_SLOTS as u32;
+        if *budget == 0 && !matches!(all.peek(), Some(Listed::Entry(next, _)) if *next <= end_of(page).0) {
+            last = Some(end_of(page));
+            break;
+        }
     }
-    let last = last.filter(|_| all.next().is_some());
+    let last = last.filter(|_| all.peek().is_some());
     if r.chains.has_older() {
         // Neighbours are of one version.
         part.sort_by_key(|(block, s)| (s.version, *block));

@@ -5,6 +5,7 @@ use crate::setup::Fault;
 /// Every deliberate bug, by name.
 pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
+    "a checkpoint has only a replica's first part",
     "a checkpoint releases another one's segment",
     "a checkpoint shifts the index of a chunk",
     "a chunk forgets its newest version",
@@ -181,6 +182,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "the last readable copy leaves as a surplus",
         "gateway::chunk::surplus::tests::an_absent_copy_stays_while_the_other_cannot_read_a_block",
+    ),
+    (
+        "a checkpoint has only a replica's first part",
+        "store::tests::versions::a_replica_with_many_versions_survives_in_a_checkpoint",
     ),
     (
         "a checkpoint releases another one's segment",

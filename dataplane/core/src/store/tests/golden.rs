@@ -125,7 +125,7 @@ fn replica_in_a_checkpoint() {
     let point = CommitPoint { chunk, replica: ReplicaId(3), seq };
     index.apply(&Record::Commit { points: vec![point] }, 903, 0, &mut ledger);
     let mut bytes = Vec::new();
-    assert_eq!(encode_part(index.get(chunk).expect("there"), None, &mut bytes), None);
+    assert_eq!(encode_part(index.get(chunk).expect("there"), None, &mut { usize::MAX }, &mut bytes), None);
     let expected = [
         "0100000000000000",
         "0200000000000000",
@@ -165,7 +165,7 @@ fn page() {
     index.apply(&write(BlockKind::Zero, Version(2), 259, 3, Crcs::none()), 902, 0, &mut ledger);
     // What is read from a checkpoint is packed.
     let mut bytes = Vec::new();
-    encode_part(index.get(chunk).expect("there"), None, &mut bytes);
+    encode_part(index.get(chunk).expect("there"), None, &mut { usize::MAX }, &mut bytes);
     let mut read = decode_replicas(&bytes, 20 * 1024).expect("well-formed");
     index.insert(read.remove(0).replica, &mut ledger);
     let mut unstored = index.get(chunk).expect("there").chains.unstored();
@@ -190,7 +190,7 @@ fn page() {
     let record = Record::Page { chunk, first: 256, len, crc, crcs: Crcs::of(&[0; 4096]) };
     index.apply(&record, 903, 99, &mut ledger);
     let mut bytes = Vec::new();
-    assert_eq!(encode_part(index.get(chunk).expect("there"), None, &mut bytes), None);
+    assert_eq!(encode_part(index.get(chunk).expect("there"), None, &mut { usize::MAX }, &mut bytes), None);
     let expected = [
         "0001",
         "0000",
