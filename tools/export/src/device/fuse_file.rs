@@ -13,15 +13,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 pub struct DiskFile(pub Disk);
 
-impl DiskFile {
-    fn confirm(&self, command: Command, reply: ReplyEmpty) {
-        self.0.submit(command, |outcome| match outcome {
-            Ok(_) => reply.ok(),
-            Err(errno) => reply.error(Errno::from_i32(errno as i32)),
-        });
-    }
-}
-
 impl Filesystem for DiskFile {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
         // A kernel that refuses these only sends fewer requests at a time.
@@ -96,7 +87,9 @@ impl Filesystem for DiskFile {
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.confirm(Command::new(Kind::Flush, 0, 0), reply);
+        // The kernel then completes all flushes itself. Setting the loop device to write-through instead would also
+        // affect its next user, whose file may need them.
+        reply.error(Errno::ENOSYS);
     }
 
     fn fallocate(&self, _: &Request, _: INodeNo, _: FileHandle, offset: u64, len: u64, mode: i32, reply: ReplyEmpty) {
@@ -106,6 +99,9 @@ impl Filesystem for DiskFile {
             FALLOC_FL_ZERO_RANGE => false,
             _ => return reply.error(Errno::EOPNOTSUPP),
         };
-        self.confirm(Command::new(Kind::Zero { unmap }, offset, len), reply);
+        self.0.submit(Command::new(Kind::Zero { unmap }, offset, len), |outcome| match outcome {
+            Ok(_) => reply.ok(),
+            Err(errno) => reply.error(Errno::from_i32(errno as i32)),
+        });
     }
 }
