@@ -7,7 +7,7 @@ use levee_core::gateway::{Cluster, Failure, Gateway, Trace};
 use levee_core::ports::Runtime;
 use levee_proto::api::{Claim, Claimed, FrontEndId, OpenedVolume};
 use levee_proto::wire::Crcs;
-use levee_vhost::{Answered, BlockDevice, CompletionQueue, IoError, LastWriter, ReadData};
+use levee_vhost::{Answered, BlockDevice, CompletionQueue, IoError, LastWriter, ReadData, Units};
 use std::cell::OnceCell;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
@@ -137,7 +137,7 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         &self,
         offset: u64,
         len: usize,
-        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         queue: &CompletionQueue<Self>,
         tag: usize,
     ) -> Option<usize> {

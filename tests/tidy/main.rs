@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] =
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
     ("levee-checksum", &[]),
-    ("levee-xts", &[]),
+    ("levee-xts", &["levee-buffer"]),
     ("levee-erasure", &[]),
     ("levee-features", &[]),
     ("levee-file", &[]),
@@ -45,7 +45,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-meta-state", &["levee-format", "levee-probe", "levee-proto"]),
     ("levee-leader", &["levee-meta-state", "levee-probe", "levee-proto"]),
     ("levee-reactor", &["levee-buffer", "levee-ports"]),
-    ("levee-vhost", &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor"]),
+    (
+        "levee-vhost",
+        &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor", "levee-xts"],
+    ),
     ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
@@ -222,6 +225,7 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
     ("common/checksum/src/x86.rs", "vector instructions"),
+    ("common/xts/src/lib.rs", "copies from and to memory that another process may change"),
     ("common/xts/src/x86.rs", "vector instructions"),
     ("common/erasure/examples/erasure_bench/isal.rs", "calls of ISA-L"),
     ("common/erasure/examples/erasure_bench/main.rs", "reads the thread's CPU time"),

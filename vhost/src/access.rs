@@ -4,6 +4,7 @@
 //! several times as much, so they serve only the other ranges.
 
 use levee_proto::BLOCK_SIZE;
+use levee_xts::Xts;
 use vm_memory::{
     ByteValued, Bytes, GuestAddress, GuestMemoryBackend, GuestMemoryRegion, VolatileMemory, VolatileSlice,
 };
@@ -71,6 +72,38 @@ pub(crate) fn read_block(mem: &GuestRegions, addr: GuestAddress, target: &mut [u
     };
     // SAFETY: the slice is one block of guest memory, to which no reference such as `target` exists.
     Some(unsafe { levee_checksum::copy_block(slice.ptr_guard().as_ptr(), target) })
+}
+
+/// Copies a block, and encrypts it as the data unit `number`.
+pub(crate) fn read_encrypted(
+    mem: &GuestRegions,
+    addr: GuestAddress,
+    key: &Xts,
+    number: u64,
+    target: &mut [u8; BLOCK_SIZE],
+) -> Option<()> {
+    let Some(slice) = contiguous(mem, addr, BLOCK_SIZE) else {
+        return mem.read_slice(target, addr).ok().map(|()| key.encrypt(number, target));
+    };
+    // SAFETY: the slice is one block of guest memory.
+    unsafe { key.encrypt_from(number, slice.ptr_guard().as_ptr(), target) };
+    Some(())
+}
+
+/// Writes the plaintext of the data unit `number`.
+pub(crate) fn write_decrypted(
+    mem: &GuestRegions,
+    addr: GuestAddress,
+    key: &Xts,
+    number: u64,
+    source: &[u8; BLOCK_SIZE],
+) -> Option<()> {
+    let Some(slice) = contiguous(mem, addr, BLOCK_SIZE) else {
+        return mem.write_slice(&key.decrypted(number, source), addr).ok();
+    };
+    // SAFETY: the slice is one block of guest memory.
+    unsafe { key.decrypt_to(number, source, slice.ptr_guard_mut().as_ptr()) };
+    Some(())
 }
 
 #[cfg(test)]

@@ -3,18 +3,16 @@
 use std::future::Future;
 use std::time::Duration;
 
-use levee_buffer::{Bytes, List};
+use levee_buffer::Bytes;
 use levee_ports::Completions;
 use levee_proto::api::FrontEndId;
 use levee_proto::wire::Crcs;
+use levee_xts::{ReadData, Units};
 
 use crate::identity::LastWriter;
 
-/// The data of a read, in pieces that follow each other.
-pub type ReadData = List<Bytes>;
-
 /// Takes the results of a disk's fast path: the data of a read, and the trace.
-pub type CompletionQueue<D> = Completions<(Bytes, <D as BlockDevice>::Trace)>;
+pub type CompletionQueue<D> = Completions<(ReadData, <D as BlockDevice>::Trace)>;
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,12 +114,13 @@ pub trait BlockDevice: 'static {
     }
 
     /// The same for a write, which takes its place in the order now. If `copy` gives no data, the disk must decline.
-    /// A completion without a result means [`IoError::Stopped`].
+    /// `copy` encrypts with the units that it is given, which are only for whole blocks. A completion without a result
+    /// means [`IoError::Stopped`].
     fn start_write(
         &self,
         _offset: u64,
         _len: usize,
-        _copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        _copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         _queue: &CompletionQueue<Self>,
         _tag: usize,
     ) -> Option<usize> {
@@ -131,7 +130,7 @@ pub trait BlockDevice: 'static {
     /// Called once for each token, when its request has completed or its queue has ended.
     fn release(&self, _token: usize) {}
 
-    /// Reads `len` bytes: pieces that together are exactly that long.
+    /// Reads `len` bytes: parts that together are exactly that long.
     fn read(&self, offset: u64, len: usize, trace: &Self::Trace) -> impl Future<Output = Result<ReadData, IoError>>;
 
     /// Whether the checksums of writes should be computed while their data is copied from the guest.

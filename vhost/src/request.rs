@@ -4,9 +4,7 @@
 //! so that what comes out can be given to the disk. The header may be split over descriptors; the status
 //! is the last writable byte.
 
-use levee_buffer::{Buffer, Bytes, List};
-use levee_proto::BLOCK_SIZE;
-use levee_proto::wire::Crcs;
+use levee_buffer::List;
 use virtio_bindings::bindings::virtio_blk::{
     VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_UNSUPP, VIRTIO_BLK_T_DISCARD, VIRTIO_BLK_T_FLUSH, VIRTIO_BLK_T_GET_ID,
     VIRTIO_BLK_T_IN, VIRTIO_BLK_T_OUT, VIRTIO_BLK_T_WRITE_ZEROES,
@@ -16,7 +14,7 @@ use vm_memory::{Address, GuestAddress};
 use crate::access;
 use crate::chain::Segment;
 use crate::fair::{Cost, Lane};
-use crate::limits::{MAX_DISCARD_SECTORS, MAX_REQUEST_LEN, MAX_WRITE_ZEROES_SECTORS, SECTOR_SIZE, SERIAL_LEN};
+use crate::limits::{MAX_DISCARD_SECTORS, MAX_REQUEST_LEN, MAX_WRITE_ZEROES_SECTORS, SECTOR_SIZE};
 use crate::memory::GuestRegions;
 
 /// `struct virtio_blk_req` up to its data.
@@ -339,70 +337,6 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut field = [0; N];
     field.copy_from_slice(&bytes[at..at + N]);
     field
-}
-
-/// Copies a write's data out of guest memory; `None` if the memory is gone.
-///
-/// The checksums of whole blocks go to `crcs`. They are those of the copy, because the guest may change its pages.
-pub(crate) fn gather(mem: &GuestRegions, data: &[Segment], len: usize, mut crcs: Option<&mut Crcs>) -> Option<Bytes> {
-    let (mut buffer, mut filled) = (Buffer::new(len), 0usize);
-    let target = &mut buffer[..];
-    for segment in data {
-        for at in (0..segment.len as usize).step_by(BLOCK_SIZE) {
-            let end = filled + BLOCK_SIZE.min(segment.len as usize - at);
-            let (addr, part) = (segment.addr.unchecked_add(at as u64), target.get_mut(filled..end)?);
-            match (&mut crcs, part.first_chunk_mut().filter(|_| filled.is_multiple_of(BLOCK_SIZE))) {
-                (Some(crcs), Some(block)) => crcs.push(access::read_block(mem, addr, block)?),
-                (Some(crcs), None) => {
-                    access::read(mem, addr, part)?;
-                    crcs.extend_to(&target[..end]);
-                }
-                (None, _) => access::read(mem, addr, part)?,
-            }
-            filled = end;
-        }
-    }
-    (filled == len).then(|| buffer.into())
-}
-
-/// Copies `pieces` into guest memory and returns how many bytes; `None` if they do not fill `data` exactly or the
-/// memory is gone.
-pub(crate) fn scatter<'a>(
-    mem: &GuestRegions,
-    data: &[Segment],
-    pieces: impl IntoIterator<Item = &'a [u8]>,
-) -> Option<u32> {
-    let mut targets = data.iter();
-    let mut target = Segment { addr: GuestAddress(0), len: 0, writable: true };
-    let mut copied = 0;
-    for mut piece in pieces {
-        while !piece.is_empty() {
-            if target.len == 0 {
-                target = *targets.next()?;
-            }
-            let n = piece.len().min(target.len as usize);
-            access::write(mem, target.addr, &piece[..n])?;
-            piece = &piece[n..];
-            target.addr = target.addr.unchecked_add(n as u64);
-            target.len -= n as u32;
-            copied += n as u32;
-        }
-    }
-    (target.len == 0 && targets.next().is_none()).then_some(copied)
-}
-
-/// Writes the serial number, cut or padded with zeroes, as far as the guest made room for it.
-pub(crate) fn scatter_serial(mem: &GuestRegions, data: &[Segment], id: &str) -> Option<u32> {
-    let mut serial = [0; SERIAL_LEN];
-    let len = id.len().min(SERIAL_LEN);
-    serial[..len].copy_from_slice(&id.as_bytes()[..len]);
-    let mut copied = 0;
-    for segment in data {
-        let n = (SERIAL_LEN - copied).min(segment.len as usize);
-        access::write(mem, segment.addr, &serial[copied..copied + n])?;
-        copied += n;
-    }
-    Some(copied as u32)
 }
 
 #[cfg(test)]

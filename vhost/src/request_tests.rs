@@ -36,17 +36,6 @@ fn header_split_and_data_in_its_last_piece() {
 }
 
 #[test]
-fn checksums_are_those_of_blocks_wherever_the_descriptors_end() {
-    let mem = memory(VIRTIO_BLK_T_IN, 1);
-    let data = [segment(0x100, 100, true), segment(0x1000, 9000, true), segment(0x4000, 3188, true)];
-    let content: Vec<u8> = (0..3 * BLOCK_SIZE).map(|at| (at % 251) as u8).collect();
-    scatter(&mem, &data, [&content[..]]).unwrap();
-    let mut crcs = Crcs::none();
-    assert_eq!(gather(&mem, &data, content.len(), Some(&mut crcs)).unwrap(), content);
-    assert!(crcs.verify(&content));
-}
-
-#[test]
 fn status_is_the_last_byte_of_the_data() {
     let mem = memory(VIRTIO_BLK_T_IN, 1);
     let chain = [segment(0, 16, false), segment(0x2000, 512, true), segment(0x4000, 513, true)];
@@ -135,28 +124,6 @@ fn ranges() {
     assert_eq!(parse_range(ZEROES, 0, MAX_WRITE_ZEROES_SECTORS + 1, 0, u64::MAX), Err(VIRTIO_BLK_S_IOERR));
     assert_eq!(parse_range(DISCARD, 2047, 2, 0, CAPACITY), Err(VIRTIO_BLK_S_IOERR));
     assert_eq!(parse_range(DISCARD, u64::MAX, 1, 0, u64::MAX), Err(VIRTIO_BLK_S_IOERR));
-}
-
-#[test]
-fn scatter_fills_exactly() {
-    let mem = memory(0, 0);
-    let data = [segment(0x100, 3, true), segment(0x200, 5, true)];
-    let pieces: [&[u8]; 3] = [b"ab", b"cdef", b"gh"];
-    assert_eq!(scatter(&mem, &data, pieces), Some(8));
-    assert_eq!(gather(&mem, &data, 8, None).unwrap(), "abcdefgh");
-    assert_eq!(scatter(&mem, &data, [&b"too short"[..7]]), None);
-    assert_eq!(scatter(&mem, &data, [&b"too long."[..]]), None);
-    assert_eq!(gather(&mem, &data, 9, None), None);
-}
-
-#[test]
-fn serial_is_cut_and_padded() {
-    let mem = memory(0, 0);
-    let data = [segment(0x100, 4, true), segment(0x200, 30, true)];
-    assert_eq!(scatter_serial(&mem, &data, "a serial number that is far too long"), Some(20));
-    assert_eq!(gather(&mem, &data, 34, None).unwrap()[..21], *b"a serial number that\0");
-    assert_eq!(scatter_serial(&mem, &data[..1], "xy"), Some(4));
-    assert_eq!(gather(&mem, &data[..1], 4, None).unwrap(), "xy\0\0");
 }
 
 fn any_segment() -> impl Strategy<Value = Segment> {

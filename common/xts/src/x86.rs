@@ -50,13 +50,15 @@ impl Cipher {
         Cipher { encryption: keys, decryption, uses_vaes }
     }
 
-    pub fn apply<const ENCRYPT: bool>(&self, first_tweak: u128, unit: &mut [u8; UNIT_SIZE]) {
+    /// # Safety
+    /// Both pointers must be valid for [`UNIT_SIZE`] bytes. They may be equal.
+    pub unsafe fn copy<const ENCRYPT: bool>(&self, first_tweak: u128, source: *const u8, target: *mut u8) {
         let keys = if ENCRYPT { &self.encryption } else { &self.decryption };
-        // SAFETY: `supported` has checked the features.
+        // SAFETY: `supported` has checked the features, and the caller guarantees the pointers.
         unsafe {
             match self.uses_vaes {
-                true => with_vaes::<ENCRYPT>(keys, first_tweak, unit),
-                false => with_aes_ni::<ENCRYPT>(keys, first_tweak, unit),
+                true => with_vaes::<ENCRYPT>(keys, first_tweak, source, target),
+                false => with_aes_ni::<ENCRYPT>(keys, first_tweak, source, target),
             }
         }
     }
@@ -67,15 +69,15 @@ macro_rules! kernel {
     ($name:ident, $features:literal, $vector:ty, $blocks:literal, $broadcast:path, $xor:ident,
      [$left:ident, $right:ident, $multiply:ident], [$enc:ident, $enc_last:ident, $dec:ident, $dec_last:ident]) => {
         #[target_feature(enable = $features)]
-        fn $name<const ENCRYPT: bool>(keys: &RoundKeys, first_tweak: u128, unit: &mut [u8; UNIT_SIZE]) {
+        unsafe fn $name<const ENCRYPT: bool>(keys: &RoundKeys, first_tweak: u128, source: *const u8, target: *mut u8) {
             type Step = [u8; 16 * $blocks * VECTORS];
             let (mut bytes, polynomial): (Step, _) = ([0; _], $broadcast(_mm_set1_epi64x(POLYNOMIAL.into())));
             fill_tweaks(first_tweak, &mut bytes);
             // SAFETY: any bytes are valid vectors.
             let mut tweaks = unsafe { std::mem::transmute::<Step, [$vector; VECTORS]>(bytes) };
-            for step in unit.as_chunks_mut().0 {
-                // SAFETY: as above.
-                let mut states = unsafe { std::mem::transmute::<Step, [$vector; VECTORS]>(*step) };
+            for at in (0..UNIT_SIZE).step_by(size_of::<Step>()) {
+                // SAFETY: as above, and the step lies in the unit.
+                let mut states = unsafe { source.add(at).cast::<[$vector; VECTORS]>().read_unaligned() };
                 for (state, tweak) in states.iter_mut().zip(&tweaks) {
                     *state = $xor(*state, $xor(*tweak, $broadcast(keys[0])));
                 }
@@ -92,8 +94,8 @@ macro_rules! kernel {
                     let overflow = $right::<{ 16 - $blocks }>(*tweak);
                     *tweak = $xor($left::<$blocks>(*tweak), $multiply::<0>(overflow, polynomial));
                 }
-                // SAFETY: vectors have no padding.
-                *step = unsafe { std::mem::transmute::<[$vector; VECTORS], Step>(states) };
+                // SAFETY: the step lies in the unit.
+                unsafe { target.add(at).cast::<[$vector; VECTORS]>().write_unaligned(states) };
             }
         }
     };
@@ -124,10 +126,13 @@ mod tests {
             let (reference, mut expected) = (aes::Aes256::new(&key.into()), plain);
             crate::portable::apply::<true>(&reference, tweak, &mut expected);
             for cipher in Cipher::supported(&key) {
-                let mut unit = plain;
-                cipher.apply::<true>(tweak, &mut unit);
+                let mut unit = [0; UNIT_SIZE];
+                // SAFETY: both are one unit.
+                unsafe { cipher.copy::<true>(tweak, plain.as_ptr(), unit.as_mut_ptr()) };
                 prop_assert_eq!(unit, expected);
-                cipher.apply::<false>(tweak, &mut unit);
+                let in_place = unit.as_mut_ptr();
+                // SAFETY: as above.
+                unsafe { cipher.copy::<false>(tweak, in_place, in_place) };
                 prop_assert_eq!(unit, plain);
             }
             crate::portable::apply::<false>(&reference, tweak, &mut expected);

@@ -112,13 +112,6 @@ impl BlockSet {
         found
     }
 
-    /// The runs within a range.
-    pub fn runs_in(&self, range: Range<u32>) -> impl Iterator<Item = Range<u32>> {
-        let (len, end) = (range.len() as u32, range.end);
-        let from = move |from| self.next_run(from, len).map(|run| run.start..run.end.min(end));
-        std::iter::successors(from(range.start), move |run| from(run.end)).take_while(|run| !run.is_empty())
-    }
-
     fn first_at(&self, from: u32) -> Option<u32> {
         let words = self.words.as_ref()?;
         let mut word = from as usize / 64;
@@ -148,10 +141,6 @@ mod tests {
         assert_eq!(s.runs(12, 9), [60..70, BLOCKS_PER_CHUNK - 1..BLOCKS_PER_CHUNK]);
         assert_eq!(s.runs(4, 9), vec![60..64; 1]);
         assert_eq!(s.runs(100, 1), vec![60..70; 1]);
-        s.insert(72);
-        assert!(s.runs_in(65..80).eq([65..70, 72..73]) && s.runs_in(0..62).eq(Some(60..62)));
-        assert_eq!(s.runs_in(0..60).chain(s.runs_in(65..65)).count(), 0);
-        s.remove(72);
         s.remove(BLOCKS_PER_CHUNK - 1);
         assert_eq!(s.next_run(70, 100), None);
         assert_eq!(s.next_run(BLOCKS_PER_CHUNK, 1), None);

@@ -353,7 +353,9 @@ impl Guest {
         // Reads of an odd number of sectors skip the fast path, as all reads of a volume with I/O limits do.
         let read = async || match len.is_multiple_of(1024) {
             true => gateway.read(start, len as usize).await,
-            false => gateway.read_traced(start, len as usize, &Default::default()).await.map(Vec::from_iter),
+            false => {
+                gateway.read_traced(start, len as usize, &Default::default()).await.map(|it| vec![it.into_plain()])
+            }
         };
         let outcome = match op.kind {
             Kind::Read => match read().await {

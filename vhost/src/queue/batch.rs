@@ -6,16 +6,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use levee_buffer::Bytes;
 use levee_ports::Completion;
+use levee_xts::ReadData;
 use vm_memory::GuestAddressSpace;
 
 use super::{Queue, Started};
+use crate::copy;
 use crate::device::{Answered, Arrival, BlockDevice, IoError};
 use crate::fair::Cost;
 use crate::limits::PIECE_LEN;
 use crate::memory::GuestRegions;
-use crate::request::{self, Operation, Piece};
+use crate::request::{Operation, Piece};
 use crate::ring::{Batch, Taken};
 
 impl<D: BlockDevice> Queue<D> {
@@ -59,7 +60,7 @@ impl<D: BlockDevice> Queue<D> {
             _ => self.device.start_write(
                 offset,
                 len,
-                || self.copy_from_guest(mem, piece, offset, len).ok(),
+                |units| self.copy_from_guest(mem, piece, offset, len, units.as_ref()).ok(),
                 queue,
                 tag,
             )?,
@@ -69,7 +70,7 @@ impl<D: BlockDevice> Queue<D> {
     }
 
     /// Completes the requests of `results`, and empties it.
-    pub(super) fn complete_all(self: &Rc<Self>, results: &mut Vec<Completion<(Bytes, D::Trace)>>) {
+    pub(super) fn complete_all(self: &Rc<Self>, results: &mut Vec<Completion<(ReadData, D::Trace)>>) {
         if results.is_empty() || self.ended.get() {
             return results.clear();
         }
@@ -80,7 +81,7 @@ impl<D: BlockDevice> Queue<D> {
             let piece = &request.piece;
             let outcome = match (result, piece.operation) {
                 (Some((data, _)), Operation::Read { .. }) => {
-                    self.copy_to_guest(piece, || request::scatter(&mem, &piece.data, [&data[..]]))
+                    self.copy_to_guest(piece, || copy::scatter(&mem, &piece.data, data))
                 }
                 (Some(_), _) => Ok(0),
                 (None, Operation::Read { .. }) => continue,

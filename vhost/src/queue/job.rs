@@ -8,10 +8,11 @@ use levee_proto::BLOCK_SIZE;
 use vm_memory::{GuestAddress, GuestAddressSpace};
 
 use super::{Outcome, Queue};
+use crate::copy;
 use crate::device::{Answered, Arrival, BlockDevice, IoError};
 use crate::fair::{Cost, Work};
 use crate::limits::PIECE_LEN;
-use crate::request::{self, Operation, Piece, Request};
+use crate::request::{Operation, Piece, Request};
 
 /// A request that was taken from the ring and is neither completed nor left to the next daemon.
 struct Job<D: BlockDevice> {
@@ -136,7 +137,7 @@ impl<D: BlockDevice> Queue<D> {
                 self.device.write_zeroes(offset, len, unmap).await.map(|()| 0)
             }
             Operation::GetId => self.copy_to_guest(piece, || {
-                request::scatter_serial(&self.ring.memory.memory(), &piece.data, &self.device.id())
+                copy::scatter_serial(&self.ring.memory.memory(), &piece.data, &self.device.id())
             }),
         }
     }
@@ -146,9 +147,7 @@ impl<D: BlockDevice> Queue<D> {
         let data = self.device.read(offset, len, &trace).await?;
         // Reading the clock would add a noticeable share to the copy of a single block.
         let returned = (len > BLOCK_SIZE).then(|| self.device.now());
-        let copied = self.copy_to_guest(piece, || {
-            request::scatter(&self.ring.memory.memory(), &piece.data, data.iter().map(|part| &part[..]))
-        })?;
+        let copied = self.copy_to_guest(piece, || copy::scatter(&self.ring.memory.memory(), &piece.data, &data))?;
         let done = self.device.now();
         let returned = returned.unwrap_or(done);
         self.device.answered(&Answered { is_write: false, offset, len, arrival, begun, returned, done }, &trace);
@@ -157,7 +156,7 @@ impl<D: BlockDevice> Queue<D> {
 
     async fn write(&self, piece: &Piece, offset: u64, len: usize, arrival: Arrival) -> Outcome {
         let (begun, trace) = (self.device.now(), D::Trace::default());
-        let (data, crcs) = self.copy_from_guest(&self.ring.memory.memory(), piece, offset, len)?;
+        let (data, crcs) = self.copy_from_guest(&self.ring.memory.memory(), piece, offset, len, None)?;
         self.device.write(offset, data, crcs, &trace).await?;
         let done = self.device.now();
         self.device.answered(&Answered { is_write: true, offset, len, arrival, begun, returned: done, done }, &trace);

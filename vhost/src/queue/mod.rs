@@ -33,6 +33,7 @@ use levee_buffer::Bytes;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::wire::Crcs;
 use levee_reactor::{Signal, spawn_local, turn};
+use levee_xts::Units;
 use slab::Slab;
 use virtio_bindings::bindings::virtio_blk::{VIRTIO_BLK_S_IOERR, VIRTIO_BLK_S_OK};
 use vm_memory::GuestAddress;
@@ -41,6 +42,7 @@ use crate::access;
 use crate::call::CallError;
 use crate::cancel::Cancel;
 use crate::control::{Control, Pace, Start};
+use crate::copy;
 use crate::device::{Arrival, BlockDevice, CompletionQueue, IoError};
 use crate::fair::{Cost, Share};
 use crate::kick::Kick;
@@ -48,7 +50,7 @@ use crate::limits::{DRAIN_PAUSE, PIECE_LEN};
 use crate::log::limited;
 use crate::memory::GuestRegions;
 use crate::polling::Polling;
-use crate::request::{self, Operation, Piece, Refusal, Request};
+use crate::request::{Operation, Piece, Refusal, Request};
 use crate::ring::{Batch, Broken, Completion, Ring};
 use crate::shared::Shared;
 
@@ -245,11 +247,15 @@ impl<D: BlockDevice> Queue<D> {
         piece: &Piece,
         offset: u64,
         len: usize,
+        units: Option<&Units>,
     ) -> Result<(Bytes, Option<Crcs>), IoError> {
         let is_whole = offset.is_multiple_of(BLOCK_SIZE as u64) && len.is_multiple_of(BLOCK_SIZE);
-        let mut crcs = (is_whole && self.device.wants_checksums()).then(Crcs::none);
-        let data = request::gather(mem, &piece.data, len, crcs.as_mut()).ok_or(IoError::Failed)?;
-        if self.ring.breakage.is_broken() { Err(IoError::Stopped) } else { Ok((data, crcs)) }
+        let copied = match units.is_some() || (is_whole && self.device.wants_checksums()) {
+            true => copy::gather_blocks(mem, &piece.data, len, units).map(|(data, crcs)| (data, Some(crcs))),
+            false => copy::gather(mem, &piece.data, len).map(|data| (data, None)),
+        };
+        let copied = copied.ok_or(IoError::Failed)?;
+        if self.ring.breakage.is_broken() { Err(IoError::Stopped) } else { Ok(copied) }
     }
 
     /// Copies into guest memory, unless it belongs to somebody else by now.

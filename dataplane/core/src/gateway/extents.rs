@@ -1,7 +1,7 @@
 //! The blocks that the bytes of a request lie in.
 
-use levee_buffer::Bytes;
 use levee_proto::units::{BLOCK_SIZE, Extent};
+use levee_xts::ReadData;
 use std::ops::Range;
 
 pub const BLOCK: u32 = BLOCK_SIZE as u32;
@@ -27,10 +27,14 @@ pub fn blocks_of(e: &Extent) -> Range<u32> {
 
 /// An extent's part of the data of the blocks that it touches.
 #[inline]
-pub fn trim_to(e: &Extent, mut blocks: Bytes) -> Bytes {
-    if !crate::mutant!("a partial read starts at its block") {
-        blocks.advance((e.offset % BLOCK) as usize);
+pub fn trim_to(e: &Extent, blocks: ReadData) -> ReadData {
+    if is_aligned(e) {
+        return blocks;
     }
-    blocks.truncate(e.len as usize);
-    blocks
+    let mut plain = blocks.into_plain();
+    if !crate::mutant!("a partial read starts at its block") {
+        plain.advance((e.offset % BLOCK) as usize);
+    }
+    plain.truncate(e.len as usize);
+    plain.into()
 }

@@ -44,13 +44,14 @@ use crate::ports::{Completions, Runtime};
 use crate::sync::timeout;
 use clones::Ancestors;
 use io::{Reader, Writer};
-use levee_buffer::{Bytes, List};
+use levee_buffer::Bytes;
 use levee_proto::api::{
     ChunkLoad, DataMap, DiskState, Findings, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
 };
 use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
 use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
+use levee_xts::{ReadData, Units};
 use packs::Packs;
 use peers::{PeerEvent, Peers};
 use snapshots::Snapshots;
@@ -216,9 +217,9 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         if self.start_read(offset, len, &queue, 0)
             && let Some((data, _)) = queue.single().await
         {
-            return Ok(vec![data]);
+            return Ok(vec![data.into_plain()]);
         }
-        self.read_traced(offset, len, &Trace::default()).await.map(Vec::from_iter)
+        self.read_traced(offset, len, &Trace::default()).await.map(|data| vec![data.into_plain()])
     }
 
     /// Starts a read on the fast path, and returns whether that was possible. If not, or if its completion has no
@@ -228,7 +229,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     }
 
     /// [`Gateway::read`] on the general path, with its timing.
-    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<List<Bytes>, Failure> {
+    pub async fn read_traced(&self, offset: u64, len: usize, trace: &Trace) -> Result<ReadData, Failure> {
         self.0.reader.read(offset, len, trace).await
     }
 
@@ -240,20 +241,21 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// If the range reaches beyond the volume.
     pub async fn write(&self, offset: u64, data: Bytes) -> Result<(), Failure> {
         let queue = Completions::default();
-        if self.start_write(offset, data.len(), || Some((data.clone(), None)), &queue, 0) {
+        let copy = |units: Option<Units>| Some((units.map_or(data.clone(), |it| it.encrypt(data.clone())), None));
+        if self.start_write(offset, data.len(), copy, &queue, 0) {
             return queue.single().await.map(drop).ok_or_else(|| self.0.writer.why_stopped().into());
         }
         self.write_traced(offset, data, None, &Trace::default()).await
     }
 
     /// Starts a write on the fast path, and returns whether that was possible. If not, the caller uses
-    /// [`Gateway::write_traced`]. `copy` provides the data once nothing else can decline the write. A completion
-    /// without a result means that the gateway has stopped.
+    /// [`Gateway::write_traced`]. `copy` provides the data once nothing else can decline the write, and must encrypt it
+    /// if it is given units. A completion without a result means that the gateway has stopped.
     pub fn start_write(
         &self,
         offset: u64,
         len: usize,
-        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         queue: &Completions<Completed>,
         tag: usize,
     ) -> bool {

@@ -43,7 +43,7 @@ pub(crate) enum Content {
     /// Nothing: what lies beneath is seen.
     Absent,
     Zero,
-    Data(Arc<[u8]>),
+    Data(Arc<[u8; BLOCK_SIZE]>),
     /// Of the chunk as a whole: the blocks that are not absent.
     Presence(Arc<BlockSet>),
 }
@@ -55,7 +55,11 @@ impl Content {
         let content = |e: &BlockEntry| match e.kind {
             BlockKind::Absent => Content::Absent,
             BlockKind::Zero => Content::Zero,
-            BlockKind::Data => Content::Data(data.next().expect("an intact answer has all its data").into()),
+            BlockKind::Data => {
+                // A copy of the array would go through the stack.
+                let copy = data.next().and_then(|block| Arc::<[u8]>::from(block).try_into().ok());
+                Content::Data(copy.expect("an intact answer has all its data"))
+            }
         };
         entries.iter().map(content).collect()
     }

@@ -15,7 +15,7 @@ fn cache() -> SharedBlocks {
 }
 
 fn data(stamp: u32) -> Content {
-    Content::Data(stamp.to_le_bytes().repeat(BLOCK_SIZE / 4).into())
+    Content::Data(Arc::new(std::array::from_fn(|at| stamp.to_le_bytes()[at % 4])))
 }
 
 fn stamp(content: &Content) -> Option<u32> {

@@ -125,7 +125,7 @@ fn a_retry_without_a_response_is_no_proof_that_a_block_is_lost() {
         // An attempt on the fast path would use up the first copy's failure.
         let trace = Default::default();
         let read = gateway.read_traced(3 * BLOCK_SIZE as u64, BLOCK_SIZE, &trace);
-        let failure = within(&world, "a read", read).await.unwrap_err();
+        let failure = within(&world, "a read", read).await.map(drop).unwrap_err();
         assert!(matches!(failure, Failure::Stopped(_)), "{failure:?}");
         world.no_rule();
         assert_eq!(get(&world, &world.attach().0, 3).await, 103);

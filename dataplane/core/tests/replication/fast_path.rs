@@ -21,7 +21,7 @@ async fn written(world: &World) -> TestGateway {
 }
 
 fn start_write(gateway: &TestGateway, offset: u64, queue: &Completions<Completed>) -> bool {
-    gateway.start_write(offset, BLOCK_SIZE, || Some((content(2).into(), None)), queue, 0)
+    gateway.start_write(offset, BLOCK_SIZE, |_| Some((content(2).into(), None)), queue, 0)
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_batch_of_writes_completes_into_one_queue() {
         queue.take(&mut results);
         assert_eq!(results.iter().filter(|(_, result)| result.is_some()).count(), 32);
         assert!(gateway.start_read(0, 32 * BLOCK_SIZE, &queue, 0));
-        assert!(queue.single().await.unwrap().0 == content(2).repeat(32));
+        assert!(queue.single().await.unwrap().0.into_plain() == content(2).repeat(32));
     });
 }
 
@@ -48,7 +48,7 @@ fn a_read_of_partial_blocks_returns_exactly_its_sectors() {
             for end in (start + 512..=expected.len()).step_by(512) {
                 let queue = Completions::default();
                 assert!(gateway.start_read(start as u64, end - start, &queue, 0), "{start}..{end} was declined");
-                assert!(queue.single().await.unwrap().0 == expected[start..end], "{start}..{end}");
+                assert!(queue.single().await.unwrap().0.into_plain() == expected[start..end], "{start}..{end}");
             }
         }
     });
@@ -73,9 +73,9 @@ fn requests_that_must_wait_or_merge_are_declined_without_effect() {
         assert!(gateway.start_read(0, BLOCK_SIZE, &queue, 0) && start_write(&gateway, BLOCK, &queue));
         assert!(!gateway.start_read(BLOCK, BLOCK_SIZE, &queue, 0));
         for offset in [0, BLOCK, 4 * BLOCK + 512, gateway.size(), u64::MAX - BLOCK + 1] {
-            assert!(!gateway.start_write(offset, BLOCK_SIZE, || panic!("a needless copy"), &queue, 0), "{offset}");
+            assert!(!gateway.start_write(offset, BLOCK_SIZE, |_| panic!("a needless copy"), &queue, 0), "{offset}");
         }
-        assert!(!gateway.start_write(2 * BLOCK, BLOCK_SIZE, || None, &queue, 0));
+        assert!(!gateway.start_write(2 * BLOCK, BLOCK_SIZE, |_| None, &queue, 0));
         assert!(start_write(&gateway, 2 * BLOCK, &queue), "a failed copy keeps no lock");
         pass(&world, 500).await;
         queue.take(&mut results);
@@ -90,7 +90,7 @@ fn a_late_read_releases_its_blocks_and_the_next_one_avoids_the_disk() {
         world.disk(NodeId(1)).set_pace(world.rt(), Duration::from_millis(800), Duration::from_millis(800));
         assert!(gateway.start_read(0, BLOCK_SIZE, &late, 0) && late.single().await.is_none());
         assert!(gateway.start_read(0, BLOCK_SIZE, &read, 0));
-        assert!(read.single().await.unwrap().0 == content(1));
+        assert!(read.single().await.unwrap().0.into_plain() == content(1));
         assert!(start_write(&gateway, 0, &write) && write.single().await.is_some());
     });
 }
@@ -145,7 +145,7 @@ fn a_late_read_of_the_only_copy_is_not_repeated() {
         // The second read finds the disk avoided.
         for queue in [(); 2].map(|()| Completions::default()) {
             assert!(gateway.start_read(0, BLOCK_SIZE, &queue, 0));
-            assert!(queue.single().await.unwrap().0 == content(2));
+            assert!(queue.single().await.unwrap().0.into_plain() == content(2));
         }
     });
 }

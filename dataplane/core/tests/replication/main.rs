@@ -394,8 +394,8 @@ fn a_volume_can_be_read_and_written_in_any_shape() {
                 1 => {
                     let pieces = gateway.read(base + at as u64, len).await.unwrap();
                     assert_eq!(pieces.concat(), model[range.clone()], "step {step}");
-                    let pieces = gateway.read_traced(base + at as u64, len, &Default::default()).await.unwrap();
-                    assert_eq!(pieces.concat(), model[range], "step {step}, general path");
+                    let data = gateway.read_traced(base + at as u64, len, &Default::default()).await.unwrap();
+                    assert_eq!(data.into_plain(), model[range], "step {step}, general path");
                 }
                 _ => {
                     let data: Vec<u8> = (0..len).map(|i| (step as usize * 31 + i / 7) as u8).collect();

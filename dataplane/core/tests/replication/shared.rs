@@ -235,7 +235,7 @@ fn inherited_blocks_take_the_fast_path_at_any_depth() {
             for block in (101..100 + generation).chain([1, 41]) {
                 let queue = Default::default();
                 assert!(gateway.start_read(block * BLOCK_SIZE as u64, BLOCK_SIZE, &queue, 0), "{block} was declined");
-                assert_eq!(crate::cases::stamp_of(&queue.single().await.unwrap().0), block + 1);
+                assert_eq!(crate::cases::stamp_of(&queue.single().await.unwrap().0.into_plain()), block + 1);
             }
             view = snapshot_of(&world, parent, &gateway).await;
         }

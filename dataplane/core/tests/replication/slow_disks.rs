@@ -210,7 +210,7 @@ fn a_request_says_which_disk_it_waited_for() {
         let (written, read) = (Trace::default(), Trace::default());
         let data = Bytes::from(content(1));
         gateway.write_traced(0, data.clone(), None, &written).await.unwrap();
-        assert_eq!(gateway.read_traced(0, data.len(), &read).await.unwrap()[..], [data]);
+        assert_eq!(gateway.read_traced(0, data.len(), &read).await.unwrap().into_plain(), data);
         assert!(written.last_copy.get().is_some());
         assert_eq!(read.last_copy.get().unwrap().disk, DiskId(1), "the copy on its own node is asked");
         // The quorum needs one of two slow disks, which reports the time as its own.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::Served;
 use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
-use levee_vhost::{BlockDevice, CompletionQueue, IoError, ReadData, ServerConfig};
+use levee_vhost::{BlockDevice, CompletionQueue, IoError, ReadData, ServerConfig, Units};
 
 /// Bytes.
 pub const CAPACITY: u64 = 8 << 20;
@@ -118,14 +118,14 @@ impl BlockDevice for HeldDisk {
 
     async fn read(&self, _offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
         self.desk.verdict(false).await?;
-        Ok([Bytes::from(vec![0x5a; len])].into())
+        Ok(Bytes::from(vec![0x5a; len]).into())
     }
 
     fn start_write(
         &self,
         offset: u64,
         _len: usize,
-        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         queue: &CompletionQueue<Self>,
         tag: usize,
     ) -> Option<usize> {
@@ -133,11 +133,11 @@ impl BlockDevice for HeldDisk {
         if !writes.len().is_multiple_of(2) {
             return None;
         }
-        writes.push((offset / 512, copy()?.0[0]));
+        writes.push((offset / 512, copy(None)?.0[0]));
         let completer = queue.completer(tag);
         levee_reactor::spawn(async move {
             if desk.verdict(true).await.is_ok() {
-                completer.complete((Bytes::new(), ()));
+                completer.complete((ReadData::default(), ()));
             }
         });
         Some(self.started.borrow_mut().insert(self.desk.begin()))

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 
 use levee_buffer::Bytes;
 use levee_proto::wire::Crcs;
-use levee_vhost::{BlockDevice, CompletionQueue, IoError, ReadData};
+use levee_vhost::{BlockDevice, CompletionQueue, IoError, ReadData, Units};
 
 pub struct RamDisk {
     data: RefCell<Vec<u8>>,
@@ -54,7 +54,7 @@ impl BlockDevice for RamDisk {
     fn start_read(&self, offset: u64, len: usize, queue: &CompletionQueue<Self>, tag: usize) -> Option<usize> {
         let (turn, completer) = (self.accept()?, queue.completer(tag));
         if turn == 0 {
-            completer.complete((Bytes::copy_from_slice(&self.data.borrow()[offset as usize..][..len]), ()));
+            completer.complete((Bytes::copy_from_slice(&self.data.borrow()[offset as usize..][..len]).into(), ()));
         }
         Some(0)
     }
@@ -63,19 +63,19 @@ impl BlockDevice for RamDisk {
         &self,
         offset: u64,
         len: usize,
-        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         queue: &CompletionQueue<Self>,
         tag: usize,
     ) -> Option<usize> {
         self.changing();
         self.accept()?;
-        self.data.borrow_mut()[offset as usize..][..len].copy_from_slice(&copy()?.0);
-        queue.completer(tag).complete((Bytes::new(), ()));
+        self.data.borrow_mut()[offset as usize..][..len].copy_from_slice(&copy(None)?.0);
+        queue.completer(tag).complete((ReadData::default(), ()));
         Some(0)
     }
 
     async fn read(&self, offset: u64, len: usize, _trace: &()) -> Result<ReadData, IoError> {
-        Ok([Bytes::copy_from_slice(&self.data.borrow()[offset as usize..offset as usize + len])].into())
+        Ok(Bytes::copy_from_slice(&self.data.borrow()[offset as usize..offset as usize + len]).into())
     }
 
     async fn write(&self, offset: u64, data: Bytes, _crcs: Option<Crcs>, _trace: &()) -> Result<(), IoError> {

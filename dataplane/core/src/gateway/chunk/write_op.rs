@@ -37,7 +37,7 @@ impl Waiter {
             Caller::Queue(queue, copied) => {
                 let trace =
                     Trace { copied: Some(copied).into(), last_copy: self.decided_by.into(), ..Trace::default() };
-                queue.complete((Bytes::new(), trace));
+                queue.complete((Default::default(), trace));
             }
         }
     }

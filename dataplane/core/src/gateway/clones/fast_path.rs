@@ -2,22 +2,22 @@
 
 use super::Ancestors;
 use super::ask::{HEDGE_AFTER, LOST, Question};
+use super::found::{Found, zeros};
 use super::layers::{Layer, SharedChunk};
 use super::pending::SentRead;
 use super::replicas::Read;
 use crate::gateway::chunk::{Completed, Trace};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::extents::{blocks_of, trim_to};
-use crate::gateway::peers::with_zeros;
 use crate::gateway::volume::ChunkCipher;
 use crate::ports::{Completions, Runtime};
 use crate::shared::{Content, Route, SharedBlocks};
-use levee_buffer::{Buffer, Bytes};
+use levee_buffer::{Bytes, List};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::units::Extent;
 use levee_proto::wire::Reply;
+use levee_xts::{Part, ReadData};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Each look for late reads visits all of them.
@@ -33,7 +33,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         match self.peers.cluster.shared().map_or(Route::Bypass, route) {
             Route::Cached(contents) => {
                 crate::reached!("fast path: inherited blocks were cached");
-                let data = join(blocks.start, &contents, self.volume.ciphers.of(layer.volume, index));
+                let data = data_of(blocks.start, contents, self.volume.ciphers.of(layer.volume, index));
                 queue.completer(tag).complete((trim_to(&extent, data), Trace::default()));
             }
             Route::Fill => return None,
@@ -79,14 +79,14 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let Some((read, response)) = self.pending.remove(key, response) else { return };
         let Ok((reply @ Reply::Read { .. }, data)) = response else { return self.pending.repeat(&read).send(response) };
         let (index, is_local) = (read.extent.chunk_index, self.peers.cluster.is_local(read.replica.place.node));
+        let blocks = blocks_of(&read.extent);
         // The ancestors of a flattened volume may have been pruned.
         if !self.is_empty()
             && !self.volume.is_stopped()
-            && let Ok((entries, data)) =
-                Read(index, &blocks_of(&read.extent)).take(&read.replica, is_local, reply, data)
+            && let Ok(response) = Read(index, &blocks).take(&read.replica, is_local, reply, data)
         {
             crate::reached!("fast path: inherited blocks were read");
-            let data = with_zeros(&entries, self.volume.ciphers.of(read.ancestor, index).decrypt(&entries, data));
+            let data = Found::only(blocks, response, self.volume.ciphers.of(read.ancestor, index));
             read.completer.complete((trim_to(&read.extent, data), Trace::default()));
         }
     }
@@ -112,22 +112,14 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     }
 }
 
-/// The plain data of consecutive blocks. A single one is not copied.
-fn join(first: u32, contents: &[Content], cipher: ChunkCipher<'_>) -> Bytes {
-    if cipher.is_plain()
-        && let [Content::Data(data)] = contents
-        && let Ok(block) = Arc::<[u8; BLOCK_SIZE]>::try_from(data.clone())
-    {
-        return Bytes::lent(block);
-    }
-    let mut buffer = Buffer::new(contents.len() * BLOCK_SIZE);
-    for ((block, content), place) in (first..).zip(contents).zip(buffer.chunks_exact_mut(BLOCK_SIZE)) {
-        if let Content::Data(data) = content {
-            place.copy_from_slice(data);
-            cipher.decrypt_block(block, place);
-        } else {
-            place.fill(0);
+/// The data of consecutive blocks, which stays in the cache.
+fn data_of(first: u32, contents: List<Content>, cipher: ChunkCipher<'_>) -> ReadData {
+    let mut parts = List::new();
+    for (block, content) in (first..).zip(contents) {
+        match content {
+            Content::Data(data) => parts.push(Part { bytes: Bytes::lent(data), units: cipher.units(block) }),
+            _ => parts.extend(zeros(BLOCK_SIZE)),
         }
     }
-    buffer.into()
+    ReadData(parts)
 }

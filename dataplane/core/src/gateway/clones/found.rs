@@ -1,119 +1,179 @@
-//! What has been found of a range of blocks that is read from several layers.
+//! What has been found of a range of blocks that is read from several layers. No data is copied.
 
-use crate::bitmap::BlockSet;
+use crate::gateway::peers::Blocks;
 use crate::gateway::volume::ChunkCipher;
 use crate::shared::Content;
-use levee_buffer::{Buffer, Bytes, List};
+use levee_buffer::{Bytes, List};
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::wire::{BlockEntry, BlockKind};
+use levee_proto::wire::BlockKind;
+use levee_xts::{Part, ReadData, Units};
 use std::ops::Range;
+
+static ZEROS: [u8; 128 << 10] = [0; _];
+
+/// So many bytes of zeros.
+pub fn zeros(len: usize) -> impl Iterator<Item = Part> {
+    let part = move |at| Part { bytes: Bytes::from_static(&ZEROS[..ZEROS.len().min(len - at)]), units: None };
+    (0..len).step_by(ZEROS.len()).map(part)
+}
 
 pub struct Found {
     pub blocks: Range<u32>,
-    /// Only the `filled` blocks are defined.
-    bytes: Buffer,
-    filled: List<bool>,
-    /// Nobody who was asked has an entry of them.
-    missing: BlockSet,
+    /// One for each block.
+    places: List<Place>,
+    /// Stored data, with the units of its chunk.
+    sources: List<(Bytes, Option<Units>)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// No layer that was asked has an entry.
+    Missing,
+    Zero,
+    /// The `nth` block of a source.
+    Data {
+        source: u32,
+        nth: u32,
+    },
 }
 
 impl Found {
     pub fn nothing(blocks: Range<u32>) -> Found {
-        let mut missing = BlockSet::default();
-        missing.insert_range(blocks.clone());
-        Found::all_but(blocks, missing)
+        Found::wanting(blocks, |_| true)
     }
 
-    /// Nobody has to look for the others.
-    pub fn all_but(blocks: Range<u32>, missing: BlockSet) -> Found {
-        let filled = blocks.clone().map(|_| false).collect();
-        Found { bytes: Buffer::new(blocks.len() * BLOCK_SIZE), filled, blocks, missing }
+    /// The other blocks are not looked for, and read as zeros.
+    pub fn wanting(blocks: Range<u32>, is_wanted: impl Fn(u32) -> bool) -> Found {
+        let places = blocks.clone().map(|block| if is_wanted(block) { Place::Missing } else { Place::Zero }).collect();
+        Found { blocks, places, sources: List::new() }
     }
 
-    /// Takes in what a layer has, and decrypts it. `data`: that of entries of kind Data, in order.
-    pub fn take(&mut self, entries: &[BlockEntry], data: &[u8], cipher: ChunkCipher<'_>) {
-        let mut data = data.chunks_exact(BLOCK_SIZE);
-        for e in entries.iter().filter(|e| e.kind != BlockKind::Absent) {
-            let block = if e.kind == BlockKind::Data { data.next() } else { None };
-            self.take_block(e.block, block, cipher);
+    /// The data of a single response, which covers `blocks`.
+    #[inline]
+    pub fn only(blocks: Range<u32>, response: Blocks, cipher: ChunkCipher<'_>) -> ReadData {
+        if response.1.len() == blocks.len() * BLOCK_SIZE {
+            return ReadData([Part { bytes: response.1, units: cipher.units(blocks.start) }].into());
         }
+        let mut found = Found::nothing(blocks);
+        found.take(response, cipher);
+        found.into_data()
     }
 
-    /// The same, but data of the whole range is used in place.
-    pub fn take_owned(&mut self, entries: &[BlockEntry], data: Bytes, cipher: ChunkCipher<'_>) {
-        if data.len() != self.bytes.len() {
-            return self.take(entries, &data, cipher);
+    /// Takes the missing blocks that a layer has.
+    pub fn take(&mut self, (entries, data): Blocks, cipher: ChunkCipher<'_>) {
+        let (source, mut stored) = (self.sources.len() as u32, 0..(data.len() / BLOCK_SIZE) as u32);
+        for entry in entries.iter().filter(|entry| entry.kind != BlockKind::Absent) {
+            let nth = if entry.kind == BlockKind::Data { stored.next() } else { None };
+            self.set(entry.block, nth.map_or(Place::Zero, |nth| Place::Data { source, nth }));
         }
-        let nearer = std::mem::replace(&mut self.bytes, data.into_buffer());
-        let places = self.bytes.chunks_exact_mut(BLOCK_SIZE).zip(nearer.chunks_exact(BLOCK_SIZE));
-        for ((block, is_filled), (place, nearer)) in self.blocks.clone().zip(self.filled.iter_mut()).zip(places) {
-            if self.missing.contains(block) {
-                cipher.decrypt_block(block, place);
-                *is_filled = true;
-            } else if *is_filled && !crate::mutant!("an ancestor's range hides nearer blocks") {
-                place.copy_from_slice(nearer);
-            }
-        }
-        self.missing = BlockSet::default();
+        self.sources.push((data, cipher.units(0)));
     }
 
-    /// The same of a run of plain blocks, of which all is known; no data: they are zeros.
-    pub fn take_run(&mut self, run: Range<u32>, data: &[u8]) {
-        let cipher = ChunkCipher::PLAIN;
+    /// The same for a run of plain blocks; no data: they are zeros.
+    pub fn take_run(&mut self, run: Range<u32>, data: Bytes) {
         if data.is_empty() {
-            return run.for_each(|block| self.take_block(block, None, cipher));
+            return run.for_each(|block| self.set(block, Place::Zero));
         }
-        run.zip(data.chunks_exact(BLOCK_SIZE)).for_each(|(block, data)| self.take_block(block, Some(data), cipher));
+        let (source, stored) = (self.sources.len() as u32, 0..(data.len() / BLOCK_SIZE) as u32);
+        run.zip(stored).for_each(|(block, nth)| self.set(block, Place::Data { source, nth }));
+        self.sources.push((data, None));
     }
 
-    /// The same of one block, as it is remembered.
-    pub fn take_content(&mut self, block: u32, content: &Content, cipher: ChunkCipher<'_>) {
+    /// The same for a block from the cache.
+    pub fn take_content(&mut self, block: u32, content: Content, cipher: ChunkCipher<'_>) {
         match content {
-            Content::Data(data) => self.take_block(block, Some(data), cipher),
-            Content::Zero => self.take_block(block, None, cipher),
+            Content::Data(data) => {
+                self.set(block, Place::Data { source: self.sources.len() as u32, nth: 0 });
+                self.sources.push((Bytes::lent(data), cipher.units(0)));
+            }
+            Content::Zero => self.set(block, Place::Zero),
             Content::Absent | Content::Presence(_) => {}
         }
     }
 
-    /// A layer has an entry of a block; `None`: zeros.
-    fn take_block(&mut self, block: u32, data: Option<&[u8]>, cipher: ChunkCipher<'_>) {
-        if !self.missing.contains(block) {
-            return;
-        }
-        self.missing.remove(block);
-        let at = (block - self.blocks.start) as usize * BLOCK_SIZE;
-        if let Some(data) = data {
-            let place = &mut self.bytes[at..at + BLOCK_SIZE];
-            place.copy_from_slice(data);
-            self.filled[at / BLOCK_SIZE] = true;
-            cipher.decrypt_block(block, place);
+    /// Nearer layers are asked first, so the first entry of a block counts.
+    fn set(&mut self, block: u32, place: Place) {
+        if self.is_missing(block)
+            || (self.blocks.contains(&block) && crate::mutant!("an ancestor's range hides nearer blocks"))
+        {
+            self.places[(block - self.blocks.start) as usize] = place;
         }
     }
 
     /// The shortest range that covers the missing blocks.
     pub fn missing_span(&self) -> Option<Range<u32>> {
-        let missing = || self.blocks.clone().filter(|block| self.missing.contains(*block));
+        let missing = || self.blocks.clone().filter(|block| self.is_missing(*block));
         Some(missing().next()?..missing().next_back()? + 1)
     }
 
     pub fn is_missing(&self, block: u32) -> bool {
-        self.missing.contains(block)
+        self.places.get(block.wrapping_sub(self.blocks.start) as usize) == Some(&Place::Missing)
     }
 
     /// Whether an entry of each block was found.
     pub fn is_complete(&self) -> bool {
-        self.missing.is_empty()
+        !self.places.contains(&Place::Missing)
     }
 
-    /// Runs of blocks that are missing, within a part of the range.
-    pub fn runs(&self, part: &Range<u32>) -> List<Range<u32>> {
-        self.missing.runs_in(part.clone()).collect()
+    /// The runs that some of the missing blocks form.
+    pub fn runs(&self, among: impl Iterator<Item = u32>) -> List<Range<u32>> {
+        let mut runs: List<Range<u32>> = List::new();
+        for block in among.filter(|block| self.is_missing(*block)) {
+            match runs.last_mut() {
+                Some(run) if run.end == block => run.end += 1,
+                _ => runs.push(block..block + 1),
+            }
+        }
+        runs
     }
 
-    /// The blocks; what no layer has reads as zeros.
-    pub fn into_bytes(mut self) -> Bytes {
-        let places = self.bytes.chunks_exact_mut(BLOCK_SIZE).zip(self.filled.iter());
-        places.filter(|(_, is_filled)| !**is_filled).for_each(|(place, _)| place.fill(0));
-        self.bytes.into()
+    /// What no layer has reads as zeros.
+    pub fn into_data(self) -> ReadData {
+        let (mut parts, mut block) = (List::new(), self.blocks.start);
+        let continues = |a: &Place, b: &Place| match *a {
+            Place::Data { source, nth } => *b == Place::Data { source, nth: nth + 1 },
+            Place::Missing | Place::Zero => !matches!(b, Place::Data { .. }),
+        };
+        for run in self.places.chunk_by(continues) {
+            let len = run.len() * BLOCK_SIZE;
+            if let Place::Data { source, nth } = run[0] {
+                let ((data, units), at) = (&self.sources[source as usize], nth as usize * BLOCK_SIZE);
+                let units = units.clone().map(|units| Units { first: units.first + u64::from(block), ..units });
+                parts.push(Part { bytes: data.slice(at..at + len), units });
+            } else {
+                parts.extend(zeros(len));
+            }
+            block += run.len() as u32;
+        }
+        ReadData(parts)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use levee_proto::wire::BlockEntry;
+
+    /// A response that has blocks of these bytes; 0: an entry of zeros.
+    fn response(blocks: &[(u32, u8)]) -> Blocks {
+        let kind = |byte| if byte == 0 { BlockKind::Zero } else { BlockKind::Data };
+        let entries = blocks.iter().map(|(block, byte)| BlockEntry { kind: kind(*byte), ..BlockEntry::absent(*block) });
+        let data = blocks.iter().filter(|(_, byte)| *byte != 0).flat_map(|(_, byte)| [*byte; BLOCK_SIZE]);
+        (entries.collect(), data.collect())
+    }
+
+    #[test]
+    fn the_nearest_layer_decides_and_its_data_stays_where_it_is() {
+        let mut found = Found::nothing(10..56);
+        found.take(response(&[(11, 1), (12, 0)]), ChunkCipher::PLAIN);
+        assert_eq!(found.runs(0..20)[..], [10..11, 13..20]);
+        let base = response(&[(9, 2), (10, 3), (11, 4), (12, 5), (13, 6), (14, 7)]);
+        let thirteenth = base.1[4 * BLOCK_SIZE..].as_ptr();
+        found.take(base, ChunkCipher::PLAIN);
+        assert_eq!((found.missing_span(), found.is_complete()), (Some(15..56), false));
+        let data = found.into_data();
+        assert_eq!((data.0[3].bytes.as_ptr(), data.0[3].bytes.len()), (thirteenth, 2 * BLOCK_SIZE));
+        let expected = [3, 1, 0, 6, 7].into_iter().chain([0; 41]).flat_map(|byte| [byte; BLOCK_SIZE]);
+        assert!(data.into_plain().iter().copied().eq(expected));
     }
 }

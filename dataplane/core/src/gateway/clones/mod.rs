@@ -18,7 +18,7 @@ mod replicas;
 
 pub use ask::LOST;
 pub use backup::{Backup, FOR_GUESTS, IN_BACKGROUND, PIECE, Priority};
-pub use found::Found;
+pub use found::{Found, zeros};
 pub use layers::check_ancestors;
 
 use super::cluster::Cluster;

@@ -41,12 +41,12 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     async fn read_backup(&self, at: u64, found: &mut Found) -> Result<(), Stopped> {
         let Some(backup) = self.backup() else { return Ok(()) };
         let first = found.blocks.start;
-        for run in found.runs(&within(backup.source.size, at, &found.blocks)) {
+        for run in found.runs(within(backup.source.size, at, &found.blocks)) {
             let offset = at + u64::from(run.start - first) * BLOCK_SIZE as u64;
             let len = run.len() as u64 * BLOCK_SIZE as u64;
             backup.admit_read(&self.volume.rt, offset, len).await;
             let data = self.fetch(&backup, offset, len).await?;
-            found.take_run(run, &data);
+            found.take_run(run, data);
         }
         Ok(())
     }
@@ -73,12 +73,9 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         part: &Range<u32>,
         found: &mut Found,
     ) -> Result<(), Unread> {
-        let (mut runs, mut offered) = (found.runs(part), None);
-        if !is_last {
-            let presence = self.presence(layer, index).await?;
-            runs = runs.into_iter().flat_map(|run| presence.runs_in(run)).collect();
-            offered = Some(presence.runs_in(part.clone()).map(|run| run.len()).sum());
-        }
+        let presence = if is_last { None } else { Some(self.presence(layer, index).await?) };
+        let offered = || part.clone().filter(|block| presence.as_ref().is_none_or(|it| it.contains(*block)));
+        let runs = found.runs(offered());
         let cipher = self.volume.ciphers.of(layer.volume, index);
         if let Some(shared) = self.peers.cluster.shared() {
             match shared.route(layer.source(index), &runs, self.volume.id()) {
@@ -86,7 +83,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
                     runs.into_iter()
                         .flatten()
                         .zip(contents)
-                        .for_each(|(block, it)| found.take_content(block, &it, cipher));
+                        .for_each(|(block, it)| found.take_content(block, it, cipher));
                     return Ok(());
                 }
                 Route::Fill => return Box::pin(self.read_remembered(shared, layer, index, runs, found)).await,
@@ -94,18 +91,17 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             }
         }
         // One request is cheaper than several, if the ancestor has few other blocks in the range.
-        let (needed, offered) = (runs.iter().map(Range::len).sum::<usize>(), offered.unwrap_or(part.len()));
         if runs.len() > 1
-            && 2 * needed >= offered
-            && let Some((entries, data)) = self.try_to_read(layer, index, part).await?
+            && 2 * runs.iter().map(Range::len).sum::<usize>() >= offered().count()
+            && let Some(blocks) = self.try_to_read(layer, index, part).await?
         {
-            found.take_owned(&entries, data, cipher);
+            found.take(blocks, cipher);
             return Ok(());
         }
         let reads: List<_> = collect_all(runs.iter().map(|run| self.read_blocks(layer, index, run))).await;
         for read in reads {
-            if let Some((entries, data)) = read? {
-                found.take_owned(&entries, data, cipher);
+            if let Some(blocks) = read? {
+                found.take(blocks, cipher);
             }
         }
         Ok(())

@@ -46,13 +46,13 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let cipher = self.volume.ciphers.of(layer.volume, index);
         while !runs.is_empty() {
             let LookUp { known, claims, waits } = shared.look_up(source, &runs);
-            known.iter().for_each(|(block, content)| found.take_content(*block, content, cipher));
+            known.into_iter().for_each(|(block, content)| found.take_content(block, content, cipher));
             self.read_claimed(layer, index, claims, found).await?;
             runs.clear();
             for wait in waits {
                 let blocks = wait.blocks();
                 match self.wait_for(shared, source, wait).await? {
-                    Waited::Found(all) => blocks.zip(&all).for_each(|(b, one)| found.take_content(b, one, cipher)),
+                    Waited::Found(all) => blocks.zip(all).for_each(|(b, one)| found.take_content(b, one, cipher)),
                     Waited::GaveUp => runs.push(blocks),
                     Waited::TooLong(claim) => self.read_claimed(layer, index, [claim].into(), found).await?,
                 }
@@ -78,8 +78,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         };
         let reads: List<_> = collect_all(claims.into_iter().map(read)).await;
         for read in reads {
-            if let Some((entries, data)) = read? {
-                found.take(&entries, &data, self.volume.ciphers.of(layer.volume, index));
+            if let Some(blocks) = read? {
+                found.take(blocks, self.volume.ciphers.of(layer.volume, index));
             }
         }
         Ok(())

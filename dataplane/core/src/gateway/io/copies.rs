@@ -3,7 +3,7 @@
 use super::Reader;
 use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, Swap};
 use crate::gateway::cluster::Cluster;
-use crate::gateway::peers::{Blocks, Waits, hedged, with_zeros};
+use crate::gateway::peers::{Blocks, Waits, hedged};
 use crate::gateway::volume::{Trace, Unread, count};
 use crate::ports::Runtime;
 use crate::sync::oneshot;
@@ -14,17 +14,6 @@ use std::ops::Range;
 use std::rc::Rc;
 
 impl<R: Runtime, C: Cluster> Reader<R, C> {
-    /// Blocks that the caller holds; what has no data reads as zeros.
-    pub(super) async fn read_own(&self, chunk: &Rc<Chunk>, blocks: Range<u32>, trace: &Trace) -> Result<Bytes, Unread> {
-        Ok(self.plain_data(chunk, self.read_entries(chunk, blocks, trace).await?))
-    }
-
-    /// A member's response as the guest sees it.
-    #[inline]
-    pub(super) fn plain_data(&self, chunk: &Chunk, (entries, data): Blocks) -> Bytes {
-        with_zeros(&entries, self.volume.ciphers.own(chunk.index).decrypt(&entries, data))
-    }
-
     /// What the volume itself has of blocks that the caller holds. Asks one copy after the other, each once.
     pub(super) async fn read_entries(
         &self,

@@ -7,7 +7,8 @@
 
 use super::confirm_reads::Unconfirmed;
 use super::{Reader, Writer, blocks_of, is_aligned, trim_to};
-use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Slots, Trace, Waiter};
+use crate::gateway::chunk::{Caller, Chunk, Completed, Mode, Payload, Slots, Trace, Waiter};
+use crate::gateway::clones::{Found, zeros};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::gateway::peers::{PeerError, ReadResponses, SentRead, Ticket};
 use crate::gateway::volume::{Volume, count};
@@ -16,12 +17,10 @@ use levee_buffer::Bytes;
 use levee_proto::Version;
 use levee_proto::units::Extent;
 use levee_proto::wire::{BlockKind, Crcs};
+use levee_xts::{ReadData, Units};
 use std::rc::Rc;
 use std::task::{Context, Waker};
 use tracing::warn;
-
-/// The data of unallocated chunks.
-static ZEROS: [u8; 128 << 10] = [0; _];
 
 /// The extent of a request within one stripe unit, if the volume is being served.
 #[inline]
@@ -42,7 +41,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         self: &Rc<Self>,
         offset: u64,
         len: usize,
-        copy: impl FnOnce() -> Option<(Bytes, Option<Crcs>)>,
+        copy: impl FnOnce(Option<Units>) -> Option<(Bytes, Option<Crcs>)>,
         queue: &Completions<Completed>,
         tag: usize,
     ) -> Option<()> {
@@ -51,9 +50,9 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         let chunk = self.volume.chunks.get(extent.chunk_index).filter(|chunk| self.is_ready(chunk))?;
         let blocks = blocks_of(&extent);
         let held = chunk.locks.try_acquire(blocks.clone(), Mode::Overwrite)?;
-        let (data, crcs) = copy()?;
+        let (data, crcs) = copy(self.volume.ciphers.own(chunk.index).units(blocks.start))?;
         assert_eq!(data.len(), len);
-        let payload = self.guest_payload(chunk.index, blocks.start, data, crcs);
+        let payload = Payload::with_crcs(crcs.unwrap_or_else(|| Crcs::of(&data)), data);
         self.volume.pace.guest();
         chunk.traffic.write(extent.len);
         crate::reached!("fast path: write");
@@ -81,8 +80,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         } else if self.ancestors.have(index) && !crate::mutant!("the fast path ignores ancestors") {
             self.ancestors.start_read(extent, queue, tag)?;
         } else {
-            let zeros = ZEROS.get(..len)?;
-            queue.completer(tag).complete((Bytes::from_static(zeros), Trace::default()));
+            queue.completer(tag).complete((ReadData(zeros(len).collect()), Trace::default()));
         }
         self.volume.pace.guest();
         Some(())
@@ -157,7 +155,7 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
             return;
         }
         crate::reached!("fast path: read");
-        let data = trim_to(&extent, self.plain_data(&chunk, found));
+        let data = trim_to(&extent, Found::only(blocks, found, self.volume.ciphers.own(chunk.index)));
         chunk.traffic.read(extent.len);
         let result = (data, Trace { last_copy: Some(trip).into(), ..Trace::default() });
         match &self.confirmer {

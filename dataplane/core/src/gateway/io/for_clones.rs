@@ -27,7 +27,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             return refuse(Status::Invalid, "a range that no clone reads");
         }
         match timeout(&self.volume.rt, LOST, self.read(at, len, &Trace::default())).await {
-            Some(Ok(pieces)) => describe(blocks, &Buffer::concat(&pieces), self.volume.ciphers.own(index)),
+            Some(Ok(data)) => describe(blocks, &data.into_plain(), self.volume.ciphers.own(index)),
             Some(Err(Failure::Lost)) => refuse(Status::Corrupt, "no copy can read it"),
             Some(Err(Failure::Stopped(why))) => refuse(Status::Unavailable, &why.0),
             None => refuse(Status::Unavailable, "the repository has not answered yet"),

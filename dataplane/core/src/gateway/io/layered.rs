@@ -11,8 +11,8 @@ use crate::gateway::clones::Found;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::{Trace, Unread};
 use crate::ports::Runtime;
-use levee_buffer::Bytes;
 use levee_proto::Seq;
+use levee_xts::ReadData;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -25,15 +25,14 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         index: u32,
         blocks: Range<u32>,
         trace: &Trace,
-    ) -> Result<Bytes, Unread> {
+    ) -> Result<ReadData, Unread> {
         let (mut found, is_clone) = (Found::nothing(blocks.clone()), !self.ancestors.is_empty());
         if let Some(chunk) = chunk {
             self.volume.until_served(chunk).await?;
             self.list_presence(chunk).await;
             let missing = chunk.presence.missing(&blocks);
             if let Some(own) = own_part(&blocks, missing.as_ref()) {
-                let (entries, data) = self.read_entries(chunk, own, trace).await?;
-                found.take_owned(&entries, data, self.volume.ciphers.own(index));
+                found.take(self.read_entries(chunk, own, trace).await?, self.volume.ciphers.own(index));
             }
             if let Some(pack) = &chunk.pack {
                 Box::pin(self.read_pack(chunk, pack, &mut found)).await?;
@@ -44,7 +43,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             // The volume was flattened meanwhile: ancestors may be gone, and what they had is its own now.
             return Err(Unread::GaveWay);
         }
-        Ok(found.into_bytes())
+        Ok(found.into_data())
     }
 
     /// Finds out which blocks the volume itself has of a chunk, if a member can tell and nobody else is finding out.

@@ -75,7 +75,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     async fn merged(&self, chunk: &Rc<Chunk>, e: &Extent, data: &[u8]) -> Result<Bytes, Unread> {
         let blocks = blocks_of(e);
         let old = self.reader.read_held(chunk, blocks.clone(), &Trace::default()).await?;
-        let mut whole = old.into_buffer();
+        let mut whole = old.into_plain().into_buffer();
         let at = (e.offset - blocks.start * BLOCK) as usize;
         whole[at..at + data.len()].copy_from_slice(data);
         Ok(whole.into())

@@ -21,9 +21,9 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             let read =
                 self.packs.read(self.packs.own(pack), &view, span.clone(), |block| found.is_missing(block)).await;
             let why = match read {
-                Ok((entries, data)) => {
+                Ok(blocks) => {
                     crate::reached!("read from a pack");
-                    found.take(&entries, &data, self.volume.ciphers.own(chunk.index));
+                    found.take(blocks, self.volume.ciphers.own(chunk.index));
                     return Ok(());
                 }
                 Err(why) => why,

@@ -62,8 +62,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     }
 
     /// Like [`Writer::payload`], but uses the checksums of the plain data if they are those to be stored.
-    #[inline]
-    pub(super) fn guest_payload(&self, index: u32, first: u32, data: Bytes, crcs: Option<Crcs>) -> Payload {
+    fn guest_payload(&self, index: u32, first: u32, data: Bytes, crcs: Option<Crcs>) -> Payload {
         match crcs {
             Some(crcs) if !self.volume.ciphers.encrypts() => Payload::with_crcs(crcs, data),
             _ => self.payload(index, first, data),

@@ -7,7 +7,7 @@ use crate::bitmap::BlockSet;
 use crate::gateway::chunk::{Chunk, RoundTrip, Slot, Slots, WriteOp};
 use crate::gateway::cluster::{Answer, Cluster};
 use crate::ports::Runtime;
-use levee_buffer::{Buffer, Bytes};
+use levee_buffer::Bytes;
 use levee_proto::api::ReplicaPlace;
 use levee_proto::units::BLOCK_SIZE;
 use levee_proto::wire::{
@@ -411,19 +411,6 @@ fn is_intact(entries: &[BlockEntry], data: &[u8]) -> bool {
 /// Whether this answers a read of `blocks`, intact.
 pub fn is_answer(entries: &[BlockEntry], data: &[u8], blocks: &Range<u32>) -> bool {
     are_of(entries, blocks) && is_intact(entries, data)
-}
-
-/// The blocks as the guest sees them: what has no data reads as zeros.
-pub fn with_zeros(entries: &[BlockEntry], data: Bytes) -> Bytes {
-    if data.len() == entries.len() * BLOCK_SIZE {
-        return data;
-    }
-    let mut whole = Buffer::zeroed(entries.len() * BLOCK_SIZE);
-    let places = whole.chunks_exact_mut(BLOCK_SIZE).zip(entries).filter(|(_, e)| e.kind == BlockKind::Data);
-    for ((place, _), block) in places.zip(data.chunks_exact(BLOCK_SIZE)) {
-        place.copy_from_slice(block);
-    }
-    whole.into()
 }
 
 /// Where a listing goes on after an entry.

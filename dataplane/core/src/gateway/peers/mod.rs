@@ -19,7 +19,7 @@ pub mod window;
 pub use disks::{ByCore, Named};
 pub use fragments::OpenFragment;
 pub use hedge::hedged;
-pub use members::{Blocks, Scanned, Tally, are_of, is_answer, waits_for, with_data, with_zeros};
+pub use members::{Blocks, Scanned, Tally, are_of, is_answer, waits_for, with_data};
 pub use session::{
     ProbeResponses, ReadResponses, SentProbe, SentRead, SentWrite, Session, Ticket, Waits, WriteAnswers,
 };

@@ -13,6 +13,7 @@ use crate::gateway::packs::Packs;
 use crate::gateway::snapshots::Snapshots;
 use crate::gateway::volume::{Failure, Stopped, Unread, Volume};
 use crate::ports::Runtime;
+use levee_buffer::Bytes;
 use levee_proto::units::BLOCK_SIZE;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -80,7 +81,7 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
         &self,
         index: u32,
         unit: Range<u32>,
-        fetched: Option<&[u8]>,
+        fetched: Option<&Bytes>,
         priority: Priority,
     ) -> Result<(), Failure> {
         let mut from = unit.start;
@@ -90,7 +91,8 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
                 Priority::Background => Some(self.volume.pace.begin_write().await),
             };
             let end = (from + paced.as_ref().map_or(GUEST_BLOCKS, |step| step.blocks)).min(unit.end);
-            let fetched = fetched.map(|data| &data[(from - unit.start) as usize * BLOCK_SIZE..]);
+            let fetched = fetched.map(|data| data.slice((from - unit.start) as usize * BLOCK_SIZE..));
+            let fetched = fetched.as_ref();
             let copied = self.reader.patiently(async |_| self.flatten_blocks(index, from..end, fetched).await).await;
             if let Some(step) = paced {
                 step.end(copied.as_ref().map_or(0, |blocks| u64::from(*blocks)) * BLOCK_SIZE as u64).await;
@@ -103,17 +105,17 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
     }
 
     /// Copies blocks of one stripe unit; how many.
-    async fn flatten_blocks(&self, index: u32, blocks: Range<u32>, fetched: Option<&[u8]>) -> Result<u32, Unread> {
+    async fn flatten_blocks(&self, index: u32, blocks: Range<u32>, fetched: Option<&Bytes>) -> Result<u32, Unread> {
         let mut found = match self.lacking(index, &blocks).await? {
             Some(lacks) if lacks.is_empty() => return Ok(0),
-            Some(lacks) => Found::all_but(blocks.clone(), lacks),
+            Some(lacks) => Found::wanting(blocks.clone(), |block| lacks.contains(block)),
             None => Found::nothing(blocks.clone()),
         };
         match fetched {
-            Some(data) => found.take_run(blocks.clone(), data),
+            Some(data) => found.take_run(blocks.clone(), data.clone()),
             None => self.ancestors.read(index, &mut found).await?,
         }
-        let bytes = found.into_bytes();
+        let bytes = found.into_data().into_plain();
         let mut wanted = BlockSet::default();
         let is_zero = |block: &[u8]| block == [0; BLOCK_SIZE];
         let inherited = blocks.clone().zip(bytes.chunks_exact(BLOCK_SIZE)).filter(|(_, block)| !is_zero(block));

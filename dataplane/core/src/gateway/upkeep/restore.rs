@@ -7,6 +7,7 @@ use crate::gateway::cluster::Cluster;
 use crate::gateway::volume::Failure;
 use crate::ports::Runtime;
 use crate::sync::collect_all;
+use levee_buffer::Bytes;
 use levee_proto::units::BLOCK_SIZE;
 use std::iter::repeat_n;
 
@@ -24,18 +25,17 @@ impl<R: Runtime, C: Cluster> Flattening<R, C> {
             let data = self.ancestors.fetch(backup, at, (backup.source.size - at).min(PIECE)).await?;
             backup.fetched(priority, !data.is_empty());
             if !data.is_empty() {
-                self.write_piece(at, &data, priority).await?;
+                self.write_piece(at, data, priority).await?;
                 backup.written(priority);
             }
         }
         Ok(())
     }
 
-    async fn write_piece(&self, at: u64, mut data: &[u8], priority: Priority) -> Result<(), Failure> {
+    async fn write_piece(&self, at: u64, mut data: Bytes, priority: Priority) -> Result<(), Failure> {
         for unit in self.volume.opened.geometry.extents(at, data.len() as u64) {
             let blocks = unit.offset / BLOCK_SIZE as u32..(unit.offset + unit.len) / BLOCK_SIZE as u32;
-            self.copy_unit(unit.chunk_index, blocks, Some(data), priority).await?;
-            data = &data[unit.len as usize..];
+            self.copy_unit(unit.chunk_index, blocks, Some(&data.split_to(unit.len as usize)), priority).await?;
         }
         Ok(())
     }

@@ -6,13 +6,14 @@
 
 use crate::xts::{Xts, expand, unit};
 use levee_buffer::Bytes;
+use levee_proto::VolumeId;
 use levee_proto::api::OpenedVolume;
-use levee_proto::wire::{BlockEntry, BlockKind};
-use levee_proto::{BLOCK_SIZE, VolumeId};
+use levee_xts::Units;
+use std::rc::Rc;
 
 pub struct Ciphers {
     own: VolumeId,
-    keys: Vec<(VolumeId, Xts)>,
+    keys: Vec<(VolumeId, Rc<Xts>)>,
     /// Keys are missing: the gateway can repair copies, but must neither read nor write the volume's content.
     pub is_locked: bool,
 }
@@ -20,7 +21,8 @@ pub struct Ciphers {
 impl Ciphers {
     pub fn new(opened: &OpenedVolume) -> Ciphers {
         let given = opened.encryption.as_deref();
-        let keys = given.iter().flat_map(|e| e.volumes.iter().copied().zip(e.keys.iter().map(expand))).collect();
+        let keys =
+            given.iter().flat_map(|e| e.volumes.iter().copied().zip(e.keys.iter().map(expand).map(Rc::new))).collect();
         let is_locked = given.is_some_and(|e| !e.has_keys()) && !crate::mutant!("served without its keys");
         Ciphers { own: opened.id, keys, is_locked }
     }
@@ -42,42 +44,27 @@ impl Ciphers {
     }
 }
 
-/// Encrypts and decrypts blocks of one chunk. It leaves those of a plain volume as they are, without a copy.
+/// The key of one chunk, if its volume is encrypted.
 #[derive(Clone, Copy)]
 pub struct ChunkCipher<'a> {
-    key: Option<&'a Xts>,
+    key: Option<&'a Rc<Xts>>,
     index: u32,
 }
 
 impl ChunkCipher<'_> {
     pub const PLAIN: ChunkCipher<'static> = ChunkCipher { key: None, index: 0 };
 
-    pub fn is_plain(self) -> bool {
-        self.key.is_none()
+    /// For consecutive blocks from `first` on.
+    #[inline]
+    pub fn units(self, first: u32) -> Option<Units> {
+        self.key.map(|key| Units { key: key.clone(), first: unit(self.index, first) })
     }
 
-    /// Encrypts consecutive blocks.
+    /// Encrypts consecutive blocks. Those of a plain volume are not copied.
     pub fn encrypt(self, first: u32, data: Bytes) -> Bytes {
-        let Some(key) = self.key else { return data };
-        let mut data = data.into_buffer();
-        key.encrypt(unit(self.index, first), &mut data);
-        data.into()
-    }
-
-    /// Decrypts the data of a replica's answer.
-    pub fn decrypt(self, entries: &[BlockEntry], data: Bytes) -> Bytes {
-        if self.key.is_none() {
-            return data;
-        }
-        let mut data = data.into_buffer();
-        let stored = entries.iter().filter(|e| e.kind == BlockKind::Data);
-        stored.zip(data.chunks_exact_mut(BLOCK_SIZE)).for_each(|(e, data)| self.decrypt_block(e.block, data));
-        data.into()
-    }
-
-    pub fn decrypt_block(self, block: u32, data: &mut [u8]) {
-        if let Some(key) = self.key {
-            key.decrypt(unit(self.index, block), data);
+        match self.units(first) {
+            Some(units) => units.encrypt(data),
+            None => data,
         }
     }
 }
