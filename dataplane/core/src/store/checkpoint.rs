@@ -138,8 +138,16 @@ fn payloads<T>(kind: u16, items: impl Iterator<Item = T>, bytes: impl Fn(&T) -> 
 #[derive(Clone, Copy, Default)]
 struct Cursor {
     chunk: ChunkId,
-    /// Within this replica of the chunk, if it is still there: the last entry that has been written.
-    after: Option<(ReplicaId, u32, Version)>,
+    /// The last entry that has been written of a replica, which counts only while that has the same header.
+    after: Option<(Header, (u32, Version))>,
+}
+
+/// What a start takes from a replica's first part alone, and no replay corrects: the loss of a page is not logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Header {
+    chunk: ChunkId,
+    replica: ReplicaId,
+    damaged: bool,
 }
 
 /// Replicas from a position on, and the position to go on with. Their pages go to the log just before they are listed.
@@ -166,10 +174,13 @@ async fn entries_piece<D: Disk, R: Runtime>(inner: &Inner<D, R>, from: Cursor) -
 /// Adds the next part of a replica, and returns the position to go on with.
 fn list_part(index: &Index, from: Cursor, budget: &mut usize, payload: &mut Vec<u8>) -> Option<Cursor> {
     let r = index.first_from(from.chunk)?;
-    let after = from.after.filter(|(replica, ..)| (r.chunk, r.replica) == (from.chunk, *replica));
-    let last = encode_part(r, after.map(|(_, block, version)| (block, version)), budget, payload);
+    let damaged = r.damaged && !crate::mutant!("a checkpoint misses damage between parts");
+    let header = Header { chunk: r.chunk, replica: r.replica, damaged };
+    // A new first part replaces all earlier ones.
+    let after = from.after.filter(|(earlier, _)| *earlier == header).map(|(_, entry)| entry);
+    let last = encode_part(r, after, budget, payload);
     match last.filter(|_| !crate::mutant!("a checkpoint has only a replica's first part")) {
-        Some((block, version)) => Some(Cursor { chunk: r.chunk, after: Some((r.replica, block, version)) }),
+        Some(entry) => Some(Cursor { chunk: r.chunk, after: Some((header, entry)) }),
         None => Some(Cursor { chunk: index.first_from(ChunkId(r.chunk.0.checked_add(1)?))?.chunk, after: None }),
     }
 }

@@ -6,6 +6,7 @@ use crate::setup::Fault;
 pub const MUTANTS: &[&str] = &[
     "a backlog evicts its copy",
     "a checkpoint has only a replica's first part",
+    "a checkpoint misses damage between parts",
     "a checkpoint releases another one's segment",
     "a checkpoint shifts the index of a chunk",
     "a chunk forgets its newest version",
@@ -186,6 +187,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "a checkpoint has only a replica's first part",
         "store::tests::versions::a_replica_with_many_versions_survives_in_a_checkpoint",
+    ),
+    (
+        "a checkpoint misses damage between parts",
+        "store::tests::pages::a_page_that_is_lost_between_the_parts_of_a_checkpoint_flags_its_replica",
     ),
     (
         "a checkpoint releases another one's segment",

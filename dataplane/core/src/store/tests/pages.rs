@@ -241,6 +241,28 @@ fn a_replayed_repair_does_not_clear_a_loss_that_a_checkpoint_recorded() {
     }
 }
 
+/// Only a replica's first part decides whether it is loaded as damaged.
+#[test]
+fn a_page_that_is_lost_between_the_parts_of_a_checkpoint_flags_its_replica() {
+    let (w, shard, _) = written();
+    // These entries stay in memory, and fill the first part.
+    (0..100).for_each(|block| w.run(&shard, write(2000 + u64::from(block), block, 1)).expect("works"));
+    let page = *shard.inner().state.borrow().index.stored(CHUNK, 0..BLOCKS_PER_CHUNK).last().expect("there are some");
+    w.disk.flip_bit(shard.inner().geometry.block_pos(page.image.at), 1);
+    let number = || shard.inner().state.borrow().checkpoint.number;
+    let (before, writer, reader, rt) = (number(), shard.clone(), shard.clone(), w.rt.clone());
+    w.rt.spawn(async move { writer.checkpoint().await.expect("works") });
+    w.rt.spawn(async move {
+        // The disk takes no time, so this is within the checkpoint's first pause.
+        rt.sleep(Duration::from_nanos(500)).await;
+        reader.load(CHUNK, page.first..page.first + 1).await.expect("works");
+    });
+    w.rt.run_until(w.rt.sleep(Duration::from_secs(1)), || number() != before);
+    assert!(shard.replica(CHUNK).expect("there").damaged);
+    let (_, report) = w.fork(CrashStyle::KeepAll, 1).try_open().expect("opens");
+    assert_eq!(report.damaged, [CHUNK]);
+}
+
 /// Segments are reused all the time, and a start at any moment finds all that the last checkpoint says is there.
 #[test]
 fn a_restart_finds_the_entries_that_its_checkpoint_names() {
