@@ -121,7 +121,7 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         Ok(())
     }
 
-    /// Shrinks between two steps of long background work, unless space is waiting for that work. Returns whether it has.
+    /// Shrinks between two steps of long background work, unless space waits for that work. Returns whether it has.
     pub async fn shrink_meanwhile(&self) -> bool {
         let is_due = self.state.borrow().index.wants_to_shrink() && !self.state.borrow().is_low();
         if is_due {
