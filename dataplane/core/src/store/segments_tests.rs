@@ -18,3 +18,20 @@ fn segments_that_are_packed_do_not_hide_those_that_are_nearly_empty() {
     assert_eq!(table.emptiest(), None, "one would only go elsewhere");
     assert_eq!(table.least_unmovable(), Some(17));
 }
+
+/// The checkpoint in progress may have named the page already.
+#[test]
+fn a_segment_with_an_outdated_page_is_kept_until_a_later_checkpoint_is_durable() {
+    let mut table = SegmentTable::new(2, 100);
+    table.open(0, 1);
+    table.change(Place::ABSENT, Place(1));
+    table.open(1, 2);
+    table.begin_checkpoint();
+    table.retire(Place(1));
+    for (checkpoint, state) in [(1, State::Log(1)), (2, State::Ready)] {
+        table.set_checkpoint(checkpoint, 2, Vec::new());
+        table.drop_retained();
+        assert_eq!(table.state(0), state);
+        table.begin_checkpoint();
+    }
+}

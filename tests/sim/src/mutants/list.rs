@@ -205,7 +205,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ),
     (
         "a segment is opened while it is discarded",
-        "store::tests::discard::writes_never_land_in_a_segment_that_is_being_discarded",
+        "store::tests::discard::a_file_with_holes_finds_its_reserve_after_a_restart_in_a_full_file_system",
     ),
     (
         "an outdated segment list is trusted",
@@ -321,7 +321,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("void entries count", "cases::a_write_that_a_takeover_did_not_see_does_not_come_back_after_the_next"),
     (
         "what a restart reads is written over",
-        "store::tests::pages::a_restart_finds_the_entries_that_its_checkpoint_names",
+        "store::segments::tests::a_segment_with_an_outdated_page_is_kept_until_a_later_checkpoint_is_durable",
     ),
     ("what a copy lost is not compared", "damage::a_copy_that_lost_part_of_its_log_is_no_witness_and_is_made_whole"),
     ("a backlog evicts its copy", "overload::a_stream_is_slowed_to_the_rate_of_the_slowest_normal_copy"),
