@@ -37,6 +37,7 @@ pub const PLACES: &[&str] = &[
     "fast path: inherited blocks were cached",
     "fast path: inherited blocks were read",
     "fast path: read repeated",
+    "fast path: several ancestors were read",
     "fast path: write",
     "fence below the fence",
     "former user admitted",

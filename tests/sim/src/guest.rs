@@ -350,7 +350,7 @@ impl Guest {
     async fn make(&self, device: &Device, op: &Op, begun: Begun) -> bool {
         let (start, len) = (op.range.start, op.range.end - op.range.start);
         let gateway = &device.gateway;
-        // Reads of an odd number of sectors skip the fast path, as all reads of a volume with I/O limits do.
+        // Reads of an odd number of sectors skip the fast path, as those of a volume at its I/O limit do.
         let read = async || match len.is_multiple_of(1024) {
             true => gateway.read(start, len as usize).await,
             false => {

@@ -241,3 +241,62 @@ fn inherited_blocks_take_the_fast_path_at_any_depth() {
         }
     });
 }
+
+/// The stamps of the first ten blocks of [`third_generation`].
+const LAYERED: [u64; 10] = [1, 21, 0, 12, 0, 11, 0, 8, 22, 10];
+
+/// A clone that has read its ancestors' bitmaps, and its parent and grandparent, which are clones too.
+async fn third_generation(world: &World) -> (TestGateway, [VolumeId; 2]) {
+    let (mut ids, mut parent, mut view) = ([VOLUME; 2], VOLUME, image(world).await);
+    for (id, writes) in ids.iter_mut().rev().zip([&[(1, 10), (3, 12), (5, 11)][..], &[(1, 21), (8, 22)]]) {
+        *id = world.clone_volume(parent, &view);
+        let (gateway, _) = world.attach_volume(*id);
+        for (block, stamp) in writes {
+            put(world, &gateway, *block, *stamp).await;
+        }
+        gateway.discard(2 * BLOCK_SIZE as u64, BLOCK_SIZE as u64).await.unwrap();
+        (parent, view) = (*id, snapshot_of(world, *id, &gateway).await);
+    }
+    let (gateway, _) = world.attach_volume(world.clone_volume(parent, &view));
+    get(world, &gateway, 0).await;
+    (gateway, ids)
+}
+
+fn stamps(data: &[u8]) -> Vec<u64> {
+    data.chunks(BLOCK_SIZE).map(crate::cases::stamp_of).collect()
+}
+
+#[test]
+fn several_ancestors_are_read_on_the_fast_path_whichever_responds_last() {
+    scenario(|world| async move {
+        let (gateway, [parent, grandparent]) = third_generation(&world).await;
+        for slow in [parent, grandparent, VOLUME] {
+            world.rule(move |_, _, request| match request {
+                Request::ReadShared { volume, .. } if *volume == slow => Fate::Slow(20),
+                _ => Fate::Deliver,
+            });
+            let queue = Default::default();
+            assert!(gateway.start_read(0, LAYERED.len() * BLOCK_SIZE, &queue, 0));
+            assert_eq!(stamps(&queue.single().await.unwrap().0.into_plain()), LAYERED);
+        }
+    });
+}
+
+#[test]
+fn a_read_of_several_ancestors_is_repeated_if_one_fails() {
+    scenario(|world| async move {
+        let (gateway, [parent, grandparent]) = third_generation(&world).await;
+        for failing in [parent, grandparent, VOLUME] {
+            for failure in 0..4 {
+                let has_failed = Cell::new(false);
+                world.rule(move |_, _, request| match request {
+                    Request::ReadShared { volume, .. } if *volume == failing && !has_failed.replace(true) => {
+                        [Fate::Refuse(Status::Corrupt), Fate::Lose, Fate::Hold, Fate::Slow(500)][failure]
+                    }
+                    _ => Fate::Slow(20),
+                });
+                assert_eq!(stamps(&gateway.read(0, LAYERED.len() * BLOCK_SIZE).await.unwrap().concat()), LAYERED);
+            }
+        }
+    });
+}

@@ -46,6 +46,7 @@ pub const MUTANTS: &[&str] = &[
     "a partial read starts at its block",
     "a quarantine ignores recovery",
     "a read is confirmed by one copy too few",
+    "a read of several ancestors ends without a response",
     "a read without members is not confirmed",
     "a rebuilt fragment is not checked",
     "a removed copy is still read",
@@ -177,6 +178,10 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("a closed chunk confirms reads", "confirmed::the_members_of_a_chunk_that_may_be_freed_confirm_nothing"),
     ("a flush does not wait for the takeover", "confirmed::a_flush_waits_until_the_earlier_gateway_is_fenced"),
     ("a read is confirmed by one copy too few", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),
+    (
+        "a read of several ancestors ends without a response",
+        "shared::a_read_of_several_ancestors_is_repeated_if_one_fails",
+    ),
     ("a read without members is not confirmed", "confirmed::a_deposed_gateway_reads_no_outdated_zeros"),
     ("an earlier probe confirms a read", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),
     ("attested copies need not confirm a read", "confirmed::while_the_set_changes_all_members_that_stay_confirm"),

@@ -100,7 +100,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         question: &Q,
     ) -> Result<Asked<Q::Answer>, Stopped> {
         let (mut open, mut has_warned) = (List::new(), false);
-        open.extend(question.blocks().and_then(|blocks| self.pending.take_over(index, blocks)));
+        open.extend(question.blocks().and_then(|blocks| self.pending.take_over(layer.volume, index, blocks)));
         while !self.is_empty() {
             let Some(chunk) = self.shared_chunk(layer, index) else { break };
             if chunk.id != id {

@@ -1,10 +1,10 @@
-//! Reads of blocks that all come from one ancestor, without a task: from the host's cache, or with one request.
+//! Reads of inherited blocks without a task: from the host's cache, or with one request to each ancestor that has some.
 
 use super::Ancestors;
 use super::ask::{HEDGE_AFTER, LOST, Question};
 use super::found::{Found, zeros};
 use super::layers::{Layer, SharedChunk};
-use super::pending::SentRead;
+use super::pending::{SentRead, Target};
 use super::replicas::Read;
 use crate::gateway::chunk::{Completed, Trace};
 use crate::gateway::cluster::{Answer, Cluster};
@@ -27,7 +27,12 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     /// The volume itself must have no entry of the blocks, and no write to them in flight. `None`: declined.
     pub fn start_read(self: &Rc<Self>, extent: Extent, queue: &Completions<Completed>, tag: usize) -> Option<()> {
         let (layers, index, blocks) = (self.layers(), extent.chunk_index, blocks_of(&extent));
-        let (layer, chunk) = self.only_source(&layers, &extent)?;
+        let end = self.volume.opened.geometry.address(index, extent.offset) + u64::from(extent.len);
+        let usable = layers.iter().take_while(|layer| end <= layer.size && !layer.is_restoring()).count();
+        let Some((layer, chunk)) = only_source(&layers, usable, &extent) else {
+            let has_all = usable > 0 && usable == layers.len();
+            return has_all.then(|| self.start_gather(&layers, extent, queue, tag))?;
+        };
         let route =
             |shared: &SharedBlocks| shared.route(layer.source(index), std::slice::from_ref(&blocks), self.volume.id());
         match self.peers.cluster.shared().map_or(Route::Bypass, route) {
@@ -39,34 +44,15 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             Route::Fill => return None,
             Route::Bypass => {
                 let replica = chunk.preferred(self.volume.node).filter(|_| chunk.pack.is_none())?.clone();
-                let (sent, completer) = (self.volume.rt.recently(), queue.completer(tag));
-                self.send(SentRead { extent, replica, ancestor: layer.volume, sent, completer });
+                let (sent, target) = (self.volume.rt.recently(), Target::Whole(extent, queue.completer(tag)));
+                self.send(SentRead { index, blocks, replica, ancestor: layer.volume, sent, target });
             }
         }
         Some(())
     }
 
-    /// The ancestor that decides about all the blocks, if that is known without a request.
-    fn only_source<'a>(&self, layers: &'a [Layer], extent: &Extent) -> Option<(&'a Layer, &'a SharedChunk)> {
-        let end = self.volume.opened.geometry.address(extent.chunk_index, extent.offset) + u64::from(extent.len);
-        let usable = layers.iter().take_while(|layer| end <= layer.size && !layer.is_restoring());
-        for (position, layer) in usable.enumerate() {
-            let Some(chunk) = layer.chunk(extent.chunk_index) else { continue };
-            if position + 1 == layers.len() {
-                return Some((layer, chunk));
-            }
-            let presence = chunk.presence.borrow();
-            let presence = presence.as_ref()?;
-            let present = blocks_of(extent).filter(|block| presence.contains(*block)).count();
-            if present > 0 && !crate::mutant!("the fast path skips nearer ancestors") {
-                return (present == blocks_of(extent).len()).then_some((layer, chunk));
-            }
-        }
-        None
-    }
-
-    fn send(self: &Rc<Self>, read: SentRead) {
-        let request = Read(read.extent.chunk_index, &blocks_of(&read.extent)).request(&read.replica);
+    pub(super) fn send(self: &Rc<Self>, read: SentRead) {
+        let request = Read(read.index, &read.blocks).request(&read.replica);
         let (place, chunk) = (read.replica.place, read.replica.chunk);
         let (this, key) = (self.clone(), self.pending.insert(read));
         self.peers.ask_anybody(place, chunk, request, move |response| this.complete(key, response));
@@ -78,16 +64,21 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     fn complete(&self, key: usize, response: Answer) {
         let Some((read, response)) = self.pending.remove(key, response) else { return };
         let Ok((reply @ Reply::Read { .. }, data)) = response else { return self.pending.repeat(&read).send(response) };
-        let (index, is_local) = (read.extent.chunk_index, self.peers.cluster.is_local(read.replica.place.node));
-        let blocks = blocks_of(&read.extent);
+        let SentRead { index, blocks, replica, ancestor, target, .. } = read;
+        let is_local = self.peers.cluster.is_local(replica.place.node);
         // The ancestors of a flattened volume may have been pruned.
         if !self.is_empty()
             && !self.volume.is_stopped()
-            && let Ok(response) = Read(index, &blocks).take(&read.replica, is_local, reply, data)
+            && let Ok(response) = Read(index, &blocks).take(&replica, is_local, reply, data)
         {
             crate::reached!("fast path: inherited blocks were read");
-            let data = Found::only(blocks, response, self.volume.ciphers.of(read.ancestor, index));
-            read.completer.complete((trim_to(&read.extent, data), Trace::default()));
+            let cipher = self.volume.ciphers.of(ancestor, index);
+            match target {
+                Target::Whole(extent, completer) => {
+                    completer.complete((trim_to(&extent, Found::only(blocks, response, cipher)), Trace::default()));
+                }
+                Target::Part(part) => part.complete(response, cipher),
+            }
         }
     }
 
@@ -99,7 +90,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             let oldest = self.pending.repeat_late(|read| {
                 let is_late = read.sent + HEDGE_AFTER <= now;
                 let layer = layers.iter().find(|layer| is_late && layer.volume == read.ancestor);
-                layer.and_then(|layer| layer.chunk(read.extent.chunk_index)).inspect(|chunk| chunk.prefer_next());
+                layer.and_then(|layer| layer.chunk(read.index)).inspect(|chunk| chunk.prefer_next());
                 has_late |= is_late;
                 is_late || self.volume.is_stopped()
             });
@@ -110,6 +101,23 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             self.volume.pause((oldest + HEDGE_AFTER - now).max(MIN_PAUSE)).await;
         }
     }
+}
+
+/// The one of the first `usable` ancestors that decides about all the blocks, if that is known without a request.
+fn only_source<'a>(layers: &'a [Layer], usable: usize, extent: &Extent) -> Option<(&'a Layer, &'a SharedChunk)> {
+    for (position, layer) in layers[..usable].iter().enumerate() {
+        let Some(chunk) = layer.chunk(extent.chunk_index) else { continue };
+        if position + 1 == layers.len() {
+            return Some((layer, chunk));
+        }
+        let presence = chunk.presence.borrow();
+        let presence = presence.as_ref()?;
+        let present = blocks_of(extent).filter(|block| presence.contains(*block)).count();
+        if present > 0 && !crate::mutant!("the fast path skips nearer ancestors") {
+            return (present == blocks_of(extent).len()).then_some((layer, chunk));
+        }
+    }
+    None
 }
 
 /// The data of consecutive blocks, which stays in the cache.

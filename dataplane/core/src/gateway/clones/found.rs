@@ -29,6 +29,8 @@ pub struct Found {
 enum Place {
     /// No layer that was asked has an entry.
     Missing,
+    /// Only the response of the layer at this depth can fill it.
+    Reserved(u32),
     Zero,
     /// The `nth` block of a source.
     Data {
@@ -60,16 +62,30 @@ impl Found {
     }
 
     /// Takes the missing blocks that a layer has.
-    pub fn take(&mut self, (entries, data): Blocks, cipher: ChunkCipher<'_>) {
+    pub fn take(&mut self, response: Blocks, cipher: ChunkCipher<'_>) {
+        self.fill(Place::Missing, response, cipher);
+    }
+
+    /// Leaves missing blocks to a layer, so that the order of the layers' responses does not matter.
+    pub fn reserve(&mut self, runs: &[Range<u32>], depth: u32) {
+        runs.iter().cloned().flatten().for_each(|block| self.set(block, Place::Reserved(depth)));
+    }
+
+    /// Takes the blocks that were reserved for a layer.
+    pub fn take_reserved(&mut self, depth: u32, response: Blocks, cipher: ChunkCipher<'_>) {
+        self.fill(Place::Reserved(depth), response, cipher);
+    }
+
+    fn fill(&mut self, empty: Place, (entries, data): Blocks, cipher: ChunkCipher<'_>) {
         let (source, mut stored) = (self.sources.len() as u32, 0..(data.len() / BLOCK_SIZE) as u32);
         for entry in entries.iter().filter(|entry| entry.kind != BlockKind::Absent) {
             let nth = if entry.kind == BlockKind::Data { stored.next() } else { None };
-            self.set(entry.block, nth.map_or(Place::Zero, |nth| Place::Data { source, nth }));
+            self.replace(entry.block, empty, nth.map_or(Place::Zero, |nth| Place::Data { source, nth }));
         }
         self.sources.push((data, cipher.units(0)));
     }
 
-    /// The same for a run of plain blocks; no data: they are zeros.
+    /// Takes the missing ones of a run of plain blocks; no data: they are zeros.
     pub fn take_run(&mut self, run: Range<u32>, data: Bytes) {
         if data.is_empty() {
             return run.for_each(|block| self.set(block, Place::Zero));
@@ -91,12 +107,20 @@ impl Found {
         }
     }
 
+    /// The same for runs of them.
+    pub fn take_cached(&mut self, runs: &[Range<u32>], contents: List<Content>, cipher: ChunkCipher<'_>) {
+        runs.iter().cloned().flatten().zip(contents).for_each(|(block, it)| self.take_content(block, it, cipher));
+    }
+
     /// Nearer layers are asked first, so the first entry of a block counts.
     fn set(&mut self, block: u32, place: Place) {
-        if self.is_missing(block)
-            || (self.blocks.contains(&block) && crate::mutant!("an ancestor's range hides nearer blocks"))
-        {
-            self.places[(block - self.blocks.start) as usize] = place;
+        self.replace(block, Place::Missing, place);
+    }
+
+    fn replace(&mut self, block: u32, empty: Place, place: Place) {
+        let Some(old) = self.places.get_mut(block.wrapping_sub(self.blocks.start) as usize) else { return };
+        if *old == empty || crate::mutant!("an ancestor's range hides nearer blocks") {
+            *old = place;
         }
     }
 
@@ -132,7 +156,7 @@ impl Found {
         let (mut parts, mut block) = (List::new(), self.blocks.start);
         let continues = |a: &Place, b: &Place| match *a {
             Place::Data { source, nth } => *b == Place::Data { source, nth: nth + 1 },
-            Place::Missing | Place::Zero => !matches!(b, Place::Data { .. }),
+            Place::Missing | Place::Reserved(_) | Place::Zero => !matches!(b, Place::Data { .. }),
         };
         for run in self.places.chunk_by(continues) {
             let len = run.len() * BLOCK_SIZE;

@@ -9,6 +9,7 @@ mod ask;
 mod backup;
 mod fast_path;
 mod found;
+mod gather;
 mod layers;
 mod packed;
 mod pending;

@@ -3,10 +3,10 @@
 //! One that is late or has failed is repeated on the general path. That takes its request over, so that a busy replica
 //! is not asked twice.
 
+use super::gather::GatherPart;
 use super::layers::SharedReplica;
 use crate::gateway::chunk::Completed;
 use crate::gateway::cluster::Answer;
-use crate::gateway::extents::blocks_of;
 use crate::ports::Completer;
 use crate::sync::{Receiver, Sender, oneshot};
 use levee_proto::VolumeId;
@@ -26,13 +26,20 @@ pub struct Open {
 }
 
 pub struct SentRead {
-    pub extent: Extent,
+    pub index: u32,
+    pub blocks: Range<u32>,
     pub replica: Rc<SharedReplica>,
     /// It differs from the replica's volume if that is a mirror.
     pub ancestor: VolumeId,
     pub sent: Duration,
     /// Dropping it makes the caller repeat the read.
-    pub completer: Completer<Completed>,
+    pub target: Target,
+}
+
+/// What a response is for.
+pub enum Target {
+    Whole(Extent, Completer<Completed>),
+    Part(GatherPart),
 }
 
 enum Recipient {
@@ -43,8 +50,8 @@ enum Recipient {
 #[derive(Default)]
 pub struct Pending {
     recipients: RefCell<Slab<Recipient>>,
-    /// By the chunk's index, and the ends of the range.
-    repeated: RefCell<BTreeMap<(u32, u32, u32), Open>>,
+    /// By ancestor, the chunk's index, and the ends of the range.
+    repeated: RefCell<BTreeMap<(VolumeId, u32, u32, u32), Open>>,
     /// A task calls [`Pending::repeat_late`].
     pub is_watched: Cell<bool>,
 }
@@ -66,14 +73,14 @@ impl Pending {
 
     /// Leaves a read to the general path, which is to get the response through the returned sender.
     pub fn repeat(&self, read: &SentRead) -> Sender<Answer> {
-        let ((sender, answered), blocks) = (oneshot(), blocks_of(&read.extent));
+        let (sender, answered) = oneshot();
         let open = Open { replica: read.replica.clone(), since: read.sent, answered };
-        self.repeated.borrow_mut().insert((read.extent.chunk_index, blocks.start, blocks.end), open);
+        self.repeated.borrow_mut().insert((read.ancestor, read.index, read.blocks.start, read.blocks.end), open);
         sender
     }
 
-    pub fn take_over(&self, index: u32, blocks: &Range<u32>) -> Option<Open> {
-        self.repeated.borrow_mut().remove(&(index, blocks.start, blocks.end))
+    pub fn take_over(&self, ancestor: VolumeId, index: u32, blocks: &Range<u32>) -> Option<Open> {
+        self.repeated.borrow_mut().remove(&(ancestor, index, blocks.start, blocks.end))
     }
 
     /// Repeats the reads that are late, and returns when the oldest of the others was sent.

@@ -17,6 +17,23 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// The missing blocks that an ancestor has.
+pub(super) struct Wanted {
+    pub runs: List<Range<u32>>,
+    /// One request for the whole range is cheaper than several, since the ancestor has few other blocks in it.
+    pub is_dense: bool,
+}
+
+impl Wanted {
+    /// Without a `presence`, the ancestor may have any block.
+    pub fn of(found: &Found, range: &Range<u32>, presence: Option<&BlockSet>) -> Wanted {
+        let offered = || range.clone().filter(|block| presence.is_none_or(|it| it.contains(*block)));
+        let runs = found.runs(offered());
+        let is_dense = runs.len() > 1 && 2 * runs.iter().map(Range::len).sum::<usize>() >= offered().count();
+        Wanted { runs, is_dense }
+    }
+}
+
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     /// Reads what is missing of blocks that lie in one stripe unit.
     pub async fn read(self: &Rc<Self>, index: u32, found: &mut Found) -> Result<(), Unread> {
@@ -74,27 +91,19 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         found: &mut Found,
     ) -> Result<(), Unread> {
         let presence = if is_last { None } else { Some(self.presence(layer, index).await?) };
-        let offered = || part.clone().filter(|block| presence.as_ref().is_none_or(|it| it.contains(*block)));
-        let runs = found.runs(offered());
+        let Wanted { runs, is_dense } = Wanted::of(found, part, presence.as_deref());
         let cipher = self.volume.ciphers.of(layer.volume, index);
         if let Some(shared) = self.peers.cluster.shared() {
             match shared.route(layer.source(index), &runs, self.volume.id()) {
                 Route::Cached(contents) => {
-                    runs.into_iter()
-                        .flatten()
-                        .zip(contents)
-                        .for_each(|(block, it)| found.take_content(block, it, cipher));
+                    found.take_cached(&runs, contents, cipher);
                     return Ok(());
                 }
                 Route::Fill => return Box::pin(self.read_remembered(shared, layer, index, runs, found)).await,
                 Route::Bypass => {}
             }
         }
-        // One request is cheaper than several, if the ancestor has few other blocks in the range.
-        if runs.len() > 1
-            && 2 * runs.iter().map(Range::len).sum::<usize>() >= offered().count()
-            && let Some(blocks) = self.try_to_read(layer, index, part).await?
-        {
+        if is_dense && let Some(blocks) = self.try_to_read(layer, index, part).await? {
             found.take(blocks, cipher);
             return Ok(());
         }
