@@ -107,7 +107,11 @@ pub(crate) fn gather_blocks(
 /// exactly or the memory is gone.
 pub(crate) fn scatter(mem: &GuestRegions, data: &[Segment], read: &ReadData) -> Option<u32> {
     let (mut cursor, mut copied) = (Cursor::new(mem, data), 0);
-    for part in read.0.iter() {
+    for (nth, part) in read.0.iter().enumerate() {
+        // Blocks from the clones' cache are scattered, so the processor cannot predict the next one.
+        if let Some(next) = read.0.get(nth + 1).filter(|next| next.bytes.len() == BLOCK_SIZE) {
+            access::prefetch(&next.bytes);
+        }
         match &part.units {
             None => cursor.write(&part.bytes)?,
             Some(units) => decrypt_to(&mut cursor, &part.bytes, units)?,
