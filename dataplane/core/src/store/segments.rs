@@ -8,7 +8,8 @@ use super::free::FreeSegments;
 use super::limits::*;
 use super::segment_list::SegmentList;
 use super::slot::{Ledger, Place};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -54,8 +55,8 @@ type Readers = Rc<RefCell<Vec<u32>>>;
 pub struct SegmentTable {
     segments: Vec<Segment>,
     readers: Readers,
-    /// A segment without live blocks lost its last reader: look again.
-    released: Rc<Cell<bool>>,
+    /// The segments that only readers keep from being free.
+    pinned: BTreeSet<u32>,
     free: FreeSegments,
     /// What lies below the disk has no room for segments that are still to be written for the first time: they do not
     /// count as free.
@@ -124,7 +125,7 @@ impl SegmentTable {
                 count as usize
             ],
             readers: Rc::new(RefCell::new(vec![0; count as usize])),
-            released: Rc::default(),
+            pinned: BTreeSet::new(),
             free: FreeSegments::default(),
             starved: false,
             blocks_per_segment,
@@ -308,7 +309,10 @@ impl SegmentTable {
     pub fn open(&mut self, segment: u32, generation: u64) -> bool {
         self.set_state(segment, State::Log(generation));
         self.segments[segment as usize].unmovable = false;
-        self.open_generation = generation;
+        // A checkpoint that began while no segment was open has passed the last one.
+        if std::mem::replace(&mut self.open_generation, generation) < self.needed_from() {
+            self.reclaim_all();
+        }
         std::mem::take(&mut self.segments[segment as usize].fresh)
     }
 
@@ -347,11 +351,9 @@ impl SegmentTable {
         true
     }
 
-    /// Looks again at segments whose readers have gone.
+    /// Frees the segments whose last readers have gone.
     pub fn reclaim_released(&mut self) {
-        if self.released.replace(false) {
-            self.reclaim_all();
-        }
+        std::mem::take(&mut self.pinned).into_iter().for_each(|segment| self.reclaim(segment));
     }
 
     fn reclaim_all(&mut self) {
@@ -370,9 +372,12 @@ impl SegmentTable {
             && !self.uncounted
             && s.held == Held::default()
             && matches!(s.state, State::Log(g) if !needed_for_replay(g))
-            && self.readers.borrow()[segment as usize] == 0
         {
-            self.make_ready(segment);
+            if self.readers.borrow()[segment as usize] == 0 {
+                self.make_ready(segment);
+            } else {
+                self.pinned.insert(segment);
+            }
         }
     }
 
@@ -419,7 +424,7 @@ impl SegmentTable {
     /// Keeps a segment from being reused until the guard is dropped.
     pub fn pin(&self, segment: u32) -> Pin {
         self.readers.borrow_mut()[segment as usize] += 1;
-        Pin { segment, readers: self.readers.clone(), released: self.released.clone() }
+        Pin { segment, readers: self.readers.clone() }
     }
 
     /// Segments that have been written, or are being written, for the first time.
@@ -461,16 +466,11 @@ fn move_reserve_of(segments: u32) -> u32 {
 pub struct Pin {
     segment: u32,
     readers: Readers,
-    released: Rc<Cell<bool>>,
 }
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        let n = &mut self.readers.borrow_mut()[self.segment as usize];
-        *n -= 1;
-        if *n == 0 {
-            self.released.set(true);
-        }
+        self.readers.borrow_mut()[self.segment as usize] -= 1;
     }
 }
 

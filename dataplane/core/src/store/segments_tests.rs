@@ -35,3 +35,21 @@ fn a_segment_with_an_outdated_page_is_kept_until_a_later_checkpoint_is_durable()
         table.begin_checkpoint();
     }
 }
+
+#[test]
+fn an_empty_segment_is_free_once_another_is_open_and_its_last_reader_has_gone() {
+    let mut table = SegmentTable::new(3, 100);
+    table.open(0, 1);
+    table.open(1, 2);
+    let (first, second) = (table.pin(0), table.pin(0));
+    table.set_checkpoint(1, 3, Vec::new());
+    table.drop_retained();
+    drop(first);
+    table.reclaim_released();
+    assert_eq!([0, 1].map(|segment| table.state(segment)), [State::Log(1), State::Log(2)]);
+    drop(second);
+    table.reclaim_released();
+    assert_eq!([0, 1].map(|segment| table.state(segment)), [State::Ready, State::Log(2)]);
+    table.open(2, 3);
+    assert_eq!((table.state(1), table.pinned.len()), (State::Ready, 0));
+}
