@@ -18,7 +18,7 @@ const BUSY: usize = 32;
 /// A quiet neighbour, and one with enough requests for a 99th percentile.
 const QUIET_IOPS: f64 = 5.0;
 const PROBE_IOPS: f64 = 500.0;
-/// After this time, a volume no longer counts as a neighbour.
+/// After this time, a volume no longer counts as a neighbour, and compaction has caught up with earlier writes.
 const PAUSE: Duration = Duration::from_millis(1200);
 
 pub(super) fn measure(options: &HostOptions) -> Result<Vec<Row>> {
@@ -46,17 +46,21 @@ pub(super) fn measure(options: &HostOptions) -> Result<Vec<Row>> {
 fn round(rig: &Rig, workload: &Workload, time: Duration, many: &[String]) -> Result<[f64; 6]> {
     let busy = |volume: &str| rig.options(volume, workload, time);
     let paced = |rate| LoadOptions { rate: Some(rate), ..rig.options("second", &small(Randread, 1), time) };
-    thread::sleep(PAUSE);
-    let alone = load::run(&busy("plain"))?.iops;
-    let [beside, _] = together([busy("plain"), paced(QUIET_IOPS)])?;
-    let [_, probed] = together([busy("plain"), paced(PROBE_IOPS)])?;
-    let probed_alone = load::run(&paced(PROBE_IOPS))?;
-    let two: f64 = together([busy("plain"), busy("second")])?.iter().map(|report| report.iops).sum();
-    let [heavy, light] = together([busy("heavy"), busy("second")])?;
     let sockets: Vec<_> = many.iter().map(|name| busy(name).socket).collect();
-    let all = load::run_on(&busy("plain"), &sockets)?.iops;
-    let delay = probed.latency_us.p99 - probed_alone.latency_us.p99;
-    Ok([alone, beside.iops / alone, delay, two / alone, all / alone, heavy.iops / light.iops])
+    // Both runs of a pair start on a rested disk.
+    let against_one = |iops: &dyn Fn() -> Result<f64>| -> Result<[f64; 2]> {
+        thread::sleep(PAUSE);
+        let alone = load::run(&busy("plain"))?.iops;
+        thread::sleep(PAUSE);
+        Ok([alone, iops()? / alone])
+    };
+    let [alone, beside] = against_one(&|| Ok(together([busy("plain"), paced(QUIET_IOPS)])?[0].iops))?;
+    let [_, probed] = together([busy("plain"), paced(PROBE_IOPS)])?;
+    let delay = probed.latency_us.p99 - load::run(&paced(PROBE_IOPS))?.latency_us.p99;
+    let [_, two] = against_one(&|| Ok(together([busy("plain"), busy("second")])?.iter().map(|it| it.iops).sum()))?;
+    let [_, all] = against_one(&|| Ok(load::run_on(&busy("plain"), &sockets)?.iops))?;
+    let [heavy, light] = together([busy("heavy"), busy("second")])?;
+    Ok([alone, beside, delay, two, all, heavy.iops / light.iops])
 }
 
 fn together([first, second]: [LoadOptions; 2]) -> Result<[LoadReport; 2]> {
