@@ -1,5 +1,5 @@
 # Runs in the guest: makes an RDMA device in software, and has links use it.
-# DO: links, few-links, cluster (with ROUNDS of faults) or bench.
+# DO: links, few-links, cluster (with ROUNDS of faults), bench or count-links.
 HOST=10.9.0.1
 PORT=18400
 CLUSTER=/tmp/faults/cluster
@@ -132,8 +132,9 @@ counted() {
 }
 
 count_links() {
+    mount -t tracefs tracing /sys/kernel/tracing
     for load in '4 1' '4 32' '128 8'; do
-        counted 'unnamed*' $((${load% *} * 1024)) env LD_PRELOAD=/count-verbs.so link_bench 5 $HOST $load
+        counted 'unnamed*' $((${load% *} * 1024)) env LD_PRELOAD=/count-verbs.so link_bench 1 $HOST $load
     done
 }
 
@@ -157,7 +158,6 @@ bench() {
     perftest ib_send_lat -s 4096 -n 2000
     perftest ib_send_bw -s 4096 -t 32 -n 10000
     perftest ib_send_bw -s 131072 -t 8 -n 500
-    count_links
     count_volume
 }
 
@@ -169,4 +169,5 @@ links) link_tests ;;
 few-links) few_link_tests ;;
 cluster) cluster ;;
 bench) bench ;;
+count-links) count_links ;;
 esac
