@@ -41,6 +41,10 @@ pub fn compare<'a>(windows: impl Iterator<Item = &'a Window> + Clone, now: Durat
     for window in windows.filter(|_| !crate::mutant!("slow disks are not compared")) {
         let median = median_without(&latencies, window.latency(now)).unwrap_or_default();
         window.normal_latency.set((median * NORMAL_SPREAD).min(most).max(NORMAL_LATENCY));
+        // When disks slow down together, their first slow responses are judged before those of the others are known.
+        if let Some(response) = window.too_slow.get() {
+            window.judge(response);
+        }
     }
 }
 
@@ -51,6 +55,14 @@ fn median_without(sorted: &[Duration], own: Option<Duration>) -> Option<Duration
     sorted.get(middle + usize::from(is_own_below)).copied()
 }
 
+#[derive(Clone, Copy)]
+struct Response {
+    /// The time that the disk took.
+    disk: Duration,
+    /// When it arrived, plus the gap before the next one that queues can explain.
+    next_from: Duration,
+}
+
 pub struct Window {
     normal: u64,
     limit: Cell<u64>,
@@ -59,6 +71,8 @@ pub struct Window {
     /// Until then the last response shows that the disk works at a normal rate.
     working_until: Cell<Duration>,
     normal_latency: Cell<Duration>,
+    /// The last response, if it was slower than normal.
+    too_slow: Cell<Option<Response>>,
     /// The slowest recent operation, and when it completed.
     peak: Cell<Option<(Duration, Duration)>>,
     /// Writes that wait for room, in order of arrival, and their costs.
@@ -87,6 +101,7 @@ impl Window {
             used: Cell::new(0),
             working_until: Cell::default(),
             normal_latency: Cell::new(NORMAL_LATENCY),
+            too_slow: Cell::new(None),
             peak: Cell::new(None),
             waiting: RefCell::default(),
             is_waking: Cell::new(false),
@@ -120,17 +135,28 @@ impl Window {
         if let Some(spent) = spent.filter(|spent| Some(spent.disk()) >= self.latency(now)) {
             self.peak.set(Some((spent.disk(), now)));
         }
-        let normal_latency = self.normal_latency.get();
-        if let Some(spent) = spent.filter(|spent| spent.disk() <= normal_latency) {
+        if let Some(spent) = spent {
             // Behind the writes of other volumes, responses to this one are far apart.
             let in_link = now.saturating_sub(sent + spent.waiting() + spent.disk());
             let queues = (spent.waiting() * 2).min(MAX_QUEUE_TIME) + (in_link * 2).min(MAX_LINK_TIME);
-            self.working_until.set(now + normal_latency.max(spent.disk() * WRITES_PER_GAP) + queues);
-            // Guests get half of the disk's rate while a backlog is worked off.
-            let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
-            self.limit.set(shrunk.max(self.normal));
+            if self.judge(Response { disk: spent.disk(), next_from: now + queues }) {
+                // Guests get half of the disk's rate while a backlog is worked off.
+                let shrunk = self.limit.get().min(self.used.get()).saturating_sub(cost / 2);
+                self.limit.set(shrunk.max(self.normal));
+            }
         }
         self.release(cost);
+    }
+
+    /// Records and returns whether the last response shows a normal rate.
+    fn judge(&self, response: Response) -> bool {
+        let normal_latency = self.normal_latency.get();
+        let is_normal = response.disk <= normal_latency;
+        self.too_slow.set((!is_normal).then_some(response));
+        if is_normal {
+            self.working_until.set(response.next_from + normal_latency.max(response.disk * WRITES_PER_GAP));
+        }
+        is_normal
     }
 
     /// `None`: the disk has completed no write recently.
@@ -198,6 +224,23 @@ mod tests {
         assert_eq!([median(&[], None), median(&[5], Some(5)), median(&[1, 5], None)], [None, None, Some(5)]);
         assert_eq!([1, 2, 9].map(|own| median(&[1, 2, 9], Some(own))), [Some(9), Some(9), Some(2)]);
         assert_eq!(median(&[1, 1, 1, 9, 9], Some(9)), Some(1));
+    }
+
+    #[test]
+    fn disks_that_slow_down_together_work_at_a_normal_rate_from_their_first_response() {
+        let ms = Duration::from_millis;
+        let working = |latencies: [u64; 3]| {
+            let windows = latencies.map(|latency| {
+                let window = Window::new(100);
+                window.send(10);
+                window.complete(10, Some(Spent::new(Duration::ZERO, ms(latency))), ms(1000 - latency), ms(1000));
+                window
+            });
+            compare(windows.iter().map(|window| &**window), ms(1025), ms(1000));
+            windows.map(|window| window.silent_for(ms(1050)).is_zero())
+        };
+        assert_eq!(working([540, 540, 270]), [true; 3]);
+        assert_eq!(working([540, 5, 5]), [false, true, true]);
     }
 
     #[test]
