@@ -16,6 +16,7 @@ mod pending;
 mod read;
 mod remembered;
 mod replicas;
+mod scatter;
 
 pub use ask::LOST;
 pub use backup::{Backup, FOR_GUESTS, IN_BACKGROUND, PIECE, Priority};
