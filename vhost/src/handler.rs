@@ -73,6 +73,8 @@ pub(crate) struct Handler {
     dirty: Arc<DirtyLog>,
     inflight: Option<InflightRegion>,
     has_made_region: bool,
+    /// Off until this guest asks for it: every acknowledged write is durable, so flushes would only cost time.
+    writeback: bool,
     vrings: Vec<Vring>,
 }
 
@@ -95,7 +97,16 @@ impl Handler {
         let vrings = (0..device.queues)
             .map(|index| Vring::new(format!("{}/{index}", device.name), device.queue_size, link.clone()))
             .collect::<Result<_>>()?;
-        Ok(Handler { device, memory, breakage, dirty, inflight: None, has_made_region: false, vrings })
+        Ok(Handler {
+            device,
+            memory,
+            breakage,
+            dirty,
+            inflight: None,
+            has_made_region: false,
+            writeback: false,
+            vrings,
+        })
     }
 
     /// Whether memory of the connection is gone, so that nothing more can come of it.
@@ -140,7 +151,7 @@ impl Handler {
         DeviceConfig {
             capacity: self.device.shared.capacity.load(Ordering::Acquire),
             queues: self.device.queues,
-            writeback: self.device.shared.writeback.load(Ordering::Acquire),
+            writeback: self.writeback,
         }
     }
 }
@@ -284,7 +295,7 @@ impl VhostUserBackendReqHandlerMut for Handler {
     fn set_config(&mut self, offset: u32, bytes: &[u8], _flags: VhostUserConfigFlags) -> Result<()> {
         match (offset, bytes) {
             (WRITEBACK_OFFSET, [writeback @ (0 | 1)]) => {
-                self.device.shared.writeback.store(*writeback == 1, Ordering::Release);
+                self.writeback = *writeback == 1;
                 Ok(())
             }
             _ => Err(Error::InvalidOperation("only the cache mode of the configuration can be set")),

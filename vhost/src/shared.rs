@@ -16,7 +16,6 @@ use crate::notice::NoticeChannel;
 pub(crate) struct Shared {
     /// Bytes.
     pub capacity: AtomicU64,
-    pub writeback: AtomicBool,
     stopping: AtomicBool,
     /// The front end has stopped the executor: it is not let in again at once.
     pub offended: AtomicBool,
@@ -35,8 +34,6 @@ impl Shared {
     pub fn new(capacity: u64, changed: Arc<dyn Fn() + Send + Sync>) -> nix::Result<Self> {
         Ok(Shared {
             capacity: AtomicU64::new(capacity),
-            // Every acknowledged write is durable, so flushes would only cost time.
-            writeback: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             offended: AtomicBool::new(false),
             wake: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use vhost::vhost_user::VhostUserFrontend;
+use vhost::vhost_user::message::VhostUserConfigFlags;
+
 use crate::common::Served;
 use crate::common::driver::Guest;
+use crate::common::front::Vm;
 use crate::common::ram::RamDisk;
 
 const CAPACITY: usize = 16 << 20;
@@ -26,6 +30,18 @@ fn the_guest_learns_what_the_disk_is() {
     assert_eq!(u16::from(guest.config.num_queues), 256);
     assert_eq!(guest.config.writeback, 0);
     drop(guest);
+    served.stop();
+}
+
+#[test]
+fn the_cache_mode_that_a_guest_chose_ends_with_its_connection() {
+    let (served, flags) = (served(), VhostUserConfigFlags::WRITABLE);
+    for _ in 0..2 {
+        let mut front = Vm::new(256).negotiate(served.socket());
+        assert_eq!(front.frontend.get_config(32, 1, flags, &[0]).unwrap().1, [0]);
+        front.frontend.set_config(32, flags, &[1]).unwrap();
+        assert_eq!(front.frontend.get_config(32, 1, flags, &[0]).unwrap().1, [1]);
+    }
     served.stop();
 }
 
