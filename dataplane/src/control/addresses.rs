@@ -1,7 +1,30 @@
-//! The addresses that the node registers. To another host, a wildcard address would mean that host itself.
+//! The addresses that the node listens on and registers. To another host, a wildcard address would mean that host
+//! itself.
 
 use crate::args::RunArgs;
-use std::net::SocketAddr;
+use anyhow::{Result, bail};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+use tracing::warn;
+
+/// How long a port may stay in use. The kernel closes a killed daemon's listeners only with its rings, after its exit.
+const PORT_TIMEOUT: Duration = Duration::from_secs(5);
+const PORT_RETRY: Duration = Duration::from_millis(20);
+
+pub fn wait_until_free(address: SocketAddr) -> Result<()> {
+    let (deadline, mut has_warned) = (Instant::now() + PORT_TIMEOUT, false);
+    while let Err(e) = TcpListener::bind(address) {
+        if e.kind() != ErrorKind::AddrInUse || Instant::now() >= deadline {
+            bail!("cannot listen on {address}: {e}; stop the process that uses it or choose another port");
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            warn!("{address} is still in use: waiting for it");
+        }
+        std::thread::sleep(PORT_RETRY);
+    }
+    Ok(())
+}
 
 fn is_wildcard(address: &SocketAddr) -> bool {
     address.ip().to_canonical().is_unspecified()

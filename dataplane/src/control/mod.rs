@@ -169,9 +169,7 @@ pub fn check_options(args: &RunArgs) -> Result<()> {
 /// Checks what can be checked before anything is started: addresses that are free, directories that can be made.
 pub fn check(args: &RunArgs) -> Result<()> {
     for address in args.data.iter().chain([&args.admin]) {
-        if let Err(e) = std::net::TcpListener::bind(address) {
-            bail!("cannot listen on {address}: {e}; stop the process that uses it or choose another port");
-        }
+        addresses::wait_until_free(*address)?;
     }
     std::fs::create_dir_all(&args.sockets).with_context(|| format!("cannot create {}", args.sockets.display()))?;
     Ok(())

@@ -155,6 +155,19 @@ fn run_says_which_port_is_taken() {
 }
 
 #[test]
+fn run_waits_for_the_port_of_a_killed_predecessor() {
+    use std::io::{BufRead, BufReader};
+    let rig = Rig::new();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = rig.run("d", &rig.disk("disk"), free_port(), taken.local_addr().unwrap().port());
+    let mut daemon = Daemon(command.stderr(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(daemon.0.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("is still in use")), "the daemon ended");
+    drop(taken);
+    assert!(lines.any(|line| line.contains("waiting to join")), "the daemon ended");
+}
+
+#[test]
 fn names_and_urls_are_checked() {
     let rig = Rig::new();
     let disk = rig.disk("disk");
