@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use levee_harness::load::{self, LoadOptions};
+use levee_harness::options::say;
 use levee_perf::benchmarks::api::{self, ApiOptions};
 use levee_perf::benchmarks::background::{self, UpkeepOptions};
 use levee_perf::benchmarks::failover::{self, FailoverOptions};
@@ -117,7 +118,7 @@ fn main() -> ExitCode {
     match bench(levee_options::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("levee-bench: {e:#}");
+            say(&format!("levee-bench: {e:#}"));
             ExitCode::FAILURE
         }
     }

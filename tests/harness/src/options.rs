@@ -2,6 +2,7 @@
 //!
 //! Each run is described by one struct of options, which is also what its program reads from the command line.
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,5 +33,6 @@ pub fn length(text: &str) -> Result<usize, String> {
 
 /// Tells whoever waits for a run what it does now.
 pub fn say(line: &str) {
-    eprintln!("{line}");
+    // A closed pipe or terminal must not keep a run from cleaning up.
+    let _ = writeln!(std::io::stderr(), "{line}");
 }

@@ -3,17 +3,19 @@
 //! No other volume is touched: the name is random, and creating a volume never replaces one.
 
 mod jobs;
+mod space;
 
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use levee_harness::cluster::Attached;
 use levee_harness::command::program;
 use levee_harness::interrupt;
 use levee_harness::options::say;
+use levee_proto::api::{DiskInfo, VolumeInfo};
 use levee_proto::units::parse_size;
 use serde::Serialize;
 
@@ -86,11 +88,16 @@ pub fn run(options: &ScratchOptions) -> Result<Report> {
     let size = options.size.to_string();
     let extra = options.volume_options.iter().map(String::as_str);
     ensure!(!extra.clone().any(|option| option.starts_with("--count")), "--count would create more than one volume");
-    levee(options, &["volume", "create", &name, "--size", &size].into_iter().chain(extra).collect::<Vec<_>>())?;
+    let create: Vec<_> = ["volume", "create", &name, "--size", &size].into_iter().chain(extra).collect();
+    let volume: VolumeInfo = serde_json::from_slice(&levee(options, &create)?)
+        .with_context(|| format!("`levee {}` printed no volume", create.join(" ")))?;
     say(&format!("created the scratch volume {name}"));
-    let report = measure(options, &engine, &name);
-    // If the detach fails, the deletion says why.
+    let report = check_space(options, &volume).and_then(|()| measure(options, &engine, &name));
+    // If one of these fails, the deletion says why.
     let _ = levee(options, &["volume", "detach", &name, "--force"]);
+    if volume.protected {
+        let _ = levee(options, &["volume", "unprotect", &name]);
+    }
     match levee(options, &["volume", "delete", "--purge", &name]) {
         Ok(_) => report,
         Err(e) => {
@@ -98,6 +105,18 @@ pub fn run(options: &ScratchOptions) -> Result<Report> {
             Err(e.context(format!("the scratch volume is left: run `levee volume delete --purge {name}`")))
         }
     }
+}
+
+fn check_space(options: &ScratchOptions, volume: &VolumeInfo) -> Result<()> {
+    let printed = match levee(options, &["disk", "list"]) {
+        Err(e) if e.is::<Forbidden>() => {
+            say("this token may not list the disks, so their free space is not checked");
+            return Ok(());
+        }
+        printed => printed?,
+    };
+    let disks: Vec<DiskInfo> = serde_json::from_slice(&printed).context("the list of disks is not understood")?;
+    space::check(&disks, volume.size, volume.copies, volume.class)
 }
 
 fn measure(options: &ScratchOptions, engine: &Engine, name: &str) -> Result<Report> {
@@ -110,6 +129,15 @@ fn measure(options: &ScratchOptions, engine: &Engine, name: &str) -> Result<Repo
     Ok(Report { generator: engine.name(), node, jobs: jobs? })
 }
 
+#[derive(Debug)]
+struct Forbidden(String);
+
+impl std::fmt::Display for Forbidden {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// Returns what it prints.
 fn levee(options: &ScratchOptions, arguments: &[&str]) -> Result<Vec<u8>> {
     let mut command = Command::new(program("levee").unwrap_or_else(|_| "levee".into()));
@@ -117,6 +145,13 @@ fn levee(options: &ScratchOptions, arguments: &[&str]) -> Result<Vec<u8>> {
     // In a process group of its own, Ctrl-C cannot leave it open whether the volume exists.
     let output = command.args(arguments).process_group(0).stdin(Stdio::null()).output().context("cannot run levee")?;
     let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "`levee {}` failed: {}", arguments.join(" "), said.trim());
-    Ok(output.stdout)
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    let message = format!("`levee {}` failed: {}", arguments.join(" "), said.trim());
+    let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    if document["error"]["kind"] == "forbidden" {
+        bail!(Forbidden(message));
+    }
+    bail!(message)
 }

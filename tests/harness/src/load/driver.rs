@@ -1,6 +1,5 @@
 //! The virtio-blk driver loop, one thread per queue, on crate `virtio-driver`.
 
-use std::hash::{BuildHasher, RandomState};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -143,7 +142,7 @@ impl Places {
         let (queues, queue) = (options.queues as u64, queue as u64);
         let share = |n: u64| blocks * n / queues;
         let random = options.pattern.is_random();
-        let seed = options.seed.unwrap_or_else(|| RandomState::new().hash_one(()));
+        let seed = options.seed_or_new();
         let (first, end) = if random { (0, blocks) } else { (share(queue), share(queue + 1)) };
         Places {
             pattern: options.pattern,

@@ -6,6 +6,7 @@
 mod driver;
 pub mod latency;
 
+use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -134,6 +135,13 @@ pub struct LoadOptions {
     pub seed: Option<u64>,
 }
 
+impl LoadOptions {
+    /// A new seed has 32 bits, so that every reader of JSON keeps it exactly.
+    fn seed_or_new(&self) -> u64 {
+        self.seed.unwrap_or_else(|| RandomState::new().hash_one(()) >> 32)
+    }
+}
+
 /// What was measured.
 #[derive(Clone, Debug, Serialize)]
 pub struct LoadReport {
@@ -141,6 +149,7 @@ pub struct LoadReport {
     pub bs: usize,
     pub qd: usize,
     pub queues: usize,
+    pub seed: u64,
     pub seconds: f64,
     pub ios: u64,
     pub iops: f64,
@@ -184,11 +193,12 @@ pub fn run_on(options: &LoadOptions, sockets: &[PathBuf]) -> Result<LoadReport> 
         options.rate.is_none_or(|rate| (LOAD_MIN_RATE..=LOAD_MAX_RATE).contains(&rate)),
         "the rate must be {LOAD_MIN_RATE} to {LOAD_MAX_RATE} requests per second"
     );
-    let (latencies, elapsed) = driver::drive(options, sockets)?;
-    Ok(report(options, &latencies, elapsed))
+    let seed = options.seed_or_new();
+    let (latencies, elapsed) = driver::drive(&LoadOptions { seed: Some(seed), ..options.clone() }, sockets)?;
+    Ok(report(options, seed, &latencies, elapsed))
 }
 
-fn report(options: &LoadOptions, latencies: &Latencies, elapsed: Duration) -> LoadReport {
+fn report(options: &LoadOptions, seed: u64, latencies: &Latencies, elapsed: Duration) -> LoadReport {
     let (ios, seconds) = (latencies.count(), elapsed.as_secs_f64());
     let iops = ios as f64 / seconds;
     LoadReport {
@@ -196,6 +206,7 @@ fn report(options: &LoadOptions, latencies: &Latencies, elapsed: Duration) -> Lo
         bs: options.block,
         qd: options.depth,
         queues: options.queues,
+        seed,
         seconds,
         ios,
         iops,
