@@ -73,6 +73,7 @@ pub use placement::balance_plan::{Bounds, Weights};
 pub use placement::choose_disks::lacks_room;
 pub use placement::deletions::ConfirmDeleted;
 pub use placement::disk_service::{SetDisk, SetDiskWeight};
+pub use placement::even_shards::{Position, ShardStep};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};

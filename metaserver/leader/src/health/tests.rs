@@ -24,6 +24,7 @@ mod packs;
 mod reachability;
 mod redundancy;
 mod schedules;
+mod shards;
 mod space;
 mod states;
 mod storage;

@@ -63,9 +63,13 @@ pub fn headroom(state: &State, observed: &Observed, id: DiskId, disk: &Disk) -> 
 
 /// The usage of the disk's fullest shard, or of the whole disk if its daemon does not report shards.
 pub fn fullest_percent(observed: &Observed, id: DiskId, disk: &Disk) -> Option<u8> {
-    let usage = observed.usage(disk.node, id)?;
-    let whole = (u128::from(usage.used) * 100 / u128::from(disk.capacity.max(1))).min(100) as u8;
-    Some(usage.fill.map_or(whole, |fill| fill.fullest_shard_percent.clamp(whole, 100)))
+    let whole = used_percent(observed, id, disk)?;
+    Some(observed.usage(disk.node, id)?.fill.map_or(whole, |fill| fill.fullest_shard_percent.clamp(whole, 100)))
+}
+
+pub fn used_percent(observed: &Observed, id: DiskId, disk: &Disk) -> Option<u8> {
+    let used = observed.usage(disk.node, id)?.used;
+    Some((u128::from(used) * 100 / u128::from(disk.capacity.max(1))).min(100) as u8)
 }
 
 /// The disk's complete copies, and the whole chunks that fit into its free bytes.

@@ -5,6 +5,7 @@
 mod abandoned_jobs;
 pub(crate) mod auto_rebalance;
 mod background_rate;
+pub(crate) mod even_shards;
 mod features;
 pub mod findings;
 pub(crate) mod local_copies;
@@ -35,6 +36,7 @@ pub struct Leader {
     disks: lost_disks::Absences,
     scheduler: scheduler::Scheduler,
     spreading: respread::Spreading,
+    shards: even_shards::Shards,
     salvages: salvages::Salvages,
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
@@ -91,6 +93,7 @@ impl Leader {
         self.passes.tend(&view, &mut commands);
         let is_repairing = self.passes.is_repairing(&view);
         self.spreading.tend(&view, is_repairing, &mut commands);
+        self.shards.tend(&view, is_repairing, &mut commands);
         self.storage.tend(&view, is_repairing, &mut commands);
         let rebalance = self.balancer.due(&view, is_repairing);
         if let Some(survey) = survey {

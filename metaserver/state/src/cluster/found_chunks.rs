@@ -234,21 +234,19 @@ impl State {
         if new.pack.is_some() {
             volume.cold.get_or_insert_default();
         }
-        for (_, place) in new.places() {
-            tables.recovery.held.insert(place.replica);
-            if let Some(disk) = tables.disks.get_mut(&place.disk) {
-                disk.placed += 1;
-            }
-        }
+        let places: Vec<_> = new.places().collect();
         tables.recovery.forget_lost(id, new.id);
-        if let Some(old) = volume.chunks.insert(index, new) {
+        let old = volume.chunks.insert(index, new);
+        for (chunk, place) in places {
+            self.tables.recovery.held.insert(place.replica);
+            self.count_copy(place.disk, chunk);
+        }
+        if let Some(old) = old {
             // These are replicas of the old chunk, and must not become members of the new one.
             self.tables.recovery.newer.retain(|replica| (replica.volume, replica.index) != (id, index));
-            for (_, place) in old.places() {
-                if let Some(disk) = self.tables.disks.get_mut(&place.disk) {
-                    disk.placed -= 1;
-                    disks.push(place.disk);
-                }
+            for (chunk, place) in old.places() {
+                self.uncount_copy(place.disk, chunk);
+                disks.push(place.disk);
             }
             self.finish_moves(&old.places().map(|(_, place)| place.replica).collect::<Vec<_>>());
             let left =

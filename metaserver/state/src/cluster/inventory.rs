@@ -326,25 +326,21 @@ impl State {
     }
 
     fn put_set(&mut self, id: VolumeId, index: u32, new: Chunk) {
-        let tables = &mut self.tables;
-        let Some(volume) = tables.volumes.get_mut(&id) else { return };
+        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         let places = new.replicas.clone();
         let Some(old) = volume.chunks.insert(index, new) else { return };
         for place in &old.replicas {
-            if let Some(disk) = tables.disks.get_mut(&place.disk) {
-                disk.placed -= 1;
-            }
+            self.uncount_copy(place.disk, old.id);
             if !places.contains(place) {
-                tables.recovery.note_unknown(place.replica);
+                self.tables.recovery.note_unknown(place.replica);
             }
         }
         for place in &places {
-            let Some(disk) = tables.disks.get_mut(&place.disk) else { continue };
+            let Some(disk) = self.tables.disks.get_mut(&place.disk) else { continue };
             // An earlier one of the same chunk must have gone before this one came.
-            let earlier = disk.deletes.iter().filter(|r| r.chunk == old.id).copied().collect::<Vec<_>>();
-            disk.deletes.retain(|r| r.chunk != old.id);
             disk.retired.remove(&old.id);
-            disk.placed = disk.placed + 1 - earlier.len() as u64;
+            self.forget_deletes(place.disk, old.id);
+            self.count_copy(place.disk, old.id);
         }
         self.refresh_evacuation(old.replicas.iter().chain(&places).map(|place| place.disk).collect::<Vec<_>>());
     }

@@ -293,6 +293,7 @@ impl State {
             weight: FULL_WEIGHT,
             removed: false,
         };
+        self.index.shards.add_disk(id, &record);
         self.tables.disks.insert(id, record);
         self.tell(
             EventKind::Disk,

@@ -4,6 +4,7 @@ use crate::machine::records::keys::Name;
 use crate::machine::records::nodes::Disk;
 use crate::machine::records::tables::Tables;
 use crate::machine::records::volumes::Volume;
+use crate::machine::shard_counts::ShardCounts;
 use crate::machine::tallies::Tallies;
 use levee_proto::api::DiskState;
 use levee_proto::{DiskId, NodeId, VolumeId};
@@ -41,6 +42,7 @@ pub(crate) struct Index {
     /// What all volumes may come to take of the disks, bytes.
     pub provisioned: u128,
     pub tallies: Tallies,
+    pub shards: ShardCounts,
     /// Numbers of what is remembered by idempotency keys.
     pub keys: BTreeMap<Name, u64>,
     /// Volumes in the trash, by the time of their deletion.
@@ -66,6 +68,7 @@ impl Index {
             iscsi: BTreeSet::new(),
             trash: tables.volumes.iter().filter_map(|(id, v)| Some((v.trashed.as_ref()?.since_ms, *id))).collect(),
             tallies: Tallies::of(tables),
+            shards: ShardCounts::of(tables),
             provisioned: tables.volumes.values().map(Volume::promised).sum(),
             keys: tables.keys.by_age.iter().map(|(n, r)| ((r.key.clone(), r.part), *n)).collect(),
         };

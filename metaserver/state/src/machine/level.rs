@@ -113,6 +113,9 @@ pub const FINDINGS: u32 = 14;
 /// From this one on crowded copies and fragments are spread again.
 pub const SPREAD: u32 = 14;
 
+/// From this one on copies are placed by shard.
+pub const SHARDS: u32 = 14;
+
 /// From this one on a reinstalled host can take the name of a removed node whose copies are not replaced yet.
 pub const REINSTALLS: u32 = 14;
 

@@ -22,6 +22,7 @@ mod records;
 mod refusals;
 mod replicated_volumes;
 mod replication_infos;
+mod shard_counts;
 mod snapshot_infos;
 mod state;
 mod state_file;
@@ -33,5 +34,5 @@ mod volume_users;
 pub use {answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*};
 pub(crate) use {
     failover_policy::*, index::*, labels::*, plain_text::*, quotas::*, refusals::*, replicated_volumes::*,
-    snapshot_infos::*, tallies::*, volume_users::*,
+    shard_counts::*, snapshot_infos::*, tallies::*, volume_users::*,
 };

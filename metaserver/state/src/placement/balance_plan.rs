@@ -8,10 +8,10 @@
 //! With goal `load` the same is done with what guests ask of copies in place of what they hold, as far as it is known,
 //! and no disk is filled beyond what the goal `space` would allow.
 
-use crate::machine::{Chunk, Disk, Frozen, State};
+use crate::machine::{Chunk, Disk, Frozen, ShardCounts, State};
 use crate::placement::what_if::Surroundings;
 use levee_proto::api::{DiskClass, DiskForecast, DiskState, Load, PlannedMove, RebalanceGoal, RebalancePlan};
-use levee_proto::{DiskId, ReplicaId, VolumeId};
+use levee_proto::{ChunkId, DiskId, ReplicaId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What is known of copies beside the state.
@@ -37,6 +37,8 @@ pub struct Bounds {
 struct Candidate {
     volume: VolumeId,
     index: u32,
+    /// The chunk or pack that it is a copy of.
+    owner: ChunkId,
     replica: ReplicaId,
     bytes: u64,
     /// What is to be made even: bytes, or load.
@@ -77,7 +79,8 @@ impl Frozen {
 
     /// The same among the disks of one class, if one is given.
     pub fn plan_rebalance_of(self, class: Option<DiskClass>, weights: &Weights, bounds: Bounds) -> RebalancePlan {
-        let state = State::of_tables(self.into_tables());
+        let mut state = State::of_tables(self.into_tables());
+        state.index.shards = ShardCounts::of(&state.tables);
         let mut candidates = state.candidates(weights, bounds.goal);
         let sides = state.sides(class, weights, bounds, &candidates);
         let mut planner =
@@ -108,7 +111,7 @@ impl State {
                         RebalanceGoal::Load => weights.load_of(*id, *index, chunk.replicas.len()),
                     };
                     let (volume, index, replica) = (*id, *index, place.replica);
-                    let one = Candidate { volume, index, replica, bytes, amount };
+                    let one = Candidate { volume, index, owner, replica, bytes, amount };
                     candidates.entry(place.disk).or_default().push(one);
                 }
             }
@@ -256,7 +259,8 @@ impl Planner<'_> {
         }
     }
 
-    /// The disk that has least of what it should have, and can take the copy.
+    /// The disk that has least of what it should have, and can take the copy. Those come last on which the copy's shard
+    /// is already fuller than the others.
     fn target(&self, from: DiskId, one: &Candidate, is_over: bool) -> Option<DiskId> {
         let tolerance = u64::from(self.bounds.tolerance_percent);
         let fits = |id: &DiskId, side: &Side| {
@@ -268,11 +272,11 @@ impl Planner<'_> {
                 && side.used.saturating_add(one.bytes) <= side.used_limit
                 && !self.weights.around.full.contains(id)
         };
-        let mut fitting: Vec<(u64, DiskId)> = self
+        let mut fitting: Vec<(bool, u64, DiskId)> = self
             .sides
             .iter()
             .filter(|(id, side)| fits(id, side))
-            .map(|(id, side)| (side.ratio(side.amount), *id))
+            .map(|(id, side)| (self.state.index.shards.is_above_average(*id, one.owner), side.ratio(side.amount), *id))
             .collect();
         fitting.sort_unstable();
         let to = |id: DiskId| PlannedMove {
@@ -283,7 +287,7 @@ impl Planner<'_> {
             to: id,
             bytes: one.bytes,
         };
-        fitting.into_iter().map(|(_, id)| id).find(|id| self.state.check_move(&to(*id)).is_ok())
+        fitting.into_iter().map(|(.., id)| id).find(|id| self.state.check_move(&to(*id)).is_ok())
     }
 
     fn take(&mut self, from: DiskId, to: DiskId, one: &Candidate) {
@@ -300,6 +304,8 @@ impl Planner<'_> {
         }
         self.moved.insert(one.replica);
         self.relocate(one, to);
+        self.state.index.shards.remove(from, one.owner);
+        self.state.index.shards.add(to, one.owner);
         self.bytes = self.bytes.saturating_add(one.bytes);
         let (volume, index, replica, bytes) = (one.volume, one.index, one.replica, one.bytes);
         self.moves.push(PlannedMove { volume, index, replica, from, to, bytes });

@@ -2,13 +2,15 @@
 //!
 //! Copies of a chunk are on distinct nodes, and these in distinct zones and racks as far as there are some with room:
 //! every further copy goes where the fewest of its siblings are, and only then where the smallest share of space is
-//! used. A node without a zone is one by itself. Disks whose bytes are above the warning level come after the others.
+//! used: in the shards that the chunk would be in, and then on the whole disks. A node without a zone is one by itself.
+//! Disks whose bytes are above the warning level come after the others.
 
-use crate::machine::{Disk, FreeSpace, Node, SPREAD, State};
+use crate::machine::{Disk, FreeSpace, Node, SHARDS, SPREAD, State, shard_in};
 use crate::placement::spread::crowd;
 use levee_proto::api::{DiskClass, DiskState, FULL_WEIGHT};
 use levee_proto::wire::mix;
 use levee_proto::{ChunkId, DiskId, NodeId};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The end of every refusal that is given because no disk can take a copy.
@@ -33,10 +35,6 @@ struct Share {
 }
 
 impl Share {
-    fn is_overcommitted(&self) -> bool {
-        self.is_filling || self.used >= self.whole_slots
-    }
-
     /// `used / total` in units so small that different shares of real disks differ; larger than any such ratio
     /// if the disks are filling.
     fn ratio(&self) -> u128 {
@@ -70,20 +68,53 @@ pub(crate) struct Room<'a> {
 /// A node with room. What a choice among many of them asks for is at hand.
 struct NodeRoom<'a> {
     node: &'a Node,
-    disks: BTreeMap<DiskId, Share>,
-    /// [`Share::ratio`] of all of them.
-    ratio: u128,
+    disks: BTreeMap<DiskId, DiskRoom<'a>>,
 }
 
-impl<'a> NodeRoom<'a> {
-    fn new(node: &'a Node, disks: BTreeMap<DiskId, Share>) -> NodeRoom<'a> {
-        let ratio = sum(disks.values()).ratio();
-        NodeRoom { node, disks, ratio }
+impl NodeRoom<'_> {
+    fn is_overcommitted(&self, chunk: ChunkId) -> bool {
+        self.disks.values().all(|disk| disk.is_overcommitted(chunk))
     }
 
-    fn is_overcommitted(&self) -> bool {
-        self.disks.values().all(Share::is_overcommitted)
+    fn fullness(&self, chunk: ChunkId) -> Fullness {
+        fullness(self.disks.values(), chunk)
     }
+
+    fn emptiest(&self, chunk: ChunkId, fits: impl Fn(DiskId, &DiskRoom<'_>) -> bool) -> Option<DiskId> {
+        let fitting = self.disks.iter().filter(|(id, disk)| fits(**id, disk));
+        fitting.min_by_key(|(id, disk)| (fullness([*disk].into_iter(), chunk), **id)).map(|(id, _)| *id)
+    }
+}
+
+struct DiskRoom<'a> {
+    share: Share,
+    /// Copies in each shard. Empty at levels that do not place by shard.
+    shards: Cow<'a, [u64]>,
+}
+
+impl DiskRoom<'_> {
+    /// How many copies the disk would have if each shard had as many as the chunk's.
+    fn used_like(&self, chunk: ChunkId) -> u64 {
+        self.shards.get(shard_in(&self.shards, chunk)).map_or(self.share.used, |used| used * self.shards.len() as u64)
+    }
+
+    fn is_overcommitted(&self, chunk: ChunkId) -> bool {
+        self.share.is_filling || self.share.used.max(self.used_like(chunk)) >= self.share.whole_slots
+    }
+}
+
+/// [`Share::ratio`] of a chunk's shards on some disks, and then of the whole disks.
+type Fullness = (u128, u128);
+
+fn fullness<'a>(disks: impl Iterator<Item = &'a DiskRoom<'a>>, chunk: ChunkId) -> Fullness {
+    let (mut sum, mut in_shards) = (Share { is_filling: true, ..Share::default() }, 0);
+    for disk in disks {
+        sum.used += disk.share.used;
+        sum.total += disk.share.total;
+        sum.is_filling &= disk.share.is_filling;
+        in_shards += disk.used_like(chunk);
+    }
+    (Share { used: in_shards, ..sum }.ratio(), sum.ratio())
 }
 
 /// How many copies of a chunk there have to be.
@@ -119,10 +150,12 @@ impl<'a> Room<'a> {
             room.out += usize::from(known().next().is_some() && !known().any(|(_, disk)| in_service(disk)));
             let fitting = known().filter(|(id, disk)| in_service(disk) && room.considers(*id, disk));
             let shares = fitting.map(|(id, disk)| (id, room.share(id, disk, limits.get(&id).copied())));
-            let disks: BTreeMap<DiskId, Share> =
-                shares.filter(|(_, share)| share.used < share.slots && share.total > 0).collect();
+            let shards = |id| if state.level() >= SHARDS { state.index.shards.of_disk(id) } else { &[] };
+            let usable = shares.filter(|(_, share)| share.used < share.slots && share.total > 0);
+            let disks: BTreeMap<_, _> =
+                usable.map(|(id, share)| (id, DiskRoom { share, shards: shards(id).into() })).collect();
             if !disks.is_empty() {
-                room.nodes.insert(*id, NodeRoom::new(node, disks));
+                room.nodes.insert(*id, NodeRoom { node, disks });
             }
         }
         room
@@ -154,7 +187,7 @@ impl<'a> Room<'a> {
         if live < need.min_copies || self.nodes.len() + self.out < need.copies {
             return Err((live, self.nodes.len()));
         }
-        let group = self.best_group(need);
+        let group = self.best_group(need, chunk);
         let mut places = Vec::with_capacity(need.copies);
         let mut chosen: Vec<(NodeId, &Node)> = Vec::with_capacity(need.copies);
         while places.len() < need.copies {
@@ -163,7 +196,7 @@ impl<'a> Room<'a> {
             let best = pool.min_by_key(|(id, at)| self.rank(**id, at, need, chunk, &chosen));
             let Some((id, node)) = best.map(|(id, at)| (*id, at.node)) else { break };
             chosen.push((id, node));
-            places.extend(self.take_disk(id).map(|disk| (id, disk)));
+            places.extend(self.take_disk(id, chunk).map(|disk| (id, disk)));
         }
         Ok(places)
     }
@@ -182,14 +215,14 @@ impl<'a> Room<'a> {
         chosen: &[(NodeId, &Node)],
     ) -> impl Ord + use<> {
         // Local copies must not overcommit one node while others have room: they may all grow.
-        let local = need.local && id == need.gateway && chosen.is_empty() && !at.is_overcommitted();
+        let local = need.local && id == need.gateway && chosen.is_empty() && !at.is_overcommitted(chunk);
         let turn = mix(chunk.0 ^ mix(u64::from(id.0)));
         let crowd = crowd(at.node, chosen.iter().map(|(_, node)| *node));
-        (!local, !self.is_alive(id, need), crowd, at.ratio, turn, id)
+        (!local, !self.is_alive(id, need), crowd, at.fullness(chunk), turn, id)
     }
 
     /// The group among whose nodes a chunk's copies are placed, if there are groups, and one has room for all.
-    fn best_group(&self, need: Need) -> Option<u32> {
+    fn best_group(&self, need: Need, chunk: ChunkId) -> Option<u32> {
         let mut groups: BTreeMap<u32, Vec<NodeId>> = BTreeMap::new();
         for (id, at) in &self.nodes {
             if let Some(group) = at.node.group {
@@ -200,9 +233,9 @@ impl<'a> Room<'a> {
             members.len() >= need.copies
                 && members.iter().filter(|id| self.is_alive(**id, need)).count() >= need.min_copies
         };
-        let share = |members: &[NodeId]| sum(members.iter().flat_map(|id| self.nodes[id].disks.values())).ratio();
+        let share = |members: &[NodeId]| fullness(members.iter().flat_map(|id| self.nodes[id].disks.values()), chunk);
         let is_local = |members: &[NodeId]| {
-            need.local && members.contains(&need.gateway) && !self.nodes[&need.gateway].is_overcommitted()
+            need.local && members.contains(&need.gateway) && !self.nodes[&need.gateway].is_overcommitted(chunk)
         };
         let usable = groups.iter().filter(|(_, members)| fits(members));
         usable.min_by_key(|(_, members)| (!is_local(members), share(members))).map(|(group, _)| *group)
@@ -211,17 +244,25 @@ impl<'a> Room<'a> {
     /// A place for one more member of a chunk, on a live node; it is not taken yet.
     pub fn pick(&self, taken: &Taken) -> Option<(NodeId, DiskId)> {
         let node = self.best(taken)?;
-        let disks = &self.nodes.get(&node)?.disks;
-        let fitting = disks.iter().filter(|(id, _)| self.fits(**id, taken));
-        let (&disk, _) = fitting.min_by_key(|(id, share)| (share.ratio(), **id))?;
-        Some((node, disk))
+        Some((node, self.pick_on(node, taken)?))
+    }
+
+    /// The same on this node.
+    pub fn pick_on(&self, node: NodeId, taken: &Taken) -> Option<DiskId> {
+        self.nodes.get(&node)?.emptiest(taken.chunk, |id, _| self.fits(id, taken))
+    }
+
+    /// Whether the chunk's shard on `to`, with one more copy, is no fuller than `other` would be with `used` copies.
+    pub fn stays_emptier(&self, to: DiskId, chunk: ChunkId, other: DiskId, used: u64) -> bool {
+        let target = self.state.disk(to).and_then(|disk| self.nodes.get(&disk.node)?.disks.get(&to));
+        let Some((target, source)) = target.zip(self.state.disk(other)) else { return false };
+        let after = Share { used: target.used_like(chunk) + target.shards.len() as u64, ..target.share };
+        after.ratio() <= Share { used, ..self.share(other, source, None) }.ratio()
     }
 
     /// The emptiest disk of `node` that can take a copy of the chunk without being overcommitted.
     pub fn pick_local(&self, node: NodeId, chunk: ChunkId) -> Option<DiskId> {
-        let disks = self.nodes.get(&node)?.disks.iter();
-        let fitting = disks.filter(|(id, share)| !share.is_overcommitted() && !self.deletes(**id, chunk));
-        fitting.min_by_key(|(id, share)| (share.ratio(), **id)).map(|(id, _)| *id)
+        self.nodes.get(&node)?.emptiest(chunk, |id, disk| !disk.is_overcommitted(chunk) && !self.deletes(id, chunk))
     }
 
     /// Orders disks from the emptiest to the fullest, without the copies that they are about to delete.
@@ -267,7 +308,7 @@ impl<'a> Room<'a> {
                 is_stranger,
                 self.state.crowd(**id, others),
                 is_vacated(id),
-                at.ratio,
+                at.fullness(taken.chunk),
                 **id,
             )
         };
@@ -275,34 +316,23 @@ impl<'a> Room<'a> {
     }
 
     /// The emptiest disk of the node.
-    fn take_disk(&mut self, node: NodeId) -> Option<DiskId> {
-        let disks = &self.nodes.get(&node)?.disks;
-        let (&id, _) = disks.iter().min_by_key(|(id, share)| (share.ratio(), **id))?;
-        self.take_place(node, id);
+    fn take_disk(&mut self, node: NodeId, chunk: ChunkId) -> Option<DiskId> {
+        let id = self.nodes.get(&node)?.emptiest(chunk, |_, _| true)?;
+        self.take_place(node, id, chunk);
         Some(id)
     }
 
-    pub fn take_place(&mut self, node: NodeId, id: DiskId) {
+    pub fn take_place(&mut self, node: NodeId, id: DiskId, chunk: ChunkId) {
         let Some(at) = self.nodes.get_mut(&node) else { return };
-        let Some(share) = at.disks.get_mut(&id) else { return };
-        share.used += 1;
-        if share.used >= share.slots {
+        let Some(disk) = at.disks.get_mut(&id) else { return };
+        let shard = shard_in(&disk.shards, chunk);
+        disk.shards.to_mut().get_mut(shard).into_iter().for_each(|used| *used += 1);
+        disk.share.used += 1;
+        if disk.share.used >= disk.share.slots {
             at.disks.remove(&id);
         }
         if at.disks.is_empty() {
             self.nodes.remove(&node);
-        } else {
-            at.ratio = sum(at.disks.values()).ratio();
         }
     }
-}
-
-fn sum<'a>(shares: impl Iterator<Item = &'a Share>) -> Share {
-    shares.fold(Share { is_filling: true, ..Share::default() }, |sum, disk| Share {
-        used: sum.used + disk.used,
-        total: sum.total + disk.total,
-        slots: sum.slots + disk.slots,
-        whole_slots: sum.whole_slots + disk.whole_slots,
-        is_filling: sum.is_filling && disk.is_filling,
-    })
 }

@@ -40,7 +40,7 @@ impl Change for ConfirmDeleted {
         for replica in replicas {
             let Some(disk) = state.tables.disks.get_mut(&replica.disk).filter(|d| d.node == node) else { continue };
             if disk.deletes.remove(replica) {
-                disk.placed -= 1;
+                state.uncount_copy(replica.disk, replica.chunk);
                 changed = true;
                 // Only after a recovery: the lost part had released it.
                 state.release_retired([(replica.disk, replica.chunk)]);
@@ -63,13 +63,23 @@ impl State {
         self.delete_replicas(chunks.flat_map(Chunk::places).collect());
     }
 
+    /// Only this and [`State::uncount_copy`] change how many copies a disk and its shards have.
+    pub(crate) fn count_copy(&mut self, disk: DiskId, chunk: ChunkId) {
+        self.tables.disks.get_mut(&disk).into_iter().for_each(|disk| disk.placed += 1);
+        self.index.shards.add(disk, chunk);
+    }
+
+    pub(crate) fn uncount_copy(&mut self, disk: DiskId, chunk: ChunkId) {
+        self.tables.disks.get_mut(&disk).into_iter().for_each(|disk| disk.placed -= 1);
+        self.index.shards.remove(disk, chunk);
+    }
+
     /// Counts new replicas or fragments on their disks.
     pub(crate) fn count_placed(&mut self, new: impl Iterator<Item = (ChunkId, ReplicaPlace)>) {
-        let disks: Vec<DiskId> = new.map(|(_, place)| place.disk).collect();
-        for disk in &disks {
-            if let Some(disk) = self.tables.disks.get_mut(disk) {
-                disk.placed += 1;
-            }
+        let mut disks = Vec::new();
+        for (chunk, place) in new {
+            self.count_copy(place.disk, chunk);
+            disks.push(place.disk);
         }
         self.refresh_evacuation(disks);
     }
@@ -80,11 +90,7 @@ impl State {
         self.release_orphans(old.iter().map(|(chunk, _)| *chunk));
         let (disks, replicas): (Vec<DiskId>, Vec<ReplicaId>) =
             old.iter().map(|(_, place)| (place.disk, place.replica)).unzip();
-        for disk in &disks {
-            if let Some(disk) = self.tables.disks.get_mut(disk) {
-                disk.placed -= 1;
-            }
-        }
+        old.iter().for_each(|(chunk, place)| self.uncount_copy(place.disk, *chunk));
         self.finish_moves(&replicas);
         self.refresh_evacuation(disks.iter().copied());
         self.forget_empty_disks(disks);
@@ -93,9 +99,13 @@ impl State {
     /// A newer replica of the chunk on the disk replaces the earlier ones there.
     pub(crate) fn forget_earlier_deletes(&mut self, disk: DiskId, chunk: ChunkId) {
         self.release_retired([(disk, chunk)]);
-        if let Some(disk) = self.tables.disks.get_mut(&disk) {
-            disk.placed -= disk.deletes.extract_if(.., |deleted| deleted.chunk == chunk).count() as u64;
-        }
+        self.forget_deletes(disk, chunk);
+    }
+
+    pub(crate) fn forget_deletes(&mut self, id: DiskId, chunk: ChunkId) {
+        let Some(disk) = self.tables.disks.get_mut(&id) else { return };
+        let count = disk.deletes.extract_if(.., |deleted| deleted.chunk == chunk).count();
+        (0..count).for_each(|_| self.uncount_copy(id, chunk));
     }
 
     /// Puts the replicas on their disks' delete lists.

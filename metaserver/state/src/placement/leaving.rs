@@ -192,6 +192,7 @@ impl State {
     fn forget_disk(&mut self, id: DiskId) {
         let Some(disk) = self.tables.disks.remove(&id) else { return };
         self.index.disk_by_uuid.remove(&disk.uuid);
+        self.index.shards.remove_disk(id);
         if let Some(node) = self.tables.nodes.get_mut(&disk.node) {
             node.disks.remove(&id);
         }

@@ -162,7 +162,7 @@ impl State {
                 else {
                     break;
                 };
-                room.take_place(pass.node, one.to);
+                room.take_place(pass.node, one.to, chunk.id);
                 moves.push(one);
             }
             chunks.next();

@@ -10,6 +10,7 @@ pub mod choose_disks;
 pub mod copysets;
 pub mod deletions;
 pub mod disk_service;
+pub mod even_shards;
 pub mod leaving;
 pub mod local_copies;
 pub mod moves;

@@ -79,16 +79,13 @@ impl State {
     }
 
     fn place(&mut self, id: VolumeId, index: u32, places: Vec<(NodeId, DiskId)>) {
-        let tables = &mut self.tables;
-        let chunk = tables.last.next_chunk();
+        let chunk = self.tables.last.next_chunk();
         let mut replicas = Vec::with_capacity(places.len());
         for (node, disk) in places {
-            if let Some(record) = tables.disks.get_mut(&disk) {
-                record.placed += 1;
-            }
-            replicas.push(ReplicaPlace { replica: tables.last.next_replica(), node, disk });
+            self.count_copy(disk, chunk);
+            replicas.push(ReplicaPlace { replica: self.tables.last.next_replica(), node, disk });
         }
-        if let Some(volume) = tables.volumes.get_mut(&id) {
+        if let Some(volume) = self.tables.volumes.get_mut(&id) {
             volume.chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None });
         }
     }

@@ -14,12 +14,15 @@
 use crate::error::Error;
 use crate::error::ErrorKind::Misplaced;
 use crate::limits::MAX_REASON;
-use crate::machine::{Change, Chunk, PACKS, Placing, Reservation, State, Volume, conflict, fragment_places, invalid};
+use crate::machine::{
+    Change, Chunk, PACKS, Placing, Reservation, SHARDS, State, Volume, conflict, fragment_places, invalid,
+};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use levee_proto::api::{
     ChangePack, ChangedPack, DiskClass, DiskState, EventKind, FEATURE_PACK_1, FragmentInfo, PackCode, PackInfo,
     PackStep, Problem, ReplicaPlace, Severity,
 };
+use levee_proto::wire::mix;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, Version, VolumeId};
 use std::collections::BTreeSet;
 
@@ -106,7 +109,9 @@ impl State {
         if found.pack.is_none() && self.cold_policy(volume).is_none() {
             return Err(Misplaced.because("the volume has no cold policy"));
         }
-        let pack = ChunkId(self.tables.last.chunk + 1);
+        // A pack and its successor take two ids. Without gaps, all packs would be in every other shard.
+        let gap = if self.level() >= SHARDS { mix(self.tables.last.chunk) % 2 } else { 0 };
+        let pack = ChunkId(self.tables.last.chunk + 1 + gap);
         // Only a merge frees what deleted snapshots and discards have left in a pack, so it may use any disk.
         let (none, unlimited) = Default::default();
         let crowded = Scope { full: &none, space: Some(&unlimited), ..scope };

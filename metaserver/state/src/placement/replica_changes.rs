@@ -21,7 +21,7 @@ use crate::limits::{MAX_CHANGES, MAX_COPIES};
 use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, SPREAD, State, invalid, not_found};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
 use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
-use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, VolumeId};
+use levee_proto::{ConfigNo, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a change comes to.
@@ -159,7 +159,7 @@ impl State {
             taken.disks.insert(disk);
             join.push((node, disk));
         }
-        join.iter().for_each(|(node, disk)| room.take_place(*node, *disk));
+        join.iter().for_each(|(node, disk)| room.take_place(*node, *disk, chunk.id));
         Ok(Plan { index: change.index, config, keep, leave, join })
     }
 
@@ -201,7 +201,7 @@ impl State {
                 .for_each(|place| self.retire(chunk, *place, (id, plan.index), None, !plan.join.is_empty()));
         }
         self.doubt_replacements(id, plans.iter().flat_map(|plan| plan.leave.iter().copied()));
-        let mut gone: Vec<(ChunkId, ReplicaPlace)> = Vec::new();
+        let (mut gone, mut joined) = (Vec::new(), Vec::new());
         let tables = &mut self.tables;
         let Some(volume) = tables.volumes.get_mut(&id) else { return };
         for plan in plans {
@@ -210,12 +210,11 @@ impl State {
             chunk.replicas = plan.keep;
             gone.extend(plan.leave.into_iter().map(|place| (chunk.id, place)));
             for (node, disk) in plan.join {
-                if let Some(record) = tables.disks.get_mut(&disk) {
-                    record.placed += 1;
-                }
+                joined.push((disk, chunk.id));
                 chunk.replicas.push(ReplicaPlace { replica: tables.last.next_replica(), node, disk });
             }
         }
+        joined.into_iter().for_each(|(disk, chunk)| self.count_copy(disk, chunk));
         self.delete_replicas(gone);
     }
 }

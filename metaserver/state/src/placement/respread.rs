@@ -15,7 +15,7 @@ const CHUNKS_PER_STEP: usize = 4096;
 /// Searches for a target disk in one step. Each looks at all nodes.
 const SEARCHES_PER_STEP: usize = 256;
 
-/// Begins those of the moves that are still possible.
+/// Begins those of the moves that are still possible. It also serves [uneven shards](super::even_shards).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Respread {
     pub moves: Vec<PlannedMove>,
@@ -78,7 +78,7 @@ impl State {
                 let Some((node, to)) = room.pick(&taken) else { continue };
                 let one = PlannedMove { volume: id, index, replica: place.replica, from: place.disk, to, bytes: 0 };
                 if self.is_better(&siblings, &place, node) && may_begin(&one, moves.iter()) {
-                    room.take_place(node, to);
+                    room.take_place(node, to, taken.chunk);
                     moves.push(one);
                     break;
                 }

@@ -212,7 +212,7 @@ impl Planner<'_> {
         if self.state.check_move(&one).is_err() || !may_begin(&one, self.moves.iter()) {
             return false;
         }
-        self.room.take_place(node, to);
+        self.room.take_place(node, to, chunk.id);
         self.moves.push(one);
         self.busy = busy_disks(&self.moves);
         self.pass.can_progress = true;

@@ -122,7 +122,7 @@ impl State {
                 count.homeless += 1;
                 continue;
             };
-            room.take_place(node, disk);
+            room.take_place(node, disk, taken.chunk);
             taken.nodes.insert(node);
             taken.disks.insert(disk);
             places.push(ReplicaPlace { node, disk, ..*replica });
@@ -145,7 +145,7 @@ impl State {
                 count.homeless += 1;
                 continue;
             };
-            room.take_place(node, disk);
+            room.take_place(node, disk, taken.chunk);
             taken.nodes.insert(node);
             let gain = count.gains.entry(disk).or_default();
             *gain = gain.saturating_add(u64::from(pack.fragment_blocks) * levee_proto::BLOCK_SIZE as u64);

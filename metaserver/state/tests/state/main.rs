@@ -50,6 +50,7 @@ mod rollbacks;
 mod rules;
 mod salvage;
 mod schedules;
+mod shards;
 mod snapshots;
 mod state_file;
 mod storage;

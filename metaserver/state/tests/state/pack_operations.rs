@@ -179,15 +179,20 @@ fn a_merge_ends_the_moves_of_its_fragments() {
     assert_eq!(state.moves_under_way().count(), 0);
 }
 
+/// Reserves a pack for the first chunk, on other nodes than its replicas.
+pub fn begin_apart(state: &mut State) -> PackInfo {
+    let members = chunk(state, "v", 0).replicas;
+    let mut begin = request(state, "v", begin_step(state, "v", 0));
+    begin.alive.retain(|node| members.iter().all(|place| place.node != *node));
+    state.apply(&begin).unwrap().reserved.unwrap()
+}
+
 /// A detached volume whose only chunk has a 4+2 pack and a successor on nine different disks.
 pub fn spread_out() -> (State, ChunkInfo) {
     let mut state = cold_cluster(12);
     let (other, epoch) = (chunk(&state, "v", 1), volume(&state, "v").epoch);
     change(&mut state, "v", epoch, &[(&other, &Vec::from_iter(replica_ids(&other)), 0)]).unwrap();
-    let members = chunk(&state, "v", 0).replicas;
-    let mut begin = request(&state, "v", begin_step(&state, "v", 0));
-    begin.alive.retain(|node| members.iter().all(|place| place.node != *node));
-    let reserved = state.apply(&begin).unwrap().reserved.unwrap();
+    let reserved = begin_apart(&mut state);
     let successor = commit(&mut state, "v", 0, &reserved);
     confirm_deletes(&mut state);
     detach(&mut state, "v");

@@ -1,7 +1,7 @@
 //! Recoveries from a state that lacks the commit of a pack, or the move of a fragment.
 
 use crate::common::*;
-use crate::pack_operations::{hide_behind_clone, salvage, spread_out};
+use crate::pack_operations::{begin_apart, hide_behind_clone, salvage, spread_out};
 use crate::pack_scene::{Scene, V};
 use crate::packs::*;
 use crate::recovery::{apply, recover};
@@ -360,7 +360,9 @@ fn a_pack_returns_for_a_salvage_if_most_or_all_of_its_successor_is_on_dead_disks
         reopen(&mut state, "v");
         let mut scene = Scene::of(state, "v");
         scene.seal(0, first.pack.as_ref().unwrap());
-        let successor = scene.pack(0);
+        let pack = begin_apart(&mut scene.lost);
+        scene.seal(0, &pack);
+        let successor = scene.finish(0, &pack);
         let gone = &successor.replicas[3 - dead..];
         gone.iter().for_each(|place| _ = scene.world.replicas.remove(&place.node));
         gone.iter().for_each(|place| fail(&mut scene.backup, place.disk));

@@ -69,7 +69,12 @@ impl Scene {
     }
 
     pub fn pack(&mut self, index: u32) -> ChunkInfo {
-        let successor = self.commit(index);
+        let pack = self.begin(index);
+        self.finish(index, &pack)
+    }
+
+    pub fn finish(&mut self, index: u32, pack: &PackInfo) -> ChunkInfo {
+        let successor = commit(&mut self.lost, &self.name, index, pack);
         self.world.hold(V, &successor, 1);
         self.run_deletes();
         successor

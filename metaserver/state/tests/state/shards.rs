@@ -1,0 +1,152 @@
+//! Copies spread over all shards of their disks, so that all of each disk can be filled.
+
+use crate::common::*;
+use crate::rebalance::obey;
+use levee_meta_state::*;
+use levee_proto::api::*;
+use levee_proto::*;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Whole chunks that fit into a shard.
+const SHARD: u64 = 20;
+
+#[derive(Clone, Copy, Debug)]
+struct Shape {
+    nodes: u64,
+    disks: u64,
+    shards: u16,
+}
+
+impl Shape {
+    fn slots(self) -> u64 {
+        self.nodes * self.disks * u64::from(self.shards) * SHARD
+    }
+
+    fn join(self, state: &mut State, n: u64) {
+        let disks: Vec<_> = (0..self.disks).map(|disk| (1000 * n + disk, SHARD * u64::from(self.shards))).collect();
+        let mut node = node_named(&format!("n{n}"), 100 + n, &disks);
+        node.disks.iter_mut().for_each(|disk| disk.shards = self.shards);
+        register(state, &node).unwrap();
+    }
+
+    /// Volume `v` takes this percentage of the capacity, allocated in groups of four chunks as gateways do.
+    fn filled(self, level: u32, percent: u64) -> State {
+        let mut state = cluster_at(level, &[]);
+        (1..=self.nodes).for_each(|n| self.join(&mut state, n));
+        create(&mut state, "v", 1 << 44, 3).unwrap();
+        attach(&mut state, "v", Some("n1")).unwrap();
+        let epoch = open(&mut state, "v", 101).unwrap().epoch;
+        let indexes: Vec<u32> = (0..(self.slots() * percent).div_ceil(300) as u32).collect();
+        for group in indexes.chunks(4) {
+            allocate(&mut state, "v", epoch, group).unwrap_or_else(|problem| panic!("{self:?}: {problem}"));
+        }
+        state.check().unwrap();
+        state
+    }
+
+    /// The copies in the fullest shard, after these moves.
+    fn fullest(self, state: &State, moves: &[PlannedMove]) -> u64 {
+        let moved: BTreeMap<_, _> = moves.iter().map(|one| (one.replica, one.to)).collect();
+        let mut counts = BTreeMap::new();
+        for (chunk, place) in state.volume(VolumeId(1)).unwrap().places() {
+            let disk = moved.get(&place.replica).copied().unwrap_or(place.disk);
+            *counts.entry((disk, chunk.0 % u64::from(self.shards))).or_default() += 1;
+        }
+        counts.into_values().max().unwrap()
+    }
+}
+
+fn check_filling(nodes: &[u64], disks: &[u64], shards: &[u16]) {
+    for (&nodes, &disks) in nodes.iter().flat_map(|nodes| disks.iter().map(move |disks| (nodes, disks))) {
+        for shape in shards.iter().map(|&shards| Shape { nodes, disks, shards }) {
+            let fullest = shape.fullest(&shape.filled(LEVEL, 90), &[]);
+            assert!(fullest <= SHARD, "{shape:?}: {fullest} copies in a shard");
+        }
+    }
+}
+
+#[test]
+fn no_shard_overflows_at_90_percent() {
+    check_filling(&[3, 4], &[1, 2, 4], &[1, 3, 4, 8]);
+}
+
+#[test]
+fn no_shard_of_any_shape_overflows_at_90_percent() {
+    check_filling(&[3, 4, 5, 6], &[1, 2, 3, 4, 5, 6, 7, 8], &[1, 2, 3, 4, 5, 6, 7, 8]);
+}
+
+/// Plans and carries out moves until a whole pass finds none, and returns their number.
+fn even_out(state: &mut State, filling: BTreeSet<DiskId>) -> usize {
+    let (alive, full) = (everyone(state), BTreeSet::new());
+    let space = FreeSpace { limits: Vec::new(), filling };
+    let targets = Targets { alive: &alive, full: &full, space: Some(&space), planned: &[], may_move: true };
+    let disks: BTreeSet<DiskId> = state.disks().map(|(id, _)| id).collect();
+    let (mut next, mut count, mut before) = (Position::default(), 0, 0);
+    loop {
+        let step = state.plan_shard_moves(&disks, next, |_| true, targets);
+        state.apply(&Respread { moves: step.moves.clone() }).unwrap();
+        assert_eq!(obey(state), step.moves.len());
+        for id in &disks {
+            let disk = state.disk(*id).unwrap();
+            state.apply(&ConfirmDeleted { node: disk.node, replicas: disk.due_deletes().collect() }).unwrap();
+        }
+        (next, count) = (step.next.unwrap_or_default(), count + step.moves.len());
+        assert!(count < 10_000, "the moves do not end");
+        if step.next.is_none() && std::mem::replace(&mut before, count) == count {
+            return count;
+        }
+    }
+}
+
+#[test]
+fn shards_of_earlier_levels_even_out_with_few_moves() {
+    for (nodes, disks, shards) in [(3, 4, 4), (3, 2, 4), (4, 2, 2)] {
+        let shape = Shape { nodes, disks, shards };
+        let mut state = shape.filled(13, 25);
+        let before = shape.fullest(&state, &[]);
+        state.raise_level(LEVEL);
+        // Each disk is above the warning level because of one shard.
+        let filling = state.disks().map(|(id, _)| id).collect();
+        let moves = even_out(&mut state, filling) as u64;
+        let after = shape.fullest(&state, &[]);
+        assert!(after < before && after <= SHARD / 4 + 2, "{shape:?}: from {before} to {after}");
+        assert!(moves <= shape.slots() / 4 * (disks - 1) / disks, "{shape:?}: {moves} moves");
+        let chunks = &state.volume(VolumeId(1)).unwrap().chunks;
+        assert!(chunks.values().all(|chunk| chunk.replicas.iter().any(|place| place.node == NodeId(1))));
+    }
+}
+
+#[test]
+fn even_shards_are_left_alone() {
+    let mut state = Shape { nodes: 5, disks: 3, shards: 4 }.filled(LEVEL, 50);
+    assert_eq!(even_out(&mut state, BTreeSet::new()), 0);
+}
+
+#[test]
+fn a_rebalance_fills_all_shards_of_new_disks() {
+    for (disks, shards) in [(4, 4), (2, 4), (3, 3), (2, 8)] {
+        let shape = Shape { nodes: 3, disks, shards };
+        let mut state = shape.filled(LEVEL, 80);
+        shape.join(&mut state, 4);
+        let used = state.disks().map(|(id, disk)| (id, disk.live() * CHUNK_SIZE)).collect();
+        let around = Surroundings { alive: everyone(&state), full: BTreeSet::new(), used };
+        let weights = Weights { around, bytes: BTreeMap::new(), load: BTreeMap::new() };
+        let bounds = Bounds { goal: RebalanceGoal::Space, tolerance_percent: 5, max_bytes: !0, max_moves: !0 };
+        let plan = state.freeze().plan_rebalance(&weights, bounds);
+        assert!(plan.imbalance_after <= 1050, "{shape:?}: {}", plan.imbalance_after);
+        // All shards have 16 copies before, and would have 12 if they were even.
+        let fullest = shape.fullest(&state, &plan.moves);
+        assert!(fullest <= 15, "{shape:?}: {fullest} copies in a shard");
+    }
+}
+
+#[test]
+fn packs_spread_over_all_shards() {
+    let mut scene = crate::pack_scene::Scene::new();
+    let mut counts = [0; 2];
+    for _ in 0..32 {
+        counts[(scene.pack(0).pack.unwrap().id.0 % 2) as usize] += 1;
+        scene.run_deletes();
+    }
+    assert!(counts.iter().all(|count| *count >= 8), "{counts:?}");
+}
