@@ -336,3 +336,20 @@ fn a_takeover_waits_for_a_slow_disk_that_alone_can_read_a_block() {
         assert_eq!(get(&world, &next, 3).await, 9);
     });
 }
+
+#[test]
+fn a_scrub_heals_a_sector_below_a_snapshot_that_takes_seconds_to_fail() {
+    scenario(2, |world| async move {
+        let (gateway, _) = filled(&world).await;
+        crate::snapshots::snapshot(&world, &gateway).await;
+        spoil(&world, N3, 105);
+        world.rule(|_, to, r| match r {
+            Request::Read { .. } if to == N3 => Fate::Slow(4000),
+            _ => Fate::Deliver,
+        });
+        assert_eq!(within(&world, "a scrub", gateway.scrub(|_, _| {})).await.unwrap().bad, 1);
+        healthy(&world, &gateway).await;
+        let found = within(&world, "a scrub", gateway.scrub(|_, _| {})).await.unwrap();
+        assert_eq!((found.bad, found.skipped), (0, 0), "{found:?}");
+    });
+}

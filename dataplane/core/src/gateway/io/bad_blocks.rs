@@ -13,6 +13,20 @@ use std::ops::Range;
 use std::rc::Rc;
 use tracing::warn;
 
+/// How the reads are made that find out what is bad.
+#[derive(Clone, Copy)]
+struct Search {
+    as_evidence: bool,
+    /// A bad sector can take seconds to fail. If that evicted the disk in the background, it would never be found.
+    delays_guests: bool,
+}
+
+impl Search {
+    fn waits(self) -> Waits {
+        if self.delays_guests { Waits::Guests } else { Waits::Nobody }
+    }
+}
+
 impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// Reads from one member, as `view` sees the blocks. Blocks that it refuses are noted as bad.
     pub(super) async fn read_member(
@@ -27,12 +41,13 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         let at = view.version;
         let is_one_version =
             view.hidden.first().is_some_and(|(first, _)| *first <= Version::FIRST) || at == Version::FIRST;
+        let search = Search { as_evidence, delays_guests: !matches!(waits, Waits::Nobody) };
         let detail = match self.peers.read(chunk, slot, blocks.clone(), view, as_evidence, waits).await {
             Err(PeerError::Refused(_, detail)) => detail,
             other => return other,
         };
         warn!(chunk = %chunk.id, node = %chunk.place(slot).node, "bad copy: {detail}");
-        self.find_bad_blocks(chunk, slot, blocks, is_one_version.then_some(at), as_evidence).await;
+        self.find_bad_blocks(chunk, slot, blocks, is_one_version.then_some(at), search).await;
         Err(PeerError::Refused(Status::Corrupt, detail))
     }
 
@@ -60,32 +75,33 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         slot: Slot,
         blocks: Range<u32>,
         version: Option<Version>,
-        as_evidence: bool,
+        search: Search,
     ) {
         if blocks.len() == 1 {
             return match version {
                 Some(version) => self.note_bad(chunk, slot, blocks.start, version),
-                None => self.find_bad_versions(chunk, slot, blocks.start, as_evidence).await,
+                None => self.find_bad_versions(chunk, slot, blocks.start, search).await,
             };
         }
         let view = version.map_or_else(|| self.volume.versions.head_view(), View::only);
         for block in blocks.filter(|_| chunk.look(slot, |m| m.is_known())) {
             let one = block..block + 1;
-            _ = Box::pin(self.read_member(chunk, slot, one, view.clone(), as_evidence, Waits::Guests)).await;
+            _ = Box::pin(self.read_member(chunk, slot, one, view.clone(), search.as_evidence, search.waits())).await;
         }
     }
 
     /// Reads every version that a member has of a block. Some that nobody reads any more the others may have dropped,
     /// and cannot give: the member is to drop them as well.
-    async fn find_bad_versions(&self, chunk: &Rc<Chunk>, slot: Slot, block: u32, as_evidence: bool) {
+    async fn find_bad_versions(&self, chunk: &Rc<Chunk>, slot: Slot, block: u32, search: Search) {
         let entries = self.peers.list_block(chunk, slot, block).await.unwrap_or_default();
         let versions: Vec<Version> = entries.iter().map(|e| e.version).collect();
         for version in &versions {
             let view = View::only(*version);
-            _ = Box::pin(self.read_member(chunk, slot, block..block + 1, view, as_evidence, Waits::Guests)).await;
+            _ = Box::pin(self.read_member(chunk, slot, block..block + 1, view, search.as_evidence, search.waits()))
+                .await;
         }
         let keep = self.volume.versions.keep();
-        if !as_evidence && (0..versions.len()).any(|at| !keep.reads(&versions, at)) {
+        if !search.as_evidence && (0..versions.len()).any(|at| !keep.reads(&versions, at)) {
             let (place, keep) = (chunk.place(slot), live_views(&self.volume.versions.told()));
             let core = self.peers.cluster.core_of(place.node, place.disk, chunk.id);
             // What is not committed yet stays until the next pruning.
@@ -111,10 +127,11 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// A scan found that a member cannot read these blocks: they are sent to it again from another copy.
     pub async fn note_bad_blocks(&self, chunk: &Rc<Chunk>, slot: Slot, bad: &[u32]) {
         let mut noted = 0;
+        let search = || Search { as_evidence: !chunk.has_adopted(slot), delays_guests: !chunk.is_served() };
         for block in bad.iter().copied().filter(|b| *b < BLOCKS_PER_CHUNK) {
             match self.volume.versions.head() {
                 Version::FIRST => self.note_bad(chunk, slot, block, Version::FIRST),
-                _ => self.find_bad_versions(chunk, slot, block, !chunk.has_adopted(slot)).await,
+                _ => self.find_bad_versions(chunk, slot, block, search()).await,
             }
             noted += 1;
         }
