@@ -62,7 +62,9 @@ async fn one(world: &World, fault: Fault) {
         Fault::DiskError => disk_error(world, &node),
         Fault::SlowDisk => slow_disk(world, &node),
         Fault::BadRead => {
-            if let Some(disk) = running_disk(world, &node) {
+            // A block whose only copy fails twice counts as lost, and the checks assume that none is.
+            let could_lose = node.has_misread.replace(true) && world.setup().volumes.iter().any(|it| it.copies == 1);
+            if let Some(disk) = running_disk(world, &node).filter(|_| !could_lose) {
                 disk.disk.flip_read(world.below(SOON));
             }
         }

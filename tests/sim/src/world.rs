@@ -52,6 +52,8 @@ pub struct Node {
     pub process: RefCell<Option<Rc<Process>>>,
     /// It never starts again.
     pub lost: Cell<bool>,
+    /// A read was made to return wrong data.
+    pub has_misread: Cell<bool>,
 }
 
 /// A cheap handle.
@@ -143,10 +145,16 @@ impl World {
             }
             other => panic!("a node cannot join an empty cluster: {other:?}"),
         }
-        self.0
-            .nodes
-            .borrow_mut()
-            .insert(id, Rc::new(Node { id, disks, process: RefCell::default(), lost: Cell::new(false) }));
+        self.0.nodes.borrow_mut().insert(
+            id,
+            Rc::new(Node {
+                id,
+                disks,
+                process: RefCell::default(),
+                lost: Cell::new(false),
+                has_misread: Cell::new(false),
+            }),
+        );
     }
 
     async fn new_disk(&self, id: NodeId, d: u32) -> Rc<SimDisk> {
@@ -181,7 +189,13 @@ impl World {
         let mut disks = self.node(id).disks.clone();
         disks[position] = self.new_disk(id, self.setup().disks_per_node + self.0.processes.get() as u32).await;
         self.kill(&self.node(id), true);
-        let node = Rc::new(Node { id, disks, process: RefCell::default(), lost: Cell::new(false) });
+        let node = Rc::new(Node {
+            id,
+            disks,
+            process: RefCell::default(),
+            lost: Cell::new(false),
+            has_misread: Cell::new(false),
+        });
         self.0.nodes.borrow_mut().insert(id, node.clone());
         self.start(&node);
     }
