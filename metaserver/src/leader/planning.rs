@@ -8,7 +8,7 @@ use crate::app::App;
 use crate::clock::now_ms;
 use crate::limits::{DEFAULT_TOLERANCE, DISKS_LOOK, DISKS_WAIT, MAX_PLAN, SIZES_WAIT};
 use levee_leader::observed::reports::Observed;
-use levee_meta_state::{Bounds, Change, State, Surroundings, Weights};
+use levee_meta_state::{Bounds, Change, State, Subject, Surroundings, Weights};
 use levee_proto::api::*;
 use levee_proto::{ReplicaId, VolumeId};
 use std::collections::BTreeMap;
@@ -45,15 +45,10 @@ pub async fn what_if(app: &App, request: WhatIf) -> Result<Forecast, Problem> {
 
 /// The plan with all of its moves.
 pub async fn plan(app: &App, request: RebalanceRequest) -> Result<RebalancePlan, Problem> {
-    plan_class(app, request, None).await
+    plan_of(app, request, Subject::default()).await
 }
 
-/// The same among the disks of one class, if one is given.
-pub async fn plan_class(
-    app: &App,
-    request: RebalanceRequest,
-    class: Option<DiskClass>,
-) -> Result<RebalancePlan, Problem> {
+pub async fn plan_of(app: &App, request: RebalanceRequest, subject: Subject) -> Result<RebalancePlan, Problem> {
     let tolerance_percent = request.tolerance_percent.unwrap_or(DEFAULT_TOLERANCE);
     if !(1..=100).contains(&tolerance_percent) {
         let detail = format!("tolerance_percent must be between 1 and 100, not {tolerance_percent}");
@@ -69,7 +64,7 @@ pub async fn plan_class(
     let (bytes, load) = (sizes(app).await, loads(app));
     let weights = Weights { around: surroundings(app), bytes, load };
     let frozen = app.replicated.read(State::freeze);
-    let mut plan = apart(move || frozen.plan_rebalance_of(class, &weights, bounds)).await?;
+    let mut plan = apart(move || frozen.plan_rebalance_of(subject, &weights, bounds)).await?;
     plan.seconds = seconds(app, plan.bytes);
     Ok(plan)
 }

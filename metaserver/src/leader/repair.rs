@@ -10,9 +10,9 @@ use crate::origin::Origin;
 use levee_leader::observed::fullness;
 use levee_leader::work::{Decisions, Leader, Time};
 use levee_meta_state::{
-    AttachRepair, Command, DetachRepair, EnableFeature, SetBackgroundRate, SetDisk, StartRebalance,
+    AttachRepair, Command, DetachRepair, EnableFeature, SetBackgroundRate, SetDisk, StartRebalance, Subject,
 };
-use levee_proto::api::{CapacityLevel, DiskClass, RebalanceRequest};
+use levee_proto::api::{CapacityLevel, RebalanceRequest};
 use std::sync::Arc;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -55,8 +55,8 @@ fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
         let time = Time { now, now_ms: now_ms(), clock: clock::status() };
         app.replicated.read(|state| memory.leader.tick(state, observed, app.policy, time))
     });
-    if let Some(class) = rebalance.filter(|_| memory.planning.as_ref().is_none_or(JoinHandle::is_finished)) {
-        memory.planning = Some(tokio::spawn(start_rebalance(app.clone(), class)));
+    if let Some(subject) = rebalance.filter(|_| memory.planning.as_ref().is_none_or(JoinHandle::is_finished)) {
+        memory.planning = Some(tokio::spawn(start_rebalance(app.clone(), subject)));
     }
     app.hold_repair(held);
     let members = members::status(app);
@@ -65,14 +65,18 @@ fn look(app: &Arc<App>, memory: &mut Memory) -> Vec<Command> {
     commands
 }
 
-async fn start_rebalance(app: Arc<App>, class: DiskClass) {
-    let Ok(plan) = planning::plan_class(&app, RebalanceRequest::default(), Some(class)).await else { return };
-    if plan.moves.is_empty() || !app.replicated.read(|state| state.placement().auto_rebalance) {
+async fn start_rebalance(app: Arc<App>, subject: Subject) {
+    let Ok(plan) = planning::plan_of(&app, RebalanceRequest::default(), subject).await else { return };
+    let is_allowed = subject.is_shards_only || app.replicated.read(|state| state.placement().auto_rebalance);
+    if plan.moves.is_empty() || !is_allowed {
         return;
     }
     let start = StartRebalance { goal: plan.goal, moves: plan.moves };
     match app.proposer.propose(&Origin::default(), start).await {
-        Ok(_) => tracing::info!("the {} disks are unevenly used: a rebalance has started", class.name()),
+        Ok(_) => {
+            let what = subject.class.map_or("shards".into(), |class| format!("{} disks", class.name()));
+            tracing::info!("the {what} are unevenly used: a rebalance has started");
+        }
         Err(problem) => tracing::debug!("an automatic rebalance is refused: {problem}"),
     }
 }

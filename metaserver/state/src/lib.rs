@@ -69,11 +69,10 @@ pub use machine::{
     Pool, PoolLimits, ProjectKey, ProviderKey, RESTORE_SOURCES, SPREAD, STREAMS, Scheduled, Snapshot, Stage, State,
     TENANTS, Thing, Volume, VolumeAttachment, VolumeKey,
 };
-pub use placement::balance_plan::{Bounds, Weights};
+pub use placement::balance_plan::{Bounds, Subject, Weights};
 pub use placement::choose_disks::lacks_room;
 pub use placement::deletions::ConfirmDeleted;
 pub use placement::disk_service::{SetDisk, SetDiskWeight};
-pub use placement::even_shards::{Position, ShardStep};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};

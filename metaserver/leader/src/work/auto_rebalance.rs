@@ -1,16 +1,23 @@
-//! Starts a rebalance without a command, if the placement policy allows it.
+//! Starts a rebalance without a command: of disks if the placement policy allows it, and of their shards always.
 //!
 //! Each class is balanced by itself, so no copy changes its class. The imbalance that starts a rebalance is well above
 //! the one at which it ends, and must last for `repair-after`, so disks near the threshold cause no constant copying.
 
 use crate::Moment;
 use crate::health::View;
+use crate::observed::free_space::{fullest_percent, used_percent};
 use levee_proto::api::{DiskClass, DiskState};
+use std::time::Duration;
 
 /// A disk is uneven if its usage exceeds its fair share by this percentage of its capacity.
 const THRESHOLD_PERCENT: u128 = 10;
 /// The delay doubles with each attempt that leaves the disks uneven, at most so often. A plan examines all chunks.
 const MAX_DOUBLINGS: u32 = 6;
+/// A shard is uneven from this use on, if that is [`SHARD_POINTS`] above the use of its whole disk.
+const SHARD_MIN_PERCENT: u8 = 50;
+const SHARD_POINTS: u8 = 4;
+/// Short, since guests may be waiting for a full shard.
+const SHARD_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct Balancer {
@@ -30,12 +37,7 @@ impl Balancer {
             (self.since, self.attempts) = (None, 0);
             return None;
         }
-        let is_busy = is_repairing
-            || state.is_rebalancing()
-            || state.is_recovering()
-            || state.node_ids().any(|node| view.is_maintained(node))
-            || state.disks().any(|(_, disk)| disk.state() == DiskState::InService && !view.is_up(disk.node));
-        if is_busy {
+        if is_busy(view, is_repairing) {
             self.since = None;
             return None;
         }
@@ -48,6 +50,53 @@ impl Balancer {
         (self.since, self.attempts) = (None, self.attempts.saturating_add(1));
         Some(class)
     }
+}
+
+#[derive(Default)]
+pub struct ShardBalancer {
+    /// Since when evening out has been both needed and possible.
+    since: Option<Moment>,
+    /// Attempts since the shards were last even, or since the fullest one last grew by [`SHARD_POINTS`].
+    attempts: u32,
+    /// The use of the fullest uneven shard at the last attempt, in percent.
+    fullest: u8,
+}
+
+impl ShardBalancer {
+    /// Whether to even out shards now.
+    pub fn is_due(&mut self, view: &View<'_>, is_repairing: bool) -> bool {
+        let in_service = view.state.disks().filter(|(_, disk)| disk.state() == DiskState::InService);
+        let percents = in_service.filter_map(|(id, disk)| {
+            fullest_percent(view.observed, id, disk).zip(used_percent(view.observed, id, disk))
+        });
+        let uneven = percents.filter(|(fullest, whole)| *fullest >= SHARD_MIN_PERCENT.max(whole + SHARD_POINTS));
+        let Some((fullest, _)) = uneven.max() else {
+            *self = ShardBalancer::default();
+            return false;
+        };
+        if is_busy(view, is_repairing) {
+            self.since = None;
+            return false;
+        }
+        if fullest >= self.fullest + SHARD_POINTS {
+            self.attempts = 0;
+        }
+        let waited = view.now.saturating_duration_since(*self.since.get_or_insert(view.now));
+        let is_due = waited >= SHARD_DELAY * (1 << self.attempts.min(MAX_DOUBLINGS));
+        if is_due {
+            *self = ShardBalancer { since: None, attempts: self.attempts.saturating_add(1), fullest };
+        }
+        is_due
+    }
+}
+
+fn is_busy(view: &View<'_>, is_repairing: bool) -> bool {
+    let state = view.state;
+    is_repairing
+        || state.is_rebalancing()
+        || state.is_recovering()
+        || state.node_ids().any(|node| view.is_maintained(node))
+        || state.disks().any(|(_, disk)| disk.state() == DiskState::InService && !view.is_up(disk.node))
 }
 
 fn is_uneven(view: &View<'_>, class: DiskClass) -> bool {

@@ -5,7 +5,6 @@
 mod abandoned_jobs;
 pub(crate) mod auto_rebalance;
 mod background_rate;
-pub(crate) mod even_shards;
 mod features;
 pub mod findings;
 pub(crate) mod local_copies;
@@ -27,8 +26,7 @@ use crate::health::{ClockStatus, View, count_copies};
 use crate::limits::DEMAND_LIFE;
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
-use levee_meta_state::{Command, State};
-use levee_proto::api::DiskClass;
+use levee_meta_state::{Command, State, Subject};
 
 /// What is remembered from one tick to the next, within a term.
 #[derive(Default)]
@@ -36,7 +34,6 @@ pub struct Leader {
     disks: lost_disks::Absences,
     scheduler: scheduler::Scheduler,
     spreading: respread::Spreading,
-    shards: even_shards::Shards,
     salvages: salvages::Salvages,
     rate: background_rate::Shares,
     moves: stalled_moves::Moves,
@@ -44,6 +41,7 @@ pub struct Leader {
     packs: packs::Sweep,
     storage: storage_changes::Changes,
     balancer: auto_rebalance::Balancer,
+    shards: auto_rebalance::ShardBalancer,
     jobs: abandoned_jobs::Jobs,
     schedules: schedules::Schedules,
     trash: trash::Trash,
@@ -64,8 +62,8 @@ pub struct Decisions {
     pub commands: Vec<Command>,
     /// Why silent disks are not declared dead.
     pub held: Option<String>,
-    /// The class for which a rebalance is to be planned.
-    pub rebalance: Option<DiskClass>,
+    /// The rebalance that is to be planned.
+    pub rebalance: Option<Subject>,
 }
 
 impl Leader {
@@ -93,9 +91,10 @@ impl Leader {
         self.passes.tend(&view, &mut commands);
         let is_repairing = self.passes.is_repairing(&view);
         self.spreading.tend(&view, is_repairing, &mut commands);
-        self.shards.tend(&view, is_repairing, &mut commands);
         self.storage.tend(&view, is_repairing, &mut commands);
-        let rebalance = self.balancer.due(&view, is_repairing);
+        let disks = self.balancer.due(&view, is_repairing).map(|it| Subject { class: Some(it), is_shards_only: false });
+        let shards = self.shards.is_due(&view, is_repairing).then_some(Subject { class: None, is_shards_only: true });
+        let rebalance = disks.or(shards);
         if let Some(survey) = survey {
             observed.packs = survey;
         }

@@ -3,7 +3,7 @@
 use crate::health::View;
 use crate::observed::free_space::for_placement;
 use crate::observed::reports::Demand;
-use levee_meta_state::{FreeSpace, SPREAD, Targets};
+use levee_meta_state::{FreeSpace, Targets};
 use levee_proto::api::PlannedMove;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -17,16 +17,10 @@ pub struct Destinations {
 
 impl Destinations {
     pub fn of(view: &View<'_>) -> Destinations {
-        let mut all = Destinations::with_filling(view);
-        all.full.extend(all.space.iter().flat_map(|space| &space.filling));
-        all
-    }
-
-    /// Also those above their warning level.
-    pub fn with_filling(view: &View<'_>) -> Destinations {
         let View { state, observed, now, .. } = *view;
         let (alive, space) = (observed.best(state, now), for_placement(state, observed, Demand::NewChunks, now));
         let mut full = observed.full_disks(state);
+        full.extend(space.iter().flat_map(|space| &space.filling));
         full.extend(state.disks().filter(|(id, disk)| !observed.disk_works(disk.node, *id)).map(|(id, _)| id));
         Destinations { alive, full, space }
     }
@@ -34,16 +28,6 @@ impl Destinations {
     pub fn targets<'a>(&'a self, planned: &'a [PlannedMove], may_move: bool) -> Targets<'a> {
         Targets { alive: &self.alive, full: &self.full, space: self.space.as_ref(), planned, may_move }
     }
-}
-
-/// Whether moves that only improve the placement have to wait.
-pub fn must_wait(view: &View<'_>, is_repairing: bool) -> bool {
-    let state = view.state;
-    is_repairing
-        || state.is_rebalancing()
-        || state.is_recovering()
-        || state.is_maintained(view.now_ms)
-        || state.level() < SPREAD
 }
 
 /// The next of these volumes, which are in ascending order, after the one that had the last turn.

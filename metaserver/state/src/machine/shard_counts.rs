@@ -17,11 +17,6 @@ pub(crate) fn shard_in(counts: &[u64], chunk: ChunkId) -> usize {
     (chunk.0 % counts.len().max(1) as u64) as usize
 }
 
-/// How many copies a shard has if all are even, rounded up.
-pub(crate) fn even_count(counts: &[u64]) -> u64 {
-    counts.iter().sum::<u64>().div_ceil(counts.len().max(1) as u64)
-}
-
 impl ShardCounts {
     pub fn of(tables: &Tables) -> ShardCounts {
         let mut counts = ShardCounts::default();
@@ -44,12 +39,6 @@ impl ShardCounts {
     /// Empty for an unknown disk.
     pub fn of_disk(&self, id: DiskId) -> &[u64] {
         self.0.get(&id).map_or(&[], Vec::as_slice)
-    }
-
-    /// Whether the chunk's shard has more copies than the disk's average one.
-    pub fn is_above_average(&self, disk: DiskId, chunk: ChunkId) -> bool {
-        let counts = self.of_disk(disk);
-        counts.get(shard_in(counts, chunk)).is_some_and(|count| count * counts.len() as u64 > counts.iter().sum())
     }
 
     pub fn add(&mut self, disk: DiskId, chunk: ChunkId) {

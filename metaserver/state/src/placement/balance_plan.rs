@@ -5,10 +5,14 @@
 //! tolerance: so what is moved is hardly more than what lies above the targets. No move brings a chunk's copies closer
 //! to each other, also not together with those before it in the plan.
 //!
+//! Then the shards are evened out, since writes wait when theirs is full. A copy leaves a shard that is fuller than the
+//! average one of its disk, and only for a shard that stays emptier than that one was.
+//!
 //! With goal `load` the same is done with what guests ask of copies in place of what they hold, as far as it is known,
 //! and no disk is filled beyond what the goal `space` would allow.
 
-use crate::machine::{Chunk, Disk, Frozen, ShardCounts, State};
+use crate::machine::{Chunk, Disk, Frozen, State};
+use crate::placement::shard_bytes::ShardBytes;
 use crate::placement::what_if::Surroundings;
 use levee_proto::api::{DiskClass, DiskForecast, DiskState, Load, PlannedMove, RebalanceGoal, RebalancePlan};
 use levee_proto::{ChunkId, DiskId, ReplicaId, VolumeId};
@@ -32,6 +36,13 @@ pub struct Bounds {
     pub max_moves: usize,
 }
 
+/// Which disks a plan is for, and what it evens out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Subject {
+    pub class: Option<DiskClass>,
+    pub is_shards_only: bool,
+}
+
 /// One copy, and what it weighs.
 #[derive(Clone, Copy)]
 struct Candidate {
@@ -43,6 +54,12 @@ struct Candidate {
     bytes: u64,
     /// What is to be made even: bytes, or load.
     amount: u64,
+}
+
+impl Candidate {
+    fn moved(&self, from: DiskId, to: DiskId) -> PlannedMove {
+        PlannedMove { volume: self.volume, index: self.index, replica: self.replica, from, to, bytes: self.bytes }
+    }
 }
 
 /// One disk as the plan goes on.
@@ -65,6 +82,7 @@ struct Planner<'a> {
     weights: &'a Weights,
     bounds: Bounds,
     sides: BTreeMap<DiskId, Side>,
+    shards: ShardBytes,
     moved: BTreeSet<ReplicaId>,
     moves: Vec<PlannedMove>,
     bytes: u64,
@@ -74,20 +92,24 @@ struct Planner<'a> {
 impl Frozen {
     /// The plan with all of its moves. Slow where there are many chunks: it looks at all of them.
     pub fn plan_rebalance(self, weights: &Weights, bounds: Bounds) -> RebalancePlan {
-        self.plan_rebalance_of(None, weights, bounds)
+        self.plan_rebalance_of(Subject::default(), weights, bounds)
     }
 
-    /// The same among the disks of one class, if one is given.
-    pub fn plan_rebalance_of(self, class: Option<DiskClass>, weights: &Weights, bounds: Bounds) -> RebalancePlan {
-        let mut state = State::of_tables(self.into_tables());
-        state.index.shards = ShardCounts::of(&state.tables);
+    pub fn plan_rebalance_of(self, subject: Subject, weights: &Weights, bounds: Bounds) -> RebalancePlan {
+        let state = State::of_tables(self.into_tables());
         let mut candidates = state.candidates(weights, bounds.goal);
-        let sides = state.sides(class, weights, bounds, &candidates);
-        let mut planner =
-            Planner { state, weights, bounds, sides, moved: BTreeSet::new(), moves: Vec::new(), bytes: 0, cut: false };
+        let (sides, mut shards) = (state.sides(subject.class, weights, bounds, &candidates), ShardBytes::default());
+        for (id, disk) in state.disks().filter(|(id, _)| sides.contains_key(id)) {
+            shards.add_disk(id, disk, candidates.get(&id).into_iter().flatten().map(|one| (one.owner, one.bytes)));
+        }
+        let (moved, moves) = Default::default();
+        let mut planner = Planner { state, weights, bounds, sides, shards, moved, moves, bytes: 0, cut: false };
         // Exactly to the targets first; then what is still beyond the tolerance may go a little below.
-        for slack in [0, u64::from(bounds.tolerance_percent)] {
+        for slack in [0, u64::from(bounds.tolerance_percent)].into_iter().filter(|_| !subject.is_shards_only) {
             planner.pass(&mut candidates, slack);
+        }
+        if bounds.goal == RebalanceGoal::Space {
+            planner.even_out_shards(&candidates);
         }
         planner.finish()
     }
@@ -276,18 +298,50 @@ impl Planner<'_> {
             .sides
             .iter()
             .filter(|(id, side)| fits(id, side))
-            .map(|(id, side)| (self.state.index.shards.is_above_average(*id, one.owner), side.ratio(side.amount), *id))
+            .map(|(id, side)| (self.shards.is_above_average(*id, one.owner), side.ratio(side.amount), *id))
             .collect();
         fitting.sort_unstable();
-        let to = |id: DiskId| PlannedMove {
-            volume: one.volume,
-            index: one.index,
-            replica: one.replica,
-            from,
-            to: id,
-            bytes: one.bytes,
+        fitting.into_iter().map(|(.., id)| id).find(|id| self.state.check_move(&one.moved(from, *id)).is_ok())
+    }
+
+    /// Moves copies out of overfull shards, the largest first.
+    fn even_out_shards(&mut self, candidates: &BTreeMap<DiskId, Vec<Candidate>>) {
+        // Fixed before the first move: a disk's average drops while it has given copies and not yet received any.
+        let limits: Vec<(DiskId, u64)> = self.sides.keys().map(|id| (*id, self.shards.limit(*id))).collect();
+        for (from, limit) in limits {
+            for one in candidates.get(&from).into_iter().flatten() {
+                if one.bytes == 0 || self.shards.used(from, one.owner) <= limit || self.moved.contains(&one.replica) {
+                    continue;
+                }
+                let Some(to) = self.shard_target(from, one, limit) else { continue };
+                if self.moves.len() >= self.bounds.max_moves
+                    || self.bytes.saturating_add(one.bytes) > self.bounds.max_bytes
+                {
+                    self.cut = true;
+                    return;
+                }
+                self.take(from, to, one);
+            }
+        }
+    }
+
+    /// The disk of the same class on which the copy's shard is emptiest. Those of the same node come first while they
+    /// stay within `limit`, and a local copy never leaves its node.
+    fn shard_target(&self, from: DiskId, one: &Candidate, limit: u64) -> Option<DiskId> {
+        let (state, shards, source) = (&self.state, &self.shards, self.state.disk(from)?);
+        let user = state.volume(one.volume)?.user().filter(|_| state.placement().local_copy);
+        let is_local = user.is_some_and(|user| user.node == source.node);
+        let (before, limit) = (shards.fullness(from, shards.used(from, one.owner)), shards.fullness(from, limit));
+        let rank = |id: &DiskId| {
+            let disk = state.disk(*id).filter(|disk| disk.class == source.class)?;
+            let after = shards.fullness(*id, shards.used(*id, one.owner).saturating_add(one.bytes));
+            let is_near = disk.node == source.node;
+            let fits = after < before && (is_near || !is_local) && !self.weights.around.full.contains(id);
+            fits.then_some((!(is_near && after <= limit), after, *id))
         };
-        fitting.into_iter().map(|(.., id)| id).find(|id| self.state.check_move(&to(*id)).is_ok())
+        let mut fitting: Vec<_> = self.sides.keys().filter_map(rank).collect();
+        fitting.sort_unstable();
+        fitting.into_iter().map(|(.., id)| id).find(|id| state.check_move(&one.moved(from, *id)).is_ok())
     }
 
     fn take(&mut self, from: DiskId, to: DiskId, one: &Candidate) {
@@ -304,11 +358,9 @@ impl Planner<'_> {
         }
         self.moved.insert(one.replica);
         self.relocate(one, to);
-        self.state.index.shards.remove(from, one.owner);
-        self.state.index.shards.add(to, one.owner);
+        self.shards.transfer(from, to, one.owner, one.bytes);
         self.bytes = self.bytes.saturating_add(one.bytes);
-        let (volume, index, replica, bytes) = (one.volume, one.index, one.replica, one.bytes);
-        self.moves.push(PlannedMove { volume, index, replica, from, to, bytes });
+        self.moves.push(one.moved(from, to));
     }
 
     fn relocate(&mut self, one: &Candidate, to: DiskId) {

@@ -244,20 +244,7 @@ impl<'a> Room<'a> {
     /// A place for one more member of a chunk, on a live node; it is not taken yet.
     pub fn pick(&self, taken: &Taken) -> Option<(NodeId, DiskId)> {
         let node = self.best(taken)?;
-        Some((node, self.pick_on(node, taken)?))
-    }
-
-    /// The same on this node.
-    pub fn pick_on(&self, node: NodeId, taken: &Taken) -> Option<DiskId> {
-        self.nodes.get(&node)?.emptiest(taken.chunk, |id, _| self.fits(id, taken))
-    }
-
-    /// Whether the chunk's shard on `to`, with one more copy, is no fuller than `other` would be with `used` copies.
-    pub fn stays_emptier(&self, to: DiskId, chunk: ChunkId, other: DiskId, used: u64) -> bool {
-        let target = self.state.disk(to).and_then(|disk| self.nodes.get(&disk.node)?.disks.get(&to));
-        let Some((target, source)) = target.zip(self.state.disk(other)) else { return false };
-        let after = Share { used: target.used_like(chunk) + target.shards.len() as u64, ..target.share };
-        after.ratio() <= Share { used, ..self.share(other, source, None) }.ratio()
+        Some((node, self.nodes.get(&node)?.emptiest(taken.chunk, |id, _| self.fits(id, taken))?))
     }
 
     /// The emptiest disk of `node` that can take a copy of the chunk without being overcommitted.

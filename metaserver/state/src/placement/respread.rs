@@ -15,7 +15,7 @@ const CHUNKS_PER_STEP: usize = 4096;
 /// Searches for a target disk in one step. Each looks at all nodes.
 const SEARCHES_PER_STEP: usize = 256;
 
-/// Begins those of the moves that are still possible. It also serves [uneven shards](super::even_shards).
+/// Begins those of the moves that are still possible.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Respread {
     pub moves: Vec<PlannedMove>,

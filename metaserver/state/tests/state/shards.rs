@@ -1,7 +1,7 @@
 //! Copies spread over all shards of their disks, so that all of each disk can be filled.
 
 use crate::common::*;
-use crate::rebalance::obey;
+use crate::rebalance::{obey, start};
 use levee_meta_state::*;
 use levee_proto::api::*;
 use levee_proto::*;
@@ -75,27 +75,19 @@ fn no_shard_of_any_shape_overflows_at_90_percent() {
     check_filling(&[3, 4, 5, 6], &[1, 2, 3, 4, 5, 6, 7, 8], &[1, 2, 3, 4, 5, 6, 7, 8]);
 }
 
-/// Plans and carries out moves until a whole pass finds none, and returns their number.
-fn even_out(state: &mut State, filling: BTreeSet<DiskId>) -> usize {
-    let (alive, full) = (everyone(state), BTreeSet::new());
-    let space = FreeSpace { limits: Vec::new(), filling };
-    let targets = Targets { alive: &alive, full: &full, space: Some(&space), planned: &[], may_move: true };
-    let disks: BTreeSet<DiskId> = state.disks().map(|(id, _)| id).collect();
-    let (mut next, mut count, mut before) = (Position::default(), 0, 0);
-    loop {
-        let step = state.plan_shard_moves(&disks, next, |_| true, targets);
-        state.apply(&Respread { moves: step.moves.clone() }).unwrap();
-        assert_eq!(obey(state), step.moves.len());
-        for id in &disks {
-            let disk = state.disk(*id).unwrap();
-            state.apply(&ConfirmDeleted { node: disk.node, replicas: disk.due_deletes().collect() }).unwrap();
-        }
-        (next, count) = (step.next.unwrap_or_default(), count + step.moves.len());
-        assert!(count < 10_000, "the moves do not end");
-        if step.next.is_none() && std::mem::replace(&mut before, count) == count {
-            return count;
+/// `size`: the bytes of each copy of the chunk with this index.
+fn plan(state: &State, is_shards_only: bool, size: impl Fn(u32) -> u64) -> RebalancePlan {
+    let (mut bytes, mut used) = (BTreeMap::new(), BTreeMap::new());
+    for (index, chunk) in &state.volume(VolumeId(1)).unwrap().chunks {
+        for place in &chunk.replicas {
+            bytes.insert(place.replica, size(*index));
+            *used.entry(place.disk).or_default() += size(*index);
         }
     }
+    let around = Surroundings { alive: everyone(state), full: BTreeSet::new(), used };
+    let weights = Weights { around, bytes, load: BTreeMap::new() };
+    let bounds = Bounds { goal: RebalanceGoal::Space, tolerance_percent: 5, max_bytes: !0, max_moves: !0 };
+    state.freeze().plan_rebalance_of(Subject { class: None, is_shards_only }, &weights, bounds)
 }
 
 #[test]
@@ -105,21 +97,36 @@ fn shards_of_earlier_levels_even_out_with_few_moves() {
         let mut state = shape.filled(13, 25);
         let before = shape.fullest(&state, &[]);
         state.raise_level(LEVEL);
-        // Each disk is above the warning level because of one shard.
-        let filling = state.disks().map(|(id, _)| id).collect();
-        let moves = even_out(&mut state, filling) as u64;
+        let moves = plan(&state, true, |_| CHUNK_SIZE).moves;
+        assert!(moves.len() as u64 <= shape.slots() / 4 * (disks - 1) / disks, "{shape:?}: {} moves", moves.len());
+        start(&mut state, moves).unwrap();
+        while obey(&mut state) > 0 {}
+        let status = state.rebalance_status();
+        assert_eq!((status.state, status.skipped), (RebalanceState::Done, 0), "{shape:?}");
         let after = shape.fullest(&state, &[]);
         assert!(after < before && after <= SHARD / 4 + 2, "{shape:?}: from {before} to {after}");
-        assert!(moves <= shape.slots() / 4 * (disks - 1) / disks, "{shape:?}: {moves} moves");
         let chunks = &state.volume(VolumeId(1)).unwrap().chunks;
         assert!(chunks.values().all(|chunk| chunk.replicas.iter().any(|place| place.node == NodeId(1))));
     }
 }
 
 #[test]
-fn even_shards_are_left_alone() {
-    let mut state = Shape { nodes: 5, disks: 3, shards: 4 }.filled(LEVEL, 50);
-    assert_eq!(even_out(&mut state, BTreeSet::new()), 0);
+fn shards_are_evened_out_by_bytes() {
+    let state = Shape { nodes: 3, disks: 2, shards: 2 }.filled(13, 50);
+    let is_large = |index: u32| index >= 20;
+    let moves = plan(&state, false, |index| if is_large(index) { CHUNK_SIZE } else { 4096 }).moves;
+    // Each disk has ten large copies in one shard, and none in the other.
+    assert_eq!(moves.len(), 6 * 5);
+    assert!(moves.iter().all(|one| is_large(one.index)));
+}
+
+#[test]
+fn even_shards_are_left_alone_also_beside_an_empty_node() {
+    let shape = Shape { nodes: 3, disks: 3, shards: 4 };
+    let mut state = shape.filled(LEVEL, 50);
+    assert_eq!(plan(&state, false, |_| CHUNK_SIZE).moves, []);
+    shape.join(&mut state, 4);
+    assert_eq!(plan(&state, true, |_| CHUNK_SIZE).moves, []);
 }
 
 #[test]
@@ -128,11 +135,7 @@ fn a_rebalance_fills_all_shards_of_new_disks() {
         let shape = Shape { nodes: 3, disks, shards };
         let mut state = shape.filled(LEVEL, 80);
         shape.join(&mut state, 4);
-        let used = state.disks().map(|(id, disk)| (id, disk.live() * CHUNK_SIZE)).collect();
-        let around = Surroundings { alive: everyone(&state), full: BTreeSet::new(), used };
-        let weights = Weights { around, bytes: BTreeMap::new(), load: BTreeMap::new() };
-        let bounds = Bounds { goal: RebalanceGoal::Space, tolerance_percent: 5, max_bytes: !0, max_moves: !0 };
-        let plan = state.freeze().plan_rebalance(&weights, bounds);
+        let plan = plan(&state, false, |_| CHUNK_SIZE);
         assert!(plan.imbalance_after <= 1050, "{shape:?}: {}", plan.imbalance_after);
         // All shards have 16 copies before, and would have 12 if they were even.
         let fullest = shape.fullest(&state, &plan.moves);

@@ -328,7 +328,13 @@ fn a_rebalance_of_one_class_leaves_the_other_alone() {
     let weights = Weights { around, bytes: BTreeMap::new(), load: BTreeMap::new() };
     let bounds = Bounds { goal: RebalanceGoal::Space, tolerance_percent: 20, max_bytes: u64::MAX, max_moves: 100 };
     let targets = |class| -> BTreeSet<DiskId> {
-        state.freeze().plan_rebalance_of(class, &weights, bounds).moves.iter().map(|one| one.to).collect()
+        state
+            .freeze()
+            .plan_rebalance_of(levee_meta_state::Subject { class, is_shards_only: false }, &weights, bounds)
+            .moves
+            .iter()
+            .map(|one| one.to)
+            .collect()
     };
     let ssds = disks_of(&state, DiskClass::Ssd);
     assert!(!targets(None).is_subset(&ssds));
