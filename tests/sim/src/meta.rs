@@ -48,6 +48,8 @@ struct Inner {
     world: RefCell<Option<World>>,
     /// An earlier state.
     kept: RefCell<Option<State>>,
+    /// An earlier state that lacked packs was restored.
+    has_lost_packs: Cell<bool>,
     /// Until when responses about packs are lost.
     withheld_until: Cell<Duration>,
     /// The nodes that a leader takes for usable, in runs that have one.
@@ -69,6 +71,7 @@ impl Meta {
             world: RefCell::default(),
             kept: RefCell::default(),
             alive: RefCell::default(),
+            has_lost_packs: Cell::new(false),
             withheld_until: Cell::default(),
         }))
     }
@@ -89,6 +92,10 @@ impl Meta {
     /// Keeps the state as it is: it may be gone back to.
     pub fn keep(&self) {
         *self.0.kept.borrow_mut() = Some(self.0.state.borrow().clone());
+    }
+
+    pub fn has_lost_packs(&self) -> &Cell<bool> {
+        &self.0.has_lost_packs
     }
 
     /// The state that was kept.

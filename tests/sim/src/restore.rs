@@ -70,6 +70,7 @@ pub async fn restore_kept(world: &World) {
         reached!("snapshot deletion lost with the meta servers");
     }
     let loses_packs = loses_packs(&meta.state(), &old);
+    meta.has_lost_packs().update(|before| before || loses_packs);
     go_back(world, meta, old);
     world.rt().spawn(accept_empty_volumes(world.clone(), loses_packs));
     if lost.rollback || lost.deletion || loses_packs {
@@ -105,7 +106,20 @@ async fn accept_empty_volumes(world: World, loses_packs: bool) {
     }
     let lacks_copies =
         |reason| matches!(reason, HoldReason::CopiesDeleted | HoldReason::Flattened | HoldReason::DisksAbsent);
-    for name in held.into_iter().filter(|h| h.reason.map_or(loses_packs, lacks_copies)).filter_map(|h| h.name) {
+    accept(&world, held.into_iter().filter(|h| h.reason.map_or(loses_packs, lacks_copies)).filter_map(|h| h.name));
+}
+
+/// A damaged log can bring back a replica that a lost pack had replaced. Reported after the recovery, it blocks its
+/// volume. The checks still require every acknowledged write.
+pub fn accept_late_reports(world: &World) {
+    if world.meta().has_lost_packs().get() {
+        let held = world.meta().state().recovery_info().held;
+        accept(world, held.into_iter().filter(|h| h.reason.is_none()).filter_map(|h| h.name));
+    }
+}
+
+fn accept(world: &World, names: impl Iterator<Item = String>) {
+    for name in names {
         if let Err(problem) = world.meta().apply(&AcceptLoss { name }) {
             world.fail("meta", &format!("a loss cannot be accepted: {}", problem.detail));
         }

@@ -134,6 +134,7 @@ async fn recover(world: &World) {
             ballast::remove(world);
             storage::lift_classes(world);
             if world.rt().now() + RECOVERY / 2 > end {
+                crate::restore::accept_late_reports(world);
                 ballast::shrink_fillers(world).await;
             }
             if world.rt().now() > end {
