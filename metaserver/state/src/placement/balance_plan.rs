@@ -307,10 +307,13 @@ impl Planner<'_> {
     /// Moves copies out of overfull shards, the largest first.
     fn even_out_shards(&mut self, candidates: &BTreeMap<DiskId, Vec<Candidate>>) {
         // Fixed before the first move: a disk's average drops while it has given copies and not yet received any.
-        let limits: Vec<(DiskId, u64)> = self.sides.keys().map(|id| (*id, self.shards.limit(*id))).collect();
-        for (from, limit) in limits {
+        let levels = self.sides.keys().map(|id| (*id, self.shards.average(*id), self.shards.limit(*id)));
+        for (from, average, limit) in levels.collect::<Vec<_>>() {
             for one in candidates.get(&from).into_iter().flatten() {
-                if one.bytes == 0 || self.shards.used(from, one.owner) <= limit || self.moved.contains(&one.replica) {
+                let used = self.shards.used(from, one.owner);
+                // Going below the average would only make the disks uneven, for the next rebalance to undo.
+                let is_surplus = used > limit && (1..=used - average).contains(&one.bytes);
+                if !is_surplus || self.moved.contains(&one.replica) {
                     continue;
                 }
                 let Some(to) = self.shard_target(from, one, limit) else { continue };

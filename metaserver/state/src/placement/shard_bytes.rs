@@ -57,6 +57,10 @@ impl ShardBytes {
         self.used(disk, chunk) > self.0[&disk].average()
     }
 
+    pub fn average(&self, disk: DiskId) -> u64 {
+        self.0[&disk].average()
+    }
+
     /// Above this, a shard of the disk is overfull.
     pub fn limit(&self, disk: DiskId) -> u64 {
         self.0[&disk].average().saturating_add(self.0[&disk].tolerance)

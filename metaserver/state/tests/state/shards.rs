@@ -121,6 +121,32 @@ fn shards_are_evened_out_by_bytes() {
 }
 
 #[test]
+fn repeated_rebalances_come_to_an_end() {
+    // A shard holds one or two large copies, so no plan can make both the disks and their shards even.
+    for (shards, percent) in [(2, 27), (2, 30), (2, 33), (4, 20), (3, 25)] {
+        let shape = Shape { nodes: 3, disks: 2, shards };
+        let mut state = shape.filled(LEVEL, percent);
+        shape.join(&mut state, 4);
+        let run = |_: &u32| {
+            let moves = plan(&state, false, |index| if index < 16 { 4096 } else { CHUNK_SIZE }).moves;
+            let has_moves = !moves.is_empty();
+            has_moves.then(|| start(&mut state, moves).unwrap());
+            // A move waits until its target has deleted an earlier copy of the chunk.
+            for _ in 0..50 {
+                obey(&mut state);
+                for id in state.disks().map(|(id, _)| id).collect::<Vec<_>>() {
+                    let disk = state.disk(id).unwrap();
+                    state.apply(&ConfirmDeleted { node: disk.node, replicas: disk.due_deletes().collect() }).unwrap();
+                }
+            }
+            has_moves
+        };
+        let runs = (0..8).take_while(run).count();
+        assert!(runs <= 3, "{shape:?} at {percent} %: {runs} runs");
+    }
+}
+
+#[test]
 fn even_shards_are_left_alone_also_beside_an_empty_node() {
     let shape = Shape { nodes: 3, disks: 3, shards: 4 };
     let mut state = shape.filled(LEVEL, 50);
