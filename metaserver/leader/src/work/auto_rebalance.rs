@@ -19,13 +19,33 @@ const SHARD_POINTS: u8 = 4;
 /// Short, since guests may be waiting for a full shard.
 const SHARD_DELAY: Duration = Duration::from_secs(10);
 
+/// The delay before an attempt, which doubles with each one.
 #[derive(Default)]
-pub struct Balancer {
-    /// Since when a rebalance has been both needed and possible.
+struct Backoff {
+    /// Since when an attempt has been both needed and possible.
     since: Option<Moment>,
-    /// Attempts since the disks were last even.
     attempts: u32,
 }
+
+impl Backoff {
+    /// Call it while an attempt is needed. If one is due, it is counted, and the number of earlier ones is returned.
+    fn next_attempt(&mut self, view: &View<'_>, is_repairing: bool, first_delay: Duration) -> Option<u32> {
+        if is_busy(view, is_repairing) {
+            self.since = None;
+            return None;
+        }
+        let waited = view.now.saturating_duration_since(*self.since.get_or_insert(view.now));
+        if waited < first_delay.saturating_mul(1 << self.attempts.min(MAX_DOUBLINGS)) {
+            return None;
+        }
+        let earlier = self.attempts;
+        *self = Backoff { since: None, attempts: earlier.saturating_add(1) };
+        Some(earlier)
+    }
+}
+
+#[derive(Default)]
+pub struct Balancer(Backoff);
 
 impl Balancer {
     /// The class to rebalance now, if any.
@@ -34,30 +54,19 @@ impl Balancer {
         let is_uneven = |class: &DiskClass| state.placement().auto_rebalance && is_uneven(view, *class);
         let uneven: Vec<DiskClass> = DiskClass::ALL.into_iter().filter(is_uneven).collect();
         if uneven.is_empty() {
-            (self.since, self.attempts) = (None, 0);
+            *self = Balancer::default();
             return None;
         }
-        if is_busy(view, is_repairing) {
-            self.since = None;
-            return None;
-        }
-        let waited = view.now.saturating_duration_since(*self.since.get_or_insert(view.now));
-        if waited < view.policy.after.saturating_mul(1 << self.attempts.min(MAX_DOUBLINGS)) {
-            return None;
-        }
+        let attempt = self.0.next_attempt(view, is_repairing, view.policy.after)?;
         // Classes take turns, in case one cannot be improved.
-        let class = uneven[self.attempts as usize % uneven.len()];
-        (self.since, self.attempts) = (None, self.attempts.saturating_add(1));
-        Some(class)
+        Some(uneven[attempt as usize % uneven.len()])
     }
 }
 
 #[derive(Default)]
 pub struct ShardBalancer {
-    /// Since when evening out has been both needed and possible.
-    since: Option<Moment>,
-    /// Attempts since the shards were last even, or since the fullest one last grew by [`SHARD_POINTS`].
-    attempts: u32,
+    /// Starts again when the shards are even, or the fullest one has grown by [`SHARD_POINTS`].
+    backoff: Backoff,
     /// The use of the fullest uneven shard at the last attempt, in percent.
     fullest: u8,
 }
@@ -74,17 +83,12 @@ impl ShardBalancer {
             *self = ShardBalancer::default();
             return false;
         };
-        if is_busy(view, is_repairing) {
-            self.since = None;
-            return false;
-        }
         if fullest >= self.fullest + SHARD_POINTS {
-            self.attempts = 0;
+            self.backoff.attempts = 0;
         }
-        let waited = view.now.saturating_duration_since(*self.since.get_or_insert(view.now));
-        let is_due = waited >= SHARD_DELAY * (1 << self.attempts.min(MAX_DOUBLINGS));
+        let is_due = self.backoff.next_attempt(view, is_repairing, SHARD_DELAY).is_some();
         if is_due {
-            *self = ShardBalancer { since: None, attempts: self.attempts.saturating_add(1), fullest };
+            self.fullest = fullest;
         }
         is_due
     }
