@@ -60,9 +60,11 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
             let presence = chunk.presence.borrow();
             let presence = if depth as usize + 1 == layers.len() { None } else { Some(presence.as_deref()?) };
             let Wanted { runs, is_dense } = Wanted::of(found, &blocks, presence);
+            if runs.is_empty() {
+                continue;
+            }
             let route = |shared: &SharedBlocks| shared.route(layer.source(index), &runs, self.volume.id());
             match self.peers.cluster.shared().map_or(Route::Bypass, route) {
-                _ if runs.is_empty() => {}
                 Route::Cached(all) => found.take_cached(&runs, all, self.volume.ciphers.of(layer.volume, index)),
                 Route::Fill => return None,
                 Route::Bypass => {
