@@ -22,6 +22,10 @@ struct Search {
 }
 
 impl Search {
+    fn new(as_evidence: bool, waits: &Waits) -> Search {
+        Search { as_evidence, delays_guests: !matches!(waits, Waits::Nobody) }
+    }
+
     fn waits(self) -> Waits {
         if self.delays_guests { Waits::Guests } else { Waits::Nobody }
     }
@@ -41,7 +45,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         let at = view.version;
         let is_one_version =
             view.hidden.first().is_some_and(|(first, _)| *first <= Version::FIRST) || at == Version::FIRST;
-        let search = Search { as_evidence, delays_guests: !matches!(waits, Waits::Nobody) };
+        let search = Search::new(as_evidence, &waits);
         let detail = match self.peers.read(chunk, slot, blocks.clone(), view, as_evidence, waits).await {
             Err(PeerError::Refused(_, detail)) => detail,
             other => return other,
@@ -127,7 +131,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
     /// A scan found that a member cannot read these blocks: they are sent to it again from another copy.
     pub async fn note_bad_blocks(&self, chunk: &Rc<Chunk>, slot: Slot, bad: &[u32]) {
         let mut noted = 0;
-        let search = || Search { as_evidence: !chunk.has_adopted(slot), delays_guests: !chunk.is_served() };
+        let search = || Search::new(!chunk.has_adopted(slot), &waits_for(chunk));
         for block in bad.iter().copied().filter(|b| *b < BLOCKS_PER_CHUNK) {
             match self.volume.versions.head() {
                 Version::FIRST => self.note_bad(chunk, slot, block, Version::FIRST),
