@@ -56,6 +56,12 @@ pub struct Node {
     pub has_misread: Cell<bool>,
 }
 
+impl Node {
+    fn new(id: NodeId, disks: Vec<Rc<SimDisk>>) -> Rc<Node> {
+        Rc::new(Node { id, disks, process: RefCell::default(), lost: Cell::new(false), has_misread: Cell::new(false) })
+    }
+}
+
 /// A cheap handle.
 #[derive(Clone)]
 pub struct World(Rc<Inner>);
@@ -145,16 +151,7 @@ impl World {
             }
             other => panic!("a node cannot join an empty cluster: {other:?}"),
         }
-        self.0.nodes.borrow_mut().insert(
-            id,
-            Rc::new(Node {
-                id,
-                disks,
-                process: RefCell::default(),
-                lost: Cell::new(false),
-                has_misread: Cell::new(false),
-            }),
-        );
+        self.0.nodes.borrow_mut().insert(id, Node::new(id, disks));
     }
 
     async fn new_disk(&self, id: NodeId, d: u32) -> Rc<SimDisk> {
@@ -189,13 +186,7 @@ impl World {
         let mut disks = self.node(id).disks.clone();
         disks[position] = self.new_disk(id, self.setup().disks_per_node + self.0.processes.get() as u32).await;
         self.kill(&self.node(id), true);
-        let node = Rc::new(Node {
-            id,
-            disks,
-            process: RefCell::default(),
-            lost: Cell::new(false),
-            has_misread: Cell::new(false),
-        });
+        let node = Node::new(id, disks);
         self.0.nodes.borrow_mut().insert(id, node.clone());
         self.start(&node);
     }
