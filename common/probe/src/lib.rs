@@ -8,6 +8,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Deref;
 
 /// Whether this build has deliberate bugs to switch on.
 pub const MUTABLE: bool = cfg!(feature = "mutants");
@@ -16,6 +17,7 @@ thread_local! {
     static SIMULATED: Cell<bool> = const { Cell::new(false) };
     /// By the address of the name, which is cheaper to compare than its text.
     static COUNTS: RefCell<BTreeMap<*const str, (&'static str, u64)>> = const { RefCell::new(BTreeMap::new()) };
+    static STEPS: Cell<u64> = const { Cell::new(0) };
     static MUTANT: Cell<Option<&'static str>> = const { Cell::new(None) };
     /// For tests, which do not switch them on themselves.
     static NAMED: Option<String> = std::env::var("LEVEE_MUTANT").ok();
@@ -60,6 +62,33 @@ pub fn take_counts() -> BTreeMap<&'static str, u64> {
     let mut by_name = BTreeMap::new();
     COUNTS.take().into_values().for_each(|(name, count)| *by_name.entry(name).or_default() += count);
     by_name
+}
+
+/// Counts work on a table that grows with a volume or a disk. Tests compare the counts at two sizes.
+#[inline]
+pub fn add_steps(count: usize) {
+    if MUTABLE {
+        STEPS.set(STEPS.get() + count as u64);
+    }
+}
+
+/// The work that was counted on this thread.
+pub fn steps() -> u64 {
+    STEPS.get()
+}
+
+/// A value of which each use counts as a [step](add_steps).
+#[derive(Default)]
+pub struct Counted<T>(pub T);
+
+impl<T> Deref for Counted<T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        add_steps(1);
+        &self.0
+    }
 }
 
 /// Switches one deliberate bug on, on this thread, and the others off.

@@ -52,6 +52,7 @@ pub const PLACES: &[&str] = &[
     "group of snapshots complete",
     "guest replays requests",
     "hold given up",
+    "late copy recognized",
     "late writes appended to a pack",
     "link replaced with requests under way",
     "member came back without what it had",

@@ -1,6 +1,6 @@
 //! What the gateway reports for the meta servers' record of copies.
 
-use super::chunk::{Chunk, Stage, Swap};
+use super::chunk::{Chunk, DiskMark, Mark, Positions, Stage, Swap};
 use super::cluster::Cluster;
 use super::peers::Peers;
 use super::volume::Volume;
@@ -15,28 +15,22 @@ pub fn findings<R: Runtime, C: Cluster>(
     is_new: impl Fn(&Chunk) -> bool,
 ) -> Findings {
     let (mut flaws, is_fenced) = (Flaws::default(), |disk| peers.fenced(disk).is_some());
-    let chunks = volume.needing_attention();
-    flaws.is_unfinished = !volume.is_ready.get();
-    for chunk in chunks.iter().filter(|chunk| volume.is_ready.get() && !is_new(chunk)) {
-        flaws.degraded_chunks += u32::from(!chunk.is_served() || volume.is_short(chunk));
-        flaws.waiting_chunks += u32::from(chunk.stage() == Stage::InDoubt);
-        add_members(chunk, is_fenced, &mut flaws);
-        add_pack(chunk, &mut flaws);
+    let damaged = volume.marked(Mark::Damaged);
+    flaws.is_unfinished = !volume.is_ready.get() || volume.count(Mark::Replaced) > 0;
+    if volume.is_ready.get() {
+        add_absent(volume, is_fenced, &is_new, &mut flaws);
+        damaged.iter().filter(|chunk| !is_new(chunk)).for_each(|chunk| add_damage(chunk, &mut flaws));
     }
-    for (chunk, retired) in volume.retired.among(&volume.chunks) {
-        if chunk.has_damage() {
-            flaws.behind.extend(retired.replicas.iter().map(|it| it.place.disk).filter(|disk| !is_fenced(*disk)));
-            let fenced = retired.replicas.iter().filter(|it| is_fenced(it.place.disk)).count();
-            flaws.is_unfinished |= retired.exhausted.is_none_or(|(asked, _)| asked.len() < fenced);
-        } else {
-            flaws.is_unfinished |= !volume.is_short(&chunk);
-        }
+    for retired in damaged.iter().filter_map(|chunk| chunk.retired()) {
+        flaws.behind.extend(retired.replicas.iter().map(|it| it.place.disk).filter(|disk| !is_fenced(*disk)));
+        let fenced = retired.replicas.iter().filter(|it| is_fenced(it.place.disk)).count();
+        flaws.is_unfinished |= retired.exhausted.is_none_or(|(asked, _)| asked.len() < fenced);
     }
     let suspects = volume.suspects.chunks.borrow();
     flaws.is_unfinished |= suspects.iter().any(|(index, was_scrubbed)| {
         volume.chunks.get(*index).is_none_or(|it| it.is_fully_reachable() || (it.is_served() && !was_scrubbed))
     });
-    let damaged = chunks.iter().filter(|chunk| chunk.has_damage()).map(|chunk| chunk.index);
+    let damaged = damaged.iter().map(|chunk| chunk.index);
     flaws.damaged = ChunkRange::cover(damaged.chain(suspects.keys().copied()).map(ChunkRange::of));
     flaws.behind = flaws.behind.into_iter().take(MAX_DISKS_BEHIND).collect();
     flaws.lost = lost_ranges(volume);
@@ -51,23 +45,34 @@ pub fn findings<R: Runtime, C: Cluster>(
     }
 }
 
-fn add_members(chunk: &Chunk, is_fenced: impl Fn(DiskId) -> bool, flaws: &mut Flaws) {
+/// Adds the chunks that lack copies, and the disks that they wait for.
+fn add_absent<R: Runtime>(
+    volume: &Volume<R>,
+    is_fenced: impl Fn(DiskId) -> bool,
+    is_new: impl Fn(&Chunk) -> bool,
+    flaws: &mut Flaws,
+) {
+    let (health, census) = (volume.health_with(&is_new), volume.census());
+    flaws.degraded_chunks = health.short + health.waiting - health.new;
+    flaws.waiting_chunks = census.marked(Mark::InDoubt).len();
+    let has_any = |disk, mark| volume.chunks.at(census.on(disk, mark).iter()).any(|chunk| !is_new(&chunk));
     // A chunk in doubt waits only for the members that have not responded.
-    let is_in_doubt = chunk.stage() == Stage::InDoubt;
-    let behind = chunk.look_at_all(|m| {
-        let is_behind = if is_in_doubt { !is_fenced(m.place.disk) } else { !m.is_good() };
-        is_behind.then_some(m.place.disk)
-    });
-    let has_bad = chunk.has_unreadable_entries();
-    let lost = if has_bad { chunk.lost(&(0..BLOCKS_PER_CHUNK)) } else { Vec::new() };
-    flaws.is_unfinished |= behind.iter().all(Option::is_none) && (is_in_doubt || (has_bad && lost.is_empty()));
-    flaws.behind.extend(behind.into_iter().flatten());
-    flaws.lost_version = flaws.lost_version.max(lost.iter().map(|(_, version)| *version).max());
+    let is_awaited = |disk| !is_fenced(disk) && has_any(disk, DiskMark::InDoubt);
+    let is_behind = |disk| has_any(disk, DiskMark::Behind) || has_any(disk, DiskMark::FragmentAway);
+    flaws.behind.extend(census.disks().filter(|disk| is_awaited(*disk) || is_behind(*disk)));
+    let awaited = census.disks().filter(|disk| !is_fenced(*disk)).map(|disk| census.on(disk, DiskMark::InDoubt));
+    let mut waiting = Positions::default();
+    awaited.for_each(|chunks| waiting.add_all(chunks));
+    flaws.is_unfinished |= waiting.len() < flaws.waiting_chunks;
 }
 
-fn add_pack(chunk: &Chunk, flaws: &mut Flaws) {
+fn add_damage(chunk: &Chunk, flaws: &mut Flaws) {
+    if chunk.has_unreadable_entries() {
+        let lost = chunk.lost(&(0..BLOCKS_PER_CHUNK));
+        flaws.is_unfinished |= chunk.stage() != Stage::InDoubt && chunk.is_healthy() && lost.is_empty();
+        flaws.lost_version = flaws.lost_version.max(lost.iter().map(|(_, version)| *version).max());
+    }
     let Some(pack) = &chunk.pack else { return };
-    flaws.behind.extend(pack.away().iter().map(|fragment| fragment.disk));
     let can_rewrite = (0..pack.code.width()).any(|number| pack.is_bad(number) && !pack.is_away(number));
     flaws.is_unfinished |= can_rewrite && (!pack.is_lost() || pack.is_retry_due.get());
     flaws.lost_version = flaws.lost_version.max(pack.is_lost().then_some(pack.version));
@@ -77,7 +82,7 @@ fn add_pack(chunk: &Chunk, flaws: &mut Flaws) {
 pub fn is_busy<R: Runtime>(volume: &Volume<R>, is_new: impl Fn(&Chunk) -> bool) -> bool {
     let frozen = Version(volume.versions.head().0.saturating_sub(1));
     volume.chunks.borrow().iter().flatten().any(|chunk| {
-        let is_replaced = chunk.swap.get() != Swap::None || chunk.pack.as_ref().is_some_and(|it| it.is_moving.get());
+        let is_replaced = chunk.swap() != Swap::None || chunk.pack.as_ref().is_some_and(|it| it.is_moving.get());
         // Clones can read only sealed replicas.
         is_replaced || is_new(chunk) || chunk.is_changing() || !chunk.is_settled() || !chunk.to_seal(frozen).is_empty()
     })
@@ -85,7 +90,7 @@ pub fn is_busy<R: Runtime>(volume: &Volume<R>, is_new: impl Fn(&Chunk) -> bool) 
 
 pub fn lost_ranges<R: Runtime>(volume: &Volume<R>) -> Vec<ByteRange> {
     let mut ranges: Vec<ByteRange> = vec![];
-    for chunk in volume.needing_attention() {
+    for chunk in volume.marked(Mark::Damaged) {
         for block in chunk.lost_blocks() {
             let offset = volume.opened.geometry.address(chunk.index, block * BLOCK_SIZE as u32);
             if let Some(last) = ranges.last_mut().filter(|last| last.offset + last.length == offset) {

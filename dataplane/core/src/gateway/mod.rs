@@ -42,6 +42,7 @@ pub use volume::{Failure, Health, Invalid, Options, Stopped, Trace, check_chunks
 
 use crate::ports::{Completions, Runtime};
 use crate::sync::timeout;
+use chunk::DiskMark;
 use clones::Ancestors;
 use io::{Reader, Writer};
 use levee_buffer::Bytes;
@@ -109,7 +110,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     /// Begins what is done in the background. The gateway lives until it is stopped, whoever holds it.
     fn start(&self) {
         let Inner { volume, peers, snapshots, takeover, .. } = &*self.0;
-        volume.chunks.all().iter().for_each(|chunk| drop(peers.sessions_of(chunk)));
+        let census = volume.census();
+        let one_of_each = census.disks().filter_map(|disk| census.on(disk, DiskMark::Present).iter().next());
+        let chunks: Vec<_> = volume.chunks.at(one_of_each).collect();
+        drop(census);
+        chunks.iter().for_each(|chunk| drop(peers.sessions_of(chunk)));
         let (this, takeover) = (self.clone(), takeover.clone());
         volume.rt.spawn(async move {
             takeover.run().await;
@@ -125,7 +130,9 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
     fn heard(&self, event: PeerEvent) {
         match event {
             PeerEvent::Fenced(why) => self.stop(&why),
-            PeerEvent::Lost(disk) => self.0.volume.chunks.all().iter().for_each(|chunk| chunk.lose_member_on(disk)),
+            PeerEvent::Lost(disk) => {
+                self.0.volume.marked_on(disk, DiskMark::Present).iter().for_each(|chunk| chunk.lose_member_on(disk));
+            }
             PeerEvent::Needed(session) => {
                 let this = self.clone();
                 self.0.volume.rt.spawn(async move { this.0.upkeep.attend(session).await });
@@ -135,18 +142,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 
     /// Completes when every chunk is served, or waits for an absent member.
     pub async fn ready(&self) -> Result<(), Stopped> {
-        let volume = &self.0.volume;
-        let grace = volume.rt.now() + volume.options.takeover_grace * 2;
-        let is_done = || volume.chunks.all().iter().all(|c| c.is_served() || self.0.takeover.is_blocked(c));
-        loop {
-            let changed = volume.changed.listen();
-            volume.check_stopped()?;
-            if volume.health().waiting == 0 || (volume.rt.now() >= grace && is_done()) {
-                volume.is_ready.set(true);
-                return Ok(());
-            }
-            timeout(&volume.rt, Duration::from_millis(20), changed).await;
-        }
+        self.0.takeover.until_done().await
     }
 
     /// Stops, and returns the state in which it leaves the copies.
@@ -298,7 +294,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         loop {
             let changed = volume.changed.listen();
             volume.check_stopped()?;
-            if !waits || volume.needing_attention().iter().all(|chunk| chunk.is_served() || chunk.is_just_allocated()) {
+            if !waits || volume.health().is_taken_over() {
                 return Ok(());
             }
             timeout(&volume.rt, Duration::from_millis(20), changed).await;
@@ -348,15 +344,13 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 
     /// These disks are to be emptied of replicas: those on dead ones are replaced, those on draining ones are moved.
     pub fn evacuate(&self, disks: BTreeMap<DiskId, DiskState>) {
-        self.0.volume.leaving.borrow_mut().set_disks(disks);
-        self.0.volume.changed.notify();
+        self.0.volume.evacuate(disks);
     }
 
     /// These replicas are to be put elsewhere, whatever becomes of their disks. Those that were named before and are
     /// not any more stay: what was begun for them is undone.
     pub fn move_replicas(&self, replicas: BTreeSet<ReplicaId>) {
-        self.0.volume.leaving.borrow_mut().set_replicas(replicas);
-        self.0.volume.changed.notify();
+        self.0.volume.move_replicas(replicas);
     }
 
     /// Bytes per second that background work of this volume may move; none: no limit.
@@ -379,7 +373,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 
     /// Replicas that are to be put elsewhere.
     pub fn leaving_replicas(&self) -> usize {
-        self.0.volume.leaving_replicas()
+        self.0.volume.census().leaving() as usize
     }
 
     /// The chunks to which guests have done most since the last call, the busiest first. To be called about once a

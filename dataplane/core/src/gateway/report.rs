@@ -1,6 +1,6 @@
 //! What the gateway tells operators: how redundant the volume is, and what is being done about it.
 
-use super::chunk::{Chunk, Leaving, Member, Pack, Stage, Step};
+use super::chunk::{Chunk, Leaving, Mark, Member, Pack, Stage, Step};
 use super::cluster::Cluster;
 use super::findings::{findings, lost_ranges};
 use super::peers::{Peers, Session};
@@ -11,6 +11,7 @@ use levee_proto::api::{
     VolumeReport,
 };
 use levee_proto::{DiskId, Epoch, VolumeId};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ impl GatewayReport {
         let is_new = is_new(peers, now);
         GatewayReport {
             health: volume.health_with(&is_new),
-            leaving_replicas: volume.leaving_replicas() as u32,
+            leaving_replicas: volume.census().leaving(),
             full: counters.without_space.get() > 0,
             backup_problem: peers.backup_problem(),
             degraded: degraded(volume, &is_new, |disk| peers.fenced(disk).is_some()),
@@ -113,9 +114,7 @@ pub(super) fn is_new<R: Runtime, C: Cluster>(peers: &Peers<R, C>, now: Duration)
 /// Whether a new chunk is still empty, and only lacks replicas that reachable disks are about to create.
 fn is_being_created(chunk: &Chunk, sessions: &[Rc<Session>], now: Duration) -> bool {
     let is_recent = chunk.creation_began.get().is_some_and(|began| now < began + CREATION_TIME);
-    // A chunk with a pack has data from the start, and its volume must stay attached until the replicas exist.
-    let is_empty = chunk.seqs_used() == 0 && chunk.pack.is_none();
-    if !is_recent || !is_empty || chunk.uncreated().is_empty() {
+    if !is_recent || !chunk.is_empty_and_uncreated() {
         return false;
     }
     chunk.members().iter().all(|(_, place)| sessions.iter().any(|s| s.disk == place.disk && s.is_up_or_starting()))
@@ -128,17 +127,13 @@ fn degraded<R: Runtime>(
     is_new: impl Fn(&Chunk) -> bool,
     is_fenced: impl Fn(DiskId) -> bool,
 ) -> Vec<ChunkReport> {
-    let chunks = volume.needing_attention();
-    let is_degraded = |c: &&Rc<Chunk>| !is_new(c) && (!c.is_served() || volume.is_short(c));
-    let degraded = chunks.iter().filter(is_degraded);
-    let mut worst: Vec<_> = degraded.map(|c| ((c.is_served(), c.current_members(), c.index), c)).collect();
-    if worst.len() > MAX_CHUNK_REPORTS {
-        worst.select_nth_unstable_by_key(MAX_CHUNK_REPORTS, |(key, _)| *key);
-        worst.truncate(MAX_CHUNK_REPORTS);
+    let (census, mut worst) = (volume.census(), BTreeMap::new());
+    for mark in [Mark::Unserved, Mark::NoCopy, Mark::OneCopy, Mark::TwoCopies, Mark::Short] {
+        let chunks = volume.chunks.at(census.marked(mark).iter()).filter(|c| !is_new(c)).take(MAX_CHUNK_REPORTS);
+        worst.extend(chunks.map(|c| ((c.is_served(), c.current_members(), c.index), c)));
     }
-    worst.sort_unstable_by_key(|(key, _)| *key);
     let leaving = volume.leaving.borrow();
-    worst.iter().map(|(_, c)| report(c, volume.copies(), &leaving, &is_fenced)).collect()
+    worst.values().take(MAX_CHUNK_REPORTS).map(|c| report(c, volume.copies(), &leaving, &is_fenced)).collect()
 }
 
 fn report(chunk: &Chunk, copies: u8, leaving: &Leaving, is_fenced: &impl Fn(DiskId) -> bool) -> ChunkReport {
@@ -179,11 +174,10 @@ fn unsound(pack: &Pack, leaving: &Leaving) -> Vec<MemberReport> {
 }
 
 fn pack_report<R: Runtime>(volume: &Volume<R>) -> PackReport {
-    let (counters, chunks) = (&volume.counters, volume.needing_attention());
-    let degraded = || chunks.iter().flat_map(|chunk| &chunk.pack).filter(|pack| !pack.is_whole());
+    let counters = &volume.counters;
     PackReport {
-        degraded: degraded().count() as u32,
-        unreadable: degraded().filter(|pack| pack.sound_fragments() < pack.code.data).count() as u32,
+        degraded: volume.count(Mark::DegradedPack),
+        unreadable: volume.count(Mark::UnreadablePack),
         hot: counters.hot_packs.get(),
         committed: counters.committed_packs.get(),
         degraded_reads: counters.degraded_reads.get(),

@@ -30,6 +30,7 @@ mod readers;
 mod replica;
 mod restore;
 mod salvage;
+mod scale;
 mod set_copies;
 mod shared;
 mod slow_ancestors;

@@ -324,6 +324,11 @@ impl World {
         *self.0.rule.borrow_mut() = Some(Rc::new(rule));
     }
 
+    /// How many replicas a fenced disk lists at a time, for gateways that are opened from now on.
+    pub fn set_page(&self, replicas: u32) {
+        self.0.page.set(replicas);
+    }
+
     /// Requests are delivered again.
     pub fn no_rule(&self) {
         *self.0.rule.borrow_mut() = None;

@@ -25,6 +25,7 @@ pub const MUTANTS: &[&str] = &[
     "a fence misses a new core",
     "a flush does not wait for the takeover",
     "a freed chunk is still written to",
+    "a late copy is not compared",
     "a lost copy misses nothing",
     "a lost fragment goes unnoticed",
     "a merge omits the older pack",

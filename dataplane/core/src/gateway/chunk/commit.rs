@@ -17,6 +17,7 @@ impl Chunk {
     /// Members are being told of this commit point.
     pub fn tell_commit(&self, point: Seq) {
         self.commit.tell(point);
+        self.note_change();
     }
 
     /// The largest seq up to which all members hold everything, if they do, and one of them has not heard of it.

@@ -21,6 +21,20 @@ impl Leaving {
         self.replicas = replicas;
     }
 
+    pub fn replicas(&self) -> &BTreeSet<ReplicaId> {
+        &self.replicas
+    }
+
+    /// The disks whose state [`Leaving::set_disks`] would change.
+    pub fn differing_disks(&self, disks: &BTreeMap<DiskId, DiskState>) -> Vec<DiskId> {
+        let state = |of: &BTreeMap<_, _>, disk: &DiskId| of.get(disk).copied().unwrap_or(DiskState::InService);
+        self.disks.keys().chain(disks.keys()).copied().filter(|it| state(&self.disks, it) != state(disks, it)).collect()
+    }
+
+    pub fn dead_disks(&self) -> Vec<DiskId> {
+        self.disks.iter().filter(|(_, state)| **state == DiskState::Dead).map(|(disk, _)| *disk).collect()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.disks.is_empty() && self.replicas.is_empty()
     }

@@ -7,21 +7,25 @@
 //! misses anything of it: several members of which each misses something can so heal each other.
 
 mod acknowledge;
-mod attention;
 mod bad;
+mod census;
+mod changes;
 mod commit;
 mod entry_set;
 mod leaving;
 mod locks;
+mod marks;
 mod member;
 mod membership;
 mod missing;
 mod newest;
 mod pack;
+mod positions;
 mod presence;
 mod progress;
 mod prune;
 mod replica_set;
+mod retired;
 mod round_trip;
 mod seal;
 mod slots;
@@ -35,13 +39,17 @@ mod wish;
 mod write_op;
 mod writes;
 
+pub use census::Census;
 pub use leaving::Leaving;
 pub use locks::{Held, Mode};
+pub use marks::{Context, DiskMark, Mark};
 pub use member::{Found, Member};
 pub use missing::Step;
 pub use newest::distinct_readings;
 pub use pack::{Pack, Swap, are_seen};
+pub use positions::Positions;
 pub use replica_set::Plan;
+pub use retired::Retired;
 pub use round_trip::RoundTrip;
 pub use slots::{Slot, Slots};
 pub use sources::ToCopy;
@@ -49,14 +57,16 @@ pub use state::Stage;
 pub use surplus::Topology;
 pub use table::ChunkTable;
 pub use trace::{Completed, Trace};
-pub use traffic::Sampled;
 pub use write_op::{Caller, Payload, Waiter, WriteOp};
 
+use crate::probe::Counted;
 use crate::sync::Event;
-use attention::Attention;
+use changes::Changes;
 use levee_proto::api::{ChunkInfo, ReplicaPlace};
+use levee_proto::wire::Digest;
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Version};
 use locks::RangeLocks;
+use marks::Marks;
 use missing::Missing;
 use presence::Presence;
 use progress::{CommitPoint, PruneState};
@@ -73,9 +83,14 @@ pub struct Chunk {
     pub index: u32,
     /// Allocated in this epoch: nothing of it is in doubt.
     is_new: bool,
-    state: RefCell<State>,
+    state: Counted<RefCell<State>>,
     /// Where it is noted that it has changed.
-    attention: Rc<Attention>,
+    changes: Rc<Changes>,
+    /// As the census has counted it.
+    marks: RefCell<Marks>,
+    retired: RefCell<Option<Box<Retired>>>,
+    /// The epoch and the digest on which members agreed in the takeover, until the replica set changes.
+    pub agreed: Cell<Option<(Epoch, Digest)>>,
     /// A reconciliation changed members, which may have failed: what they said when they were fenced is outdated.
     pub touched: Cell<bool>,
     /// Entries that members hold and cannot read, found while the chunk was in doubt.
@@ -89,14 +104,14 @@ pub struct Chunk {
     /// When a write first found that some replica of a new chunk did not exist yet.
     pub creation_awaited_since: Cell<Option<Duration>>,
     /// Blocks were zeroed since it was last looked at whether it still holds data.
-    pub zeroed: Cell<bool>,
+    zeroed: Cell<bool>,
     /// When the meta server refused the last change of its replica set, if it did.
     pub refused_at: Cell<Option<Duration>>,
     /// If the last change of its replica set added a surplus member: the number of the volume's versions at that time.
     pub move_began_at: Cell<Option<u64>>,
     /// It is being freed or replaced: its members are not changed, and writes wait.
-    pub closing: Cell<bool>,
-    pub swap: Cell<Swap>,
+    closing: Cell<bool>,
+    swap: Cell<Swap>,
     /// Has the blocks of which the chunk has no entry.
     pub pack: Option<Rc<Pack>>,
     commit: CommitPoint,
@@ -106,7 +121,7 @@ pub struct Chunk {
     pub locks: Rc<RangeLocks>,
     /// Of a clone or a successor: which blocks the chunk has itself.
     pub presence: Presence,
-    pub traffic: Traffic,
+    traffic: Traffic,
     /// A member or the stage changed.
     pub changed: Event,
 }
@@ -114,19 +129,22 @@ pub struct Chunk {
 impl Chunk {
     /// A chunk as the meta server describes it. `is_new`: allocated in this epoch, so that nothing of it is in doubt,
     /// and a replica misses exactly the writes that we know it to miss. `locks`: the order at its position.
-    /// `attention`: is told whenever the chunk changes.
-    pub fn new(info: &ChunkInfo, is_new: bool, locks: Rc<RangeLocks>, attention: Rc<Attention>) -> Rc<Chunk> {
+    /// `changes`: is told whenever the chunk changes.
+    pub fn new(info: &ChunkInfo, is_new: bool, locks: Rc<RangeLocks>, changes: Rc<Changes>) -> Rc<Chunk> {
         let missing = || if is_new { Missing::creation() } else { Missing::unknown() };
         let members = info.replicas.iter().map(|place| Member::new(*place, missing())).collect();
         let stage = if is_new { Stage::Adopting } else { Stage::InDoubt };
-        attention.insert(info.index);
-        let pack = info.pack.as_deref().map(|pack| Rc::new(Pack::own(pack, is_new, attention.clone(), info.index)));
+        changes.insert(info.index);
+        let pack = info.pack.as_deref().map(|pack| Rc::new(Pack::own(pack, is_new, changes.clone(), info.index)));
         Rc::new(Chunk {
             id: info.chunk,
             index: info.index,
             is_new,
-            state: RefCell::new(State::new(stage, info.config, members)),
-            attention,
+            state: Counted(RefCell::new(State::new(stage, info.config, members))),
+            changes,
+            marks: RefCell::default(),
+            retired: RefCell::default(),
+            agreed: Cell::new(None),
             touched: Cell::new(false),
             unreadable: RefCell::default(),
             is_retrying: Cell::new(false),
@@ -150,8 +168,41 @@ impl Chunk {
     }
 
     fn state_mut(&self) -> RefMut<'_, State> {
-        self.attention.insert(self.index);
+        self.note_change();
         self.state.borrow_mut()
+    }
+
+    /// Has the census examine it again.
+    pub fn note_change(&self) {
+        self.changes.insert(self.index);
+    }
+
+    /// Whether it had the mark at the last census.
+    pub fn has_mark(&self, mark: Mark) -> bool {
+        self.marks.borrow().has(mark)
+    }
+
+    pub fn set_zeroed(&self, is_zeroed: bool) {
+        self.zeroed.set(is_zeroed);
+        self.note_change();
+    }
+
+    pub fn is_closing(&self) -> bool {
+        self.closing.get()
+    }
+
+    pub fn set_closing(&self, is_closing: bool) {
+        self.closing.set(is_closing);
+        self.note_change();
+    }
+
+    pub fn swap(&self) -> Swap {
+        self.swap.get()
+    }
+
+    pub fn set_swap(&self, swap: Swap) {
+        self.swap.set(swap);
+        self.note_change();
     }
 
     /// Number of the replica set.
@@ -219,17 +270,9 @@ impl Chunk {
         self.state.borrow().present().all(|(_, m)| m.is_good())
     }
 
-    /// Whether nothing is to be done about it before it changes again: it is served, all of its `copies` hold
-    /// everything, can be read, and know that they do.
-    pub fn is_quiet(&self, copies: usize, epoch: Epoch) -> bool {
-        let is_quiet = |m: &Member| m.is_good() && m.bad.is_empty();
-        let state = self.state.borrow();
-        state.stage == Stage::Served
-            && state.attested.is_empty()
-            && state.present().all(|(_, m)| is_quiet(m))
-            && state.present().count() == copies
-            && !self.has_degraded_pack()
-            && self.commit_point(epoch).is_none()
+    /// Whether it has fewer current members than `copies`, or a pack that lacks fragments.
+    pub fn is_short(&self, copies: usize) -> bool {
+        self.has_degraded_pack() || self.current_members() < copies
     }
 
     pub fn stage(&self) -> Stage {
@@ -251,6 +294,12 @@ impl Chunk {
 
     pub fn has_degraded_pack(&self) -> bool {
         self.pack.as_ref().is_some_and(|pack| !pack.is_whole())
+    }
+
+    /// Whether it is new, nothing was written to it, and some replica does not exist yet. A chunk with a pack has data
+    /// from the start.
+    pub fn is_empty_and_uncreated(&self) -> bool {
+        self.is_new && self.seqs_used() == 0 && self.pack.is_none() && !self.uncreated().is_empty()
     }
 
     /// Whether it was just allocated: no replica has been created, and nothing written.

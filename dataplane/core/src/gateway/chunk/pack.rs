@@ -1,6 +1,6 @@
 //! What the gateway knows of a pack: where its fragments are, and which of them can be read.
 
-use super::attention::Attention;
+use super::changes::Changes;
 use levee_proto::api::{FragmentInfo, PackCode, PackInfo};
 use levee_proto::wire::ReplicaSummary;
 use levee_proto::{ChunkId, DiskId, Version, View};
@@ -31,7 +31,7 @@ pub struct Pack {
     /// Those of the bad ones that have returned wrong bytes.
     wrong: Cell<u16>,
     /// Absent for an ancestor's pack.
-    attention: Option<(Rc<Attention>, u32)>,
+    changes: Option<(Rc<Changes>, u32)>,
     /// The outcome of a fragment's move is unknown.
     pub is_moving: Cell<bool>,
     /// The versions of its entries, once they were needed.
@@ -58,7 +58,7 @@ impl Pack {
             away: Cell::new(0),
             bad: Cell::new(0),
             wrong: Cell::new(0),
-            attention: None,
+            changes: None,
             is_moving: Cell::new(false),
             versions: RefCell::default(),
             reads: Cell::new(0),
@@ -70,9 +70,9 @@ impl Pack {
     }
 
     /// A pack of an earlier epoch is unreachable until its disks are fenced.
-    pub(super) fn own(info: &PackInfo, is_new: bool, attention: Rc<Attention>, index: u32) -> Pack {
+    pub(super) fn own(info: &PackInfo, is_new: bool, changes: Rc<Changes>, index: u32) -> Pack {
         let away = Cell::new(if is_new { 0 } else { u16::MAX });
-        Pack { away, attention: Some((attention, index)), ..Pack::of_ancestor(info) }
+        Pack { away, changes: Some((changes, index)), ..Pack::of_ancestor(info) }
     }
 
     pub fn info(&self) -> Ref<'_, PackInfo> {
@@ -127,8 +127,8 @@ impl Pack {
 
     /// Returns whether the set has changed.
     fn mark(&self, set: &Cell<u16>, number: u8, is_in: bool) -> bool {
-        if let Some((attention, index)) = &self.attention {
-            attention.insert(*index);
+        if let Some((changes, index)) = &self.changes {
+            changes.insert(*index);
         }
         let new = (set.get() & !(1 << number)) | (u16::from(is_in) << number);
         set.replace(new) != new

@@ -44,5 +44,6 @@ impl Chunk {
     pub fn pruned(&self, pass: Pass) {
         self.pruned.done.set(Some(pass));
         self.pruned.wanted.set(None);
+        self.note_change();
     }
 }

@@ -11,6 +11,7 @@ use super::write_op::WriteOp;
 use super::{Chunk, Stage};
 use levee_proto::api::{ChunkInfo, ReplicaChange, ReplicaPlace};
 use levee_proto::{ConfigNo, DiskId, ReplicaId};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -71,6 +72,12 @@ impl Chunk {
             + self.pack.as_ref().map_or(0, fragments)
     }
 
+    /// Whether one of these replicas is a member or a fragment.
+    pub fn has_any(&self, replicas: &BTreeSet<ReplicaId>) -> bool {
+        self.state.borrow().present().any(|(_, m)| replicas.contains(&m.place.replica))
+            || self.pack.iter().any(|pack| pack.info().fragments.iter().any(|f| replicas.contains(&f.replica)))
+    }
+
     /// From now on a write is answered only when each of these members has it.
     pub fn attest(&self, slots: Slots) {
         self.state_mut().attested = slots;
@@ -119,6 +126,8 @@ impl Chunk {
             }
         }
         state.config = info.config;
+        // A newcomer misses the writes of this epoch without their being noted.
+        self.agreed.set(None);
     }
 
     /// Whether so many newcomers would find a slot.

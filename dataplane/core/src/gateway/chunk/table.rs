@@ -1,8 +1,13 @@
 //! The volume's chunks by position.
 
 use super::Chunk;
-use super::attention::Attention;
+use super::census::Census;
+use super::changes::Changes;
+use super::leaving::Leaving;
 use super::locks::{Orders, RangeLocks};
+use super::marks::{Context, Marks};
+use super::positions::Positions;
+use crate::probe;
 use crate::sync::Event;
 use levee_proto::api::ChunkInfo;
 use levee_proto::{DiskId, Version};
@@ -10,13 +15,16 @@ use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+const MAX_AUDITED: usize = 256;
+
 #[derive(Default)]
 pub struct ChunkTable {
     /// `None`: not allocated, as far as we know.
     by_index: RefCell<Vec<Option<Rc<Chunk>>>>,
-    /// How many there are.
-    count: Cell<u32>,
-    attention: Rc<Attention>,
+    changes: Rc<Changes>,
+    census: RefCell<Census>,
+    /// With which the census was taken.
+    context: Cell<Option<Context>>,
     orders: Orders,
     /// Allocated in this epoch; their replicas are yet to be created.
     new: RefCell<Vec<Rc<Chunk>>>,
@@ -33,34 +41,49 @@ pub struct ChunkTable {
 impl ChunkTable {
     /// All allocated chunks, in the order of their positions.
     pub fn all(&self) -> Vec<Rc<Chunk>> {
-        self.by_index.borrow().iter().flatten().cloned().collect()
+        self.borrow().iter().flatten().cloned().collect()
     }
 
-    /// The same without copying them: for what is looked at often. It must not be held while waiting.
+    /// The same without copying them. It must not be held while waiting.
     pub fn borrow(&self) -> Ref<'_, Vec<Option<Rc<Chunk>>>> {
+        probe::add_steps(self.by_index.borrow().len());
         self.by_index.borrow()
     }
 
-    /// How many chunks are allocated.
-    pub fn count(&self) -> u32 {
-        self.count.get()
+    /// The chunks at these positions.
+    pub fn at(&self, indexes: impl Iterator<Item = u32>) -> impl Iterator<Item = Rc<Chunk>> {
+        indexes.inspect(|_| probe::add_steps(1)).filter_map(|index| self.get(index))
     }
 
-    /// Chunks that have changed since they were quiet, in the order of their positions.
-    pub fn needing_attention(&self, is_quiet: impl Fn(&Chunk) -> bool) -> Vec<Rc<Chunk>> {
-        let look_at = |index: u32| {
-            let found = self.get(index).filter(|chunk| !is_quiet(chunk));
-            if found.is_none() {
-                self.attention.remove(index);
+    /// Examines the chunks that have changed, or all if the context has.
+    pub fn census(&self, context: Context, leaving: &Leaving) -> Ref<'_, Census> {
+        if self.context.replace(Some(context)) != Some(context) {
+            self.borrow().iter().flatten().for_each(|chunk| chunk.note_change());
+        }
+        for chunk in self.at(self.changes.take().into_iter()) {
+            self.recount(&chunk, chunk.find_marks(&context, leaving));
+        }
+        if self.is_audited() {
+            for chunk in self.borrow().iter().flatten() {
+                assert_eq!(*chunk.marks.borrow(), chunk.find_marks(&context, leaving), "a change was not noted");
             }
-            found
-        };
-        self.attention.indexes().into_iter().filter_map(look_at).collect()
+        }
+        self.census.borrow()
     }
 
-    /// Makes [`ChunkTable::needing_attention`] examine every chunk again.
-    pub fn recheck_all(&self) {
-        self.borrow().iter().flatten().for_each(|chunk| self.attention.insert(chunk.index));
+    /// Whether simulations compare what is kept incrementally with a scan. In large volumes, they count the work.
+    pub fn is_audited(&self) -> bool {
+        probe::is_simulated() && self.by_index.borrow().len() <= MAX_AUDITED
+    }
+
+    fn recount(&self, chunk: &Chunk, marks: Marks) {
+        let old = chunk.marks.replace(marks);
+        self.census.borrow_mut().update(chunk.index, &old, &chunk.marks.borrow());
+    }
+
+    /// The chunks whose plan may have changed between the last call and the last census.
+    pub fn take_unplanned(&self) -> Positions {
+        std::mem::take(&mut self.census.borrow_mut().unplanned)
     }
 
     pub fn get(&self, index: u32) -> Option<Rc<Chunk>> {
@@ -87,15 +110,16 @@ impl ChunkTable {
 
     /// Takes in a chunk as the meta server describes it; `is_new`: it was just allocated. `head`: the volume's version.
     pub fn add(&self, info: &ChunkInfo, is_new: bool, head: Version) -> Rc<Chunk> {
-        let chunk = Chunk::new(info, is_new, self.orders.at(info.index), self.attention.clone());
+        let chunk = Chunk::new(info, is_new, self.orders.at(info.index), self.changes.clone());
         chunk.newest.set(head);
         {
             let (mut chunks, index) = (self.by_index.borrow_mut(), info.index as usize);
             if chunks.len() <= index {
                 chunks.resize(index + 1, None);
             }
-            let before = chunks[index].replace(chunk.clone());
-            self.count.set(self.count.get() + u32::from(before.is_none()));
+            if let Some(before) = chunks[index].replace(chunk.clone()) {
+                self.recount(&before, Marks::default());
+            }
         }
         if is_new {
             self.new.borrow_mut().push(chunk.clone());
@@ -114,16 +138,8 @@ impl ChunkTable {
         if let Some(slot) = self.by_index.borrow_mut().get_mut(chunk.index as usize) {
             debug_assert!(slot.as_ref().is_some_and(|c| Rc::ptr_eq(c, chunk)));
             *slot = None;
-            self.count.set(self.count.get() - 1);
+            self.recount(chunk, Marks::default());
         }
-    }
-
-    /// Whether a chunk has a member or a fragment on the disk, or is about to.
-    pub fn are_on(&self, disk: DiskId) -> bool {
-        let has_fragment = |c: &Chunk| c.pack.as_ref().is_some_and(|pack| pack.fragment_on(disk).is_some());
-        self.by_index.borrow().iter().flatten().any(|c| c.member_on(disk).is_some() || has_fragment(c))
-            || self.reserved.borrow().contains(&disk)
-            || self.consulted.borrow().contains(&disk)
     }
 
     /// The gateway stopped: nobody will be answered any more.

@@ -1,5 +1,6 @@
 //! What guests do to a chunk: plain counters per request, looked at now and then.
 
+use super::Chunk;
 use crate::load::{Rates, Totals};
 use levee_proto::api::Load;
 use std::cell::Cell;
@@ -9,59 +10,48 @@ use std::time::Duration;
 pub struct Traffic {
     totals: Cell<Totals>,
     rates: Cell<Rates>,
+    /// There was a request since the rates were last zero.
+    is_active: Cell<bool>,
 }
 
 impl Traffic {
-    pub fn read(&self, bytes: u32) {
-        let mut totals = self.totals.get();
-        totals.read(bytes.into());
-        self.totals.set(totals);
+    pub(super) fn is_active(&self) -> bool {
+        self.is_active.get()
+    }
+}
+
+impl Chunk {
+    pub fn count_read(&self, bytes: u32) {
+        self.count_request(|totals| totals.read(bytes.into()));
     }
 
-    pub fn write(&self, bytes: u32) {
-        let mut totals = self.totals.get();
-        totals.write(bytes.into());
-        self.totals.set(totals);
+    pub fn count_write(&self, bytes: u32) {
+        self.count_request(|totals| totals.write(bytes.into()));
+    }
+
+    #[inline]
+    fn count_request(&self, add: impl FnOnce(&mut Totals)) {
+        let mut totals = self.traffic.totals.get();
+        add(&mut totals);
+        self.traffic.totals.set(totals);
+        if !self.traffic.is_active.replace(true) {
+            self.note_change();
+        }
     }
 
     pub fn written_bytes(&self) -> u64 {
-        self.totals.get().write_bytes
+        self.traffic.totals.get().write_bytes
     }
 
     /// The rates now, `passed` after the last call.
-    pub fn sample(&self, passed: Duration) -> Load {
-        let mut rates = self.rates.get();
-        rates.sample(self.totals.get(), passed);
-        self.rates.set(rates);
+    pub fn sample_load(&self, passed: Duration) -> Load {
+        let mut rates = self.traffic.rates.get();
+        rates.sample(self.traffic.totals.get(), passed);
+        self.traffic.rates.set(rates);
+        if rates.load().requests() == 0 {
+            self.traffic.is_active.set(false);
+            self.note_change();
+        }
         rates.load()
-    }
-}
-
-/// When a volume's chunks were last looked at.
-pub struct Sampled {
-    at: Cell<Duration>,
-    /// Guests' requests by then.
-    requests: Cell<u64>,
-    /// There were new ones.
-    is_busy: Cell<bool>,
-    /// Nothing was going on any more.
-    is_quiet: Cell<bool>,
-}
-
-impl Sampled {
-    pub fn new(now: Duration) -> Sampled {
-        Sampled { at: Cell::new(now), requests: Cell::new(0), is_busy: Cell::new(false), is_quiet: Cell::new(true) }
-    }
-
-    /// The time that has passed since the last look; `None`: there is nothing to look at, as guests do nothing.
-    pub fn begin(&self, now: Duration, requests: u64) -> Option<Duration> {
-        self.is_busy.set(self.requests.replace(requests) != requests);
-        let passed = now.saturating_sub(self.at.replace(now));
-        (self.is_busy.get() || !self.is_quiet.get()).then_some(passed)
-    }
-
-    /// Whether any chunk had `no_load`.
-    pub fn end(&self, no_load: bool) {
-        self.is_quiet.set(no_load && !self.is_busy.get());
     }
 }

@@ -34,7 +34,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
                 return Ok((blocks.map(BlockEntry::absent).collect(), Bytes::new()));
             }
             let Some(first) = self.choose(chunk, &blocks, &tried) else {
-                let is_lost = self.is_lost(chunk, &blocks).await && chunk.swap.get() == Swap::None;
+                let is_lost = self.is_lost(chunk, &blocks).await && chunk.swap() == Swap::None;
                 return Err(if is_lost { Unread::Lost } else { Unread::NotNow(changed) });
             };
             if let Some((read, trip)) = self.read_soon(chunk, first, &blocks, &tried).await {

@@ -54,7 +54,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         assert_eq!(data.len(), len);
         let payload = Payload::with_crcs(crcs.unwrap_or_else(|| Crcs::of(&data)), data);
         self.volume.pace.guest();
-        chunk.traffic.write(extent.len);
+        chunk.count_write(extent.len);
         crate::reached!("fast path: write");
         let caller = Caller::Queue(queue.completer(tag), self.volume.rt.now());
         self.submit(&chunk, blocks, payload, Waiter { caller, held, decided_by: None }, Slots::NONE);
@@ -100,7 +100,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         }
         // Earlier writes go first. Later ones need not wait, since they cannot change an ancestor.
         drop(chunk.locks.try_acquire(blocks_of(extent), Mode::Shared)?);
-        self.ancestors.start_read(*extent, queue, tag).inspect(|()| chunk.traffic.read(extent.len))
+        self.ancestors.start_read(*extent, queue, tag).inspect(|()| chunk.count_read(extent.len))
     }
 
     fn start_member_read(
@@ -156,7 +156,7 @@ impl<R: Runtime, C: Cluster> ReadResponses for Reader<R, C> {
         }
         crate::reached!("fast path: read");
         let data = trim_to(&extent, Found::only(blocks, found, self.volume.ciphers.own(chunk.index)));
-        chunk.traffic.read(extent.len);
+        chunk.count_read(extent.len);
         let result = (data, Trace { last_copy: Some(trip).into(), ..Trace::default() });
         match &self.confirmer {
             Some(confirmer) => confirmer.complete(Unconfirmed { chunk, served_by: slot, ticket, completer, result }),

@@ -45,7 +45,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
                     if crate::mutant!("merge without holding the blocks") {
                         held = self.volume.hold(index, &blocks, Mode::Exclusive).await.1;
                     }
-                    chunk.traffic.write(e.len);
+                    chunk.count_write(e.len);
                     let payload = self.payload(index, blocks.start, whole);
                     self.write_held(&chunk, blocks, payload, held).await?;
                     return Ok(());

@@ -35,7 +35,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             if chunk.is_replaced() {
                 return Err(Unread::GaveWay);
             }
-            if why == Unreadable::Unavailable || chunk.swap.get() != Swap::None || pack.is_moving.get() {
+            if why == Unreadable::Unavailable || chunk.swap() != Swap::None || pack.is_moving.get() {
                 return Err(Unread::NotNow(changed));
             }
             let failed = Some(pack.info().clone());

@@ -53,7 +53,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
             return self.read_unallocated(e.chunk_index, blocks, trace).await;
         };
         let whole = self.giving_way(&held, tries, pin!(self.read_held(&chunk, blocks, trace))).await?;
-        chunk.traffic.read(e.len);
+        chunk.count_read(e.len);
         Ok(whole)
     }
 

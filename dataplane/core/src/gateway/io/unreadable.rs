@@ -40,7 +40,7 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
         for (block, version) in chunk.unreadable_entries() {
             // The replicas of a chunk that is freed or replaced may have been deleted.
             let is_in_use = self.volume.chunks.get(chunk.index).is_some_and(|current| Rc::ptr_eq(&current, chunk));
-            if self.volume.is_stopped() || !is_in_use || chunk.closing.get() {
+            if self.volume.is_stopped() || !is_in_use || chunk.is_closing() {
                 return all_responded;
             }
             let mut holders = chunk.bad_holders(block, version);

@@ -87,7 +87,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             Some(chunk) => chunk,
             None => self.allocated(index).await?,
         };
-        chunk.traffic.write(e.len);
+        chunk.count_write(e.len);
         trace.ordered.set(Some(self.volume.rt.recently()));
         trace.last_copy.set(self.write_held(&chunk, blocks, payload, held).await?);
         Ok(())

@@ -54,7 +54,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     /// Blocks of the chunk were zeroed. It is kept if its tombstones hide a pack or ancestors.
     fn may_be_empty(&self, chunk: &Chunk) {
         if !self.reader.is_layered(chunk) {
-            chunk.zeroed.set(true);
+            chunk.set_zeroed(true);
             self.volume.chunks.emptied.notify();
         }
     }

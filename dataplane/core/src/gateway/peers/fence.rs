@@ -3,8 +3,8 @@
 //! The fence comes first, and is durable before the first page is asked for. Nothing but what this gateway sends can
 //! change a replica after it, and it sends nothing before it has the last page.
 
-use super::{Peers, Session, Waits};
-use crate::gateway::chunk::Chunk;
+use super::{FirstFence, Peers, Session, Waits};
+use crate::gateway::chunk::{Chunk, DiskMark};
 use crate::gateway::cluster::{Cluster, LinkDown};
 use crate::gateway::volume::has_deletions;
 use crate::ports::Runtime;
@@ -38,6 +38,13 @@ struct FencedPart {
 impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// Fences the disk on all cores of the node and gathers what they hold of the volume.
     pub async fn fence(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
+        let held = self.fence_and_list(session).await;
+        let outcome = if held.is_ok() { FirstFence::Done { at: self.volume.rt.now() } } else { FirstFence::Failed };
+        session.advance_first_fence(outcome);
+        held
+    }
+
+    async fn fence_and_list(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
         let cores = self.cluster.cores(session.node);
         if cores == 0 {
             return Err(NotFenced::because("its address is not known"));
@@ -48,15 +55,20 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         if misses_shards(&parts) && !crate::mutant!("a fence misses a new core") {
             return Err(NotFenced::because("its number of cores has changed"));
         }
+        self.note_progress(session);
         let members = self.replicas_on(session);
         let held = join_all((0..cores).map(|core| self.held_on(session, core, &members))).await;
-        let held = held.into_iter().collect::<Result<Vec<Held>, _>>()?;
+        let held = held.into_iter().collect::<Result<Vec<_>, _>>()?;
         self.record_history(session).await?;
         if session.generation.get() != generation {
             return Err(NotFenced::because("the link broke meanwhile"));
         }
         session.forgetful.set(parts.iter().any(|part| part.has_gap));
-        Ok(held.into_iter().flatten().collect())
+        Ok(held.into_iter().flatten().map(|summary| (summary.replica, summary)).collect())
+    }
+
+    fn note_progress(&self, session: &Session) {
+        session.advance_first_fence(FirstFence::Running { heard_at: self.volume.rt.now() });
     }
 
     /// Fences a core's part of the disk.
@@ -123,7 +135,12 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     fn replicas_on(&self, session: &Session) -> BTreeSet<ReplicaId> {
         let on_disk = |c: &Rc<Chunk>| Some(c.place(c.member_on(session.disk)?).replica);
         let fragment = |c: &Rc<Chunk>| Some(c.pack.as_ref()?.fragment_on(session.disk)?.replica);
-        self.volume.chunks.borrow().iter().flatten().flat_map(|c| [on_disk(c), fragment(c)]).flatten().collect()
+        self.volume
+            .marked_on(session.disk, DiskMark::Present)
+            .iter()
+            .flat_map(|c| [on_disk(c), fragment(c)])
+            .flatten()
+            .collect()
     }
 
     /// What a core's part of the disk holds, page by page. Of others than the volume's members nothing is kept: that
@@ -133,10 +150,10 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         session: &Rc<Session>,
         core: u16,
         members: &BTreeSet<ReplicaId>,
-    ) -> Result<Held, NotFenced> {
+    ) -> Result<Vec<ReplicaSummary>, NotFenced> {
         let (volume, epoch, disk) = (self.volume.id(), self.volume.epoch(), session.disk);
         let max = self.volume.options.replicas_per_page;
-        let (mut all, mut after) = (Held::new(), ChunkId(0));
+        let (mut all, mut after) = (Vec::new(), ChunkId(0));
         loop {
             let request = Request::Replicas { volume, epoch, disk, after, max };
             let (replicas, more) = match self.ask(Waits::Nobody, session, core, request, Bytes::new()).await {
@@ -148,8 +165,9 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             if !goes_on(&replicas, after, more) {
                 return Err(NotFenced::because("it gave a wrong answer"));
             }
+            self.note_progress(session);
             after = replicas.last().map_or(after, |r| r.chunk);
-            all.extend(replicas.into_iter().filter(|r| members.contains(&r.replica)).map(|r| (r.replica, r)));
+            all.extend(replicas.into_iter().filter(|r| members.contains(&r.replica)));
             if !more || crate::mutant!("later pages of a fence are ignored") {
                 return Ok(all);
             }

@@ -21,7 +21,7 @@ pub use fragments::OpenFragment;
 pub use hedge::hedged;
 pub use members::{Blocks, Scanned, Tally, are_of, is_answer, waits_for, with_data};
 pub use session::{
-    ProbeResponses, ReadResponses, SentProbe, SentRead, SentWrite, Session, Ticket, Waits, WriteAnswers,
+    FirstFence, ProbeResponses, ReadResponses, SentProbe, SentRead, SentWrite, Session, Ticket, Waits, WriteAnswers,
 };
 pub use window::Permit;
 
@@ -338,5 +338,5 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
 
 /// The replicas of a packed chunk may be deleted before the response to the commit arrives.
 fn may_be_deleted(chunk: &Chunk, slot: Slot, status: Status) -> bool {
-    chunk.look(slot, |member| member.is_gone()) || (status == Status::UnknownReplica && chunk.swap.get() != Swap::None)
+    chunk.look(slot, |member| member.is_gone()) || (status == Status::UnknownReplica && chunk.swap() != Swap::None)
 }

@@ -136,6 +136,14 @@ impl Call {
     }
 }
 
+/// How far the first attempt to fence a disk has come. A takeover waits for it while it makes progress.
+#[derive(Clone, Copy)]
+pub enum FirstFence {
+    Running { heard_at: Duration },
+    Done { at: Duration },
+    Failed,
+}
+
 /// Dealings with one disk of a node.
 pub struct Session {
     pub node: NodeId,
@@ -143,6 +151,7 @@ pub struct Session {
     /// Counts sessions: what belongs to an older one is void.
     pub generation: Cell<u64>,
     is_up: Cell<bool>,
+    pub first_fence: Cell<FirstFence>,
     /// What the disk held when it was fenced, of the replicas that the volume has there; what is missing does not
     /// exist.
     pub replicas: RefCell<BTreeMap<ReplicaId, ReplicaSummary>>,
@@ -174,6 +183,7 @@ impl Session {
             disk,
             generation: Cell::new(0),
             is_up: Cell::new(false),
+            first_fence: Cell::new(FirstFence::Running { heard_at: Duration::ZERO }),
             replicas: RefCell::default(),
             forgetful: Cell::new(false),
             calls: RefCell::default(),
@@ -194,6 +204,12 @@ impl Session {
     pub fn begin(&self, replicas: BTreeMap<ReplicaId, ReplicaSummary>) {
         self.replicas.replace(replicas);
         self.is_up.set(true);
+    }
+
+    pub fn advance_first_fence(&self, to: FirstFence) {
+        if matches!(self.first_fence.get(), FirstFence::Running { .. }) {
+            self.first_fence.set(to);
+        }
     }
 
     /// For how long nothing was asked of it.

@@ -74,7 +74,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
                         return Ok(changed);
                     }
                     // Whoever reads these blocks gets the error. A pack that a merge has just deleted also looks lost.
-                    Err(Unreadable::Lost) if chunk.swap.get() == Swap::None => return Ok(whole_chunk()),
+                    Err(Unreadable::Lost) if chunk.swap() == Swap::None => return Ok(whole_chunk()),
                     Err(_) => {}
                 }
             }

@@ -69,7 +69,6 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         known.follow(versions);
         if self.volume.copies() != copies {
             crate::reached!("gateway followed a change of copies");
-            self.volume.chunks.recheck_all();
         }
         if is_deletion {
             self.peers.broadcast_history();

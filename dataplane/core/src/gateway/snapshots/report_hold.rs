@@ -9,6 +9,7 @@
 //! - A hold that was abandoned is reported before anything else about versions is.
 
 use super::Snapshots;
+use crate::gateway::chunk::Mark;
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::ports::Runtime;
 use levee_proto::Version;
@@ -73,7 +74,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             return true;
         }
         let Some(above) = hold.above.get().filter(|v| *v > hold.moved.get()) else { return false };
-        let is_ours = self.volume.chunks.all().iter().all(|c| c.is_served() || c.is_freed());
+        let is_ours = self.volume.count(Mark::Unserved) == 0;
         if !is_ours && !crate::mutant!("moved before it is fenced") {
             return false;
         }

@@ -12,9 +12,10 @@
 //!   snapshot.
 
 use super::Snapshots;
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Mark};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::peers::{ByCore, Named, PeerError};
+use crate::gateway::volume::SLICE;
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
 use levee_proto::wire::MAX_LIST;
@@ -42,13 +43,16 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
                 changed.await;
                 continue;
             };
-            let sealed = self.seal(frozen).await;
+            let mut sealed = 0;
+            for slice in volume.marked(Mark::Sealable).chunks(SLICE) {
+                sealed += self.seal(slice, frozen).await;
+            }
             self.complete_snapshots().await;
             if volume.versions.head() != head || sealed > 0 {
                 pause = MIN_PAUSE;
                 continue;
             }
-            if volume.chunks.all().iter().all(|c| c.sealed_members(frozen) == c.copies()) {
+            if volume.count(Mark::Unsealed) == 0 {
                 changed.await;
             } else {
                 // What it waits for, answers to writes above all, is not told to everybody.
@@ -60,8 +64,8 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     }
 
     /// Seals all members that can be, in one request per core; how many were.
-    async fn seal(self: &Rc<Self>, version: Version) -> usize {
-        let chunks: BTreeMap<ChunkId, Rc<Chunk>> = self.volume.chunks.all().into_iter().map(|c| (c.id, c)).collect();
+    async fn seal(self: &Rc<Self>, chunks: &[Rc<Chunk>], version: Version) -> usize {
+        let chunks: BTreeMap<ChunkId, &Rc<Chunk>> = chunks.iter().map(|c| (c.id, c)).collect();
         let mut by_core = ByCore::new();
         for chunk in chunks.values() {
             for place in chunk.to_seal(version).into_iter().filter(|place| self.peers.fenced(place.disk).is_some()) {
@@ -98,8 +102,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             return;
         }
         let Some(pending) = told.pending.filter(|v| *v > told.sealed && *v < told.version) else { return };
-        let min_copies = self.volume.min_copies();
-        if self.volume.chunks.all().iter().all(|c| c.sealed_members(pending) >= min_copies) {
+        if self.volume.count(Mark::DelaysSnapshot) == 0 {
             self.accomplished(Accomplished::Sealed(pending)).await;
         }
     }

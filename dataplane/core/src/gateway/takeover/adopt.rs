@@ -1,7 +1,7 @@
 //! Deciding chunks, and having their members adopt this epoch.
 
+use super::Takeover;
 use super::quorum::Taken;
-use super::{AT_A_TIME, Takeover};
 use crate::gateway::chunk::{Chunk, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{ByCore, Named, Waits};
@@ -16,13 +16,8 @@ use std::rc::Rc;
 type Adopter = (ChunkId, Slot, Named);
 
 impl<R: Runtime, C: Cluster> Takeover<R, C> {
-    /// Reconciles chunks and has their members adopt the result. Returns how many left doubt.
-    pub(super) async fn take_over(&self, chunks: &[Rc<Chunk>]) -> usize {
-        let mut agreed: Vec<(Rc<Chunk>, Vec<Taken>)> = vec![];
-        for some in chunks.chunks(AT_A_TIME) {
-            let done = join_all(some.iter().map(|c| self.reconcile(c))).await;
-            agreed.extend(some.iter().cloned().zip(done).filter_map(|(c, holders)| Some((c, holders?))));
-        }
+    /// Has the holders of reconciled chunks adopt their state, and serves the chunks.
+    pub(super) async fn adopt(&self, mut agreed: Vec<(Rc<Chunk>, Vec<Taken>)>) {
         for (chunk, holders) in &mut agreed {
             self.decided(chunk, holders);
         }
@@ -36,7 +31,6 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             chunk.serve_if_adopted(self.volume.min_copies());
         }
         self.volume.changed.notify();
-        agreed.len()
     }
 
     /// The chunk's state is decided, and `holders` have it durably; leaves those whose session goes on.

@@ -8,6 +8,7 @@
 //! at the next takeover.)
 
 mod adopt;
+mod agenda;
 mod decide;
 mod garbage;
 mod make_room;
@@ -18,27 +19,37 @@ mod salvage;
 pub use decide::differences;
 pub use garbage::FinalEntries;
 
-use super::chunk::Stage;
+use super::chunk::{Chunk, Mark};
 use super::cluster::Cluster;
 use super::io::{Reader, Writer};
-use super::peers::Peers;
-use super::volume::Volume;
+use super::peers::{FirstFence, Peers};
+use super::volume::{Stopped, Volume};
 use crate::ports::Runtime;
-use crate::sync::timeout;
+use crate::sync::{join_all, timeout, yield_now};
+use agenda::Agenda;
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 use tracing::info;
 
-/// How often a chunk without a quorum is looked at, unless something changes earlier.
+/// Before a chunk that could not be decided is tried again, and between two checks of the grace period.
 const POLL: Duration = Duration::from_millis(50);
 /// Chunks reconciled at a time.
 const AT_A_TIME: usize = 16;
+/// Limits of one round, at whose end its chunks are served. A request waits for the round that is under way.
+const ROUND_CHUNKS: usize = 2048;
+const ROUND_TIME: Duration = Duration::from_millis(20);
+/// A fence that is silent for so many response timeouts no longer counts as part of the takeover.
+const FENCE_TIMEOUTS: u32 = 5;
 
 pub struct Takeover<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
     reader: Rc<Reader<R, C>>,
     writer: Rc<Writer<R, C>>,
+    began: Duration,
+    /// Chunks are still to be examined for the first time, or since their disks were fenced.
+    is_examining: Cell<bool>,
 }
 
 impl<R: Runtime, C: Cluster> Takeover<R, C> {
@@ -48,37 +59,83 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         reader: Rc<Reader<R, C>>,
         writer: Rc<Writer<R, C>>,
     ) -> Rc<Takeover<R, C>> {
-        Rc::new(Takeover { volume, peers, reader, writer })
+        Rc::new(Takeover { began: volume.rt.now(), volume, peers, reader, writer, is_examining: Cell::new(false) })
     }
 
     /// Takes all chunks over; returns when none is in doubt any more, or the gateway has stopped.
     pub async fn run(&self) {
-        let volume = &self.volume;
-        let begin = volume.rt.now();
-        loop {
+        let (volume, mut agenda, mut has_decided) = (&self.volume, Agenda::default(), false);
+        while volume.count(Mark::InDoubt) > 0 && !volume.is_stopped() {
             let changed = volume.changed.listen();
-            let mut ready = volume.chunks.all();
-            ready.retain(|c| c.stage() == Stage::InDoubt);
-            if ready.is_empty() || volume.is_stopped() {
-                break;
-            }
-            let is_patient = volume.rt.now() < begin + volume.options.takeover_grace;
-            ready.retain(|c| self.has_quorum(c) || self.is_salvageable(c));
-            ready.retain(|c| !is_patient || self.answered(c).len() == c.copies());
-            // A salvage lists every chunk. It must show progress meanwhile, or it is ended as stalled.
-            let batch = if self.is_salvaging() { AT_A_TIME } else { usize::MAX };
-            let mut decided = 0;
-            for some in ready.chunks(batch) {
-                decided += self.take_over(some).await;
-            }
-            if ready.is_empty() {
+            self.update(&mut agenda);
+            has_decided |= self.round(&mut agenda).await;
+            self.is_examining.set(!agenda.to_examine.is_empty());
+            if self.is_examining.get() {
+                yield_now().await;
+            } else if !agenda.failed.is_empty() {
+                if !std::mem::take(&mut has_decided) {
+                    volume.rt.sleep(POLL).await;
+                }
+                agenda.to_examine = std::mem::take(&mut agenda.failed);
+            } else if agenda.patience.in_general {
                 timeout(&volume.rt, POLL, changed).await;
-            } else if decided == 0 {
-                volume.rt.sleep(POLL).await;
+            } else {
+                changed.await;
             }
         }
-        let took = volume.rt.now() - begin;
+        self.is_examining.set(false);
+        let took = volume.rt.now() - self.began;
         info!(volume = %volume.name(), epoch = %volume.epoch(), "out of doubt after {} ms", took.as_millis());
         volume.changed.notify();
+    }
+
+    /// Reconciles some chunks and has their members adopt the result. Returns whether any has left doubt.
+    async fn round(&self, agenda: &mut Agenda) -> bool {
+        let (end, mut agreed) = (self.volume.rt.now() + ROUND_TIME, Vec::new());
+        let requested = self.requested(agenda);
+        let mut requested = requested.chunks(AT_A_TIME).map(<[Rc<Chunk>]>::to_vec);
+        for step in 1.. {
+            let chunks = requested.next().unwrap_or_else(|| self.examine(agenda, AT_A_TIME));
+            for (chunk, holders) in chunks.iter().zip(join_all(chunks.iter().map(|c| self.reconcile(c))).await) {
+                agenda.failed.set(chunk.index, holders.is_none());
+                agreed.extend(holders.map(|holders| (chunk.clone(), holders)));
+            }
+            let is_over = step * AT_A_TIME >= ROUND_CHUNKS || self.volume.rt.now() >= end;
+            if requested.len() == 0 && (is_over || agenda.to_examine.is_empty()) {
+                break;
+            }
+        }
+        let has_decided = !agreed.is_empty();
+        if has_decided {
+            self.adopt(agreed).await;
+        }
+        has_decided
+    }
+
+    /// See [`super::Gateway::ready`].
+    pub async fn until_done(&self) -> Result<(), Stopped> {
+        let volume = &self.volume;
+        let grace = volume.rt.now() + volume.options.takeover_grace * 2;
+        loop {
+            let changed = volume.changed.listen();
+            volume.check_stopped()?;
+            if volume.count(Mark::Unserved) == 0 || (volume.rt.now() >= grace && self.are_all_blocked()) {
+                volume.is_ready.set(true);
+                return Ok(());
+            }
+            timeout(&volume.rt, Duration::from_millis(20), changed).await;
+        }
+    }
+
+    /// Whether all chunks that are not served wait for absent members. A disk is not absent while it is being fenced.
+    fn are_all_blocked(&self) -> bool {
+        let (volume, silence) = (&self.volume, self.volume.options.answer_timeout * FENCE_TIMEOUTS);
+        let is_fencing = self.peers.sessions().iter().any(|session| match session.first_fence.get() {
+            FirstFence::Running { heard_at } => volume.rt.now() < heard_at.max(self.began) + silence,
+            _ => false,
+        });
+        !is_fencing
+            && !self.is_examining.get()
+            && volume.chunks.at(volume.census().marked(Mark::Unserved).iter()).all(|chunk| self.is_blocked(&chunk))
     }
 }

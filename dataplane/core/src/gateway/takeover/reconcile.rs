@@ -36,6 +36,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let are_enough = |members: &[Taken]| self.are_enough_holders(chunk, members);
         // Fewer than `min_copies` are asked again: if they have vanished since the fence, no source would be left.
         if !self.lists_everything() && self.are_redundant(chunk, &witnesses) && self.are_equal(chunk, &witnesses) {
+            chunk.agreed.set(self.peers.summary(chunk, witnesses[0].0).map(|s| (s.adopted, s.digest)));
             return Some(witnesses);
         }
         crate::reached!("takeover compared entries");

@@ -4,7 +4,7 @@
 //! what lies above. It is told only while every member is up to date: the absent ones, too, have to hold everything
 //! (hazard H5 in `docs/internals/protocol.md`), and a newcomer begins at zero.
 
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Mark};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{ByCore, Peers};
 use crate::gateway::volume::Volume;
@@ -25,7 +25,7 @@ impl<R: Runtime, C: Cluster> Commits<R, C> {
         while !self.volume.is_stopped() {
             self.volume.pause(self.volume.options.commit_period).await;
             let epoch = self.volume.epoch();
-            let due = self.volume.needing_attention().into_iter().filter_map(|c| Some((c.commit_point(epoch)?, c)));
+            let due = self.volume.marked(Mark::CommitDue).into_iter().filter_map(|c| Some((c.commit_point(epoch)?, c)));
             self.tell(due.collect()).await;
         }
     }

@@ -3,7 +3,7 @@
 
 use super::resync::Resync;
 use super::slow_disks::SlowDisks;
-use crate::gateway::chunk::{Chunk, Pack, Stage};
+use crate::gateway::chunk::{Chunk, DiskMark, Pack, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::{Peers, Session};
@@ -34,7 +34,7 @@ pub struct Disks<R: Runtime, C: Cluster> {
 impl<R: Runtime, C: Cluster> Disks<R, C> {
     pub async fn attend(self: &Rc<Self>, session: Rc<Session>) {
         let (rt, mut backoff) = (&self.volume.rt, MIN_BACKOFF);
-        while !self.volume.is_stopped() && self.volume.chunks.are_on(session.disk) {
+        while !self.volume.is_stopped() && self.volume.uses(session.disk) {
             match self.peers.fence(&session).await {
                 // It may have stopped between the answer and now.
                 _ if self.volume.is_stopped() => return,
@@ -59,7 +59,7 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
     /// The disk is fenced: its members of decided chunks are sent writes again.
     fn joined(&self, session: &Session) {
         debug!(volume = %self.volume.name(), node = %session.node, disk = %session.disk, "fenced");
-        let chunks = self.volume.chunks.all();
+        let chunks = self.volume.marked_on(session.disk, DiskMark::Present);
         chunks.iter().filter(|c| c.stage() != Stage::InDoubt).for_each(|c| self.writer.rejoin(c, session));
         for pack in chunks.iter().flat_map(|chunk| &chunk.pack) {
             if let Some(fragment) = pack.fragment_on(session.disk) {
@@ -71,13 +71,13 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
 
     /// Brings the disk's members up to date until the session ends.
     async fn keep_up_to_date(&self, session: &Rc<Session>) {
-        let generation = session.generation.get();
+        let (generation, mut cursor) = (session.generation.get(), 0);
         while session.is_live(generation) {
             let changed = session.changed.listen();
-            if self.resync.run(session, generation).await {
+            if self.resync.run(session, generation, &mut cursor).await {
                 continue;
             }
-            if !self.volume.chunks.are_on(session.disk) {
+            if !self.volume.uses(session.disk) {
                 // Whoever comes next begins anew.
                 return session.fail("no copies are there any more");
             }
@@ -95,15 +95,17 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
             return;
         }
         let live_member = |c: &Rc<Chunk>| c.member_on(session.disk).filter(|slot| c.look(*slot, |m| m.is_live()));
-        let found = self.volume.chunks.all().into_iter().find_map(|c| Some((live_member(&c)?, c)));
-        if let Some((slot, chunk)) = found {
+        if let Some((slot, chunk)) = self.find_on(session, |c| Some((live_member(&c)?, c))) {
             return self.peers.probe(&chunk, slot).await;
         }
         let sound = |pack: &Pack| pack.fragment_on(session.disk).filter(|fragment| pack.is_sound(fragment.number));
-        let mut packs = self.volume.chunks.all().into_iter().filter_map(|c| c.pack.clone());
-        if let Some((fragment, pack)) = packs.find_map(|pack| Some((sound(&pack)?, pack))) {
+        if let Some((fragment, pack)) = self.find_on(session, |c| sound(c.pack.as_ref()?).zip(c.pack.clone())) {
             self.peers.probe_fragment((pack.id, pack.code), &fragment).await;
         }
+    }
+
+    fn find_on<T>(&self, session: &Session, find: impl FnMut(Rc<Chunk>) -> Option<T>) -> Option<T> {
+        self.volume.chunks.at(self.volume.census().on(session.disk, DiskMark::Present).iter()).find_map(find)
     }
 
     /// Has the replicas of chunks created that are new in this epoch, for as long as the gateway runs. There is nothing

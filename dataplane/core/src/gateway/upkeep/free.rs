@@ -5,7 +5,7 @@
 //! be freed. Reads go on meanwhile: what they return is zeros either way, at every version. A chunk that was asked to
 //! be freed stays closed until the outcome is known.
 
-use crate::gateway::chunk::{Chunk, Held, Mode};
+use crate::gateway::chunk::{Chunk, Held, Mark, Mode};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::{Peers, Waits};
 use crate::gateway::volume::{Invalid, Volume};
@@ -32,7 +32,7 @@ struct Closed {
 
 impl Drop for Closed {
     fn drop(&mut self) {
-        self.chunk.closing.set(false);
+        self.chunk.set_closing(false);
     }
 }
 
@@ -47,8 +47,7 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
         let chunks = &self.volume.chunks;
         while !self.volume.is_stopped() {
             let emptied = chunks.emptied.listen();
-            let mut zeroed = chunks.all();
-            zeroed.retain(|c| c.zeroed.get());
+            let zeroed = self.volume.marked(Mark::Zeroed);
             if zeroed.is_empty() {
                 emptied.await;
                 continue;
@@ -62,7 +61,7 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
 
     /// Frees those of the chunks that hold no data. Those that cannot be closed now are looked at again.
     async fn free_empty(&self, chunks: &[Rc<Chunk>]) {
-        chunks.iter().for_each(|c| c.zeroed.set(false));
+        chunks.iter().for_each(|c| c.set_zeroed(false));
         // Writes wait once a chunk is closed: those that are not empty are sorted out before.
         let empty = join_all(chunks.iter().map(|c| self.is_empty(c))).await;
         let empty = chunks.iter().zip(empty).filter(|(_, is_empty)| *is_empty);
@@ -85,7 +84,7 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
     async fn is_empty(&self, chunk: &Rc<Chunk>) -> bool {
         let has_data = self.has_data(chunk).await;
         if has_data.is_none() {
-            chunk.zeroed.set(true);
+            chunk.set_zeroed(true);
         }
         has_data == Some(false)
     }
@@ -104,17 +103,17 @@ impl<R: Runtime, C: Cluster> Freeing<R, C> {
     /// Keeps writes off a chunk, if it can be done now and the chunk is empty still.
     async fn close(&self, chunk: &Rc<Chunk>) -> Option<Closed> {
         if !self.peers.announce_freeing(chunk).await {
-            chunk.zeroed.set(true);
+            chunk.set_zeroed(true);
             return None;
         }
         let lock = chunk.locks.acquire(0..BLOCKS_PER_CHUNK, Mode::Shared).held();
         let held = timeout(&self.volume.rt, MAX_LOCK_WAIT, lock).await;
-        let can_be_closed = |held: &Held| !held.has_passed_merges() && !chunk.is_changing() && !chunk.closing.get();
+        let can_be_closed = |held: &Held| !held.has_passed_merges() && !chunk.is_changing() && !chunk.is_closing();
         let Some(held) = held.filter(can_be_closed) else {
-            chunk.zeroed.set(true);
+            chunk.set_zeroed(true);
             return None;
         };
-        chunk.closing.set(true);
+        chunk.set_closing(true);
         let closed = Closed { chunk: chunk.clone(), _held: held };
         (self.is_empty(chunk).await || crate::mutant!("a chunk with data is freed")).then_some(closed)
     }

@@ -1,6 +1,6 @@
 //! Reads lost blocks again while they hold up a move, so that it goes on once they are readable.
 
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Mark};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried};
 use crate::gateway::volume::Volume;
@@ -25,7 +25,7 @@ impl<R: Runtime, C: Cluster> LostBlocks<R, C> {
         if leaving.is_empty() || self.is_running.get() {
             return;
         }
-        let mut chunks = self.volume.needing_attention();
+        let mut chunks = self.volume.marked(Mark::Damaged);
         chunks.retain(|chunk| chunk.is_move_put_off(&leaving));
         if chunks.is_empty() {
             return;

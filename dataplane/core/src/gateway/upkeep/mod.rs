@@ -2,6 +2,7 @@
 //! repaired, put elsewhere, and read back, and what nobody needs any more is given back. Each part is a type of its own
 //! with its task.
 
+mod backlog;
 mod commit;
 mod compare;
 mod disks;
@@ -101,6 +102,7 @@ impl<R: Runtime, C: Cluster> Upkeep<R, C> {
                 writer: w(),
                 lost_blocks,
                 scrub: scrub.clone(),
+                backlog: Default::default(),
             }),
             flattening: Rc::new(Flattening {
                 volume: v(),

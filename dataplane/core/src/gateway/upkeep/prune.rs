@@ -8,7 +8,7 @@
 //! space is freed by `reclaim.rs`.
 
 use super::commit::Commits;
-use crate::gateway::chunk::{Chunk, Swap, distinct_readings};
+use crate::gateway::chunk::{Chunk, Mark, Swap, distinct_readings};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::peers::{ByCore, PeerError, Peers};
 use crate::gateway::snapshots::Snapshots;
@@ -42,7 +42,7 @@ pub struct Pruning<R: Runtime, C: Cluster> {
 impl<R: Runtime, C: Cluster> Pruning<R, C> {
     /// Prunes for as long as the gateway runs.
     pub async fn run(&self) {
-        let (volume, versions) = (&self.volume, &self.volume.versions);
+        let (volume, versions, mut reused_for) = (&self.volume, &self.volume.versions, None);
         while !volume.is_stopped() {
             let changed = volume.changed.listen();
             let told = versions.told();
@@ -50,7 +50,7 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
                 changed.await;
                 continue;
             }
-            let left = self.prune_chunks(&told).await;
+            let left = self.prune_chunks(&told, reused_for.replace(told.number) != Some(told.number)).await;
             if !told.prune {
                 self.until_due(&told).await;
                 continue;
@@ -68,8 +68,7 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
     fn are_packs_pruned(&self, told: &VolumeVersions) -> bool {
         let views = live_views(told);
         let is_pruned = |chunk: &Rc<Chunk>| {
-            chunk.swap.get() == Swap::None
-                && chunk.pack.as_ref().is_none_or(|pack| pack.is_pruned(&views) == Some(true))
+            chunk.swap() == Swap::None && chunk.pack.as_ref().is_none_or(|pack| pack.is_pruned(&views) == Some(true))
         };
         self.volume.chunks.borrow().iter().flatten().all(is_pruned) || crate::mutant!("pruning ignores packs")
     }
@@ -88,17 +87,18 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
         }
     }
 
-    /// Prunes the chunks that can be; how many cannot yet.
-    async fn prune_chunks(&self, told: &Rc<VolumeVersions>) -> usize {
+    /// Prunes the chunks that can be; how many cannot yet. `is_first`: this is the first pass for these views.
+    async fn prune_chunks(&self, told: &Rc<VolumeVersions>, is_first: bool) -> usize {
         let (keep, number, epoch) = (live_views(told), told.number, self.volume.epoch());
-        let mut due = self.volume.chunks.all();
         let mut counted = BTreeMap::new();
         let mut readings =
             |c: &Chunk| *counted.entry(c.newest()).or_insert_with(|| distinct_readings(&keep, c.newest()));
-        due.iter().for_each(|c| c.reuse_pruning(number, readings(c)));
-        due.retain(|c| c.is_prune_due(number, told.prune));
+        if is_first {
+            self.volume.marked(Mark::PruneDue).iter().for_each(|c| c.reuse_pruning(number, readings(c)));
+        }
+        let due = self.volume.marked(Mark::Prunable);
+        let mut left = self.volume.count(Mark::PruneDue) as usize - due.len();
         self.commits.commit_unwritten(&due).await;
-        let mut left = 0;
         for part in due.chunks(REPLICAS) {
             if self.volume.is_stopped() || self.volume.versions.told().number != number {
                 return due.len();

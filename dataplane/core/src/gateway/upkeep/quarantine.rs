@@ -32,7 +32,7 @@ impl<R: Runtime, C: Cluster> Disks<R, C> {
             let has_recovered = now >= fast_since + probation && may_end_early;
             if has_recovered || now >= evictions.quarantine_deadline() || self.slow.is_needed(session) {
                 evictions.end_quarantine(now);
-                return self.volume.chunks.all().iter().for_each(|chunk| self.writer.resume(chunk, session));
+                return self.slow.resume_writes(session);
             }
             rt.sleep(POLL).await;
         }

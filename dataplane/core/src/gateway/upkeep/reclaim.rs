@@ -5,7 +5,7 @@
 //! writes that it has missed: it needs that space to receive them.
 
 use super::compare::Settled;
-use crate::gateway::chunk::{Chunk, Slot, Slots};
+use crate::gateway::chunk::{Chunk, Mark, Slot, Slots};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::peers::Peers;
 use crate::gateway::takeover::FinalEntries;
@@ -50,20 +50,20 @@ impl<R: Runtime, C: Cluster> Reclaiming<R, C> {
     /// Runs for as long as the gateway does. It is idle unless a disk is full, the meta server waits for pruning, or a
     /// chunk with several versions is degraded.
     pub async fn run(&self) {
-        let (volume, mut passes) = (&self.volume, BTreeMap::new());
+        let (volume, mut passes, mut cursor) = (&self.volume, BTreeMap::new(), 0);
         while !volume.is_stopped() && !crate::mutant!("only healthy chunks are pruned") {
-            let (changed, now) = (volume.changed.listen(), volume.rt.now());
-            let told = volume.versions.told();
-            let is_urgent = told.prune || self.peers.sessions().iter().any(|s| s.is_full(now));
-            let is_degraded = || volume.needing_attention().iter().any(|chunk| !chunk.is_healthy());
-            let is_wanted = is_urgent || (told.version > Version::FIRST && is_degraded());
+            let (changed, told) = (volume.changed.listen(), volume.versions.told());
+            let is_any_full = !self.peers.full_disks().is_empty();
+            let is_wanted =
+                is_any_full || told.prune || (told.version > Version::FIRST && volume.count(Mark::Behind) > 0);
             if !is_wanted {
                 passes.clear();
                 changed.await;
                 continue;
             }
             volume.pause(POLL).await;
-            for chunk in if is_urgent { volume.chunks.all() } else { volume.needing_attention() } {
+            let mark = if is_any_full { Mark::Allocated } else { Mark::Behind };
+            for chunk in volume.next_slice(|census| census.marked(mark), &mut cursor) {
                 self.reclaim_if_due(&chunk, &mut passes).await;
             }
         }

@@ -17,18 +17,19 @@
 //! - When the number of copies changes, a chunk is scrubbed before a member leaves without a replacement: the others
 //!   may have bad sectors.
 
+use super::backlog::Backlog;
 use super::lost_blocks::LostBlocks;
 use super::scrub::Scrub;
-use crate::gateway::chunk::{Chunk, Plan, Slot, Topology};
+use crate::gateway::chunk::{Chunk, Mark, Plan, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::Peers;
 use crate::gateway::volume::{Invalid, Volume, check_chunks};
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
+use levee_proto::DiskId;
 use levee_proto::api::{ChangedReplicas, ChunkInfo, ReplicaChange};
-use levee_proto::{ChunkId, DiskId};
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -37,7 +38,7 @@ use tracing::{debug, info, warn};
 
 /// How often chunks are looked at when nothing is heard.
 const POLL: Duration = Duration::from_secs(1);
-/// The same while no chunk needs attention, so that an idle volume rarely wakes its core.
+/// The same while no chunk is misplaced, so that an idle volume rarely wakes its core.
 const IDLE_POLL: Duration = Duration::from_secs(5);
 /// Before members that did not come to be attested are tried again.
 const RETRY: Duration = Duration::from_millis(100);
@@ -47,12 +48,6 @@ const REFUSED_RETRY: Duration = Duration::from_secs(2);
 const MAX_ATTEST: Duration = Duration::from_millis(500);
 /// No further chunk is scrubbed after this time, so that the results are fresh when copies leave.
 const SCRUB_TIME: Duration = Duration::from_secs(1);
-/// Chunks changed with one request.
-const BATCH: usize = 64;
-/// Chunks that have a member too many at a time, because one is being moved.
-const MAX_MOVES: usize = 16;
-/// Free slots of a chunk that moves leave to repairs. A move that is undone again and again would use up all.
-const REPAIR_SLOTS: usize = 2;
 
 pub struct ReplicaSets<R: Runtime, C: Cluster> {
     pub volume: Rc<Volume<R>>,
@@ -60,14 +55,14 @@ pub struct ReplicaSets<R: Runtime, C: Cluster> {
     pub writer: Rc<Writer<R, C>>,
     pub lost_blocks: Rc<LostBlocks<R, C>>,
     pub scrub: Rc<Scrub<R, C>>,
+    pub backlog: RefCell<Backlog>,
 }
 
 impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     /// Changes what should be changed, for as long as the gateway runs.
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
-            let is_changing = self.volume.versions.told().domains.is_some();
-            let drops = if is_changing { self.plans(|plan| self.drops_a_copy(plan)) } else { Vec::new() };
+            let drops = self.backlog.borrow_mut().drops(&self.volume, &self.peers.full_disks());
             if drops.is_empty() {
                 self.change_once(&[]).await;
                 continue;
@@ -91,29 +86,29 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
     }
 
     /// Returns the chunks whose damage is now fully known.
-    async fn scrub_some(&self, plans: &[Plan]) -> Vec<ChunkId> {
+    async fn scrub_some(&self, plans: &[Plan]) -> Vec<Rc<Chunk>> {
         let (mut scrubbed, end) = (Vec::new(), self.volume.rt.now() + SCRUB_TIME);
         for plan in plans.iter().take_while(|_| self.volume.rt.now() < end) {
-            scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then_some(plan.chunk.id));
+            scrubbed.extend(self.scrub.find_all_damage(&plan.chunk).await.then(|| plan.chunk.clone()));
         }
         scrubbed
     }
 
     /// Makes one batch of changes, or waits until there may be some. Only the `scrubbed` chunks may drop a copy.
-    async fn change_once(&self, scrubbed: &[ChunkId]) {
+    async fn change_once(&self, scrubbed: &[Rc<Chunk>]) {
         let changed = self.volume.changed.listen();
         self.lost_blocks.retry();
-        let is_allowed = |plan: &Plan| !self.drops_a_copy(plan) || scrubbed.contains(&plan.chunk.id);
-        let plans = self.plans(is_allowed);
+        let next = || self.backlog.borrow_mut().next(&self.volume, &self.peers.full_disks(), scrubbed);
+        let plans = next();
         if plans.is_empty() {
-            let is_idle = self.volume.leaving.borrow().is_empty() && self.volume.needing_attention().is_empty();
+            let is_idle = self.volume.count(Mark::Misplaced) == 0;
             timeout(&self.volume.rt, if is_idle { IDLE_POLL } else { POLL }, changed).await;
             return;
         }
         let responding = self.probe_staying(&plans).await;
         // Background work makes way; then changes are made as they are right by then.
         let still = self.volume.pace.hold_still().await;
-        let mut plans = self.plans(is_allowed);
+        let mut plans = next();
         plans.retain(|plan| staying(plan).all(|(disk, _)| responding.contains(&disk)));
         let is_done = self.carry_out(plans).await;
         drop(still);
@@ -131,53 +126,6 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
             timeout(&self.volume.rt, patience, self.peers.probe(&chunk, slot)).await.map(|()| disk)
         });
         join_all(probes).await.into_iter().flatten().collect()
-    }
-
-    /// Whether it may remove a member whose data was not just copied to another one.
-    fn drops_a_copy(&self, plan: &Plan) -> bool {
-        let told = self.volume.versions.told();
-        // After another change of the volume, the newcomer may have become one of its copies.
-        let is_recent = |number| number == told.number || crate::mutant!("a move of the past spares a scrub");
-        let ends_a_move = plan.chunk.move_began_at.get().is_some_and(is_recent) && plan.remove.len() == 1;
-        plan.add == 0
-            && !ends_a_move
-            && told.domains.is_some()
-            && plan.chunk.is_served()
-            && !crate::mutant!("a copy is dropped without reading the others")
-    }
-
-    /// What should be changed now: first what has the fewest copies. Changes that were refused come last, in turns.
-    fn plans(&self, is_wanted: impl Fn(&Plan) -> bool) -> Vec<Plan> {
-        let leaving = self.volume.leaving.borrow();
-        let copies = usize::from(self.volume.copies());
-        let mut chunks = if leaving.is_empty() { self.volume.needing_attention() } else { self.volume.chunks.all() };
-        let moving = chunks.iter().filter(|c| c.copies() > copies).count();
-        let mut moves = MAX_MOVES.saturating_sub(moving);
-        let has_short = || chunks.iter().any(|c| c.copies() < copies);
-        if leaving.is_empty() && moving == 0 && !has_short() {
-            return vec![];
-        }
-        let (now, full) = (self.volume.rt.now(), self.peers.full_disks());
-        chunks.sort_by_key(|chunk| chunk.refused_at.get());
-        let told = self.volume.versions.told();
-        let topology = told.domains.as_deref().map(|domains| Topology::new(domains, self.volume.node));
-        let mut plans = vec![];
-        for chunk in &chunks {
-            let Some(plan) = chunk.plan(copies, &leaving, &full, topology.as_ref()).filter(&is_wanted) else {
-                continue;
-            };
-            // A newcomer beside a stuck or dead member is a repair.
-            let is_move = plan.remove.is_empty() && plan.attest.len() == chunk.copies();
-            let slots = usize::from(plan.add) + if is_move { REPAIR_SLOTS } else { 0 };
-            if (is_move && moves == 0) || !chunk.has_slots(slots, now) {
-                continue;
-            }
-            moves -= usize::from(is_move);
-            plans.push(plan);
-        }
-        plans.sort_by_key(|p| (p.chunk.refused_at.get(), p.attest.len()));
-        plans.truncate(BATCH);
-        plans
     }
 
     /// Has changes made; whether anything came of it.
@@ -263,7 +211,7 @@ impl<R: Runtime, C: Cluster> ReplicaSets<R, C> {
         let copies = chunk.copies().max(self.volume.copies().into());
         chunk.move_began_at.set((info.replicas.len() > copies).then(|| self.volume.versions.told().number));
         chunk.change(info, self.volume.rt.now());
-        self.volume.retired.note(info, true);
+        chunk.note_retired(info, true);
         self.writer.rejoin_all(chunk);
         self.peers.sessions_of(chunk).iter().for_each(|session| session.changed.notify());
     }

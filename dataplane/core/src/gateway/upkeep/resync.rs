@@ -7,14 +7,14 @@
 //! replaces older ones.
 
 use super::compare::Settled;
-use crate::gateway::chunk::{Chunk, Slot, Slots, Step, Swap, ToCopy};
+use crate::gateway::chunk::{Chunk, DiskMark, Slot, Slots, Step, Swap, ToCopy};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried, Writer};
-use crate::gateway::peers::{Blocks, Peers, Session};
+use crate::gateway::peers::{Blocks, ByCore, Peers, Session, Waits};
 use crate::gateway::takeover::differences;
-use crate::gateway::volume::{Volume, count};
+use crate::gateway::volume::{SLICE, Volume, count};
 use crate::ports::Runtime;
-use crate::sync::{join_all, timeout};
+use crate::sync::{join_all, timeout, yield_now};
 use levee_buffer::{Buffer, Bytes};
 use levee_proto::wire::Scope;
 use levee_proto::{Seq, Version};
@@ -56,13 +56,16 @@ impl Behind<'_> {
 }
 
 impl<R: Runtime, C: Cluster> Resync<R, C> {
-    /// Works through the disk's members that are behind; whether there were any.
-    pub async fn run(&self, session: &Rc<Session>, generation: u64) -> bool {
-        let mut behind = self.volume.needing_attention();
-        behind.retain(|c| c.member_on(session.disk).is_some_and(|slot| c.next_step(slot).is_some()));
+    /// Works through the next slice of the disk's members that are behind; whether there were any.
+    pub async fn run(&self, session: &Rc<Session>, generation: u64, cursor: &mut u32) -> bool {
+        let behind = self.volume.next_slice(|census| census.on(session.disk, DiskMark::Behind), cursor);
         if behind.is_empty() {
             return false;
         }
+        if behind.len() == SLICE {
+            yield_now().await;
+        }
+        self.adopt_together(&behind, session, generation).await;
         let (queue, done) = (RefCell::new(behind.into_iter()), Cell::new(0));
         let worker = || async {
             while let Some(chunk) = { queue.borrow_mut().next() } {
@@ -74,6 +77,44 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
             timeout(&self.volume.rt, RETRY, session.changed.listen()).await;
         }
         true
+    }
+
+    /// Has the members that miss nothing else adopt the epoch, with one request to each core. After a disk has missed
+    /// the takeover, that is nearly all of them.
+    async fn adopt_together(&self, chunks: &[Rc<Chunk>], session: &Rc<Session>, generation: u64) {
+        let mut by_core = ByCore::new();
+        for chunk in chunks.iter().filter(|chunk| session.is_live(generation) && chunk.is_served()) {
+            let Some(slot) = chunk.member_on(session.disk).filter(|_| chunk.swap() == Swap::None) else { continue };
+            self.recognize(chunk, slot);
+            if chunk.next_step(slot) == Some(Step::Adopt) && chunk.begin_step(slot) {
+                self.peers.sort(&mut by_core, chunk.place(slot), chunk.id, (chunk, slot, chunk.place(slot).replica));
+            }
+        }
+        let requests = by_core.into_iter().map(|((disk, core), members)| async move {
+            let named = members.iter().map(|(chunk, _, replica)| (disk, chunk.id, *replica)).collect();
+            let is_done = self.peers.adopt(Waits::Nobody, session, core, named).await.is_ok();
+            for (chunk, slot, _) in members {
+                if is_done && session.is_live(generation) {
+                    chunk.adopted_alone(slot);
+                }
+                chunk.end_step(slot);
+            }
+        });
+        join_all(requests).await;
+    }
+
+    /// A member that has missed the takeover needs no comparison if it holds what the others agreed on.
+    fn recognize(&self, chunk: &Chunk, slot: Slot) {
+        if chunk.next_step(slot) != Some(Step::Compare) || chunk.is_damaged(slot) {
+            return;
+        }
+        let held = self.peers.summary(chunk, slot).filter(|summary| !summary.damaged).map(|s| (s.adopted, s.digest));
+        let is_equal = held == chunk.agreed.get() || crate::mutant!("a late copy is not compared");
+        if held.is_some() && is_equal && chunk.begin_step(slot) {
+            crate::reached!("late copy recognized");
+            chunk.compared(slot, Default::default(), &[], &[]);
+            chunk.end_step(slot);
+        }
     }
 
     /// Takes as many steps as it can for the disk's member of one chunk; how many.
@@ -88,7 +129,7 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     /// Takes one step, unless one is under way; whether it succeeded.
     async fn advance(&self, chunk: &Rc<Chunk>, session: &Rc<Session>, generation: u64) -> bool {
         // The replicas of a chunk that is being replaced may have been deleted, and must not be created again.
-        let Some(slot) = chunk.member_on(session.disk).filter(|_| chunk.swap.get() == Swap::None) else { return false };
+        let Some(slot) = chunk.member_on(session.disk).filter(|_| chunk.swap() == Swap::None) else { return false };
         let Some(step) = chunk.next_step(slot).filter(|_| chunk.begin_step(slot)) else { return false };
         let member = Behind { chunk, slot, session, generation };
         let done = match step {

@@ -7,11 +7,11 @@
 //!   The exception is a copy that cannot give those blocks either, and whose disk a repair needs.
 
 use super::scrub::Scrub;
-use crate::gateway::chunk::{Chunk, Pack, Slot};
+use crate::gateway::chunk::{Chunk, Mark, Pack, Retired, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
 use crate::gateway::peers::{PeerError, Peers};
-use crate::gateway::volume::{Invalid, Retired, Volume};
+use crate::gateway::volume::{Invalid, Volume};
 use crate::ports::Runtime;
 use levee_proto::api::{FragmentInfo, MAX_COPIES, ReplicaChange, ReplicaPlace, RetiredReplica};
 use levee_proto::wire::Scope;
@@ -35,22 +35,25 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
     /// Runs for as long as the gateway does.
     pub async fn run(&self) {
         while !self.volume.is_stopped() {
-            let (changed, all) = (self.volume.changed.listen(), self.volume.retired.among(&self.volume.chunks));
-            let damaged: Vec<_> = all.iter().filter(|(chunk, _)| chunk.has_damage()).collect();
+            let (changed, damaged) = (self.volume.changed.listen(), self.with_retired(Mark::Damaged));
             let needed = damaged.iter().flat_map(|(_, retired)| &retired.replicas);
             self.volume.chunks.consulted.replace(needed.map(|it| it.place.disk).collect());
-            if all.is_empty() {
+            if self.volume.count(Mark::Retired) == 0 {
                 changed.await;
                 continue;
             }
-            for (chunk, retired) in damaged.into_iter().filter(|_| !self.volume.is_stopped()) {
+            for (chunk, retired) in damaged.iter().filter(|_| !self.volume.is_stopped()) {
                 self.heal(chunk, retired).await;
             }
-            for batch in self.volume.retired.among(&self.volume.chunks).chunks(BATCH) {
+            for batch in self.with_retired(Mark::Refilled).chunks(BATCH) {
                 self.release(batch).await;
             }
             self.volume.pause(POLL).await;
         }
+    }
+
+    fn with_retired(&self, mark: Mark) -> Vec<(Rc<Chunk>, Retired)> {
+        self.volume.marked(mark).into_iter().filter_map(|chunk| chunk.retired().map(|it| (chunk, it))).collect()
     }
 
     async fn heal(&self, chunk: &Rc<Chunk>, retired: &Retired) {
@@ -63,7 +66,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
         if attempt == retired.exhausted {
             return;
         }
-        self.volume.retired.update(chunk.index, |retired| retired.exhausted = None);
+        chunk.update_retired(|retired| retired.exhausted = None);
         let copies: Vec<_> = reachable.iter().filter(|it| it.fragment.is_none()).map(|it| it.place).collect();
         for (block, version) in entries.into_iter().filter(|_| !copies.is_empty()) {
             // A replica must not get two repairs of a block at once.
@@ -78,7 +81,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
                 self.reader.heal_bad(chunk);
             }
         }
-        self.volume.retired.update(chunk.index, |retired| retired.exhausted = attempt.filter(|_| is_exhausted));
+        chunk.update_retired(|retired| retired.exhausted = attempt.filter(|_| is_exhausted));
     }
 
     /// Fragments never change, so reads and repairs can use retired ones like the others.
@@ -135,7 +138,8 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
             // The response may predate a change that has retired further ones.
             let was_named =
                 |it: &RetiredReplica| changes.iter().any(|change| change.remove.contains(&it.place.replica));
-            self.volume.retired.update(info.index, |retired| {
+            let Some(chunk) = self.volume.chunks.get(info.index) else { continue };
+            chunk.update_retired(|retired| {
                 retired.replicas.retain(|it| !was_named(it) || info.retired.contains(it));
             });
         }
@@ -144,9 +148,7 @@ impl<R: Runtime, C: Cluster> RetiredReplicas<R, C> {
     /// All of them once the chunk is complete. Before that, those on disks that a refused replacement could use.
     fn unneeded(&self, chunk: &Chunk, retired: &Retired) -> Vec<ReplicaId> {
         let leaving = self.volume.leaving.borrow();
-        let are_filled = chunk.look_at_all(|m| m.is_good() || leaving.is_dead(&m.place)).iter().all(|is| *is)
-            && chunk.pack.iter().flat_map(|pack| pack.away()).all(|fragment| leaving.is_dead(&fragment.place()));
-        if !chunk.is_served() || !are_filled {
+        if !chunk.is_refilled(&leaving) {
             return Vec::new();
         }
         let is_refused = chunk.refused_at.get().is_some() || self.volume.counters.pack_problem.borrow().is_some();

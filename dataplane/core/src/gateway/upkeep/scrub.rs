@@ -133,7 +133,7 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
         let scrubbed = self.packs.scrub(pack).await;
         found.blocks += scrubbed.blocks;
         // The fragments of a pack that was merged meanwhile are deleted.
-        for (_, flaw) in scrubbed.flaws.values().filter(|_| chunk.swap.get() == Swap::None) {
+        for (_, flaw) in scrubbed.flaws.values().filter(|_| chunk.swap() == Swap::None) {
             *match flaw {
                 Flaw::Unreachable => &mut found.skipped,
                 Flaw::Bad => &mut found.bad,

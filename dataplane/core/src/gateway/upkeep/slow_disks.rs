@@ -7,7 +7,7 @@
 //! Load is no failure. A disk that is late because of its queue, and completes writes at a normal rate, slows guests
 //! down instead (`peers/window.rs`). Nor is a disk evicted in favour of others that are late, too.
 
-use crate::gateway::chunk::{Chunk, Stage};
+use crate::gateway::chunk::{Chunk, DiskMark, Positions, Stage};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Writer;
 use crate::gateway::peers::{Peers, Session, window};
@@ -106,8 +106,14 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         let (rt, limit) = (&self.volume.rt, self.volume.options.answer_timeout);
         if session.is_stalled.get() && !session.is_overdue(rt.now(), limit, true) {
             session.is_stalled.set(false);
-            self.volume.chunks.all().iter().for_each(|chunk| self.writer.resume(chunk, session));
+            self.resume_writes(session);
         }
+    }
+
+    /// Sends the disk the open writes that have bypassed it.
+    pub fn resume_writes(&self, session: &Session) {
+        let chunks = self.volume.marked_on(session.disk, DiskMark::Present);
+        chunks.iter().for_each(|chunk| self.writer.resume(chunk, session));
     }
 
     /// Whether a chunk cannot do without the disk.
@@ -120,6 +126,13 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         let (now, limit) = (self.volume.rt.now(), self.volume.options.answer_timeout / 2);
         let is_slow = |s: &Rc<Session>| s.evictions.is_quarantined() || s.is_overdue(now, limit, true);
         let slow: Vec<DiskId> = self.peers.sessions().into_iter().filter(is_slow).map(|s| s.disk).collect();
+        let (census, mut suspects) = (self.volume.census(), Positions::default());
+        [DiskMark::Needed, DiskMark::InDoubt]
+            .into_iter()
+            .for_each(|mark| suspects.add_all(census.on(session.disk, mark)));
+        if slow.iter().any(|disk| *disk != session.disk) {
+            suspects.add_all(census.on(session.disk, DiskMark::Present));
+        }
         let needs = move |c: &Rc<Chunk>| {
             let Some(slot) = c.member_on(session.disk) else { return false };
             match c.stage() {
@@ -133,6 +146,6 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
                 _ => c.needs(slot, self.volume.min_copies(), &slow),
             }
         };
-        self.volume.chunks.all().into_iter().filter(needs)
+        self.volume.chunks.at(std::iter::from_fn(move || suspects.pop_first())).filter(needs)
     }
 }

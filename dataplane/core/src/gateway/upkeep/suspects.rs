@@ -1,6 +1,7 @@
 //! Scrubs the chunks in which damage was found before they were served. What is still bad is then repaired as usual.
 
 use super::scrub::{Scrub, Scrubbed};
+use crate::gateway::chunk::Mark;
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
 use std::time::Duration;
@@ -15,7 +16,7 @@ impl<R: Runtime, C: Cluster> Scrub<R, C> {
             let (changed, told) = (volume.changed.listen(), volume.versions.told());
             if std::mem::replace(&mut number, told.number) != told.number && told.scrub.is_some() && !told.prune {
                 // An unreadable entry may have been dropped with its snapshot.
-                volume.needing_attention().iter().for_each(|chunk| self.reader.retry_unreadable(chunk));
+                volume.marked(Mark::Damaged).iter().for_each(|chunk| self.reader.retry_unreadable(chunk));
             }
             let suspects = volume.suspects.chunks.borrow().clone();
             if suspects.is_empty() {

@@ -141,7 +141,7 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         {
             let before = pack.info().clone();
             let scrubbed = self.packs.scrub(pack).await;
-            let has_changed = chunk.swap.get() != Swap::None || pack.is_moving.get() || *pack.info() != before;
+            let has_changed = chunk.swap() != Swap::None || pack.is_moving.get() || *pack.info() != before;
             if has_changed && !scrubbed.flaws.is_empty() && !self.volume.is_stopped() {
                 self.volume.pause(POLL).await;
                 continue;

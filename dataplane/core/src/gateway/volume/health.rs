@@ -1,10 +1,8 @@
 //! How redundant a volume is.
 
 use super::Volume;
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Mark};
 use crate::ports::Runtime;
-use crate::probe;
-use std::rc::Rc;
 
 /// How redundant a volume is right now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,58 +27,37 @@ impl Health {
     pub fn is_whole(&self) -> bool {
         self.degraded + self.waiting == 0
     }
+
+    /// Whether all chunks of earlier epochs are served.
+    pub fn is_taken_over(&self) -> bool {
+        self.waiting == self.new
+    }
 }
 
 impl<R: Runtime> Volume<R> {
-    /// Chunks about which something may have to be done. All others are served, and have all their copies.
-    pub fn needing_attention(&self) -> Vec<Rc<Chunk>> {
-        let (copies, epoch) = (usize::from(self.copies()), self.epoch());
-        let is_quiet = |chunk: &Chunk| chunk.is_quiet(copies, epoch);
-        let found = self.chunks.needing_attention(is_quiet);
-        if probe::is_simulated() {
-            let all = self.chunks.borrow();
-            let count = all.iter().flatten().filter(|chunk| !is_quiet(chunk)).count();
-            assert_eq!(count, found.len(), "a chunk has changed, and it was not noted");
-        }
-        found
-    }
-
     /// Counts chunks by redundancy.
     pub fn health(&self) -> Health {
         self.health_with(Chunk::is_just_allocated)
     }
 
-    /// The same for a caller that knows better which chunks are [new](Health::new).
+    /// The same for a caller that knows better which young chunks are [new](Health::new).
     pub fn health_with(&self, is_new: impl Fn(&Chunk) -> bool) -> Health {
-        let found = self.needing_attention();
-        let mut health = Health { healthy: self.chunks.count() - found.len() as u32, ..Health::default() };
-        for chunk in found {
-            let is_new = is_new(&chunk);
-            if is_new || !chunk.is_served() {
-                health.waiting += 1;
-                health.new += u32::from(is_new);
-            } else if chunk.is_healthy() && !chunk.has_degraded_pack() && chunk.copies() >= usize::from(self.copies()) {
-                health.healthy += 1;
-            } else {
-                health.degraded += 1;
-                health.short += u32::from(self.is_short(&chunk));
-                health.unwritable += u32::from(chunk.live_members() < self.min_copies());
-            }
+        let (new, census) = (self.marked(Mark::Young), self.census());
+        let new: Vec<_> = new.iter().filter(|chunk| is_new(chunk)).collect();
+        let count = |mark| census.marked(mark).len() - new.iter().filter(|chunk| chunk.has_mark(mark)).count() as u32;
+        let (degraded, unserved) = (count(Mark::Degraded), count(Mark::Unserved));
+        Health {
+            healthy: count(Mark::Allocated) - degraded - unserved,
+            degraded,
+            short: count(Mark::Short),
+            unwritable: count(Mark::Unwritable),
+            waiting: unserved + new.len() as u32,
+            new: new.len() as u32,
         }
-        health
-    }
-
-    /// Replicas that are to be put elsewhere.
-    pub fn leaving_replicas(&self) -> usize {
-        let leaving = self.leaving.borrow();
-        if leaving.is_empty() {
-            return 0;
-        }
-        self.chunks.all().iter().map(|c| c.leaving(&leaving)).sum()
     }
 
     /// Whether a chunk has fewer copies that are up to date, or fewer sound fragments, than it should.
     pub fn is_short(&self, chunk: &Chunk) -> bool {
-        chunk.has_degraded_pack() || chunk.current_members() < usize::from(self.copies())
+        chunk.is_short(self.copies().into())
     }
 }

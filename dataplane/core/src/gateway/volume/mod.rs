@@ -1,25 +1,25 @@
 //! The volume as its gateway knows it: what all parts of the gateway share.
 
 mod block_order;
+mod census;
 mod check;
 mod ciphers;
 mod failure;
 mod health;
 mod load;
 mod pace;
-mod retired;
 mod suspects;
 mod versions;
 
 pub use super::chunk::Trace;
+pub use census::SLICE;
 pub use check::{Invalid, check_chunks, check_copies, check_packs, check_size};
 pub use ciphers::ChunkCipher;
 pub use failure::{Failure, Unread};
 pub use health::Health;
-pub use retired::Retired;
 pub use versions::{Versions, check_versions, has_deletions, live_views};
 
-use super::chunk::{Chunk, ChunkTable, Leaving, Sampled};
+use super::chunk::{Chunk, ChunkTable, Leaving, Positions, Stage};
 use crate::ports::Runtime;
 use crate::sync::{Event, Listener, timeout};
 use ciphers::Ciphers;
@@ -110,7 +110,7 @@ pub struct Volume<R: Runtime> {
     pub rt: R,
     /// The node we run on: its copies are read first.
     pub node: NodeId,
-    /// As the meta server described it when it was opened.
+    /// As the meta server described it when it was opened, but without its chunks.
     pub opened: OpenedVolume,
     pub options: Options,
     pub chunks: ChunkTable,
@@ -118,14 +118,15 @@ pub struct Volume<R: Runtime> {
     pub ciphers: Ciphers,
     /// Replicas that are to be put elsewhere.
     pub leaving: RefCell<Leaving>,
-    /// By index.
-    pub retired: retired::RetiredTable,
+    /// Chunks in doubt that somebody waits for.
+    pub requested: RefCell<Positions>,
     pub suspects: Suspects,
     /// Every chunk with a quorum has been served.
     pub is_ready: Cell<bool>,
     pub pace: Pace<R>,
     pub counters: Counters,
-    sampled: Sampled,
+    /// When the load of chunks was last sampled.
+    sampled_at: Cell<Duration>,
     /// Bytes; grows while the volume is served.
     size: Cell<u64>,
     stopped: RefCell<Option<Stopped>>,
@@ -135,18 +136,19 @@ pub struct Volume<R: Runtime> {
 }
 
 impl<R: Runtime> Volume<R> {
-    pub fn new(rt: R, node: NodeId, opened: OpenedVolume, options: Options) -> Volume<R> {
+    pub fn new(rt: R, node: NodeId, mut opened: OpenedVolume, options: Options) -> Volume<R> {
+        let chunks = std::mem::take(&mut opened.chunks);
         let volume = Volume {
             chunks: ChunkTable::default(),
             versions: Versions::new(&opened),
             ciphers: Ciphers::new(&opened),
             leaving: RefCell::default(),
-            retired: Default::default(),
+            requested: RefCell::default(),
             suspects: Suspects::default(),
             is_ready: Cell::new(false),
             pace: Pace::new(rt.clone()),
             counters: Counters::default(),
-            sampled: Sampled::new(rt.now()),
+            sampled_at: Cell::new(rt.now()),
             size: Cell::new(opened.size),
             stopped: RefCell::new(None),
             ended: Event::new(),
@@ -156,9 +158,8 @@ impl<R: Runtime> Volume<R> {
             opened,
             options,
         };
-        for info in &volume.opened.chunks {
-            volume.chunks.add(info, false, volume.versions.head());
-            volume.retired.note(info, false);
+        for info in chunks {
+            volume.chunks.add(&info, false, volume.versions.head()).note_retired(&info, false);
         }
         let orders = volume.opened.versions.scrub.as_deref();
         volume.suspects.follow(orders, &volume.chunks);
@@ -289,6 +290,9 @@ impl<R: Runtime> Volume<R> {
 
     /// Waits until the chunk is served, or was given back.
     pub async fn until_served(&self, chunk: &Chunk) -> Result<(), Stopped> {
+        if chunk.stage() == Stage::InDoubt {
+            self.requested.borrow_mut().insert(chunk.index);
+        }
         loop {
             let changed = chunk.changed.listen();
             self.check_stopped()?;

@@ -104,11 +104,6 @@ impl<R: Runtime> Pace<R> {
         self.guest_requests.set(self.guest_requests.get() + 1);
     }
 
-    /// How often guests have asked for something so far.
-    pub fn guest_requests(&self) -> u64 {
-        self.guest_requests.get()
-    }
-
     /// Bytes per second that background work of this volume may move; none: no limit.
     pub fn set_rate(&self, rate: Option<u64>) {
         self.rate.set(rate.filter(|r| *r > 0));

@@ -25,7 +25,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let (is_cold, may_retry, is_given_up) = {
             let watches = &mut *self.watches.borrow_mut();
             let watch = watches.of(chunk.index);
-            let is_cold = watch.is_cold(chunk.traffic.written_bytes(), chunk.seqs_used(), now, cold_after(orders));
+            let is_cold = watch.is_cold(chunk.written_bytes(), chunk.seqs_used(), now, cold_after(orders));
             (is_cold || is_pass, now >= watch.packing.retry_at, watch.packing.are_used_up())
         };
         let unpruned = chunk.pack.as_ref().filter(|pack| self.awaits_pruning(pack));

@@ -169,7 +169,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let keeps_old = filled == Filled::WithoutOld && !crate::mutant!("a fragment that returns in time is deleted");
         let step = PackStep::CommitMove { index: chunk.index, replica: new.replica, keeps_old };
         let changed = self.peers.change_pack(step, check).await.ok_or(Skipped::Busy)?;
-        changed.chunk.iter().for_each(|info| self.volume.retired.note(info, true));
+        changed.chunk.iter().for_each(|info| chunk.note_retired(info, true));
         let info = found(&changed);
         pack.is_moving.set(false);
         pack.moved(&*info.filter(|info| info.fragments.contains(new)).ok_or(Skipped::Busy)?, new.number);

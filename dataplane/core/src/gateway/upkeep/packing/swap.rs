@@ -33,10 +33,11 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             |(next, _): &(u64, _)| *next == built.covered || crate::mutant!("a pack is committed after a write");
         let (_, config) = chunk.quiet().filter(is_covered).ok_or(Skipped::Busy)?;
         let is_current = told.version == built.version && are_seen(&built.versions, &live_views(&told));
-        if !is_current || chunk.is_changing() || chunk.closing.replace(true) {
+        if !is_current || chunk.is_changing() || chunk.is_closing() {
             return Err(Skipped::Busy);
         }
-        chunk.swap.set(Swap::Pending);
+        chunk.set_closing(true);
+        chunk.set_swap(Swap::Pending);
         let _held = (!crate::mutant!("a chunk is written while it is replaced")).then_some(held);
         let Built { data_blocks, fragment_blocks, .. } = built;
         let index = chunk.index;
@@ -49,8 +50,8 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             }
             None => {
                 crate::reached!("commit of a pack refused");
-                chunk.swap.set(Swap::None);
-                chunk.closing.set(false);
+                chunk.set_swap(Swap::None);
+                chunk.set_closing(false);
                 Err(Skipped::Busy)
             }
         };
@@ -74,7 +75,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         }
         info!(volume = %self.volume.name(), chunk = %old.id, "packed; its successor is chunk {}", info.chunk);
         let successor = self.volume.chunks.add(info, true, self.volume.versions.head());
-        old.swap.set(Swap::Done);
+        old.set_swap(Swap::Done);
         old.end(self.volume.rt.now());
         if let Some(pack) = &successor.pack {
             pack.versions.replace(Some(versions));
