@@ -32,6 +32,8 @@ const EXAMPLES: &str = "Examples:
 pub enum Command {
     /// Format a file or block device as a Levee disk; its content is lost
     Format(FormatArgs),
+    /// Let a disk use the space that its file or device has gained; its daemon must be stopped
+    Grow(GrowArgs),
     /// Run the daemon
     Run(Box<RunArgs>),
 }
@@ -57,6 +59,16 @@ pub struct FormatArgs {
     /// Format it even if it holds data; a mounted device is never formatted
     #[arg(long)]
     pub force: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  levee-stored grow /srv/levee/disk-1 --size 200G")]
+pub struct GrowArgs {
+    /// File or block device of a Levee disk
+    pub path: PathBuf,
+    /// Enlarge the file to this size first, such as 200G; not for block devices
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    pub size: Option<u64>,
 }
 
 #[derive(Debug, Args)]

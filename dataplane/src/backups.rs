@@ -46,7 +46,10 @@ impl Backups {
     /// `key`: file with the key of repositories that are encrypted.
     pub fn start(key: Option<PathBuf>) -> std::io::Result<Backups> {
         let (asks, asked) = async_channel::bounded(QUEUE);
-        std::thread::Builder::new().name("backups".into()).spawn(move || serve(key, &asked))?;
+        std::thread::Builder::new().name("backups".into()).spawn(move || {
+            crate::allocator::use_mimalloc();
+            serve(key, &asked);
+        })?;
         Ok(Backups(asks))
     }
 

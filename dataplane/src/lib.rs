@@ -33,7 +33,7 @@ use crate::core::CoreConfig;
 use crate::disks::{Disk, ShardOptions};
 pub use crate::error::NotTheNode;
 use anyhow::{Context, Result, anyhow};
-use args::{FormatArgs, RunArgs};
+use args::{FormatArgs, GrowArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
 use levee_rdma::{Callers, Mesh, RdmaOptions, Security};
 use levee_trust::Keyring;
@@ -45,8 +45,14 @@ pub fn format(args: &FormatArgs) -> Result<()> {
     disks::format(args)
 }
 
+/// Gives a disk the space that its file or device has gained.
+pub fn grow(args: &GrowArgs) -> Result<()> {
+    disks::grow(args)
+}
+
 /// Runs the daemon until it is told to stop.
 pub fn run(mut args: RunArgs) -> Result<()> {
+    allocator::use_mimalloc();
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
     abort_on_panic();

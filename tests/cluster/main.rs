@@ -10,6 +10,7 @@ mod cluster;
 mod cores;
 mod crash;
 mod diff_streams;
+mod disk_growth;
 mod encryption;
 mod front_ends;
 mod groups;

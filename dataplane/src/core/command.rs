@@ -65,8 +65,8 @@ pub enum Command {
     Peers(Arc<Vec<PeerInfo>>),
     /// Volumes that are not in their first era.
     Eras(Arc<Vec<VolumeEra>>),
-    /// The cluster has enabled disk format 2.
-    EnableHistories,
+    /// The cluster has enabled this version of the disk format.
+    EnableFormat(u32),
     /// Serve a volume, for an attachment of it; or say why not.
     Open {
         volume: Box<OpenedVolume>,

@@ -115,7 +115,7 @@ impl Core {
             Command::Eras(eras) => {
                 self.if_joined(|joined| joined.replicas.set_eras(eras.iter().map(|e| (e.volume, e.era))));
             }
-            Command::EnableHistories => self.if_joined(|joined| joined.replicas.enable_histories()),
+            Command::EnableFormat(version) => self.if_joined(|joined| joined.replicas.enable_format(version)),
             Command::Leave(leaving) => self.change_background(|b| b.leaving = leaving),
             Command::BackgroundRate(rate) => self.change_background(|b| b.rate = rate),
             Command::Shares(shares) => self.set_shares(&shares),

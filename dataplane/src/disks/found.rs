@@ -145,6 +145,7 @@ impl Disk {
 
     fn found(arg: &DiskArg, owned: OwnedDisk, known: &KnownDisks) -> Disk {
         let (path, known) = (arg.path.clone(), known.of(owned.uuid()));
+        owned.warn_of_unused_space(&path);
         let class = match known {
             // What is said of a path was said of the disk that was there.
             Some(known) if known.path != path => known.class,

@@ -1,7 +1,7 @@
 //! Disks before any executor runs: locking them, and reading what they are.
 
 use super::lock::{self, DiskLock};
-use super::{exclusive, partition};
+use super::{block_device, exclusive, partition};
 use anyhow::{Context, Result, ensure};
 use futures_lite::future::block_on;
 use levee_core::ports::Disk;
@@ -89,6 +89,49 @@ impl OwnedDisk {
         }
         let lock_name = lock::name(&lock)?;
         Ok(OwnedDisk { superblock, lock_name, lock, _claim: claim })
+    }
+
+    /// Bytes that the disk could have on its file or device.
+    fn room(&self) -> io::Result<u64> {
+        let total = partition::size_of(&self.lock)?;
+        Ok(if partition::start_of(&self.lock)? == 0 { total } else { partition::len_within(total) })
+    }
+
+    /// Tells the operator if the disk could grow.
+    pub fn warn_of_unused_space(&self, path: &Path) {
+        if let Some(room) = self.room().ok().filter(|room| self.superblock.growth_within(*room) > 0) {
+            let (show, used, word) = (path.display(), show_size(self.superblock.size), levee_file::quoted(path));
+            warn!(
+                "disk {show} has {}, of which only {used} are used: stop the daemon and run `levee-stored grow {word}`",
+                show_size(room)
+            );
+        }
+    }
+
+    /// Takes all space of the file or device. A file is first enlarged to `size`.
+    pub fn grow(&mut self, size: Option<u64>) -> Result<()> {
+        let (total, start) = (partition::size_of(&self.lock)?, partition::start_of(&self.lock)?);
+        if let Some(size) = size {
+            ensure!(
+                self.lock.metadata()?.is_file() && start == 0,
+                "--size is only for files: enlarge the device itself"
+            );
+            ensure!(size >= total, "it has {}, and cannot shrink", show_size(total));
+        }
+        let Some(grown) = self.superblock.grown(size.map_or_else(|| self.room(), Ok)?)? else { return Ok(()) };
+        if let Some(size) = size {
+            self.lock.set_len(size)?;
+        }
+        if start > 0 {
+            partition::replace_table(&self.lock, grown.size).context("cannot enlarge its partition")?;
+        }
+        self.lock.sync_all()?;
+        block_on(store::grow(&PlainDisk::at(&self.lock, start)?, &grown))?;
+        if start > 0 {
+            block_device::reread_partitions(&self.lock);
+        }
+        self.superblock = grown;
+        Ok(())
     }
 
     pub fn uuid(&self) -> Uuid {

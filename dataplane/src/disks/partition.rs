@@ -70,12 +70,20 @@ fn mend_table_with(device: &File, len: u64, sector: u64) -> Result<bool> {
     if tables == 2 && has(device, MBR_SIGNATURE.0, &MBR_SIGNATURE.1) {
         return Ok(false);
     }
-    ensure!(len <= len_within(size), "there is no room behind the partition");
+    replace_table_with(device, len, sector).map(|()| true)
+}
+
+/// Gives the partition `len` bytes, unless the device has others.
+pub fn replace_table(device: &File, len: u64) -> Result<()> {
+    replace_table_with(device, len, sector_size(device)?)
+}
+
+fn replace_table_with(device: &File, len: u64, sector: u64) -> Result<()> {
+    ensure!(len <= len_within(size_of(device)?), "there is no room behind the partition");
     let old = gpt::GptConfig::new().logical_block_size(LogicalBlockSize::try_from(sector)?).open_from_device(device);
     ensure!(!old.is_ok_and(|old| old.partitions().len() > 1), "it has further partitions");
     write_table_with(device, len, sector)?;
-    device.sync_data()?;
-    Ok(true)
+    Ok(device.sync_data()?)
 }
 
 /// Whether it gets a partition table: files and partitions do not. Nor do mapped devices, whose partition udev

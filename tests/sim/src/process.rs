@@ -251,7 +251,9 @@ impl Process {
                 disks.insert(disk.id.get(), DiskShards { total: shards.len() as u16, mine });
             }
             let service = ReplicaService::new(self.rt.clone(), disks);
-            service.enable_histories();
+            // In some runs, the disks are converted at a later start.
+            let is_upgraded = !world.setup().seed.is_multiple_of(4) || self.number > 8;
+            service.enable_format(if is_upgraded { store::FORMAT_VERSION } else { 2 });
             self.services.borrow_mut().push(service);
         }
     }

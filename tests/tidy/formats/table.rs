@@ -39,10 +39,10 @@ pub const FORMATS: &[Format] = &[
         released: 2,
         roots: &[
             Binary("dataplane/core/src/store/"),
-            Named("dataplane/core/src/store/superblock.rs", &["MAGIC", "POWER_SAFE_CACHE"]),
+            Named("dataplane/core/src/store/superblock.rs", &["MAGIC", "POWER_SAFE_CACHE", "HAS_GROWN"]),
             Named("dataplane/core/src/store/root.rs", &["MAGIC", "LOG_GAP", "HAS_LIST"]),
             Named("dataplane/core/src/store/segment_list.rs", &["MAGIC", "VERSION"]),
-            Named("dataplane/core/src/store/limits.rs", &["LIST_OFFSET"]),
+            Named("dataplane/core/src/store/limits.rs", &["LIST_OFFSET", "MAX_EXTENSIONS"]),
             Named("common/format/src/partition.rs", &["TYPE", "START"]),
             Named("dataplane/core/src/store/layout.rs", &["SegmentUse", "SEGMENT_MAGIC", "BATCH_MAGIC", "PIECE_MAGIC"]),
             Named("dataplane/core/src/store/record.rs", &["kind", "BORN_DAMAGED"]),

@@ -13,6 +13,8 @@ use utoipa::ToSchema;
 pub const FEATURE_LINK_2: &str = "link-2";
 /// Version 2 of the disk format, which records the histories of volumes. Release 0.2.0 lacks it.
 pub const FEATURE_DISK_2: &str = "disk-2";
+/// Version 3 of the disk format, for disks that are full or were enlarged. Release 0.3.0 lacks it.
+pub const FEATURE_DISK_3: &str = "disk-3";
 /// Gateways follow a change of their volume's number of copies. Release 0.2.0 lacks it.
 pub const FEATURE_SET_COPIES: &str = "set-copies";
 /// Version 1 of the format of packs. A daemon without it would read packed data as zeros.
@@ -32,6 +34,7 @@ pub const FEATURES: &[&str] = &[
     FEATURE_CONFIRMED_READS,
     FEATURE_PRIVATE_SOCKETS,
     FEATURE_FINDINGS,
+    FEATURE_DISK_3,
 ];
 
 /// The subject of the condition about mixed versions.

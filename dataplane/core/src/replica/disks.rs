@@ -33,11 +33,13 @@ pub(super) struct ServedDisk<D: Disk, R: Runtime> {
     /// served.
     served: RefCell<BTreeMap<VolumeId, Epoch>>,
     pub scans: Turn,
+    /// So that a conversion to one version never overwrites that to a later one.
+    pub conversions: Turn,
 }
 
 impl<D: Disk, R: Runtime> ServedDisk<D, R> {
     pub(super) fn new(shards: DiskShards<D, R>) -> Rc<Self> {
-        Rc::new(ServedDisk { shards, served: RefCell::default(), scans: Turn::default() })
+        Rc::new(ServedDisk { shards, served: RefCell::default(), scans: Turn::default(), conversions: Turn::default() })
     }
 
     /// The shard that holds `chunk`, with its number on the disk.

@@ -1,4 +1,5 @@
-//! Recording the histories of volumes on this core's disks: see `store/history.rs`.
+//! Converting this core's disks to newer formats, and recording the histories of volumes on them: see
+//! `store/history.rs`.
 
 use super::disks::ServedDisk;
 use super::service::ReplicaService;
@@ -12,23 +13,25 @@ use std::time::Duration;
 const RETRY: Duration = Duration::from_secs(5);
 
 impl<D: Disk, R: Runtime> ReplicaService<D, R> {
-    /// The cluster has enabled disk format 2: converts the disks, also those that are added later.
-    pub fn enable_histories(&self) {
-        if !self.0.stores_histories.replace(true) {
-            self.0.disks.borrow().iter().for_each(|(id, disk)| self.store_histories(*id, disk));
+    /// The cluster has enabled a version of the disk format: converts the disks, also those that are added later.
+    pub fn enable_format(&self, version: u32) {
+        if self.0.format.get() < version {
+            self.0.format.set(version);
+            self.0.disks.borrow().iter().for_each(|(id, disk)| self.convert(*id, disk));
         }
     }
 
-    pub(super) fn store_histories(&self, id: DiskId, disk: &Rc<ServedDisk<D, R>>) {
-        if !self.0.stores_histories.get() {
+    pub(super) fn convert(&self, id: DiskId, disk: &Rc<ServedDisk<D, R>>) {
+        if self.0.format.get() == 1 {
             return;
         }
         let (this, disk) = (self.clone(), disk.clone());
         self.0.rt.spawn(async move {
+            let _turn = disk.conversions.take().await;
             for shard in disk.shards.mine.values() {
                 while this.is_in(id, &disk) && shard.failed().is_none() {
-                    let Err(e) = shard.store_histories().await else { break };
-                    tracing::warn!(disk = %id, "histories of volumes are not stored yet: {e}");
+                    let Err(e) = shard.convert_to(this.0.format.get()).await else { break };
+                    tracing::warn!(disk = %id, "the disk keeps its older format for now: {e}");
                     this.0.rt.sleep(RETRY).await;
                 }
             }

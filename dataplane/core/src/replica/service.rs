@@ -18,8 +18,8 @@ pub(super) struct Inner<D: Disk, R: Runtime> {
     pub fences: RefCell<BTreeMap<VolumeId, Fence>>,
     /// Those of which the meta server says that they are not in their first.
     pub eras: RefCell<BTreeMap<VolumeId, Era>>,
-    /// Disk format 2 is enabled.
-    pub stores_histories: Cell<bool>,
+    /// The newest version of the disk format that the cluster has enabled.
+    pub format: Cell<u32>,
 }
 
 impl<D: Disk, R: Runtime> Clone for ReplicaService<D, R> {
@@ -36,7 +36,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
             disks: RefCell::default(),
             fences: RefCell::default(),
             eras: RefCell::default(),
-            stores_histories: Cell::new(false),
+            format: Cell::new(1),
         }));
         for (id, shards) in disks {
             service.replace_disk(id, shards);
@@ -53,7 +53,7 @@ impl<D: Disk, R: Runtime> ReplicaService<D, R> {
         self.raise_fences(&shards);
         let disk = ServedDisk::new(shards);
         let old = self.0.disks.borrow_mut().insert(id, disk.clone());
-        self.store_histories(id, &disk);
+        self.convert(id, &disk);
         old.map(|d| d.shards.clone())
     }
 

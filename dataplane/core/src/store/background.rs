@@ -27,7 +27,7 @@ enum Action {
     GiveUp(u32),
     Defragment,
     Discard,
-    /// The checkpoint before was abandoned: its segments are free now.
+    /// The checkpoint before was abandoned, or the segment of moved blocks closed: there is more space now.
     FreeOld,
     /// Nothing can be done now, but somebody waits for space: look again soon.
     WaitForSpace,
@@ -154,19 +154,23 @@ fn decide(s: &mut State, now: Duration) -> Action {
 
 /// Emptied segments become free with a checkpoint. The fewer segments are spare, the fewer it has to free to be worth
 /// its cost, but no fewer than it writes, unless nothing else can be done.
-fn make_space(s: &State) -> Action {
-    let dead = s.segments.dead();
+fn make_space(s: &mut State) -> Action {
+    let dead = s.segments.victims().dead();
     let enough = s.spare().max(s.checkpoint_need() - 1).max(1);
     if dead >= enough {
         return Action::Checkpoint;
     }
-    match s.segments.emptiest() {
+    // Within the reserve only the quickest gain counts.
+    let (is_critical, now) = (!s.foreground_may_open(), s.segments.opened());
+    let victims = s.segments.victims();
+    match if is_critical { victims.emptiest() } else { victims.best(now) } {
+        None if is_critical && s.close_cold() => Action::FreeOld,
         // The open segment may be filled by others, so compaction needs one of its own.
         Some(segment) if s.moves_may_open() => Action::Compact(segment),
         _ if dead > 0 => Action::Checkpoint,
         // A crash has interrupted the compaction that took the last segment.
         Some(segment) if s.moves.is_empty() && s.fits_in_open(segment) => Action::Compact(segment),
-        _ => match s.is_stuck().then(|| s.segments.least_unmovable()).flatten() {
+        _ => match s.is_stuck().then(|| s.segments.victims().least_unmovable()).flatten() {
             Some(segment) => Action::GiveUp(segment),
             None if s.is_stalled() || !s.moves.is_empty() => Action::WaitForSpace,
             None => Action::Idle,

@@ -11,6 +11,7 @@ use super::image::{Image, Summary};
 use super::limits::PAGE_SLOTS;
 use super::packed::Packed;
 use super::page::Page;
+use super::settled_page::{Change, SettledPage};
 use super::slot::{Ledger, Place, Slot, is_data};
 use levee_proto::wire::Digest;
 use levee_proto::{BLOCKS_PER_CHUNK, Seq, Version, View};
@@ -31,8 +32,8 @@ pub struct Chains {
 /// What a listing consists of.
 pub enum Listed<'a> {
     Entry(u32, Slot),
-    /// All entries of the page that begins with this block.
-    Image(u32, &'a Image),
+    /// All entries of the page that begins with this block: those in the log, and the changes since.
+    Image(u32, &'a Image, &'a [Change]),
 }
 
 impl Default for Chains {
@@ -112,7 +113,8 @@ impl Chains {
     pub fn list(&self, block: u32, version: Version) -> impl Iterator<Item = Listed<'_>> + '_ {
         let is_before = move |(b, s): &(u32, Slot)| *b < block || (*b == block && s.version > version);
         self.pages_from(block).flat_map(move |(first, page)| {
-            let there = page.image().map(|image| Listed::Image(first, image));
+            let there =
+                page.settled().and_then(|page| Some(Listed::Image(first, page.image.as_ref()?, page.changes())));
             let here = if there.is_none() { entries(first, page) } else { Vec::new() };
             let here = here.into_iter().skip_while(is_before).map(|(block, slot)| Listed::Entry(block, slot));
             there.into_iter().chain(here)
@@ -152,7 +154,7 @@ impl Chains {
                 }
                 old
             }
-            _ => self.change(page, |page| page.put(at, version, new, ledger)),
+            _ => self.change(page, |page| page.put(block - at, at, version, new, ledger)),
         };
         self.account(block, old, new, ledger);
     }
@@ -168,6 +170,18 @@ impl Chains {
         let result = change(page);
         self.counts += counts(page);
         result
+    }
+
+    fn change_settled(&mut self, first: u32, change: impl FnOnce(&mut SettledPage)) {
+        self.change(locate(first).0, |page| {
+            if let Page::Settled(page) = page {
+                change(page);
+            }
+        });
+    }
+
+    fn settled(&self, first: u32) -> Option<&SettledPage> {
+        self.pages.get(locate(first).0)?.settled()
     }
 
     fn change_all(&mut self, is_affected: impl Fn(&Page) -> bool, change: impl Fn(&mut Page)) {
@@ -205,7 +219,12 @@ impl Chains {
 
     /// Leaves to the log what it has.
     pub fn evict(&mut self) {
-        self.change_all(|page| matches!(page, Page::Packed(_, Some(_))), Page::evict);
+        let evict = |page: &mut Page| {
+            if let Page::Settled(page) = page {
+                page.evict();
+            }
+        };
+        self.change_all(|page| page.image().is_some() && !page.is_stored(), evict);
     }
 
     /// Whether entries of these blocks are in the log alone.
@@ -216,38 +235,57 @@ impl Chains {
     /// Pages of a range whose entries are in the log alone: their first blocks, and where they are.
     pub fn stored(&self, blocks: Range<u32>) -> impl Iterator<Item = (u32, &Image)> + '_ {
         let pages = self.pages_from(blocks.start).take_while(move |(first, _)| *first < blocks.end);
-        pages.filter_map(|(first, page)| if let Page::Stored(image) = page { Some((first, &**image)) } else { None })
+        pages.filter(|(_, page)| page.is_stored()).filter_map(|(first, page)| Some((first, page.image()?)))
     }
 
-    /// Pages that the log does not have yet, packed: their first blocks, and their entries.
-    pub fn unstored(&self) -> impl Iterator<Item = (u32, &Packed)> + '_ {
-        self.pages_from(0).filter_map(|(first, page)| Some((first, page.unstored()?)))
+    /// The first blocks of the settled pages that the log does not have yet.
+    pub fn unstored(&self) -> impl Iterator<Item = u32> + '_ {
+        self.pages_from(0)
+            .filter(|(_, page)| page.settled().is_some_and(SettledPage::is_unstored))
+            .map(|(first, _)| first)
     }
 
-    /// The entries of the page that begins with a block, if it is one of these.
+    /// Prepares the page that begins with a block for the log, if it is one of these.
+    pub fn merge_unstored(&mut self, first: u32) {
+        if self.unstored_at(first).is_some() {
+            self.change_settled(first, SettledPage::merge);
+        }
+    }
+
+    /// The packed entries of such a page.
     pub fn unstored_at(&self, first: u32) -> Option<&Packed> {
-        self.pages.get(locate(first).0)?.unstored()
+        self.settled(first).filter(|page| page.is_unstored()).map(SettledPage::packed)
     }
 
-    /// The log has entries from `at` on. If they are those of the page, as it is now, it remembers that.
+    /// The log has entries from `at` on. If they are those of the page, it remembers that.
     pub fn note_image(&mut self, first: u32, (len, crc): (u32, u32), at: u32, ledger: &mut impl Ledger) {
-        let (number, _) = locate(first);
-        let Some(page) = self.pages.get_mut(number) else { return };
-        let image = match &*page {
-            Page::Packed(entries, None) if is_of(entries, len, crc) => {
-                let summary = Summary::of(entries.entries().map(|(b, s)| (first + b, s)), page.has_older());
+        let Some(page) = self.settled(first) else { return };
+        let image = match page.image {
+            Some(image) if image.is_same(len, crc) => {
+                image.retire(ledger);
+                Image { at, ..image }
+            }
+            _ if page.is_stored() => return,
+            _ => {
+                let (entries, has_changes) = (page.entries(), !page.changes().is_empty());
+                let summary = Summary::of(entries.iter().map(|(block, slot)| (first + block, *slot)), page.has_older());
+                // It may have changed while the record was written. A replay meets the record before the merge.
+                let is_base = is_of(page.packed(), len, crc) && (!has_changes || ledger.keeps_changed_images());
+                let is_merged = || has_changes && is_of(&Packed::new(&entries), len, crc);
+                if !is_base && !is_merged() {
+                    return;
+                }
+                self.change_settled(first, |page| {
+                    page.drop_image(ledger);
+                    if !is_base {
+                        page.merge();
+                    }
+                });
                 Image { at, len, crc, counted: true, summary }
             }
-            _ => match page.image() {
-                Some(image) if image.is_same(len, crc) => {
-                    image.retire(ledger);
-                    Image { at, ..*image }
-                }
-                _ => return,
-            },
         };
         image.blocks().for_each(|place| ledger.change(Place::ABSENT, place));
-        self.change(number, |page| page.set_image(image));
+        self.change_settled(first, |page| page.image = Some(image));
     }
 
     /// Pages whose entries the log has: their first blocks, and where.
@@ -262,23 +300,20 @@ impl Chains {
 
     /// What the log has of a page in memory is not to be relied on any more.
     pub fn drop_image(&mut self, first: u32, ledger: &mut impl Ledger) {
-        if !self.are_stored(first..first + 1)
-            && let Some(image) = self.image(first)
-        {
-            image.retire(ledger);
-            self.change(locate(first).0, Page::drop_image);
+        if self.settled(first).is_some_and(|page| !page.is_stored()) {
+            self.change_settled(first, |page| page.drop_image(ledger));
         }
     }
 
     /// The entries of a page were read from the log, if that is still where they are.
     pub fn bring_back(&mut self, first: u32, image: &Image, read: Packed, ledger: &mut impl Ledger) {
         if self.stored(first..first + 1).any(|(_, now)| now == image) {
-            if !image.counted {
-                read.entries().for_each(|(_, slot)| ledger.change(Place::ABSENT, slot.place));
-            }
-            self.change(locate(first).0, |page| {
-                page.set_image(Image { counted: true, ..*image });
+            self.change_settled(first, |page| {
                 page.bring_back(read);
+                if !image.counted {
+                    page.entries().iter().for_each(|(_, slot)| ledger.change(Place::ABSENT, slot.place));
+                    page.image = Some(Image { counted: true, ..*image });
+                }
             });
         }
     }
@@ -294,14 +329,14 @@ impl Chains {
     }
 
     /// Takes a page from a checkpoint that says where the log has it; other entries of it are forgotten.
-    pub fn restore(&mut self, first: u32, image: Image, ledger: &mut impl Ledger) {
+    pub fn restore(&mut self, first: u32, image: Image, changes: &[Change], ledger: &mut impl Ledger) {
         self.forget(first, ledger);
         image.blocks().for_each(|place| ledger.change(Place::ABSENT, place));
         self.digest.0 = self.digest.0.wrapping_add(image.summary.digest.0);
         self.counts.entries += u64::from(image.summary.entries);
         self.counts.data_entries += u64::from(image.summary.data_entries);
         self.max_seq.set(None);
-        self.change(locate(first).0, |page| *page = Page::Stored(Box::new(image)));
+        self.change(locate(first).0, |page| *page = Page::Settled(SettledPage::in_log(image, changes)));
     }
 
     fn forget(&mut self, first: u32, ledger: &mut impl Ledger) {
@@ -313,7 +348,7 @@ impl Chains {
             }
             None => Summary::of(entries(first, page).into_iter(), false),
         };
-        if !matches!(page, Page::Stored(_)) {
+        if !page.is_stored() {
             page.entries().iter().for_each(|(_, slot)| ledger.change(slot.place, Place::ABSENT));
         }
         self.digest.0 = self.digest.0.wrapping_sub(gone.digest.0);
@@ -327,7 +362,7 @@ impl Chains {
     pub fn declare(&self, ledger: &mut impl Ledger) {
         for page in &self.pages {
             page.image().into_iter().flat_map(Image::blocks).for_each(|place| ledger.change(Place::ABSENT, place));
-            if !matches!(page, Page::Stored(_)) {
+            if !page.is_stored() {
                 page.entries().iter().for_each(|(_, slot)| ledger.change(Place::ABSENT, slot.place));
             }
         }
@@ -335,10 +370,9 @@ impl Chains {
 
     /// The same. What refers to data and is in the log alone is told when it has been read.
     pub fn declare_anew(&mut self, ledger: &mut impl Ledger) {
-        let has_image = |page: &Page| page.image().is_some();
-        self.change_all(has_image, |page| {
-            if let Page::Stored(image) = page {
-                image.counted = false;
+        self.change_all(Page::is_stored, |page| {
+            if let Page::Settled(page) = page {
+                page.image.iter_mut().for_each(|image| image.counted = false);
             }
         });
         self.declare(ledger);
@@ -370,7 +404,8 @@ fn counts(page: &Page) -> Counts {
         open_memory: if page.is_open() { page.memory() as u64 } else { 0 },
         memory: page.memory() as u64,
         uncounted: u64::from(uncounted),
-        stored_pages: u64::from(matches!(page, Page::Stored(_))),
+        stored_pages: u64::from(page.is_stored()),
+        change_memory: page.settled().map_or(0, SettledPage::change_memory) as u64,
         image_blocks: page.image().map_or(0, |image| u64::from(image.block_count())),
         ..Counts::default()
     }

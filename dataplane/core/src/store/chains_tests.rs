@@ -1,3 +1,4 @@
+use super::super::slot::Applying;
 use super::*;
 use proptest::prelude::*;
 use std::cmp::Reverse;
@@ -87,15 +88,42 @@ enum Step {
     Put(u32, u32, u32, Place),
     Settle,
     Pack,
+    Store,
+    /// Evicts the pages, and reads them again.
+    Reload,
+}
+
+/// Writes all pages to a log, in which the position is the location.
+fn store(c: &mut Chains, log: &mut Vec<Vec<u8>>) {
+    c.pack();
+    for first in c.unstored().collect::<Vec<_>>() {
+        c.merge_unstored(first);
+        let bytes = c.unstored_at(first).unwrap().bytes().to_vec();
+        c.note_image(first, (bytes.len() as u32, crc32c::crc32c(&bytes)), log.len() as u32, &mut Unheard);
+        log.push(bytes);
+    }
+}
+
+fn reload(c: &mut Chains, log: &[Vec<u8>]) {
+    c.evict();
+    for (first, image) in c.stored(0..BLOCKS_PER_CHUNK).map(|(first, image)| (first, *image)).collect::<Vec<_>>() {
+        c.bring_back(first, &image, Packed::from_bytes(&log[image.at as usize]), &mut Unheard);
+        let (page, _) = c.page_of(first).unwrap();
+        let has_versions = page.entries().windows(2).any(|pair| pair[0].1.version != pair[1].1.version);
+        assert_eq!(image.summary, Summary::of(entries(first, page).into_iter(), has_versions));
+    }
 }
 
 fn steps() -> impl Strategy<Value = Step> {
     let place = prop_oneof![4 => (0..1_000_000u32).prop_map(Place), 1 => Just(Place::ZERO), 2 => Just(Place::ABSENT)];
     let block = prop_oneof![0..8u32, 250..262u32, Just(BLOCKS_PER_CHUNK - 20)];
     prop_oneof![
-        8 => (block, 1..20u32, 1..5u32, place).prop_map(|(first, n, version, to)| Step::Put(first, n, version, to)),
+        8 => (block, prop_oneof![1..3u32, 1..20u32], 1..5u32, place)
+            .prop_map(|(first, n, version, to)| Step::Put(first, n, version, to)),
         1 => Just(Step::Settle),
-        1 => Just(Step::Pack)
+        1 => Just(Step::Pack),
+        2 => Just(Step::Store),
+        2 => Just(Step::Reload)
     ]
 }
 
@@ -104,8 +132,12 @@ proptest! {
 
     /// Whatever is open and whatever is packed: the entries are those of a plain map.
     #[test]
-    fn chains_are_a_map_by_block_and_version(steps in prop::collection::vec(steps(), 1..60)) {
-        let (mut c, mut map) = (Chains::default(), BTreeMap::new());
+    fn chains_are_a_map_by_block_and_version(
+        steps in prop::collection::vec(steps(), 1..60),
+        keeps_changed_images: bool,
+    ) {
+        let (mut c, mut map, mut log) = (Chains::default(), BTreeMap::new(), Vec::new());
+        let ledger = &mut Applying { ledger: &mut Unheard, keeps_changed_images };
         for (seq, step) in (1..).zip(steps) {
             match step {
                 Step::Put(first, count, version, place) => for at in 0..count {
@@ -115,11 +147,13 @@ proptest! {
                         Place::ZERO => Slot::new(version, Seq(seq), 0, place),
                         place => Slot::new(version, Seq(seq), block * 7, place.plus(at)),
                     };
-                    c.put(block, version, new, &mut Unheard);
+                    c.put(block, version, new, ledger);
                     map.insert((block, Reverse(version)), new);
                 },
                 Step::Settle => c.settle(),
                 Step::Pack => c.pack(),
+                Step::Store => store(&mut c, &mut log),
+                Step::Reload => reload(&mut c, &log),
             }
             map.retain(|_, slot| *slot != Slot::ABSENT);
             let all: Vec<_> = map.iter().map(|((block, _), slot)| (*block, *slot)).collect();
@@ -164,21 +198,20 @@ fn the_older_entries_of_an_open_page_count_as_memory() {
     assert!(c.counts().open_memory as usize > (PAGE_SLOTS + 99) * size_of::<Slot>());
     assert_eq!(c.counts().memory, c.counts().open_memory);
     c.pack();
-    assert!(c.counts().open_memory == 0 && c.counts().memory < 2048);
+    assert!(c.counts().open_memory == 0 && c.counts().memory < 3072);
 }
 
 #[test]
-fn a_packed_page_is_opened_by_many_changes_or_by_one_while_it_is_written_to_the_log() {
-    let mut c = Chains::default();
-    let open_after_write = |c: &mut Chains| {
-        c.put(9, Version(1), slot(1), &mut Unheard);
-        c.counts().open_pages
+fn changes_are_merged_in_bulk_and_only_a_busy_page_is_opened() {
+    let (mut c, ledger) = (Chains::default(), &mut Applying { ledger: &mut Unheard, keeps_changed_images: true });
+    let most = super::super::limits::max_page_changes() as u32;
+    let mut write = |c: &mut Chains, blocks: Range<u32>| {
+        blocks.for_each(|b| c.put(b, Version(1), Slot::new(Version(1), Seq(b.into()), 0, Place(b)), ledger));
+        (c.image(0).is_some(), c.counts().open_pages)
     };
-    open_after_write(&mut c);
-    c.pack();
-    assert!((0..super::super::limits::EDITS_WHILE_PACKED).all(|_| open_after_write(&mut c) == 0));
-    assert_eq!(open_after_write(&mut c), 1);
-    c.pack();
-    c.unstored_at(0).expect("it is packed").set_editable(false);
-    assert_eq!(open_after_write(&mut c), 1);
+    write(&mut c, 0..1);
+    store(&mut c, &mut Vec::new());
+    assert_eq!(write(&mut c, 1..1 + most), (true, 0));
+    assert_eq!(write(&mut c, 1 + most..1 + 2 * most), (false, 0));
+    assert_eq!(write(&mut c, 200..201), (false, 1));
 }

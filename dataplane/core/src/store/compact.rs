@@ -1,4 +1,5 @@
-//! Compaction: empties a segment by copying its live blocks through the log.
+//! Compaction: empties a segment by copying its live blocks to a [segment of their own](super::cold), or through the
+//! log.
 //!
 //! A copy keeps version, seq and CRC and changes only where the data is; it takes effect only if the
 //! entry still points at the old place. What does not match its CRC is never copied: the entry is
@@ -6,6 +7,7 @@
 //! it may be the only copy and the next try may succeed; it is lost only when requests would wait for its segment for
 //! ever, among them the repair.
 
+use super::cold;
 use super::image::StoredPage;
 use super::index::Index;
 use super::inner::Inner;
@@ -19,7 +21,7 @@ use super::tickets::Ticket;
 use super::walk::{FoundBatch, Window};
 use crate::ports::{Disk, Runtime};
 use crate::sync::timeout;
-use levee_buffer::List;
+use levee_buffer::{Buffer, Bytes, List};
 use levee_proto::wire::BlockKind;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version};
 use std::collections::VecDeque;
@@ -91,7 +93,7 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
             for (chunk, block, version) in self.live_blocks(&batch) {
                 self.block(window, chunk, block, version).await?;
             }
-            for (chunk, first) in pages(&batch) {
+            for (chunk, first) in batch.records.iter().filter_map(Record::page) {
                 self.page(chunk, first).await?;
             }
         }
@@ -227,10 +229,20 @@ impl<D: Disk, R: Runtime> Mover<'_, D, R> {
     async fn send(&mut self) -> Result<(), Interrupted> {
         let is_urgent = self.inner.state.borrow().is_urgent();
         self.wait(if is_urgent { MOVES_WHEN_URGENT - 1 } else { 0 }).await?;
-        let mut items = Vec::new();
-        if !self.moved.is_empty() {
-            let record = Record::Move { blocks: std::mem::take(&mut self.moved) };
-            items.push(Item { data: std::mem::take(&mut self.data).into(), ..Item::of(record) });
+        let (mut items, mut data) = (Vec::new(), Bytes::from(Buffer::concat(&[&self.data[..]])));
+        self.data.clear();
+        while !self.moved.is_empty() {
+            match cold::write(self.inner, &mut self.moved, &mut data).await {
+                Ok(Some(record)) => items.push(Item::of(record)),
+                Ok(None) => {
+                    let record = Record::Move { blocks: std::mem::take(&mut self.moved) };
+                    items.push(Item { data: std::mem::take(&mut data), ..Item::of(record) });
+                }
+                Err(e) => {
+                    self.inner.fail("moving blocks", &e);
+                    return Err(Interrupted);
+                }
+            }
         }
         if !self.lost.is_empty() {
             items.push(Item::of(Record::Lost { blocks: std::mem::take(&mut self.lost) }));
@@ -289,14 +301,6 @@ fn stored_pages(index: &Index, batch: &FoundBatch) -> List<StoredPage> {
         });
     }
     StoredPage::each_once(pages)
-}
-
-/// Pages whose entries a batch brought: chunks and first blocks.
-fn pages(batch: &FoundBatch) -> impl Iterator<Item = (ChunkId, u32)> {
-    batch.records.iter().filter_map(|r| match r {
-        Record::Page { chunk, first, .. } => Some((*chunk, *first)),
-        _ => None,
-    })
 }
 
 /// The blocks whose data a record brought, in order.

@@ -13,6 +13,8 @@ pub struct Counts {
     pub open_pages: u64,
     /// Bytes that these take, which are a part of `memory`.
     pub open_memory: u64,
+    /// Bytes that the changes of settled pages take, likewise.
+    pub change_memory: u64,
     /// Pages whose entries are in the log alone.
     pub stored_pages: u64,
     /// Blocks of the log that have entries of pages.
@@ -29,6 +31,7 @@ impl AddAssign for Counts {
         self.data_entries += other.data_entries;
         self.open_pages += other.open_pages;
         self.open_memory += other.open_memory;
+        self.change_memory += other.change_memory;
         self.stored_pages += other.stored_pages;
         self.image_blocks += other.image_blocks;
         self.memory += other.memory;
@@ -42,6 +45,7 @@ impl SubAssign for Counts {
         self.data_entries -= other.data_entries;
         self.open_pages -= other.open_pages;
         self.open_memory -= other.open_memory;
+        self.change_memory -= other.change_memory;
         self.stored_pages -= other.stored_pages;
         self.image_blocks -= other.image_blocks;
         self.memory -= other.memory;

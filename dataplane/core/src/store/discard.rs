@@ -35,7 +35,10 @@ pub async fn step<D: Disk, R: Runtime>(inner: &Inner<D, R>) {
         let max = batch(s);
         s.segments.begin_discard(max)
     };
-    let result = inner.disk.discard(g.segment_pos(run.start), run.len() * g.segment_size as usize).await;
+    let mut result = Ok(());
+    for area in g.areas(run.clone()) {
+        result = result.and(inner.disk.discard(area.start, (area.end - area.start) as usize).await);
+    }
     let (s, now) = (&mut *inner.state.borrow_mut(), inner.rt.now());
     let is_unsupported = result.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::Unsupported);
     s.segments.end_discard(run, inner.disk.needs_allocation() && !is_unsupported);

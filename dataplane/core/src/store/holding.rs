@@ -60,7 +60,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.inner().state.borrow().index.histories.all().cloned().collect()
     }
 
-    /// Whether the disk has format version 2.
+    /// Whether the disk has format version 2 or later.
     pub fn stores_histories(&self) -> bool {
         self.inner().state.borrow().index.histories.are_stored
     }
@@ -76,23 +76,26 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         }
     }
 
-    /// Converts the disk to format version 2, and stores histories from then on. Release 0.2.0 refuses such a disk.
-    pub async fn store_histories(&self) -> Result<(), StoreError> {
+    /// Converts the disk to a format version, and uses what that adds from then on. Older releases refuse such a disk.
+    pub async fn convert_to(&self, version: u32) -> Result<(), StoreError> {
         let inner = self.inner();
-        if self.stores_histories() {
+        if self.stores_histories() && (version < 3 || inner.state.borrow().index.has_format_3) {
             return Ok(());
         }
         if let Some(e) = self.failed() {
             return Err(e);
         }
         let failed = |e: &dyn std::fmt::Display| StoreError::Failed(format!("converting the disk: {e}").into());
-        let outdated = superblock::outdated(&inner.disk).await.map_err(|e| failed(&e))?;
-        if let Err(e) = superblock::upgrade(&inner.disk, outdated).await {
+        let outdated = superblock::outdated(&inner.disk, version).await.map_err(|e| failed(&e))?;
+        if let Err(e) = superblock::upgrade(&inner.disk, outdated, version).await {
             // A failed sync may have consumed the error of one of the log's writes.
             inner.fail("converting the disk", &e);
             return Err(failed(&e));
         }
-        inner.state.borrow_mut().index.histories.are_stored = true;
+        inner.state.borrow_mut().index.has_format_3 |= version >= 3;
+        if std::mem::replace(&mut inner.state.borrow_mut().index.histories.are_stored, true) {
+            return Ok(());
+        }
         let items: Vec<Item> = self.histories().into_iter().map(|h| Item::of(Record::History(Box::new(h)))).collect();
         if items.is_empty() { Ok(()) } else { self.enqueue(items).await }
     }

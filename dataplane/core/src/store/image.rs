@@ -44,7 +44,7 @@ impl StoredPage {
     }
 }
 
-/// What all entries of a page have in common.
+/// What all entries of a page have in common, including its changes since it was written to the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub entries: u32,
@@ -94,5 +94,16 @@ impl Summary {
             all.digest.add(&slot.entry(block));
         });
         all
+    }
+
+    /// An entry is added, or replaced by one whose seq is no lower.
+    pub fn replace(&mut self, block: u32, old: Slot, new: Slot) {
+        self.entries += u32::from(old.place == Place::ABSENT);
+        self.data_entries = self.data_entries + u32::from(is_data(new)) - u32::from(is_data(old));
+        self.has_older |= new.version != self.newest_version;
+        self.newest_version = self.newest_version.max(new.version);
+        self.max_seq = self.max_seq.max(new.seq());
+        self.digest.remove(&old.entry(block));
+        self.digest.add(&new.entry(block));
     }
 }

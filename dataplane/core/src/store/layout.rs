@@ -5,6 +5,7 @@
 use super::limits::*;
 use crate::ports::Disk;
 use std::io;
+use std::ops::Range;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
@@ -12,11 +13,16 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardGeometry {
     pub disk_uuid: [u8; 16],
+    /// The version of the disk format when the shard was opened.
+    pub format: u32,
     pub shard: u16,
     /// Bytes from the start of the disk.
     pub start: u64,
     pub segment_size: u32,
+    /// Including those of extensions.
     pub segments: u32,
+    /// For each time that the disk has grown: the number of the first segment that was added, and its position.
+    pub extensions: Vec<(u32, u64)>,
 }
 
 impl ShardGeometry {
@@ -32,7 +38,18 @@ impl ShardGeometry {
 
     /// Position of a segment.
     pub fn segment_pos(&self, segment: u32) -> u64 {
-        self.start + ROOT_AREA + u64::from(segment) * u64::from(self.segment_size)
+        self.block_pos(self.location(segment, 0))
+    }
+
+    /// The parts of the disk that a run of segments takes.
+    pub fn areas(&self, segments: Range<u32>) -> impl Iterator<Item = Range<u64>> {
+        let firsts = self.extensions.iter().map(|(first, _)| *first);
+        let inner: Vec<u32> = firsts.filter(|first| segments.start < *first && *first < segments.end).collect();
+        let starts = [segments.start].into_iter().chain(inner.clone());
+        starts.zip(inner.into_iter().chain([segments.end])).map(|(start, end)| {
+            let pos = self.segment_pos(start);
+            pos..pos + u64::from(end - start) * u64::from(self.segment_size)
+        })
     }
 
     /// Blocks in a segment, its header included.
@@ -52,7 +69,9 @@ impl ShardGeometry {
 
     /// Position of a block on the disk.
     pub fn block_pos(&self, location: u32) -> u64 {
-        self.start + ROOT_AREA + u64::from(location) * BLOCK as u64
+        let extension = self.extensions.iter().rfind(|(first, _)| self.location(*first, 0) <= location);
+        let (first, pos) = extension.copied().unwrap_or((0, self.start + ROOT_AREA));
+        pos + u64::from(location - self.location(first, 0)) * BLOCK as u64
     }
 
     /// Blocks of the shard.
@@ -67,6 +86,7 @@ impl ShardGeometry {
 pub enum SegmentUse {
     Log = 1,
     Checkpoint = 2,
+    Moves = 3,
 }
 
 pub const SEGMENT_MAGIC: [u8; 8] = *b"LEVEESEG";
@@ -110,6 +130,7 @@ impl SegmentHeader {
         let usage = match h.usage.get() {
             1 => SegmentUse::Log,
             2 => SegmentUse::Checkpoint,
+            3 => SegmentUse::Moves,
             _ => return None,
         };
         let sound = h.magic == SEGMENT_MAGIC

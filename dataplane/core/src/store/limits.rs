@@ -23,6 +23,8 @@ pub const TARGET_SEGMENTS: u64 = 1024;
 pub const MIN_SEGMENTS: u32 = 12;
 /// Most shards of a disk.
 pub const MAX_SHARDS: u16 = 256;
+/// How often a disk can grow.
+pub const MAX_EXTENSIONS: usize = 100;
 /// Most blocks of a shard: locations are 32 bits, some of which mean something else.
 pub const MAX_SHARD_BLOCKS: u64 = u32::MAX as u64 - 16;
 
@@ -92,9 +94,16 @@ pub fn open_memory() -> u64 {
 }
 /// So many such pages are kept even where there is no memory for them.
 pub const LEAST_OPEN_PAGES: u64 = 4;
-/// Changes of a packed page before it is opened. Together they cost about as much as opening and packing it, which
-/// writes that are scattered over many pages are thus spared.
-pub const EDITS_WHILE_PACKED: u8 = 4;
+/// Changes that a packed page collects before they are merged. More would take the memory of cached pages.
+pub fn max_page_changes() -> usize {
+    if is_scaled_down() { 6 } else { 24 }
+}
+/// Memory that such changes may always take, however low the index's limit is. Otherwise they may take half of it.
+pub const LEAST_CHANGE_MEMORY: u64 = 1 << 10;
+/// Runs of a packed page between two points of its seek table.
+pub fn runs_per_seek() -> usize {
+    if is_scaled_down() { 3 } else { 16 }
+}
 
 /// Entries that a checkpoint lists before requests get a turn. A full piece would hold them up for milliseconds.
 pub fn checkpoint_slice() -> usize {
@@ -110,6 +119,10 @@ pub const MAX_PIECE: usize = 1 << 20;
 pub const MOVE_RESERVE_SEGMENTS: u32 = 2;
 /// See [`MOVE_RESERVE_SEGMENTS`].
 pub const MOVE_RESERVE_FRACTION: u32 = 64;
+/// A smaller shard cannot spare an open segment for moved blocks.
+pub fn min_segments_for_cold() -> u32 {
+    if is_scaled_down() { MIN_SEGMENTS } else { 64 }
+}
 /// Segments that no data is promised, beside the reserves: the open one, and one for rounding.
 pub const FIXED_RESERVE_SEGMENTS: u32 = 2;
 /// Live data may fill this part of what the reserve leaves; the rest is what compaction works with.

@@ -245,6 +245,9 @@ fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, open: OpenSeg
         prefetch(&s.index, &batch.items);
         for item in &batch.items {
             s.index.apply(&item.record, s.next_record, location, &mut s.segments);
+            if let Record::Relocate { to, .. } = item.record {
+                s.segments.end_relocation(inner.geometry.segment_of(to));
+            }
             location += item.record.data_blocks();
             s.next_record += 1;
             s.foreground.settle(item.growth);

@@ -6,8 +6,8 @@
 //! - `record`, `queue`, `log`: requests become records, records gather into batches, one batch is
 //!   in flight at a time and carries everything that came meanwhile (group commit).
 //! - `index`, `chains`: replicas, fences, and per block its entries, one per version, and where the data is. Changed
-//!   only by applying durable records, at run time and in replay alike. `page`, `packed`: how they are kept in memory;
-//!   `pages`, `image`: or in the log, when that is short.
+//!   only by applying durable records, at run time and in replay alike. `page`, `open_page`,
+//!   `settled_page`, `packed`, `seek_table`: how they are kept in memory; `pages`, `image`: or in the log.
 //! - `segments`, `free`: which piece of the disk is what, and when it may be reused. `discard`: the disk is told so.
 //!   `segment_list`: which segments a start has to read.
 //! - `checkpoint`, `root`: the index on disk, so that replay is bounded. `convert`: roots of an earlier release.
@@ -16,7 +16,8 @@
 //! - `prune`: what is not read any more is dropped; what a replica knows to hold for ever. `tally`: how many blocks
 //!   views read.
 //! - `history`: the snapshots and rollbacks of volumes, for the recovery of the meta servers.
-//! - `compact`, `background`: space is made while requests go on. `pacing`: how the two share the log.
+//! - `compact`, `background`: space is made while requests go on. `victims`: where. `cold`: where blocks go.
+//!   `pacing`: how the two share the log.
 //! - `coalesce`, `fragmented`, `defragment`: sequential reads stay fast after random writes.
 //! - `unreadable`: what the disk could not read is a bad block like any other, and not asked for again at once.
 //!
@@ -28,6 +29,7 @@ mod background;
 mod chains;
 mod checkpoint;
 mod coalesce;
+mod cold;
 mod compact;
 mod convert;
 mod counts;
@@ -67,6 +69,7 @@ mod scan;
 mod seek_table;
 mod segment_list;
 mod segments;
+mod settled_page;
 mod shard;
 mod slot;
 mod start;
@@ -76,6 +79,7 @@ pub mod survey;
 mod tally;
 mod tickets;
 mod unreadable;
+mod victims;
 mod walk;
 
 pub use convert::to_old_layout;
@@ -87,7 +91,9 @@ pub use record::{CommitPoint, NewReplica, Seal};
 pub use recovery::RecoveryReport;
 pub use replica::ReplicaMeta;
 pub use shard::{ReplicaBytes, Shard, Usage};
-pub use superblock::{BadCopy, FORMAT_VERSION, Superblock, claim, format, format_as, mend_superblock, read_superblock};
+pub use superblock::{
+    BadCopy, FORMAT_VERSION, Superblock, claim, format, format_as, grow, mend_superblock, read_superblock,
+};
 pub use tally::Tally;
 pub use tickets::Ticket;
 

@@ -13,13 +13,12 @@
 //! CRCs     4 bytes for each block, if it has data
 //! ```
 
-use super::limits::{EDITS_WHILE_PACKED, PAGE_SLOTS};
-use super::seek_table::{Last, SeekTable};
+use super::limits::{BLOCK, PAGE_SLOTS};
+use super::seek_table::{FIRST, Last, Point, SeekTable};
 use super::slot::{Place, Slot};
-use levee_buffer::{List, spare};
+use levee_buffer::{Buffer, List, spare};
 use levee_proto::wire::BlockKind;
 use levee_proto::{Seq, Version, View};
-use std::cell::Cell;
 use std::cmp::Reverse;
 use std::ops::Range;
 
@@ -31,15 +30,15 @@ const OTHER_VERSION: u64 = 2;
 
 /// Entries of the blocks of a page, counted from its start.
 pub struct Packed {
+    /// The runs, then their [`SeekTable`] if they are many.
     bytes: Vec<u8>,
-    /// How often [`Packed::put`] may still be used.
-    edits_left: Cell<u8>,
-    seek: SeekTable,
+    /// Of the runs.
+    len: usize,
 }
 
 /// Blocks with one version and seq that lie one after the other, in the page and on the disk.
 #[derive(Clone, Copy)]
-pub struct Run<'a> {
+struct Run<'a> {
     /// Of the first block.
     first: Slot,
     block: u32,
@@ -51,9 +50,9 @@ pub struct Run<'a> {
 /// The memory of a page that was opened or evicted. Its size is one of the allocator's.
 struct Room(Vec<u8>);
 
-/// Where runs are encoded before their length is known.
+/// Where runs are encoded before their length is known, and where each begins.
 #[derive(Default)]
-struct Draft(Vec<u8>);
+struct Draft(Vec<u8>, Vec<(Point, Version, Range<u32>)>);
 
 impl Drop for Packed {
     fn drop(&mut self) {
@@ -66,21 +65,70 @@ impl Drop for Packed {
 impl Packed {
     /// Packs entries that are sorted by version, the newest first, then by block.
     pub fn new(entries: &[(u32, Slot)]) -> Packed {
-        encoded(entries, Last::NONE, Packed::from_bytes)
+        Packed::drafted(|Draft(bytes, runs)| {
+            let mut last = Last::NONE;
+            for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
+                runs.push(((bytes.len(), last), run[0].1.version, run[0].0..run[0].0 + run.len() as u32));
+                last = encode(run, last, bytes);
+            }
+        })
     }
 
     /// Entries that were packed before: what [`Packed::bytes`] gave.
-    pub fn from_bytes(bytes: &[u8]) -> Packed {
-        Packed::from_parts(&[bytes], EDITS_WHILE_PACKED)
+    pub fn from_bytes(packed: &[u8]) -> Packed {
+        Packed::drafted(|Draft(bytes, runs)| {
+            bytes.extend_from_slice(packed);
+            let (mut rest, mut last) = (packed, Last::NONE);
+            runs.extend(std::iter::from_fn(|| {
+                let point = (packed.len() - rest.len(), last);
+                decode(&mut rest, &mut last).map(|run| (point, run.version(), run.blocks()))
+            }));
+        })
     }
 
-    fn from_parts(parts: &[&[u8]], edits_left: u8) -> Packed {
-        let size = allocated(parts.iter().map(|part| part.len()).sum());
+    fn drafted(write: impl FnOnce(&mut Draft)) -> Packed {
+        let mut draft: Draft = spare::take().unwrap_or_default();
+        draft.0.clear();
+        draft.1.clear();
+        write(&mut draft);
+        let len = draft.0.len();
+        SeekTable::encode(&draft.1, &mut draft.0);
+        let packed = Packed::copied(&draft.0, len);
+        spare::keep(draft);
+        packed
+    }
+
+    fn copied(all: &[u8], len: usize) -> Packed {
+        let size = allocated(all.len());
         let room = spare::take_if(|room: &Room| room.0.capacity() == size);
         let mut bytes = room.map_or_else(|| Vec::with_capacity(size), |room| room.0);
         bytes.clear();
-        parts.iter().for_each(|part| bytes.extend_from_slice(part));
-        Packed { bytes, edits_left: Cell::new(edits_left), seek: SeekTable::default() }
+        bytes.extend_from_slice(all);
+        Packed { bytes, len }
+    }
+
+    /// The blocks that the log gets: the runs, then zeros. `with_table`: the seek table and a CRC of runs and table
+    /// follow the runs, if there is room in the last block.
+    pub fn to_blocks(&self, with_table: bool) -> Buffer {
+        let (mut blocks, end) = (Buffer::zeroed(self.len.next_multiple_of(BLOCK)), self.bytes.len());
+        if with_table && end > self.len && end + 4 <= blocks.len() {
+            blocks[..end].copy_from_slice(&self.bytes);
+            blocks[end..end + 4].copy_from_slice(&crc32c::crc32c(&self.bytes).to_le_bytes());
+        } else {
+            blocks[..self.len].copy_from_slice(self.bytes());
+        }
+        blocks
+    }
+
+    /// The page in such blocks, if its runs have this length and CRC.
+    pub fn from_blocks(blocks: &[u8], len: usize, crc: u32) -> Option<Packed> {
+        let (runs, behind) = blocks.split_at_checked(len).filter(|(runs, _)| crc32c::crc32c(runs) == crc)?;
+        let with_table = SeekTable::decode(behind).and_then(|(_, rest)| {
+            let table = &behind[..behind.len() - rest.len()];
+            let is_intact = crc32c::crc32c_append(crc, table).to_le_bytes() == *rest.first_chunk()?;
+            is_intact.then(|| Packed::copied(&blocks[..len + table.len()], len))
+        });
+        Some(with_table.unwrap_or_else(|| Packed::from_bytes(runs)))
     }
 
     /// Bytes that it takes in memory.
@@ -88,86 +136,72 @@ impl Packed {
         self.bytes.capacity()
     }
 
+    /// The encoded runs.
     pub fn bytes(&self) -> &[u8] {
-        &self.bytes
+        &self.bytes[..self.len]
+    }
+
+    #[inline]
+    fn table(&self) -> Option<SeekTable<'_>> {
+        SeekTable::decode(&self.bytes[self.len..]).map(|(table, _)| table)
+    }
+
+    pub fn newest_version(&self) -> Option<Version> {
+        self.runs().next().map(|run| run.version())
+    }
+
+    /// Whether its entries have several versions.
+    pub fn has_versions(&self) -> bool {
+        let differs = |run: Run| Some(run.version()) != self.newest_version();
+        self.table().map_or_else(|| self.runs().any(differs), |table| table.has_versions())
     }
 
     /// The entry of a block at a version.
     pub fn get(&self, block: u32, version: Version) -> Slot {
-        let run = self.runs().find(|run| run.end() > order(block, version)).filter(|run| run.version() == version);
-        run.and_then(|run| run.entries(&(block..block + 1)).next()).map_or(Slot::ABSENT, |(_, slot)| slot)
+        let mut runs = self.runs_from(self.table().unwrap_or_default().before(block, version));
+        let run = runs.find(|run| run.end() > order(block, version));
+        run.filter(|run| run.version() == version && run.block <= block).map_or(Slot::ABSENT, |run| run.slot(block))
     }
 
-    /// The entry of a block that a view reads. Only the runs up to it are decoded.
-    pub fn visible(&self, block: u32, view: &View) -> Slot {
-        let has_block = |run: &Run| (run.block..run.block + run.count).contains(&block);
-        let (start, mut decoded) = (self.seek.start_of(block), 0);
-        let (offset, mut last) = start.unwrap_or((0, Last::NONE));
-        let mut rest = &self.bytes[offset..];
-        let mut runs = std::iter::from_fn(|| decode(&mut rest, &mut last)).inspect(|_| decoded += 1);
-        let run = runs.find(|run| has_block(run) && view.sees(run.version()));
-        if start.is_none() && self.seek.note_lookup(decoded) {
-            self.build_seek_table();
+    /// Tells for each block of a range, in order, the entry that a view reads.
+    #[inline]
+    pub fn visible(&self, blocks: Range<u32>, view: &View, mut each: impl FnMut(u32, Slot)) {
+        if blocks.len() == 1 {
+            return each(blocks.start, self.visible_one(blocks.start, view));
         }
-        run.map_or(Slot::ABSENT, |run| run.slot(block - run.block))
-    }
-
-    #[cold]
-    fn build_seek_table(&self) {
-        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
-        let runs = std::iter::from_fn(|| {
-            let point = (self.bytes.len() - rest.len(), last);
-            decode(&mut rest, &mut last).map(|run| (point, run.block..run.block + run.count))
-        });
-        self.seek.build(&runs.collect::<List<_>>(), self.bytes.len());
-    }
-
-    /// Whether the next change should be made by [`Packed::put`], instead of unpacking the entries.
-    pub fn is_editable(&self) -> bool {
-        self.edits_left.get() > 0
-    }
-
-    /// Forbids [`Packed::put`], or allows it again.
-    pub fn set_editable(&self, is_editable: bool) {
-        self.edits_left.set(if is_editable { EDITS_WHILE_PACKED } else { 0 });
-    }
-
-    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. Only the runs
-    /// around it are encoded again, to the bytes that [`Packed::new`] would make.
-    pub fn put(&mut self, block: u32, version: Version, new: Slot) -> Slot {
-        let key = order(block, version);
-        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
-        let (mut head, mut last_of_head, mut tail) = (0, last, &[][..]);
-        let mut near = List::<_, 4>::new();
-        while let Some(run) = decode(&mut rest, &mut last) {
-            if run.end() < key {
-                (head, last_of_head) = (self.bytes.len() - rest.len(), last);
-                continue;
-            }
-            near.extend(run.entries(&(0..PAGE_SLOTS as u32)));
-            // This one cannot merge with the entry, but it is told by its difference to the run before.
-            if order(run.block, run.version()) > order(block + 1, version) {
-                tail = rest;
-                break;
+        let mut found: List<_> = blocks.clone().map(|_| Slot::ABSENT).collect();
+        for run in self.runs().filter(|run| view.sees(run.version())) {
+            for (block, slot) in run.entries(&blocks) {
+                match &mut found[(block - blocks.start) as usize] {
+                    newest if newest.place == Place::ABSENT => *newest = slot,
+                    _ => {}
+                }
             }
         }
-        let (at, old) = match near.binary_search_by_key(&key, |(block, slot)| order(*block, slot.version)) {
-            Ok(at) => (at, near.remove(at).1),
-            Err(at) => (at, Slot::ABSENT),
+        blocks.zip(found).for_each(|(block, slot)| each(block, slot));
+    }
+
+    fn visible_one(&self, block: u32, view: &View) -> Slot {
+        let start = match self.table() {
+            None => Some(FIRST),
+            Some(table) if table.has_versions() => table.before_newest(block),
+            Some(_) => {
+                return self.newest_version().filter(|v| view.sees(*v)).map_or(Slot::ABSENT, |v| self.get(block, v));
+            }
         };
-        if new.place != Place::ABSENT {
-            near.push((block, new));
-            near[at..].rotate_right(1);
-        }
-        let (head, edits_left) = (&self.bytes[..head], self.edits_left.get() - 1);
-        *self = encoded(&near, last_of_head, |middle| Packed::from_parts(&[head, middle, tail], edits_left));
-        old
+        let is_seen = |run: &Run| run.blocks().contains(&block) && view.sees(run.version());
+        start.and_then(|start| self.runs_from(start).find(is_seen)).map_or(Slot::ABSENT, |run| run.slot(block))
+    }
+
+    #[inline]
+    fn runs_from(&self, (offset, mut last): Point) -> impl Iterator<Item = Run<'_>> {
+        let mut rest = self.bytes().get(offset..).unwrap_or_default();
+        std::iter::from_fn(move || decode(&mut rest, &mut last)).inspect(|_| crate::probe::add_steps(1))
     }
 
     /// The runs, by version, the newest first, then by block.
-    pub fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        let (mut rest, mut last) = (&self.bytes[..], Last::NONE);
-        std::iter::from_fn(move || decode(&mut rest, &mut last))
+    fn runs(&self) -> impl Iterator<Item = Run<'_>> {
+        self.runs_from(FIRST)
     }
 
     /// The entries, in the same order.
@@ -177,8 +211,12 @@ impl Packed {
 }
 
 impl<'a> Run<'a> {
-    pub fn version(&self) -> Version {
+    fn version(&self) -> Version {
         self.first.version
+    }
+
+    fn blocks(&self) -> Range<u32> {
+        self.block..self.block + self.count
     }
 
     /// The position behind its last entry.
@@ -187,38 +225,27 @@ impl<'a> Run<'a> {
     }
 
     /// Those entries that are of blocks of a range.
-    pub fn entries(self, blocks: &Range<u32>) -> impl Iterator<Item = (u32, Slot)> + use<'a> {
+    fn entries(self, blocks: &Range<u32>) -> impl Iterator<Item = (u32, Slot)> + use<'a> {
         let wanted = self.block.max(blocks.start)..(self.block + self.count).min(blocks.end);
-        wanted.map(move |block| (block, self.slot(block - self.block)))
+        wanted.map(move |block| (block, self.slot(block)))
     }
 
     #[inline]
-    fn slot(&self, at: u32) -> Slot {
+    fn slot(&self, block: u32) -> Slot {
+        let at = block - self.block;
         let crc = self.crcs.get(at as usize * 4..).and_then(|c| c.first_chunk()).map_or(0, |c| u32::from_le_bytes(*c));
         Slot::new(self.first.version, self.first.seq(), crc, self.first.place.plus(at))
     }
 }
 
 /// What entries are sorted by.
-fn order(block: u32, version: Version) -> (Reverse<Version>, u32) {
+pub fn order(block: u32, version: Version) -> (Reverse<Version>, u32) {
     (Reverse(version), block)
 }
 
 /// Bytes that the allocator takes for `len`: like most, mimalloc has four sizes between two powers of two.
 fn allocated(len: usize) -> usize {
     len.next_multiple_of((len.next_power_of_two() / 8).max(8))
-}
-
-/// Encodes the entries that follow `last`, and has `pack` make a page with these bytes.
-fn encoded(entries: &[(u32, Slot)], mut last: Last, pack: impl FnOnce(&[u8]) -> Packed) -> Packed {
-    let Draft(mut bytes) = spare::take().unwrap_or_default();
-    bytes.clear();
-    for run in entries.chunk_by(|(a, x), (b, y)| a + 1 == *b && x.is_followed_by(y)) {
-        last = encode(run, last, &mut bytes);
-    }
-    let packed = pack(&bytes);
-    spare::keep(Draft(bytes));
-    packed
 }
 
 fn encode(run: &[(u32, Slot)], last: Last, out: &mut Vec<u8>) -> Last {
@@ -286,144 +313,5 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::limits::MAX_SHARD_BLOCKS;
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::BTreeMap;
-
-    fn slots() -> impl Strategy<Value = Slot> {
-        let place = prop_oneof![
-            6 => (0..40u32).prop_map(Place),
-            1 => Just(Place(MAX_SHARD_BLOCKS as u32 - 1)),
-            2 => Just(Place::ZERO),
-            1 => Just(Place::LOST)
-        ];
-        let seq = prop_oneof![0..4u64, any::<u64>()];
-        let version = prop_oneof![1..4u32, Just(u32::MAX)];
-        (version, seq, any::<u32>(), place).prop_map(|(version, seq, crc, place)| {
-            let crc = if place.kind() == BlockKind::Data { crc } else { 0 };
-            Slot::new(Version(version), Seq(seq), crc, place)
-        })
-    }
-
-    /// Few blocks and seqs, so that runs are often split and merged.
-    fn edits() -> impl Strategy<Value = (u32, Version, Slot)> {
-        let (block, version) = (prop_oneof![0..8u32, 252..256u32], prop_oneof![1..3u32, Just(u32::MAX)]);
-        (block, version.prop_map(Version), 0..6u64).prop_map(|(block, version, kind)| match kind {
-            0 => (block, version, Slot::ABSENT),
-            1 => (block, version, Slot::new(version, Seq(1), 0, Place::ZERO)),
-            _ => (block, version, Slot::new(version, Seq(kind / 5 * 1000), block * 7, Place(block))),
-        })
-    }
-
-    fn listed(entries: &BTreeMap<(Reverse<Version>, u32), Slot>) -> Vec<(u32, Slot)> {
-        entries.iter().map(|((_, block), slot)| (*block, *slot)).collect()
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
-
-        #[test]
-        fn what_is_packed_is_found_again(found in prop::collection::vec((0..256u32, slots(), 1..40u32), 0..60)) {
-            // Some of them in runs.
-            let mut entries = BTreeMap::new();
-            for (block, slot, count) in found {
-                let fit = slot.place.location().map_or(256, |at| MAX_SHARD_BLOCKS as u32 - at);
-                for at in 0..count.min(256 - block).min(fit) {
-                    entries.insert((Reverse(slot.version), block + at), slot.moved_to(slot.place.plus(at)));
-                }
-            }
-            prop_assert_eq!(Packed::new(&listed(&entries)).entries().collect::<Vec<_>>(), listed(&entries));
-        }
-
-        #[test]
-        fn a_view_reads_the_newest_entry_that_it_sees(edits in prop::collection::vec(edits(), 0..60), seeks: bool) {
-            let present = edits.into_iter().filter(|(_, _, slot)| *slot != Slot::ABSENT);
-            let entries = listed(&present.map(|(block, version, slot)| (order(block, version), slot)).collect());
-            let packed = Packed::new(&entries);
-            if seeks {
-                packed.build_seek_table();
-            }
-            let rolled_back = View { version: Version::MAX, hidden: [(Version(2), Version(2))].into_iter().collect() };
-            for view in [View::of(Version(1)), View::of(Version(2)), View::only(Version(2)), rolled_back] {
-                for block in (0..10).chain(250..256) {
-                    let newest = entries.iter().find(|(at, slot)| *at == block && view.sees(slot.version));
-                    prop_assert_eq!(packed.visible(block, &view), newest.map_or(Slot::ABSENT, |(_, slot)| *slot));
-                }
-            }
-        }
-
-        /// A replay recognizes the pages that the log has by their bytes.
-        #[test]
-        fn edits_give_the_bytes_that_packing_gives(edits in prop::collection::vec(edits(), 0..200)) {
-            let (mut packed, mut entries) = (Packed::new(&[]), BTreeMap::new());
-            for (block, version, new) in edits {
-                let key = order(block, version);
-                let old = if new == Slot::ABSENT { entries.remove(&key) } else { entries.insert(key, new) };
-                let old = old.unwrap_or(Slot::ABSENT);
-                packed.set_editable(true);
-                prop_assert_eq!((packed.get(block, version), packed.put(block, version, new)), (old, old));
-                prop_assert_eq!(&packed.bytes, &Packed::new(&listed(&entries)).bytes);
-            }
-        }
-
-        #[test]
-        fn any_bytes_are_taken_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            let mut packed = Packed::from_bytes(&bytes);
-            packed.runs().for_each(drop);
-            packed.put(100, Version::MAX, Slot::new(Version::MAX, Seq(1), 0, Place::ZERO));
-        }
-    }
-
-    /// Pages are stored in the log and in checkpoints. These are the bytes of release 0.2.0.
-    #[test]
-    fn the_encoding_does_not_change() {
-        let slot = |version, seq, crc, place| Slot::new(Version(version), Seq(seq), crc, place);
-        let entries = [
-            (0, slot(3, 5, 0x1122_3344, Place(7))),
-            (1, slot(3, 5, 0x5566_7788, Place(8))),
-            (4, slot(3, 300, 0, Place::ZERO)),
-            (255, slot(1, 2, 0, Place::LOST)),
-        ];
-        let runs: [&[u8]; 3] = [
-            b"\x06\xfc\xff\xff\xff\x0f\x07\0\0\0\x0a\x44\x33\x22\x11\x88\x77\x66\x55",
-            b"\x01\x02\xfe\xff\xff\xff\xce\x04",
-            b"\x03\x02\xff\xfd\xff\xff\xff\xd3\x04\0\0\0\0",
-        ];
-        assert_eq!(Packed::new(&entries).bytes(), runs.concat());
-        assert_eq!(Packed::from_bytes(&runs.concat()).entries().collect::<Vec<_>>(), entries);
-    }
-
-    #[test]
-    fn a_page_that_is_read_often_has_a_seek_table_until_it_changes() {
-        let slot = |version, block: u32| Slot::new(Version(version), Seq(block.into()), block, Place(2 * block));
-        let mut packed = Packed::new(&(0..256).map(|block| (block, slot(1, block))).collect::<Vec<_>>());
-        (0..256).for_each(|block| assert_eq!(packed.visible(block, &View::of(Version(2))), slot(1, block)));
-        assert!(packed.seek.start_of(200).is_some_and(|(offset, _)| offset > 0));
-        packed.put(200, Version(2), slot(2, 200));
-        assert_eq!(packed.visible(200, &View::of(Version(2))), slot(2, 200));
-    }
-
-    #[test]
-    fn memory_is_counted_in_the_allocators_sizes() {
-        let memory = |len| Packed::from_bytes(&vec![0; len]).memory();
-        assert_eq!([3073, 3072, 1025, 1024, 1, 0].map(memory), [3584, 3072, 1280, 1024, 8, 0]);
-    }
-
-    /// The sizes that the module promises, for a page written at random and for one written at once.
-    #[test]
-    fn sizes() {
-        let random = |b: u32| {
-            let mixed = b.wrapping_mul(0x9e37_79b1);
-            Slot::new(Version(3), Seq((7 << 40) | u64::from(mixed % 20_000)), mixed, Place(mixed >> 4))
-        };
-        let together = |b: u32| Slot::new(Version(3), Seq((7 << 40) | 9), b, Place(5_000 + b));
-        let discarded = |_| Slot::new(Version(3), Seq((7 << 40) | 9), 0, Place::ZERO);
-        let size =
-            |slot: &dyn Fn(u32) -> Slot| Packed::new(&(0..256).map(|b| (b, slot(b))).collect::<Vec<_>>()).bytes.len();
-        assert!(size(&random) <= 12 * 256, "{}", size(&random));
-        assert!(size(&together) <= 4 * 256 + 20, "{}", size(&together));
-        assert!(size(&discarded) <= 20, "{}", size(&discarded));
-    }
-}
+#[path = "packed_tests.rs"]
+mod tests;

@@ -1,10 +1,10 @@
 //! Pages whose entries are in the log alone: they are read before anything looks at them, and written there when
 //! memory is short.
 //!
-//! The log gets a page's entries packed, as a few blocks of data; these are live as long as the page is as it was. A
-//! checkpoint says only where they are. So a change of such a page costs one small read, and what nobody touches costs
-//! neither memory nor checkpoints. When [`Inner::bring_back`] returns, all that was asked for is in memory, and stays
-//! there until the caller waits for something.
+//! The log gets a page's entries packed, as a few blocks of data; these are live until the page's changes are merged. A
+//! checkpoint says only where they are, and lists the changes. So a change of such a page costs one small read, and
+//! what nobody touches costs neither memory nor checkpoints. When [`Inner::bring_back`] returns, all that was asked for
+//! is in memory, and stays there until the caller waits for something.
 
 use super::error::StoreError;
 use super::image::{Image, StoredPage};
@@ -18,7 +18,7 @@ use super::record::Record;
 use super::segments::Pin;
 use crate::ports::{Disk, Runtime};
 use crate::sync::{collect_all, timeout};
-use levee_buffer::{Buffer, List};
+use levee_buffer::List;
 use levee_proto::ChunkId;
 use levee_proto::wire::Crcs;
 use std::time::Duration;
@@ -27,9 +27,8 @@ use std::time::Duration;
 pub async fn read<D: Disk>(disk: &D, g: &ShardGeometry, image: &Image) -> Option<Packed> {
     for _ in 0..2 {
         let Ok(blocks) = disk.read(g.block_pos(image.at), image.block_count() as usize * BLOCK).await else { continue };
-        let entries = &blocks[..image.len as usize];
-        if crc32c::crc32c(entries) == image.crc {
-            return Some(Packed::from_bytes(entries));
+        if let Some(entries) = Packed::from_blocks(&blocks, image.len as usize, image.crc) {
+            return Some(entries);
         }
     }
     None
@@ -182,15 +181,13 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
     async fn store(&self, pages: &[(ChunkId, u32)]) -> bool {
         let written = {
             let s = &mut *self.state.borrow_mut();
-            let still =
-                pages.iter().filter_map(|(chunk, first)| Some((*chunk, *first, s.index.packed(*chunk, *first)?)));
-            let mut room = MAX_BATCH_DATA;
-            let fitting = still.take_while(|(.., entries)| {
-                let fits = entries.bytes().len() <= room;
-                room = room.saturating_sub(entries.bytes().len());
-                fits
-            });
-            let items: Vec<Item> = fitting.map(|(chunk, first, entries)| item(chunk, first, entries)).collect();
+            let (mut items, mut room, with_table) = (Vec::new(), MAX_BATCH_DATA, s.index.has_format_3);
+            for (chunk, first) in pages.iter().copied() {
+                let Some(entries) = s.index.packed(chunk, first) else { continue };
+                let Some(left) = room.checked_sub(entries.bytes().len()) else { break };
+                room = left;
+                items.push(item(chunk, first, entries, with_table));
+            }
             if items.is_empty() || !s.moves.is_empty() { None } else { Some(s.moves.push(items)) }
         };
         let Some(mut written) = written else { return false };
@@ -208,13 +205,8 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
 }
 
 /// What is written to the log for a page.
-fn item(chunk: ChunkId, first: u32, entries: &Packed) -> Item {
-    // Until the record is applied, a change opens the page. Otherwise only a CRC would tell that the record is
-    // outdated, as it has to for the few such records of a replay.
-    entries.set_editable(false);
-    let bytes = entries.bytes();
-    let mut data = Buffer::zeroed(bytes.len().next_multiple_of(BLOCK));
-    data[..bytes.len()].copy_from_slice(bytes);
+fn item(chunk: ChunkId, first: u32, entries: &Packed, with_table: bool) -> Item {
+    let (bytes, data) = (entries.bytes(), entries.to_blocks(with_table));
     let (len, crc, crcs) = (bytes.len() as u32, crc32c::crc32c(bytes), Crcs::of(&data));
     Item { data: data.into(), ..Item::of(Record::Page { chunk, first, len, crc, crcs }) }
 }

@@ -5,6 +5,7 @@ use super::image::{Image, Summary};
 use super::limits::*;
 use super::record::{NewReplica, Seal};
 use super::replica::Replica;
+use super::settled_page::Change;
 use super::slot::{Ledger, Place, Slot};
 use levee_proto::wire::{BlockKind, Digest};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
@@ -86,10 +87,25 @@ struct RawImage {
     crc: U32,
     entries: U32,
     data_entries: U32,
-    has_older: U32,
+    has_older: U16,
+    /// So many changes follow; 0 before format version 3.
+    changes: U16,
     digest: [U64; 2],
 }
 const _: () = assert!(size_of::<RawImage>() == 36);
+
+/// An entry that is newer than the image of its page.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct RawChange {
+    /// From the start of the page.
+    block: u8,
+    place: U32,
+    version: U32,
+    seq: U64,
+    crc: U32,
+}
+const _: () = assert!(size_of::<RawChange>() == 21);
 
 /// A replica, without its entries.
 pub fn raw_replica(r: &Replica, flags: u32, runs_len: u32) -> impl IntoBytes + Immutable {
@@ -130,7 +146,7 @@ pub fn encode_part(
     let (block, version) = after.unwrap_or((0, Version::MAX));
     let behind = |listed: &Listed| match listed {
         Listed::Entry(b, s) => after.is_none() || *b > block || s.version < version,
-        Listed::Image(first, _) => after != Some(end_of(*first)),
+        Listed::Image(first, ..) => after != Some(end_of(*first)),
     };
     let mut all = r.chains.list(block, version).filter(behind).peekable();
     let at = out.len();
@@ -145,8 +161,10 @@ pub fn encode_part(
                 *budget = budget.saturating_sub(1);
                 (block, slot.version)
             }
-            Listed::Image(first, image) => {
-                encode_image(first, image, out);
+            Listed::Image(first, image, changes) => {
+                let changes = if crate::mutant!("a checkpoint omits the changes of a page") { &[] } else { changes };
+                encode_image(first, image, changes, out);
+                *budget = budget.saturating_sub(changes.len());
                 end_of(first)
             }
         };
@@ -174,7 +192,7 @@ fn end_of(first: u32) -> (u32, Version) {
     (first + PAGE_SLOTS as u32 - 1, Version(0))
 }
 
-fn encode_image(first: u32, image: &Image, out: &mut Vec<u8>) {
+fn encode_image(first: u32, image: &Image, changes: &[Change], out: &mut Vec<u8>) {
     let all = &image.summary;
     let (block, version, seq) = ((first as u16).into(), all.newest_version.0.into(), all.max_seq.0.into());
     out.extend_from_slice(RawRun { block, count: 0.into(), place: image.at.into(), version, seq }.as_bytes());
@@ -183,10 +201,15 @@ fn encode_image(first: u32, image: &Image, out: &mut Vec<u8>) {
         crc: image.crc.into(),
         entries: all.entries.into(),
         data_entries: all.data_entries.into(),
-        has_older: u32::from(all.has_older).into(),
+        has_older: u16::from(all.has_older).into(),
+        changes: (changes.len() as u16).into(),
         digest: [(all.digest.0 as u64).into(), ((all.digest.0 >> 64) as u64).into()],
     };
     out.extend_from_slice(raw.as_bytes());
+    for (block, slot) in changes {
+        let (place, version, seq) = (slot.place.0.into(), slot.version.0.into(), slot.seq().0.into());
+        out.extend_from_slice(RawChange { block: *block as u8, place, version, seq, crc: slot.crc.into() }.as_bytes());
+    }
 }
 
 fn encode_runs(slots: impl Iterator<Item = (u32, Slot)>, out: &mut Vec<u8>) {
@@ -299,8 +322,14 @@ fn decode_image(run: &RawRun, raw: &RawImage, blocks: u32) -> Option<Image> {
     let (at, len) = (run.place.get(), raw.len.get());
     let counted = summary.data_entries == 0;
     let is_there = len > 0 && len as usize <= MAX_IMAGE && at.checked_add(len.div_ceil(BLOCK as u32))? <= blocks;
-    let is_sound = is_there && summary.data_entries <= summary.entries && summary.data_entries <= len / 4;
+    let is_sound = is_there && summary.data_entries <= summary.entries.min(len / 4 + u32::from(raw.changes.get()));
     is_sound.then_some(Image { at, len, crc: raw.crc.get(), counted, summary })
+}
+
+fn decode_change(raw: &RawChange, blocks: u32) -> Option<Change> {
+    let slot = Slot::new(Version(raw.version.get()), Seq(raw.seq.get()), raw.crc.get(), Place(raw.place.get()));
+    let is_sound = slot.place != Place::ABSENT && slot.place.location().is_none_or(|location| location < blocks);
+    is_sound.then_some((raw.block.into(), slot))
 }
 
 fn decode_runs(r: &mut Replica, mut runs: &[u8], blocks: u32) -> Option<()> {
@@ -311,7 +340,9 @@ fn decode_runs(r: &mut Replica, mut runs: &[u8], blocks: u32) -> Option<()> {
         if count == 0 {
             let (raw, rest) = RawImage::read_from_prefix(rest).ok()?;
             let image = decode_image(&run, &raw, blocks).filter(|_| (block as usize).is_multiple_of(PAGE_SLOTS))?;
-            r.chains.restore(block, image, &mut Unheard);
+            let (changes, rest) = <[RawChange]>::ref_from_prefix_with_elems(rest, raw.changes.get().into()).ok()?;
+            let changes: Vec<_> = changes.iter().map(|change| decode_change(change, blocks)).collect::<Option<_>>()?;
+            r.chains.restore(block, image, &changes, &mut Unheard);
             runs = rest;
             continue;
         }

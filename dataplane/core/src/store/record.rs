@@ -14,7 +14,7 @@ use levee_proto::units::MAX_CHUNKS;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, ConfigNo, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use parts::*;
-use zerocopy::little_endian::U64;
+use zerocopy::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +65,11 @@ pub enum Record {
         chunk: ChunkId,
     },
     Move {
+        blocks: Vec<Moved>,
+    },
+    /// Blocks that were moved to a segment of their own, where they lie in this order. Only in format version 3.
+    Relocate {
+        to: u32,
         blocks: Vec<Moved>,
     },
     /// Blocks found corrupt by compaction: they are remembered as such and not copied.
@@ -120,6 +125,7 @@ mod kind {
     pub const PAGE: u8 = 15;
     pub const HISTORY: u8 = 16;
     pub const POSITION: u8 = 17;
+    pub const RELOCATE: u8 = 18;
 }
 
 /// `sub` of a Create record.
@@ -135,6 +141,11 @@ impl Record {
             Record::Page { crcs, .. } => crcs.len() as u32,
             _ => 0,
         }
+    }
+
+    /// The chunk and the first block of the page that it stores.
+    pub fn page(&self) -> Option<(ChunkId, u32)> {
+        if let Record::Page { chunk, first, .. } = self { Some((*chunk, *first)) } else { None }
     }
 
     /// The checksums of its data blocks, in order.
@@ -166,6 +177,7 @@ impl Record {
                 Record::Config { .. } => size_of::<RawConfig>(),
                 Record::ClearDamaged { .. } => 8,
                 Record::Move { blocks } | Record::Lost { blocks } => blocks.len() * size_of::<RawMoved>(),
+                Record::Relocate { blocks, .. } => size_of::<U32>() + blocks.len() * size_of::<RawMoved>(),
                 Record::Commit { points } => points.len() * size_of::<RawPoint>(),
                 Record::Prune { drops, .. } => size_of::<RawPrune>() + drops.len() * size_of::<RawDropped>(),
                 Record::Seal { seals } => seals.len() * size_of::<RawSeal>(),
@@ -187,6 +199,7 @@ impl Record {
             Record::Config { .. } => (kind::CONFIG, 0),
             Record::ClearDamaged { .. } => (kind::CLEAR_DAMAGED, 0),
             Record::Move { .. } => (kind::MOVE, 0),
+            Record::Relocate { .. } => (kind::RELOCATE, 0),
             Record::Lost { .. } => (kind::LOST, 0),
             Record::Commit { .. } => (kind::COMMIT, 0),
             Record::Prune { .. } => (kind::PRUNE, 0),
@@ -240,6 +253,10 @@ impl Record {
             Record::Move { blocks } | Record::Lost { blocks } => {
                 blocks.iter().for_each(|m| o.put(&RawMoved::from(m)));
             }
+            Record::Relocate { to, blocks } => {
+                o.put(&U32::new(*to));
+                blocks.iter().for_each(|m| o.put(&RawMoved::from(m)));
+            }
             Record::Commit { points } => points.iter().for_each(|p| o.put(&RawPoint::from(p))),
             Record::Prune { chunk, drops } => {
                 let count = (drops.len() as u32).into();
@@ -280,6 +297,10 @@ impl Record {
                 Some(Record::Adopt { epoch: Epoch(a.epoch.get()), chunks })
             }
             kind::MOVE => Some(Record::Move { blocks: Self::decode_moved(body)? }),
+            kind::RELOCATE => {
+                let (to, blocks) = U32::read_from_prefix(body).ok()?;
+                Some(Record::Relocate { to: to.get(), blocks: Self::decode_moved(blocks)? })
+            }
             kind::LOST => Some(Record::Lost { blocks: Self::decode_moved(body)? }),
             kind::COMMIT => {
                 let points = <[RawPoint]>::ref_from_bytes(body).ok()?;

@@ -26,6 +26,7 @@ fn samples() -> Vec<Record> {
         Record::Gone { chunk, epoch: Epoch(4), entries: vec![entry] },
         Record::Page { chunk, first: 512, len: 5000, crc: 0xdead_beef, crcs: Crcs::of(&[1; 8192]) },
         Record::Position { chunk, index: 9 },
+        Record::Relocate { to: 77, blocks: vec![moved] },
     ]
 }
 
@@ -43,9 +44,9 @@ fn encoded(records: &[Record]) -> Vec<u8> {
 fn records_survive_encoding() {
     let records = samples();
     let buf = encoded(&records);
-    assert_eq!(Record::decode_all(&buf, 18, 6), Some(records));
-    assert_eq!(Record::decode_all(&buf, 17, 6), None);
-    assert_eq!(Record::decode_all(&buf, 18, 7), None);
+    assert_eq!(Record::decode_all(&buf, 19, 6), Some(records));
+    assert_eq!(Record::decode_all(&buf, 18, 6), None);
+    assert_eq!(Record::decode_all(&buf, 19, 7), None);
 }
 
 #[test]
@@ -150,7 +151,13 @@ fn golden_prune_and_seal() {
 
 #[test]
 fn golden_position() {
-    let hex: String = encoded(&samples()[17..]).iter().map(|b| format!("{b:02x}")).collect();
+    let hex: String = encoded(&samples()[17..18]).iter().map(|b| format!("{b:02x}")).collect();
     // Kind Position, 12 bytes, chunk, index.
     assert_eq!(hex, ["11000000", "0c000000", "0807060504030201", "09000000"].concat());
+}
+
+#[test]
+fn golden_relocate() {
+    let (moved, relocated) = (encoded(&samples()[9..10]), encoded(&samples()[18..]));
+    assert_eq!(relocated, [&[18, 0, 0, 0, 36, 0, 0, 0, 77, 0, 0, 0], &moved[8..]].concat());
 }

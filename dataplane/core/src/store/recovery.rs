@@ -10,6 +10,7 @@
 //! is bad, the older root is tried: the log since then may still be there.
 
 use super::error::StoreError;
+use super::image::StoredPage;
 use super::index::Index;
 use super::layout::ShardGeometry;
 use super::limits::{BLOCK, PAGES_AT_ONCE};
@@ -219,6 +220,7 @@ async fn attempt<'a, D: Disk>(
     let Checkpoint { mut index, bad_pieces, incomplete, segments: with_live_blocks } =
         load::load(disk, g, root, &mut segments).await?;
     index.limit_memory(index_memory);
+    index.has_format_3 = g.format >= 3;
     let report = RecoveryReport { bad_pieces, ..RecoveryReport::default() };
     let (next_batch, next_record) = (root.replay.next_batch, root.replay.next_record);
     let (log_bytes, has_gap, tail, has_lost_pages) = (0, false, None, false);
@@ -337,19 +339,21 @@ impl Attempt<'_> {
     }
 
     async fn apply<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: &FoundBatch) {
-        self.read_ahead(disk, g, batch).await;
+        let needed = self.index.stored_for_all(batch.records.iter());
+        self.read_ahead(disk, g, &needed).await;
         let mut location = g.location(batch.segment, batch.data_offset);
         for (r, number) in batch.records.iter().zip(batch.first_record..) {
             if !(crate::mutant!("adoptions forgotten at a restart") && matches!(r, Record::Adopt { .. })) {
                 self.bring_back(disk, g, r).await;
                 self.index.apply(r, number, location, &mut self.segments);
             }
-            if let Record::Page { chunk, .. } = r
-                && self.index.is_too_large()
-            {
-                self.index.evict(*chunk);
-            }
             location += r.data_blocks();
+        }
+        let written = batch.records.iter().filter_map(Record::page).map(|(chunk, _)| chunk);
+        for chunk in needed.iter().map(|page| page.chunk).chain(written) {
+            if self.index.is_too_large() {
+                self.index.evict(chunk);
+            }
         }
         self.report.batches += 1;
         self.report.records += batch.records.len() as u64;
@@ -358,8 +362,8 @@ impl Attempt<'_> {
 
     /// Reads the pages that a batch needs, many at a time. One that cannot be read is not given up yet: a record of the
     /// batch may say that it has moved.
-    async fn read_ahead<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, batch: &FoundBatch) {
-        for some in self.index.stored_for_all(batch.records.iter()).chunks(PAGES_AT_ONCE) {
+    async fn read_ahead<D: Disk>(&mut self, disk: &D, g: &ShardGeometry, needed: &[StoredPage]) {
+        for some in needed.chunks(PAGES_AT_ONCE) {
             let read = join_all(some.iter().map(|page| pages::read(disk, g, &page.image))).await;
             for (page, entries) in some.iter().zip(read).filter(|(_, entries)| entries.is_some()) {
                 self.index.bring_back(page, entries, &mut self.segments);
@@ -415,6 +419,7 @@ fn finish(g: &ShardGeometry, a: Attempt, roots: &[Root], scan: &Scan, starts: u3
         moves: Queue::default(),
         pacer: Pacer::default(),
         open: None,
+        cold: None,
         listed: Some(Vec::new()),
         next_generation,
         next_batch,
@@ -469,9 +474,9 @@ fn usage(root: &Root, segment: u32, found: Found, is_live: bool, needed_from: u6
         Found::Log { generation, .. } if !is_live && generation < needed_from => Use::Ready,
         Found::Log { generation, .. } => Use::Log(generation),
         _ if root.replay.offset > 0 && root.replay.segment == segment => Use::Log(root.replay.generation),
-        // Its header is gone or was not read, but blocks in it are still referred to.
+        // It is no part of the log, or its header is gone or was not read, but blocks in it are still referred to.
         _ if is_live => Use::Log(0),
-        Found::Checkpoint(_) => Use::Ready,
+        Found::Checkpoint(_) | Found::Moves => Use::Ready,
         Found::Zeros | Found::Ones | Found::Garbage | Found::Unreadable | Found::Skipped => Use::Unused,
     }
 }

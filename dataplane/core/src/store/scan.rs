@@ -28,7 +28,9 @@ pub enum Found {
         first_batch: u64,
     },
     Checkpoint(u64),
-    /// Neither.
+    /// Blocks that compaction has moved.
+    Moves,
+    /// None of these.
     Garbage,
     Unreadable,
     /// Not read, because no replay needs it.
@@ -74,7 +76,7 @@ impl Scan {
 
 impl Found {
     fn has_header(&self) -> bool {
-        matches!(self, Found::Log { .. } | Found::Checkpoint(_))
+        matches!(self, Found::Log { .. } | Found::Checkpoint(_) | Found::Moves)
     }
 }
 
@@ -136,6 +138,7 @@ async fn look_at<D: Disk>(disk: &D, g: &ShardGeometry, segment: u32, needed_from
         Some((usage, h)) if is_older(g, usage, &h, &start[BLOCK..], needed_from) => Found::Garbage,
         Some((SegmentUse::Log, h)) => Found::Log { generation: h.generation.get(), first_batch: h.first_batch.get() },
         Some((SegmentUse::Checkpoint, h)) => Found::Checkpoint(h.generation.get()),
+        Some((SegmentUse::Moves, _)) => Found::Moves,
         None if start.iter().all(|b| *b == 0) => Found::Zeros,
         None if start.iter().all(|b| *b == 0xff) => Found::Ones,
         None => Found::Garbage,
@@ -168,6 +171,6 @@ fn is_older(g: &ShardGeometry, usage: SegmentUse, h: &SegmentHeader, next: &[u8]
 /// it still say what the segment was. `None`: there are none.
 async fn look_inside<D: Disk>(disk: &D, g: &ShardGeometry, segment: u32, needed_from: u64) -> Option<Found> {
     let mut window = Window::new(disk, g, segment);
-    let (batch, _) = window.find(BLOCK as u32, |generation, _| generation >= needed_from).await?;
+    let (batch, _) = window.find(BLOCK as u32, |generation, _| generation >= needed_from.max(1)).await?;
     Some(Found::Log { generation: batch.generation, first_batch: batch.number })
 }

@@ -4,30 +4,35 @@
 //! (3) nobody is reading it. A reader that found its location in the index pins the segment first,
 //! so what it reads cannot be overwritten under it.
 
+mod capacity;
+
 use super::free::FreeSegments;
-use super::limits::*;
 use super::segment_list::SegmentList;
 use super::slot::{Ledger, Place};
+use super::victims::{Class, Victims};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
     /// Has to be given room first: never used, or unsure.
+    #[default]
     Unused,
     /// Its space is being allocated or discarded.
     Preparing,
     /// May be opened at once.
     Ready,
-    /// Part of the log; generation, or 0 for an old one whose header was not read.
+    /// Part of the log; generation, or 0 for one of moved blocks, or an old one whose header was not read.
     Log(u64),
+    /// Moved blocks are being appended to it.
+    Cold,
     /// Owned by the checkpoint of this number. Only that one can release it.
     Checkpoint(u64),
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Segment {
     state: State,
     /// Entries that refer to it.
@@ -38,6 +43,10 @@ struct Segment {
     unmovable: bool,
     /// The checkpoint that a restart would begin with says that it has entries of the index.
     held: Held,
+    /// How many segments had been opened when it was last written.
+    closed_at: u32,
+    /// It is in the list of those that have to be classified again.
+    is_changed: bool,
 }
 
 /// Until when a segment is held for a restart.
@@ -72,6 +81,11 @@ pub struct SegmentTable {
     /// The checkpoint before, kept with the log since it while there is plenty of space.
     retained: Option<Retained>,
     open_generation: u64,
+    open_segment: Option<u32>,
+    /// Segments that were opened since the start: the clock by which they age.
+    opened: u32,
+    victims: Victims,
+    changed: Vec<u32>,
 }
 
 /// What an older root needs.
@@ -87,7 +101,7 @@ impl Ledger for SegmentTable {
         if let Some(l) = old.location() {
             let s = l / self.blocks_per_segment;
             if !crate::mutant!("overwritten blocks stay live") {
-                self.segments[s as usize].live -= 1;
+                self.change_segment(s).live -= 1;
                 self.live -= 1;
             }
             if self.segments[s as usize].live == 0 {
@@ -95,7 +109,7 @@ impl Ledger for SegmentTable {
             }
         }
         if let Some(l) = new.location() {
-            self.segments[(l / self.blocks_per_segment) as usize].live += 1;
+            self.change_segment(l / self.blocks_per_segment).live += 1;
             self.live += 1;
         }
     }
@@ -114,16 +128,7 @@ impl SegmentTable {
     /// All segments unused, nothing live.
     pub fn new(count: u32, blocks_per_segment: u32) -> SegmentTable {
         SegmentTable {
-            segments: vec![
-                Segment {
-                    state: State::Unused,
-                    live: 0,
-                    fresh: false,
-                    unmovable: false,
-                    held: Held::default()
-                };
-                count as usize
-            ],
+            segments: vec![Segment::default(); count as usize],
             readers: Rc::new(RefCell::new(vec![0; count as usize])),
             pinned: BTreeSet::new(),
             free: FreeSegments::default(),
@@ -135,6 +140,10 @@ impl SegmentTable {
             checkpoint: 0,
             retained: None,
             open_generation: 0,
+            open_segment: None,
+            opened: 0,
+            victims: Victims::new(count, blocks_per_segment - 1),
+            changed: Vec::new(),
         }
     }
 
@@ -162,7 +171,16 @@ impl SegmentTable {
 
     /// Sets what recovery found a segment to be.
     pub fn set_state(&mut self, segment: u32, state: State) {
-        self.segments[segment as usize].state = state;
+        self.change_segment(segment).state = state;
+    }
+
+    #[inline]
+    fn change_segment(&mut self, segment: u32) -> &mut Segment {
+        let s = &mut self.segments[segment as usize];
+        if !std::mem::replace(&mut s.is_changed, true) {
+            self.changed.push(segment);
+        }
+        s
     }
 
     /// Segments that may have live blocks.
@@ -173,7 +191,7 @@ impl SegmentTable {
 
     /// Forgets what is live: it is recounted.
     pub fn count_anew(&mut self) {
-        self.segments.iter_mut().for_each(|s| s.live = 0);
+        (0..self.count()).for_each(|s| self.change_segment(s).live = 0);
         (self.live, self.uncounted) = (0, true);
     }
 
@@ -275,15 +293,6 @@ impl SegmentTable {
         self.free.return_unused(segment);
     }
 
-    /// Log segments that only a newer checkpoint keeps from being free.
-    pub fn dead(&self) -> u32 {
-        let waits = |s: &&Segment| match s.state {
-            State::Log(g) => g < self.open_generation && (g >= self.replay_from || s.held != Held::default()),
-            _ => false,
-        };
-        self.segments.iter().filter(waits).filter(|s| s.live == 0 && !self.uncounted).count() as u32
-    }
-
     /// A free segment, and whether it has to be given room first.
     pub fn take_free(&mut self) -> Option<(u32, bool)> {
         match self.free.pop_ready() {
@@ -309,11 +318,39 @@ impl SegmentTable {
     pub fn open(&mut self, segment: u32, generation: u64) -> bool {
         self.set_state(segment, State::Log(generation));
         self.segments[segment as usize].unmovable = false;
+        self.opened = self.opened.wrapping_add(1);
+        if let Some(before) = self.open_segment.replace(segment) {
+            self.change_segment(before).closed_at = self.opened;
+        }
         // A checkpoint that began while no segment was open has passed the last one.
         if std::mem::replace(&mut self.open_generation, generation) < self.needed_from() {
             self.reclaim_all();
         }
         std::mem::take(&mut self.segments[segment as usize].fresh)
+    }
+
+    /// Opens a segment for moved blocks, if one is ready.
+    pub fn open_cold(&mut self) -> Option<u32> {
+        let segment = self.free.pop_ready()?;
+        let s = self.change_segment(segment);
+        (s.state, s.unmovable, s.fresh) = (State::Cold, false, false);
+        self.opened = self.opened.wrapping_add(1);
+        Some(segment)
+    }
+
+    pub fn close_cold(&mut self, segment: u32) {
+        self.segments[segment as usize].closed_at = self.opened;
+        self.set_state(segment, State::Log(0));
+        self.reclaim(segment);
+    }
+
+    /// Blocks in the segment are about to become live. It counts as being read until [`Self::end_relocation`].
+    pub fn begin_relocation(&mut self, segment: u32) {
+        self.readers.borrow_mut()[segment as usize] += 1;
+    }
+
+    pub fn end_relocation(&mut self, segment: u32) {
+        self.readers.borrow_mut()[segment as usize] -= 1;
     }
 
     /// Frees those of the segments that this checkpoint owns.
@@ -366,7 +403,8 @@ impl SegmentTable {
     }
 
     fn reclaim(&mut self, segment: u32) {
-        let s = &self.segments[segment as usize];
+        crate::probe::add_steps(1);
+        let s = *self.change_segment(segment);
         let needed_for_replay = |g: u64| g >= self.needed_from() || g >= self.open_generation;
         if s.live == 0
             && !self.uncounted
@@ -389,36 +427,40 @@ impl SegmentTable {
         self.free.push_ready(segment);
     }
 
-    /// The log segment with the fewest live blocks, the open one excepted, if compaction of all that are not packed yet
-    /// would set at least one free. It would go round for ever otherwise.
-    pub fn emptiest(&self) -> Option<u32> {
-        let candidate =
-            |s: &Segment| matches!(s.state, State::Log(g) if g < self.open_generation) && s.live > 0 && !s.unmovable;
-        let known = if self.uncounted { 0 } else { self.count() };
-        let packed = (u64::from(self.blocks()) * PACKED_PERCENT / 100) as u32;
-        let loose = (0..known).filter(|s| candidate(&self.segments[*s as usize]) && self.live(*s) < packed);
-        let gain: u64 = loose.clone().map(|s| u64::from(packed - self.live(s))).sum();
-        loose.min_by_key(|s| self.live(*s)).filter(|_| gain >= packed.into())
+    pub fn opened(&self) -> u32 {
+        self.opened
+    }
+
+    /// What compaction can do now.
+    pub fn victims(&mut self) -> &Victims {
+        while let Some(segment) = self.changed.pop() {
+            self.segments[segment as usize].is_changed = false;
+            self.victims.set(segment, self.classify(segment));
+        }
+        &self.victims
+    }
+
+    fn classify(&self, segment: u32) -> Class {
+        crate::probe::add_steps(1);
+        let Segment { state, live, unmovable, held, closed_at, .. } = self.segments[segment as usize];
+        match state {
+            State::Preparing => Class::Empty { needs_checkpoint: false },
+            State::Log(generation) if generation < self.open_generation => match live {
+                0 => {
+                    let is_needed = generation >= self.replay_from || held != Held::default();
+                    Class::Empty { needs_checkpoint: is_needed && !self.uncounted }
+                }
+                _ if unmovable => Class::Unmovable { live },
+                _ if self.uncounted => Class::Other,
+                _ => Class::Movable { live, closed_at },
+            },
+            _ => Class::Other,
+        }
     }
 
     /// Compaction cannot empty it.
     pub fn set_unmovable(&mut self, segment: u32) {
-        self.segments[segment as usize].unmovable = true;
-    }
-
-    /// Of the segments that compaction could not empty the one with the fewest live blocks.
-    pub fn least_unmovable(&self) -> Option<u32> {
-        let is_kept = |s: &u32| self.segments[*s as usize].unmovable && self.live(*s) > 0;
-        (0..self.count()).filter(is_kept).min_by_key(|s| self.live(*s))
-    }
-
-    /// Some segments will be free without anybody's doing: they are being prepared, or only readers hold them.
-    pub fn some_come_free(&self) -> bool {
-        let is_held = |s: &Segment| match s.state {
-            State::Log(g) => g < self.open_generation && s.live == 0,
-            state => state == State::Preparing,
-        };
-        self.segments.iter().any(is_held)
+        self.change_segment(segment).unmovable = true;
     }
 
     /// Keeps a segment from being reused until the guard is dropped.
@@ -426,40 +468,6 @@ impl SegmentTable {
         self.readers.borrow_mut()[segment as usize] += 1;
         Pin { segment, readers: self.readers.clone() }
     }
-
-    /// Segments that have been written, or are being written, for the first time.
-    pub fn allocated(&self) -> u32 {
-        self.count() - self.free.unused()
-    }
-
-    /// Segments that there are as far as is known.
-    fn in_play(&self) -> u32 {
-        if self.starved { self.allocated() } else { self.count() }
-    }
-
-    /// Segments that only compaction may open.
-    pub fn move_reserve(&self) -> u32 {
-        move_reserve_of(self.in_play())
-    }
-
-    /// Blocks that may be live: what neither the log's reserve, two checkpoints of `checkpoint`
-    /// segments, nor compaction's working space takes.
-    pub fn usable_blocks(&self, checkpoint: u32) -> u64 {
-        self.usable_of(self.in_play(), checkpoint)
-    }
-
-    /// The same if there were only so many segments.
-    pub fn usable_of(&self, segments: u32, checkpoint: u32) -> u64 {
-        let fixed = FIXED_RESERVE_SEGMENTS + move_reserve_of(segments);
-        let reserve = fixed.saturating_add(checkpoint.saturating_mul(2));
-        let segments = u64::from(segments.saturating_sub(reserve));
-        segments * u64::from(self.blocks_per_segment - 1) * FILL_NUMERATOR / FILL_DENOMINATOR
-    }
-}
-
-/// Of so many segments.
-fn move_reserve_of(segments: u32) -> u32 {
-    MOVE_RESERVE_SEGMENTS.max(segments / MOVE_RESERVE_FRACTION)
 }
 
 /// A read in progress.

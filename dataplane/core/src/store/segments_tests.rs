@@ -13,10 +13,10 @@ fn segments_that_are_packed_do_not_hide_those_that_are_nearly_empty() {
         table.open(segment, u64::from(segment) + 1);
         write(&mut table, segment, if segment < 17 { BLOCKS - 1 } else { 1 });
     }
-    assert_eq!(table.emptiest(), Some(17), "two of them fit into one");
+    assert_eq!(table.victims().emptiest(), Some(17), "two of them fit into one");
     table.set_unmovable(17);
-    assert_eq!(table.emptiest(), None, "one would only go elsewhere");
-    assert_eq!(table.least_unmovable(), Some(17));
+    assert_eq!(table.victims().emptiest(), None, "one would only go elsewhere");
+    assert_eq!(table.victims().least_unmovable(), Some(17));
 }
 
 /// The checkpoint in progress may have named the page already.
@@ -52,4 +52,19 @@ fn an_empty_segment_is_free_once_another_is_open_and_its_last_reader_has_gone() 
     assert_eq!([0, 1].map(|segment| table.state(segment)), [State::Ready, State::Log(2)]);
     table.open(2, 3);
     assert_eq!((table.state(1), table.pinned.len()), (State::Ready, 0));
+}
+
+#[test]
+fn a_segment_of_moved_blocks_is_kept_until_they_are_live() {
+    let mut table = SegmentTable::new(2, 100);
+    table.collect_free(1, 1, 1, 0);
+    table.use_as_they_are(|_| true);
+    let segment = table.open_cold().unwrap();
+    table.begin_relocation(segment);
+    table.close_cold(segment);
+    table.reclaim_released();
+    assert_eq!(table.state(segment), State::Log(0));
+    table.end_relocation(segment);
+    table.reclaim_released();
+    assert_eq!(table.state(segment), State::Ready, "all were overwritten meanwhile");
 }

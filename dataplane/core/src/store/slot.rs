@@ -83,4 +83,30 @@ pub trait Ledger {
     fn retire(&mut self, place: Place) {
         self.change(place, Place::ABSENT);
     }
+
+    /// Whether the image of a page stays live when the page changes. That takes format version 3, and memory.
+    fn keeps_changed_images(&self) -> bool {
+        false
+    }
+}
+
+/// A ledger, while one record is applied.
+pub struct Applying<'a, L> {
+    pub ledger: &'a mut L,
+    pub keeps_changed_images: bool,
+}
+
+impl<L: Ledger> Ledger for Applying<'_, L> {
+    #[inline]
+    fn change(&mut self, old: Place, new: Place) {
+        self.ledger.change(old, new);
+    }
+
+    fn retire(&mut self, place: Place) {
+        self.ledger.retire(place);
+    }
+
+    fn keeps_changed_images(&self) -> bool {
+        self.keeps_changed_images
+    }
 }

@@ -55,13 +55,11 @@ async fn find_ready<D: Disk>(disk: &D, state: &mut State, scan: &Scan) {
     state.segments.use_as_they_are(|segment| allocated.contains(&segment));
     // Segments that were allocated ahead have no header, and may lie anywhere between the holes that discards leave.
     let g = &state.geometry;
-    match disk.allocated(g.segment_pos(0)..g.segment_pos(g.segments)).await {
+    match disk.allocated(g.segment_pos(0)..g.segment_pos(g.segments - 1) + u64::from(g.segment_size)).await {
         Ok(_) if crate::mutant!("a start forgets the space that was allocated ahead") => {}
         Ok(extents) => {
             let extents = merge_adjacent(extents);
-            state
-                .segments
-                .mark_allocated(|segment| covers(&extents, g.segment_pos(segment)..g.segment_pos(segment + 1)));
+            state.segments.mark_allocated(|segment| g.areas(segment..segment + 1).all(|area| covers(&extents, area)));
         }
         Err(e) => tracing::debug!(shard = g.shard, "the file system does not list the allocated space: {e}"),
     }

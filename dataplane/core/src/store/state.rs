@@ -62,6 +62,14 @@ impl OpenSegment {
     }
 }
 
+/// The segment that moved blocks are appended to.
+#[derive(Clone, Copy)]
+pub struct ColdSegment {
+    pub segment: u32,
+    /// Bytes written; 0: its header goes with the first batch.
+    pub offset: u32,
+}
+
 pub struct State {
     pub geometry: ShardGeometry,
     pub index: Index,
@@ -70,6 +78,7 @@ pub struct State {
     pub moves: Queue,
     pub pacer: Pacer,
     pub open: Option<OpenSegment>,
+    pub cold: Option<ColdSegment>,
     /// Free segments that the segment list allows the log to open. `None`: the shard runs without a list.
     pub listed: Option<Vec<u32>>,
     pub next_generation: u64,
@@ -159,7 +168,8 @@ impl State {
 
     /// What requests currently owe the background task for each block.
     pub fn price(&self) -> Price {
-        Price::at(self.headroom(), u64::from(self.margin()) * u64::from(self.geometry.segment_size))
+        let margin = u64::from(self.margin()) * u64::from(self.geometry.segment_size);
+        Price::at(self.headroom() + self.cold_room(), margin)
     }
 
     /// Blocks that entries refer to. Those that have entries of the index are few, and live on what compaction works
@@ -282,11 +292,11 @@ impl State {
     }
 
     /// Somebody waits for a segment, and none will be free unless something is abandoned.
-    pub fn is_stuck(&self) -> bool {
+    pub fn is_stuck(&mut self) -> bool {
         let open = self.open.filter(|o| !o.reserved);
         self.is_stalled()
             && !self.foreground.next_fits(open.map_or(0, |o| o.room(&self.geometry)))
-            && !self.segments.some_come_free()
+            && !self.segments.victims().some_come_free()
     }
 
     /// Bytes of log between two checkpoints.

@@ -12,13 +12,16 @@ use std::io;
 use zerocopy::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// The newest version of the on-disk format. Version 2 adds the histories of volumes.
-pub const FORMAT_VERSION: u32 = 2;
+/// The newest version of the on-disk format. Version 2 adds the histories of volumes; version 3 the changes of pages,
+/// segments of moved blocks, and extensions.
+pub const FORMAT_VERSION: u32 = 3;
 /// New disks have this version, which every release reads, until their cluster enables the newest one.
 const INITIAL_VERSION: u32 = 1;
 const MAGIC: [u8; 8] = *b"LEVEEDSK";
 /// Set in `flags`; others are for later versions.
 const POWER_SAFE_CACHE: u16 = 1;
+/// Set in `flags`: [`RawExtensions`] follow.
+const HAS_GROWN: u16 = 2;
 /// Where the copies are.
 const COPIES: [u64; 2] = [0, BLOCK as u64];
 
@@ -42,6 +45,23 @@ struct Raw {
 }
 const _: () = assert!(size_of::<Raw>() == 84);
 
+/// Each growth adds the same number of segments to every shard, one shard after the other, behind all earlier ones.
+#[derive(Clone, Copy, FromBytes, IntoBytes, Immutable, KnownLayout, Unaligned)]
+#[repr(C)]
+struct RawExtensions {
+    /// For each shard; then zeros.
+    segments: [U32; MAX_EXTENSIONS],
+    /// CRC-32C of the superblock's fields before its own CRC, and of `segments`.
+    crc: U32,
+}
+const _: () = assert!(size_of::<Raw>() + size_of::<RawExtensions>() <= 512, "one sector is written atomically");
+
+impl RawExtensions {
+    fn checksum(&self, raw: &Raw) -> u32 {
+        crc32c::crc32c_append(raw.crc.get(), self.segments.as_bytes())
+    }
+}
+
 /// The geometry and identity of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superblock {
@@ -61,8 +81,10 @@ pub struct Superblock {
     pub shards: u16,
     /// Bytes, a power of two.
     pub segment_size: u32,
-    /// Segments of each shard.
+    /// Segments of each shard when the disk was formatted.
     pub segments: u32,
+    /// Segments that each growth has added to each shard.
+    pub extensions: Vec<u32>,
     /// The device keeps what it has acknowledged through a power failure, so that writes need no syncs. Only the
     /// operator can know.
     pub power_safe_cache: bool,
@@ -105,6 +127,7 @@ impl Superblock {
             shards,
             segment_size,
             segments,
+            extensions: Vec::new(),
             power_safe_cache: false,
             sequence: 1,
         }
@@ -112,14 +135,50 @@ impl Superblock {
 
     /// Where shard `shard` lives.
     pub fn shard(&self, shard: u16) -> Option<ShardGeometry> {
-        (shard < self.shards).then(|| ShardGeometry {
-            disk_uuid: self.disk_uuid,
+        let bytes = |segments: u32| u64::from(segments) * u64::from(self.segment_size);
+        let start_of = |shard: u16| SHARDS_START + u64::from(shard) * (ROOT_AREA + bytes(self.segments));
+        let (mut segments, mut end, mut extensions) = (self.segments, start_of(self.shards), Vec::new());
+        for added in &self.extensions {
+            extensions.push((segments, end + u64::from(shard) * bytes(*added)));
+            (segments, end) = (segments + added, end + u64::from(self.shards) * bytes(*added));
+        }
+        let (disk_uuid, format, segment_size) = (self.disk_uuid, self.version, self.segment_size);
+        let start = start_of(shard);
+        (shard < self.shards).then_some(ShardGeometry {
+            disk_uuid,
+            format,
             shard,
-            start: SHARDS_START
-                + u64::from(shard) * (ROOT_AREA + u64::from(self.segments) * u64::from(self.segment_size)),
-            segment_size: self.segment_size,
-            segments: self.segments,
+            start,
+            segment_size,
+            segments,
+            extensions,
         })
+    }
+
+    /// Segments of each shard.
+    fn all_segments(&self) -> u64 {
+        self.extensions.iter().chain([&self.segments]).map(|count| u64::from(*count)).sum()
+    }
+
+    /// The segments that each shard would gain if the disk had `size` bytes.
+    pub fn growth_within(&self, size: u64) -> u32 {
+        let (shards, segment_size) = (u64::from(self.shards), u64::from(self.segment_size));
+        let room = (size.saturating_sub(SHARDS_START) / shards).saturating_sub(ROOT_AREA);
+        (room.min(MAX_SHARD_BLOCKS * BLOCK as u64) / segment_size).saturating_sub(self.all_segments()) as u32
+    }
+
+    /// The same disk with `size` bytes; `None` if it would gain nothing.
+    pub fn grown(&self, size: u64) -> Result<Option<Superblock>, FormatError> {
+        let size = size / BLOCK as u64 * BLOCK as u64;
+        match self.growth_within(size) {
+            0 => Ok(None),
+            _ if self.version < 3 => Err(FormatError::TooOldToGrow(self.version)),
+            _ if self.extensions.len() == MAX_EXTENSIONS => Err(FormatError::GrownTooOften(MAX_EXTENSIONS)),
+            added => {
+                let extensions = [&self.extensions[..], &[added]].concat();
+                Ok(Some(Superblock { size, extensions, sequence: self.sequence + 1, ..self.clone() }))
+            }
+        }
     }
 
     pub(super) fn has_histories(&self) -> bool {
@@ -131,7 +190,8 @@ impl Superblock {
         self.cluster_uuid != [0; 16]
     }
 
-    fn encode(&self) -> [u8; size_of::<Raw>()] {
+    fn encode(&self) -> Vec<u8> {
+        let has_grown = !self.extensions.is_empty();
         let mut raw = Raw {
             magic: MAGIC,
             version: self.version.into(),
@@ -144,18 +204,20 @@ impl Superblock {
             node_id: self.node_id.0.into(),
             segments: self.segments.into(),
             shards: self.shards.into(),
-            flags: if self.power_safe_cache { POWER_SAFE_CACHE } else { 0 }.into(),
+            flags: (if self.power_safe_cache { POWER_SAFE_CACHE } else { 0 } | if has_grown { HAS_GROWN } else { 0 })
+                .into(),
             crc: 0.into(),
         };
         raw.crc = layout::crc_before_last_word(raw.as_bytes()).into();
-        let mut out = [0; size_of::<Raw>()];
-        out.copy_from_slice(raw.as_bytes());
-        out
+        let segments = std::array::from_fn(|n| self.extensions.get(n).copied().unwrap_or(0).into());
+        let mut extensions = RawExtensions { segments, crc: 0.into() };
+        extensions.crc = extensions.checksum(&raw).into();
+        [raw.as_bytes(), if has_grown { extensions.as_bytes() } else { &[] }].concat()
     }
 
     fn decode(block: &[u8]) -> Result<Superblock, Flaw> {
         let damaged = Flaw { error: FormatError::Damaged, sealed: false };
-        let Ok((raw, _)) = Raw::read_from_prefix(block) else { return Err(damaged) };
+        let Ok((raw, rest)) = Raw::read_from_prefix(block) else { return Err(damaged) };
         if raw.magic != MAGIC {
             return Err(Flaw { error: FormatError::NotLevee, sealed: false });
         }
@@ -168,11 +230,19 @@ impl Superblock {
         if !sealed {
             return Err(damaged);
         }
-        let unknown_flags = raw.flags.get() & !POWER_SAFE_CACHE;
+        let unknown_flags = raw.flags.get() & !(POWER_SAFE_CACHE | HAS_GROWN);
         if unknown_flags != 0 {
             return Err(Flaw { error: FormatError::NewerFlags(unknown_flags), sealed });
         }
+        let extensions = match RawExtensions::ref_from_prefix(rest) {
+            _ if raw.flags.get() & HAS_GROWN == 0 => Vec::new(),
+            Ok((list, _)) if list.crc.get() == list.checksum(&raw) => {
+                list.segments.iter().map(|count| count.get()).take_while(|count| *count > 0).collect()
+            }
+            _ => return Err(damaged),
+        };
         let sb = Superblock {
+            extensions,
             version: raw.version.get(),
             disk_uuid: raw.disk_uuid,
             cluster_uuid: raw.cluster_uuid,
@@ -190,7 +260,7 @@ impl Superblock {
 
     /// Whether the shards lie within the disk and their numbers within what the code can count.
     fn is_sound(&self) -> bool {
-        let shard = u64::from(self.segments).checked_mul(u64::from(self.segment_size));
+        let shard = self.all_segments().checked_mul(u64::from(self.segment_size));
         let end = shard.and_then(|s| (s + ROOT_AREA).checked_mul(u64::from(self.shards)));
         self.segment_size.is_power_of_two()
             && self.segment_size as usize >= 2 * (MAX_BATCH_DATA / 2 + MAX_BATCH_HEADER)
@@ -227,6 +297,11 @@ pub async fn format_as<D: Disk>(disk: &D, sb: &Superblock) -> Result<(), FormatE
     }
     disk.sync().await.map_err(io_error("writing the roots"))?;
     write_both(disk, sb).await.map_err(io_error("writing the superblock"))
+}
+
+/// Durably replaces the superblock with a [grown](Superblock::grown) one. No shard of the disk may be open.
+pub async fn grow<D: Disk>(disk: &D, grown: &Superblock) -> Result<(), FormatError> {
+    write_both(disk, grown).await.map_err(io_error("writing the superblock"))
 }
 
 async fn write_both<D: Disk>(disk: &D, sb: &Superblock) -> io::Result<()> {
@@ -285,21 +360,21 @@ pub async fn read_superblock<D: Disk>(disk: &D) -> Result<Superblock, FormatErro
     choose(&read_copies(disk).await)
 }
 
-/// The superblock, unless both copies have the newest format version.
-pub(super) async fn outdated<D: Disk>(disk: &D) -> Result<Option<Superblock>, FormatError> {
+/// The superblock, unless both copies have at least this format version.
+pub(super) async fn outdated<D: Disk>(disk: &D, version: u32) -> Result<Option<Superblock>, FormatError> {
     let copies = read_copies(disk).await;
-    let is_current = copies.iter().all(|copy| copy.as_ref().is_ok_and(|sb| sb.version == FORMAT_VERSION));
+    let is_current = copies.iter().all(|copy| copy.as_ref().is_ok_and(|sb| sb.version >= version));
     if is_current { Ok(None) } else { choose(&copies).map(Some) }
 }
 
 /// Durably raises the format version of an [`outdated`] superblock.
 ///
 /// The shards of a disk may do this concurrently. The sequence number stays, so they all write the same bytes.
-pub(super) async fn upgrade<D: Disk>(disk: &D, outdated: Option<Superblock>) -> io::Result<()> {
+pub(super) async fn upgrade<D: Disk>(disk: &D, outdated: Option<Superblock>, version: u32) -> io::Result<()> {
     // Another shard may have written both copies, and not synced yet.
     let Some(sb) = outdated else { return disk.sync().await };
-    tracing::info!(disk = %sb.disk_id, "converting the disk to format version {FORMAT_VERSION}");
-    write_both(disk, &Superblock { version: FORMAT_VERSION, ..sb }).await
+    tracing::info!(disk = %sb.disk_id, "converting the disk to format version {version}");
+    write_both(disk, &Superblock { version: version.max(sb.version), ..sb }).await
 }
 
 /// A copy of the superblock that was unhealthy.

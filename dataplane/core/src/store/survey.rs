@@ -80,7 +80,7 @@ fn part(pos: u64, kind: Kind) -> Part {
 }
 
 fn survey_shard(g: &ShardGeometry, used: &[u64], read: &impl Fn(u64, usize) -> Vec<u8>) -> Vec<Part> {
-    let (first, end) = (g.segment_pos(0), g.segment_pos(g.segments));
+    let areas: Vec<_> = g.areas(0..g.segments).collect();
     let mut parts: BTreeMap<u64, Part> = BTreeMap::new();
     let mut roots = Vec::new();
     for slot in 0..2 {
@@ -95,7 +95,7 @@ fn survey_shard(g: &ShardGeometry, used: &[u64], read: &impl Fn(u64, usize) -> V
         }
     }
     let mut known_to = 0;
-    for pos in used.iter().copied().filter(|p| (first..end).contains(p)) {
+    for (pos, first) in used.iter().filter_map(|pos| Some((*pos, areas.iter().find(|it| it.contains(pos))?.start))) {
         if pos < known_to {
             continue;
         }
@@ -130,7 +130,7 @@ fn set_needs(parts: &mut [Part], replay_from: u64) {
         *last = batch.max(*last);
         *named = if batch < replay_from { batch.max(*named) } else { *named };
     }
-    for part in parts.iter_mut().filter(|p| p.batch > 0) {
+    for part in parts.iter_mut().filter(|p| matches!(p.kind, Kind::BatchHeader | Kind::BatchData | Kind::IndexPage)) {
         part.needed = match part.page.and_then(|page| images.get(&page)) {
             _ if part.kind == Kind::BatchData => Needed::Now,
             Some((last, _)) if part.batch == *last => Needed::Now,

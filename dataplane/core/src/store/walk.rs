@@ -121,6 +121,11 @@ impl<'a, D: Disk> Window<'a, D> {
         let bytes = self.get(offset, header.header_len()).await;
         let records = header.records(bytes)?;
         let records = Record::decode_all(records, header.record_count.get(), data_len / BLOCK as u32)?;
+        let is_outside = |record: &Record| match record {
+            Record::Relocate { to, blocks } => to.saturating_add(blocks.len() as u32) > geometry.blocks(),
+            _ => false,
+        };
+        (!records.iter().any(is_outside)).then_some(())?;
         Some(FoundBatch {
             segment: self.segment,
             generation: header.generation.get(),

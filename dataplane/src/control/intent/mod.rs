@@ -13,7 +13,7 @@ use crate::error::NotTheNode;
 use crate::meta_requests::Attached;
 use levee_core::control::{Action, Outcome, fulfil};
 use levee_proto::VolumeId;
-use levee_proto::api::{AttachIntent, AttachmentId, FEATURE_DISK_2, Principal};
+use levee_proto::api::{AttachIntent, AttachmentId, FEATURE_DISK_2, FEATURE_DISK_3, Principal};
 use levee_vhost::Access;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -25,6 +25,8 @@ use tracing::{info, warn};
 #[cfg(doc)]
 use levee_core::control::Controller;
 
+/// The features that enable versions of the disk format, the newest first.
+const DISK_FORMATS: [(&str, u32); 2] = [(FEATURE_DISK_3, 3), (FEATURE_DISK_2, 2)];
 /// How long one look at the intent may wait for a change.
 const INTENT_WAIT: Duration = Duration::from_secs(10);
 /// The longest pause before what failed is tried again: a volume that cannot be opened costs the meta servers a commit
@@ -77,9 +79,10 @@ impl Follower {
                 Ok(intent) => {
                     for feature in intent.features.difference(&features) {
                         info!("the feature {feature} is enabled");
-                        if feature == FEATURE_DISK_2 {
-                            self.node.cores.tell_all(|| Command::EnableHistories).await;
-                        }
+                    }
+                    let is_new = |feature: &str| intent.features.contains(feature) && !features.contains(feature);
+                    if let Some((_, version)) = DISK_FORMATS.into_iter().find(|(feature, _)| is_new(feature)) {
+                        self.node.cores.tell_all(|| Command::EnableFormat(version)).await;
                     }
                     features.clone_from(&intent.features);
                     let received = intent.revision;

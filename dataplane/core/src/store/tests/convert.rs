@@ -16,7 +16,7 @@ fn geometry(w: &World) -> ShardGeometry {
 
 /// A killed shard with two checkpoints and a log behind them, and what it has acknowledged.
 fn old_shard() -> (World, Model) {
-    let w = World::new(2);
+    let w = World::new(2).in_format(1);
     let shard = w.open();
     w.run(&shard, Op::Create(CHUNK, 1)).expect("created");
     for n in 1..=9 {
@@ -114,7 +114,7 @@ fn the_first_start_survives_a_power_failure_at_any_operation() {
 
 #[test]
 fn large_roots_survive_two_crashes_at_any_operations() {
-    let old = World::new(2);
+    let old = World::new(2).in_format(1);
     let roots = large_roots(&old, MAX_CHECKPOINT_SEGMENTS);
     for (first, second) in (0..18).flat_map(|first| (0..18).map(move |second| (first, second))) {
         // `None`: only the process dies, so unsynced writes can still be lost by the second crash.
@@ -135,7 +135,7 @@ fn large_roots_survive_two_crashes_at_any_operations() {
 
 #[test]
 fn a_failed_write_or_sync_stops_the_conversion_and_loses_nothing() {
-    let old = World::new(2);
+    let old = World::new(2).in_format(1);
     let roots = large_roots(&old, 500);
     for nth in 0..6 {
         for fail in [MemDisk::fail_write, MemDisk::fail_sync] {
@@ -164,7 +164,7 @@ fn a_damaged_old_root_is_not_converted() {
 
 #[test]
 fn a_root_that_does_not_fit_is_refused_unchanged() {
-    let w = World::new(2);
+    let w = World::new(2).in_format(1);
     large_roots(&w, MAX_CHECKPOINT_SEGMENTS);
     // One more segment, number 0: the old layout had room for it.
     w.disk.edit(geometry(&w).root_pos(1), BLOCK, |block| {
@@ -180,7 +180,7 @@ fn a_root_that_does_not_fit_is_refused_unchanged() {
 
 #[test]
 fn unreadable_roots_are_not_called_damaged() {
-    let w = World::new(2);
+    let w = World::new(2).in_format(1);
     (0..2).for_each(|slot| w.disk.make_unreadable(geometry(&w).root_pos(slot)));
     let error = w.try_open().err().expect("refused").to_string();
     assert!(error.contains("a root cannot be read") && !error.contains("damaged"), "{error}");

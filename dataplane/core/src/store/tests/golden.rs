@@ -20,7 +20,15 @@ fn hex(bytes: &[u8]) -> String {
 
 fn geometry() -> ShardGeometry {
     let disk_uuid = *b"0123456789abcdef";
-    ShardGeometry { disk_uuid, shard: 2, start: 1 << 20, segment_size: 4 << 20, segments: 20 }
+    ShardGeometry {
+        disk_uuid,
+        format: 1,
+        shard: 2,
+        start: 1 << 20,
+        segment_size: 4 << 20,
+        segments: 20,
+        extensions: vec![],
+    }
 }
 
 const UUID: &str = "30313233343536373839616263646566";
@@ -168,9 +176,8 @@ fn page() {
     encode_part(index.get(chunk).expect("there"), None, &mut { usize::MAX }, &mut bytes);
     let mut read = decode_replicas(&bytes, 20 * 1024).expect("well-formed");
     index.insert(read.remove(0).replica, &mut ledger);
-    let mut unstored = index.get(chunk).expect("there").chains.unstored();
-    let packed = unstored.next().map(|(first, entries)| (first, entries.bytes().to_vec())).expect("there");
-    drop(unstored);
+    let first = index.get(chunk).expect("there").chains.unstored().next().expect("there");
+    let packed = (first, index.packed(chunk, first).expect("there").bytes().to_vec());
     let expected = [
         "0b",
         "fdffffff0f", // three blocks, of another version, some skipped: 2^32 - 1 - 2

@@ -30,7 +30,7 @@ fn a_history_has_these_bytes_and_others_are_refused() {
 
 #[test]
 fn a_disk_of_version_1_gets_no_history() {
-    let w = World::new(1);
+    let w = World::new(1).in_format(1);
     let shard = w.open();
     shard.set_history(&history(&[1]));
     assert_eq!(w.rt.block_on(shard.checkpoint()), Ok(()));
@@ -43,10 +43,10 @@ fn a_disk_of_version_1_gets_no_history() {
 #[test]
 fn the_newest_history_survives_in_the_log_and_in_checkpoints() {
     for checkpoint in [false, true] {
-        let w = World::new(1);
+        let w = World::new(1).in_format(1);
         let shard = w.open();
         shard.set_history(&history(&[1, 2]));
-        assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+        assert_eq!(w.rt.block_on(shard.convert_to(FORMAT_VERSION)), Ok(()));
         shard.set_history(&HeldHistory { freed_at: Version(4), ..history(&[1, 2]) });
         shard.set_history(&history(&[2]));
         shard.set_history(&history(&[1, 2]));
@@ -64,17 +64,17 @@ fn the_newest_history_survives_in_the_log_and_in_checkpoints() {
 #[test]
 fn a_conversion_can_fail_at_every_write_and_is_repeated() {
     for (failing, seed) in (0..3).flat_map(|failing| (0..4).map(move |seed| (failing, seed))) {
-        let w = World::new(seed);
+        let w = World::new(seed).in_format(1);
         let shard = w.open();
         assert_eq!(w.run(&shard, Op::Create(CHUNK, 1)), Ok(()));
         shard.set_history(&history(&[1]));
         w.disk.fail_write(failing);
-        let converted = w.rt.block_on(shard.store_histories());
+        let converted = w.rt.block_on(shard.convert_to(FORMAT_VERSION));
         assert!(converted.is_err(), "write {failing}");
         w.crash(CrashStyle::Random);
         let shard = w.open();
         assert!(shard.replica(CHUNK).is_some() && (shard.histories().is_empty() || version(&w) == FORMAT_VERSION));
-        assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+        assert_eq!(w.rt.block_on(shard.convert_to(FORMAT_VERSION)), Ok(()));
         assert_eq!((w.disk.peek(0, 4096), version(&w)), (w.disk.peek(4096, 4096), FORMAT_VERSION));
         w.rt.abort_all();
     }
@@ -82,10 +82,10 @@ fn a_conversion_can_fail_at_every_write_and_is_repeated() {
 
 #[test]
 fn a_claim_keeps_the_format_version() {
-    let w = World::new(1);
+    let w = World::new(1).in_format(1);
     let before = w.rt.block_on(read_superblock(&w.disk)).expect("a superblock");
     let shard = w.open();
-    assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+    assert_eq!(w.rt.block_on(shard.convert_to(FORMAT_VERSION)), Ok(()));
     w.rt.block_on(claim(&w.disk, &before, [9; 16], DiskId(4), NodeId(2))).expect("claims");
     assert_eq!(version(&w), FORMAT_VERSION);
     w.rt.abort_all();
@@ -95,10 +95,10 @@ fn a_claim_keeps_the_format_version() {
 fn only_a_disk_of_version_2_records_the_index_of_a_chunk() {
     let last = levee_proto::units::MAX_CHUNKS - 1;
     for (is_converted, checkpoint, index) in [(false, true, 0), (true, false, 0), (true, true, 0), (true, true, last)] {
-        let w = World::new(1);
+        let w = World::new(1).in_format(1);
         let shard = w.open();
         if is_converted {
-            assert_eq!(w.rt.block_on(shard.store_histories()), Ok(()));
+            assert_eq!(w.rt.block_on(shard.convert_to(FORMAT_VERSION)), Ok(()));
         }
         assert_eq!(w.rt.block_on(shard.create_replica_at(new_replica(CHUNK, 1), Some(index))), Ok(()));
         if checkpoint {

@@ -1,5 +1,6 @@
 //! Tests of the whole shard against a plain model, on a disk in memory.
 
+mod aged;
 mod basic;
 mod campaign;
 mod convert;
@@ -9,6 +10,7 @@ mod defragment;
 mod discard;
 mod full;
 mod golden;
+mod grow;
 mod history;
 mod pacing;
 mod pages;

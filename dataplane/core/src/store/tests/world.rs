@@ -271,7 +271,8 @@ impl World {
     pub fn with_segments(seed: u64, segments: u32, segment_size: u32) -> World {
         let rt = TestRuntime::new(seed);
         let size = limits::SHARDS_START + limits::ROOT_AREA + u64::from(segments) * u64::from(segment_size);
-        let sb = Superblock::with_layout(size, 1, [7; 16], segment_size, segments);
+        let version = if seed % 5 == 4 { 1 } else { FORMAT_VERSION };
+        let sb = Superblock { version, ..Superblock::with_layout(size, 1, [7; 16], segment_size, segments) };
         let disk = MemDisk::new(size, seed);
         rt.block_on(format_as(&disk, &sb)).expect("formats");
         if seed.is_multiple_of(3) {
@@ -280,6 +281,12 @@ impl World {
         // In every other world.
         let index = if seed % 2 == 1 { 1 } else { u64::MAX };
         World { rt, disk, sb, index }
+    }
+
+    pub fn in_format(mut self, version: u32) -> World {
+        self.sb.version = version;
+        self.rt.block_on(format_as(&self.disk, &self.sb)).expect("formats");
+        self
     }
 
     pub fn try_open(&self) -> Result<(TestShard, RecoveryReport), StoreError> {
