@@ -12,7 +12,7 @@ use crate::ports::GlommioRuntime;
 use crate::stats::{IoSnapshot, IoStats};
 use levee_buffer::Bytes;
 use levee_core::control::Leaving;
-use levee_core::gateway::{Gateway, GatewayReport, Options};
+use levee_core::gateway::{Gateway, GatewayReport, Options, Stopped};
 use levee_proto::api::{
     AttachIntent, Claimed, Findings, FrontEndReport, IoDemand, IoRates, IoShare, IoTotals, MemberReport, OpenedVolume,
     REPOSITORY_FAILS, STALLED_MS, ServeState, StallReport, VolumeLoad, VolumeReport, VolumeVersions, owner_of,
@@ -109,7 +109,7 @@ enum State {
 impl Volume {
     /// Takes the volume over and serves it, in the background.
     pub fn open(
-        opened: OpenedVolume,
+        mut opened: OpenedVolume,
         want: &AttachIntent,
         endpoint: Endpoint,
         node: NodeId,
@@ -120,7 +120,8 @@ impl Volume {
         let rt = GlommioRuntime;
         // Nobody uses one without a socket: it is open for its copies' sake.
         let gateway_options = Options { scrub_at_once: options.socket.is_none(), ..Options::default() };
-        let gateway = Gateway::open(rt, links, node, opened.clone(), gateway_options);
+        let chunks = std::mem::take(&mut opened.chunks);
+        let gateway = Gateway::open(rt, links, node, OpenedVolume { chunks, ..opened.clone() }, gateway_options);
         endpoint.device.open(&gateway, &opened, Claimed { attachment: want.attachment, borrowed: want.borrowed });
         let volume = Volume(Rc::new(Inner {
             id: opened.id,
@@ -143,21 +144,14 @@ impl Volume {
     }
 
     async fn serve(&self) {
-        if self.0.gateway.ready().await.is_ok() {
-            match &self.0.options.socket {
-                Some(socket) => {
-                    let handed_over = Instant::now() + SOCKET_HANDOVER;
-                    while let Some(pause) = self.listen(socket, handed_over).await {
-                        glommio::timer::sleep(pause).await;
-                    }
-                }
-                None if self.is_wanted() => {
-                    let OpenedVolume { name, epoch, .. } = &self.0.opened;
-                    info!(volume = %name, %epoch, "opened for repair");
-                    self.enter(State::Serving(None));
-                }
-                None => {}
+        match &self.0.options.socket {
+            Some(socket) => _ = self.serve_socket(socket).await,
+            None if self.0.gateway.ready().await.is_ok() && self.is_wanted() => {
+                let OpenedVolume { name, epoch, .. } = &self.0.opened;
+                info!(volume = %name, %epoch, "opened for repair");
+                self.enter(State::Serving(None));
             }
+            None => {}
         }
         let why = self.0.gateway.wait_stopped().await;
         let server = self.shut();
@@ -170,6 +164,19 @@ impl Volume {
             warn!(volume = %self.0.opened.name, "no longer served: {}", why.0);
             self.enter(State::Failed(why.0));
         }
+    }
+
+    async fn serve_socket(&self, socket: &Path) -> Result<(), Stopped> {
+        self.0.gateway.usable().await?;
+        let handed_over = Instant::now() + SOCKET_HANDOVER;
+        while let Some(pause) = self.listen(socket, handed_over).await {
+            glommio::timer::sleep(pause).await;
+        }
+        if !self.0.gateway.is_ready() {
+            self.0.gateway.ready().await?;
+            let _ = self.0.news.try_send(());
+        }
+        Ok(())
     }
 
     fn is_wanted(&self) -> bool {
@@ -235,8 +242,10 @@ impl Volume {
     pub fn status(&self) -> VolumeStatus {
         let gateway = self.0.gateway.report();
         let (state, mut detail) = match &*self.0.state.borrow() {
-            State::Opening => (ServeState::Opening, Some("fencing and reconciling the replicas".to_string())),
-            State::Serving(_) => (ServeState::Serving, None),
+            State::Serving(_) if self.0.gateway.is_ready() => (ServeState::Serving, None),
+            State::Opening | State::Serving(_) => {
+                (ServeState::Opening, Some("fencing and reconciling the replicas".to_string()))
+            }
             State::Closing => (ServeState::Closing, None),
             State::Failed(why) => (ServeState::Failed, Some(why.clone())),
         };
@@ -251,7 +260,7 @@ impl Volume {
             bad_blocks: gateway.bad_blocks,
             longest_cut: self.0.longest_cut.get(),
         };
-        let socket = self.0.options.socket.as_ref().filter(|_| state == ServeState::Serving);
+        let socket = self.0.options.socket.as_ref().filter(|_| matches!(*self.0.state.borrow(), State::Serving(_)));
         let report = VolumeReport {
             socket: socket.map(|path| path.display().to_string()),
             detail,

@@ -142,7 +142,17 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 
     /// Completes when every chunk is served, or waits for an absent member.
     pub async fn ready(&self) -> Result<(), Stopped> {
-        self.0.takeover.until_done().await
+        self.0.takeover.until_ready(false).await
+    }
+
+    /// The same, or as soon as the takeover of a large volume serves chunks. Requests then hardly wait for it.
+    pub async fn usable(&self) -> Result<(), Stopped> {
+        self.0.takeover.until_ready(true).await
+    }
+
+    /// Whether [`Gateway::ready`] has completed.
+    pub fn is_ready(&self) -> bool {
+        self.0.volume.is_ready.get()
     }
 
     /// Stops, and returns the state in which it leaves the copies.

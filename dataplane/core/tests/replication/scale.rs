@@ -212,6 +212,18 @@ fn a_takeover_serves_the_chunk_of_a_request_first() {
 }
 
 #[test]
+fn a_large_volume_is_usable_before_it_is_ready() {
+    let rt = TestRuntime::new(1);
+    rt.block_on(async {
+        let mut rig = Rig::new(&rt, 3, 20 * CHUNKS).await;
+        rig.reattach();
+        rig.gateway.usable().await.unwrap();
+        assert!(!rig.gateway.is_ready() && rig.gateway.health().healthy > 0);
+    });
+    rt.abort_all();
+}
+
+#[test]
 fn a_takeover_waits_for_fences_that_make_progress() {
     with_large_volume(async |rig| {
         rig.count_requests(|node, request| match request {

@@ -18,6 +18,9 @@ pub struct Served {
     pub socket: String,
     /// It is a snapshot.
     pub read_only: bool,
+    /// What some of its requests would wait for.
+    #[serde(skip)]
+    pub waits_for: Option<String>,
 }
 
 pub async fn attach(
@@ -29,9 +32,12 @@ pub async fn attach(
 ) -> anyhow::Result<()> {
     let volume = meta.attach(name, &AttachVolume { node: node.map(String::from), job: None, temporary: None }).await?;
     let bar = out.spinner(format!("attaching {name}"));
-    let served = wait_served(meta, &volume, timeout, &bar, Unserved::StaysAttached).await;
+    let served = wait_served(meta, &volume, timeout, &bar, Unserved::StaysAttachedForGuest).await;
     bar.finish_and_clear();
     let served = served?;
+    if let Some(why) = &served.waits_for {
+        out.note(&format!("Parts of {name} cannot be used yet: {why}"));
+    }
     out.result(&served, || {
         let (what, way) = if served.read_only { ("Snapshot", ", read-only") } else { ("Volume", "") };
         format!(
@@ -45,6 +51,8 @@ pub async fn attach(
 #[derive(Clone, Copy)]
 pub enum Unserved {
     StaysAttached,
+    /// The same for a guest, to which it counts as served exactly when requests are answered.
+    StaysAttachedForGuest,
     IsDetached,
     IsRetried,
 }
@@ -53,7 +61,7 @@ impl Unserved {
     /// The end of a sentence that says why.
     fn words(self, name: &str) -> String {
         match self {
-            Unserved::StaysAttached => format!(
+            Unserved::StaysAttached | Unserved::StaysAttachedForGuest => format!(
                 "it stays attached, `levee volume show {name}` shows its state and `levee volume detach {name}` cancels"
             ),
             Unserved::IsDetached => "it is detached again".into(),
@@ -114,15 +122,21 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> any
         return Ok(Progress::Waiting(format!("{node} has not reported yet")));
     };
     let detail = report.detail.as_deref();
+    let served = |waits_for| {
+        let (volume, read_only, socket) = (name.clone(), volume.read_only, report.socket.clone().unwrap_or_default());
+        Progress::Served(Served { volume, node: node.clone(), epoch: report.epoch, socket, read_only, waits_for })
+    };
+    let do_all_wait = report.healthy_chunks == 0 && report.waiting_chunks >= report.degraded_chunks.max(1);
     Ok(match (report.state, &report.socket) {
+        (ServeState::Serving, _) if do_all_wait && matches!(unserved, Unserved::StaysAttachedForGuest) => {
+            Progress::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())
+        }
         // The gateway of a repair has no socket.
-        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => Progress::Served(Served {
-            volume: name.clone(),
-            node: node.clone(),
-            epoch: report.epoch,
-            socket: socket.clone().unwrap_or_default(),
-            read_only: volume.read_only,
-        }),
+        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => {
+            served(report.detail.clone().filter(|_| report.waiting_chunks > 0))
+        }
+        // A large volume is served while it is taken over.
+        (ServeState::Opening, Some(_)) if matches!(unserved, Unserved::StaysAttachedForGuest) => served(None),
         (ServeState::Failed, _) => anyhow::bail!(
             "{node} cannot serve volume '{name}': {}; {}",
             detail.unwrap_or("it gives no reason"),

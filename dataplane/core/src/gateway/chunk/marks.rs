@@ -1,9 +1,5 @@
 //! The conditions of a chunk that background tasks and reports look for.
-//!
-//! Invariant: marks depend only on the [`Context`] and on what notes a change of the chunk.
 
-use super::leaving::Leaving;
-use super::{Chunk, Stage};
 use levee_buffer::List;
 use levee_proto::{DiskId, Epoch, Version};
 
@@ -40,7 +36,7 @@ pub enum Mark {
     PruneDue,
     /// Pruning is due, and all members are current.
     Prunable,
-    /// It has a wrong number of members, or a member or a fragment is to move.
+    /// It has a wrong number of members or two on a node, or a member or a fragment is to move.
     Misplaced,
     /// It has more members than it should.
     Surplus,
@@ -105,7 +101,7 @@ impl Marks {
         self.bits & (1 << mark as u32) != 0
     }
 
-    fn set(&mut self, mark: Mark, is_set: bool) -> bool {
+    pub(super) fn set(&mut self, mark: Mark, is_set: bool) -> bool {
         self.bits |= u32::from(is_set) << mark as u32;
         is_set
     }
@@ -114,80 +110,12 @@ impl Marks {
         self.disks.iter().find(|(other, _)| *other == disk).map_or(0, |(_, bits)| *bits)
     }
 
-    fn add_disk(&mut self, disk: DiskId, marks: &[(DiskMark, bool)]) {
+    pub(super) fn add_disk(&mut self, disk: DiskId, marks: &[(DiskMark, bool)]) {
         let present = 1 << DiskMark::Present as u8;
         let bits = marks.iter().fold(present, |bits, (mark, is_set)| bits | u8::from(*is_set) << *mark as u8);
         match self.disks.iter_mut().find(|(other, _)| *other == disk) {
             Some((_, before)) => *before |= bits,
             None => self.disks.push((disk, bits)),
-        }
-    }
-}
-
-impl Chunk {
-    pub(super) fn find_marks(&self, context: &Context, leaving: &Leaving) -> Marks {
-        let mut marks = Marks::default();
-        marks.set(Mark::Allocated, true);
-        marks.set(Mark::Zeroed, self.zeroed.get());
-        marks.set(Mark::Active, self.traffic.is_active());
-        self.mark_health(&mut marks, context);
-        self.mark_versions(&mut marks, context);
-        self.mark_placement(&mut marks, context, leaving);
-        self.mark_disks(&mut marks, context);
-        marks
-    }
-
-    fn mark_health(&self, marks: &mut Marks, context: &Context) {
-        marks.set(Mark::InDoubt, self.stage() == Stage::InDoubt);
-        let is_served = !marks.set(Mark::Unserved, !self.is_served());
-        marks.set(Mark::Young, self.is_just_allocated() || self.is_empty_and_uncreated());
-        marks.set(Mark::Damaged, self.has_damage());
-        if marks.set(Mark::DegradedPack, self.has_degraded_pack()) {
-            marks.set(Mark::UnreadablePack, self.pack.iter().any(|pack| pack.sound_fragments() < pack.code.data));
-        }
-        let is_behind = marks.set(Mark::Behind, is_served && !self.is_healthy());
-        let is_short = marks.set(Mark::Short, is_served && self.is_short(context.copies));
-        if marks.set(Mark::Degraded, is_behind || is_short) {
-            marks.set(Mark::Unwritable, self.live_members() < context.min_copies);
-            for (count, mark) in [Mark::NoCopy, Mark::OneCopy, Mark::TwoCopies].into_iter().enumerate() {
-                marks.set(mark, is_short && self.current_members() == count);
-            }
-        }
-    }
-
-    fn mark_versions(&self, marks: &mut Marks, context: &Context) {
-        marks.set(Mark::CommitDue, self.commit_point(context.epoch).is_some());
-        let Some((number, is_asked)) = context.pruning else { return };
-        if marks.set(Mark::Unsealed, self.sealed_members(context.frozen) < self.copies()) {
-            marks.set(Mark::Sealable, !self.to_seal(context.frozen).is_empty());
-        }
-        marks.set(Mark::DelaysSnapshot, self.sealed_members(context.pending) < context.min_copies);
-        if marks.set(Mark::PruneDue, self.is_prune_due(number, is_asked)) {
-            marks.set(Mark::Prunable, self.is_served() && self.is_healthy());
-        }
-    }
-
-    fn mark_placement(&self, marks: &mut Marks, context: &Context, leaving: &Leaving) {
-        marks.leaving = if leaving.is_empty() { 0 } else { self.leaving(leaving) as u32 };
-        marks.set(Mark::Misplaced, marks.leaving > 0 || self.copies() != context.copies);
-        marks.set(Mark::Surplus, self.copies() > context.copies);
-        if marks.set(Mark::Retired, self.retired.borrow().is_some()) {
-            marks.set(Mark::Refilled, self.is_refilled(leaving));
-            marks.set(Mark::Replaced, !self.has_damage() && !self.is_short(context.copies));
-        }
-    }
-
-    fn mark_disks(&self, marks: &mut Marks, context: &Context) {
-        let is_decided = !marks.has(Mark::InDoubt);
-        for (slot, member) in self.state.borrow().present() {
-            let is_needed = is_decided && self.needs(slot, context.min_copies, &[]);
-            let is_behind = is_decided && !member.is_good();
-            let all = [(DiskMark::InDoubt, !is_decided), (DiskMark::Behind, is_behind), (DiskMark::Needed, is_needed)];
-            marks.add_disk(member.place.disk, &all);
-        }
-        let Some(pack) = &self.pack else { return };
-        for fragment in &pack.info().fragments {
-            marks.add_disk(fragment.disk, &[(DiskMark::FragmentAway, pack.is_away(fragment.number))]);
         }
     }
 }

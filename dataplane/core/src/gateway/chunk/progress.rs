@@ -1,6 +1,8 @@
 //! How far upkeep has come with a chunk: up to where it is committed, and pruned.
 
+use levee_proto::DiskId;
 use levee_proto::Seq;
+use levee_proto::api::RetiredReplica;
 use std::cell::Cell;
 
 /// The last commit point that members were told.
@@ -48,4 +50,14 @@ pub struct PruneState {
     /// Waits until everything before it is committed.
     pub wanted: Cell<Option<Pass>>,
     pub done: Cell<Option<Pass>>,
+}
+
+/// The retired replicas of one chunk and its pack; at least one.
+#[derive(Clone)]
+pub struct Retired {
+    pub replicas: Vec<RetiredReplica>,
+    /// This gateway has made the replacements, so it would know of holes in them.
+    pub is_checked: bool,
+    /// The sessions, and the number of unreadable entries, with which they had nothing more to give.
+    pub exhausted: Option<(Vec<(DiskId, u64)>, usize)>,
 }

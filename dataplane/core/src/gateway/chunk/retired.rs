@@ -2,18 +2,8 @@
 
 use super::Chunk;
 use super::leaving::Leaving;
-use levee_proto::DiskId;
-use levee_proto::api::{ChunkInfo, RetiredReplica};
-
-/// The retired replicas of one chunk and its pack; at least one.
-#[derive(Clone)]
-pub struct Retired {
-    pub replicas: Vec<RetiredReplica>,
-    /// This gateway has made the replacements, so it would know of holes in them.
-    pub is_checked: bool,
-    /// The sessions, and the number of unreadable entries, with which they had nothing more to give.
-    pub exhausted: Option<(Vec<(DiskId, u64)>, usize)>,
-}
+use super::progress::Retired;
+use levee_proto::api::ChunkInfo;
 
 impl Chunk {
     pub fn retired(&self) -> Option<Retired> {

@@ -70,6 +70,12 @@ impl State {
         slots.iter().filter(|slot| !slots.iter().any(|other| other < *slot && node(other) == node(*slot))).count()
     }
 
+    /// Whether two members are on one node.
+    pub(super) fn shares_a_node(&self) -> bool {
+        let members: Slots = self.present().map(|(slot, _)| slot).collect();
+        self.nodes_of(members) < members.len()
+    }
+
     /// Whether the guest may be told that the write is durable.
     pub(super) fn is_durable(&self, op: &WriteOp, min_copies: usize) -> bool {
         let acked = op.acked.get();

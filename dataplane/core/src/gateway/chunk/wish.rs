@@ -38,7 +38,8 @@ pub(super) fn wish(
     let puts_off = state.lacks_an_entry(leaving) && !crate::mutant!("a move gives a block up");
     let moving =
         members(state, |m| if puts_off { !leaving.is_in_service(&m.place) } else { leaving.contains(&m.place) });
-    if moving.is_empty() && present == copies {
+    // Two members stay on one node if a move between its disks is cancelled, and another member dies.
+    if moving.is_empty() && present == copies && !state.shares_a_node() {
         return None;
     }
     let stuck = members(state, |m| !m.is_good() && full.contains(&m.place.disk) && !leaving.is_dead(&m.place));
@@ -145,6 +146,18 @@ mod tests {
             let expected = expected.map(|(go, add, attest)| (go.to_string(), add, attest.to_string()));
             assert_eq!(wish_for(copies, letters), expected, "{letters}");
         }
+    }
+
+    #[test]
+    fn two_members_on_one_node_get_a_newcomer_and_then_one_of_them_leaves() {
+        let [grown, shrunk] = [3, 4].map(|members| {
+            let chunk = chunk_of(members);
+            let mut state = chunk.state_mut();
+            state.members.iter_mut().for_each(|m| (m.live, m.sync) = (true, Sync::Current));
+            state[Slot::new(2)].place.node = NodeId(1);
+            wish(&state, 3, &Leaving::default(), &[], None).map(|wish| (wish.go, wish.add))
+        });
+        assert_eq!((grown, shrunk), (Some((Slots::NONE, 1)), Some((Slots::NONE.with(Slot::new(2)), 0))));
     }
 
     #[test]

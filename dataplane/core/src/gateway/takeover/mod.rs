@@ -9,6 +9,7 @@
 
 mod adopt;
 mod agenda;
+mod choose;
 mod decide;
 mod garbage;
 mod make_room;
@@ -50,6 +51,8 @@ pub struct Takeover<R: Runtime, C: Cluster> {
     began: Duration,
     /// Chunks are still to be examined for the first time, or since their disks were fenced.
     is_examining: Cell<bool>,
+    /// A round has served chunks, and left more than the next one can take.
+    is_under_way: Cell<bool>,
 }
 
 impl<R: Runtime, C: Cluster> Takeover<R, C> {
@@ -59,7 +62,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         reader: Rc<Reader<R, C>>,
         writer: Rc<Writer<R, C>>,
     ) -> Rc<Takeover<R, C>> {
-        Rc::new(Takeover { began: volume.rt.now(), volume, peers, reader, writer, is_examining: Cell::new(false) })
+        let (is_examining, is_under_way) = Default::default();
+        Rc::new(Takeover { began: volume.rt.now(), volume, peers, reader, writer, is_examining, is_under_way })
     }
 
     /// Takes all chunks over; returns when none is in doubt any more, or the gateway has stopped.
@@ -71,6 +75,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             has_decided |= self.round(&mut agenda).await;
             self.is_examining.set(!agenda.to_examine.is_empty());
             if self.is_examining.get() {
+                self.is_under_way
+                    .update(|was| was || (has_decided && volume.count(Mark::InDoubt) as usize > ROUND_CHUNKS));
                 yield_now().await;
             } else if !agenda.failed.is_empty() {
                 if !std::mem::take(&mut has_decided) {
@@ -112,8 +118,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         has_decided
     }
 
-    /// See [`super::Gateway::ready`].
-    pub async fn until_done(&self) -> Result<(), Stopped> {
+    /// See [`super::Gateway::ready`]. `may_go_on`: it is enough that a long takeover is under way.
+    pub async fn until_ready(&self, may_go_on: bool) -> Result<(), Stopped> {
         let volume = &self.volume;
         let grace = volume.rt.now() + volume.options.takeover_grace * 2;
         loop {
@@ -121,6 +127,9 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
             volume.check_stopped()?;
             if volume.count(Mark::Unserved) == 0 || (volume.rt.now() >= grace && self.are_all_blocked()) {
                 volume.is_ready.set(true);
+                return Ok(());
+            }
+            if may_go_on && self.is_under_way.get() {
                 return Ok(());
             }
             timeout(&volume.rt, Duration::from_millis(20), changed).await;
