@@ -19,7 +19,7 @@ pub fn grow(args: &GrowArgs) -> Result<()> {
         size if size == before => {
             println!("{path} stays at {}: there is no more space that it can use", show_size(size))
         }
-        size => println!("{path} has grown from {} to {}", show_size(before), show_size(size)),
+        size => println!("{path} has grown by {} to {}", show_size(size - before), show_size(size)),
     }
     Ok(())
 }

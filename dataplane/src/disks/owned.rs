@@ -99,7 +99,7 @@ impl OwnedDisk {
 
     /// Tells the operator if the disk could grow.
     pub fn warn_of_unused_space(&self, path: &Path) {
-        if let Some(room) = self.room().ok().filter(|room| self.superblock.growth_within(*room) > 0) {
+        if let Some(room) = self.room().ok().filter(|room| matches!(self.superblock.grown(*room), Ok(Some(_)))) {
             let (show, used, word) = (path.display(), show_size(self.superblock.size), levee_file::quoted(path));
             warn!(
                 "disk {show} has {}, of which only {used} are used: stop the daemon and run `levee-stored grow {word}`",
@@ -114,7 +114,7 @@ impl OwnedDisk {
         if let Some(size) = size {
             ensure!(
                 self.lock.metadata()?.is_file() && start == 0,
-                "--size is only for files: enlarge the device itself"
+                "--size is only for files without a partition table: enlarge it first, and leave --size out"
             );
             ensure!(size >= total, "it has {}, and cannot shrink", show_size(total));
         }

@@ -81,8 +81,10 @@ pub fn replace_table(device: &File, len: u64) -> Result<()> {
 fn replace_table_with(device: &File, len: u64, sector: u64) -> Result<()> {
     ensure!(len <= len_within(size_of(device)?), "there is no room behind the partition");
     let old = gpt::GptConfig::new().logical_block_size(LogicalBlockSize::try_from(sector)?).open_from_device(device);
-    ensure!(!old.is_ok_and(|old| old.partitions().len() > 1), "it has further partitions");
-    write_table_with(device, len, sector)?;
+    ensure!(!old.as_ref().is_ok_and(|old| old.partitions().len() > 1), "it has further partitions");
+    // Paths in /dev/disk depend on these ids.
+    let ids = old.ok().and_then(|old| Some((*old.guid(), old.partitions().values().next()?.part_guid)));
+    write_table_with(device, len, sector, ids)?;
     Ok(device.sync_data()?)
 }
 
@@ -101,16 +103,22 @@ pub fn len_within(size: u64) -> u64 {
 
 /// Writes a table with one partition of `len` bytes.
 pub fn write_table(device: &File, len: u64) -> Result<()> {
-    write_table_with(device, len, sector_size(device)?)
+    write_table_with(device, len, sector_size(device)?, None)
 }
 
-fn write_table_with(mut device: &File, len: u64, sector: u64) -> Result<()> {
+/// `ids`: of the table and of the partition; by default, new ones.
+fn write_table_with(mut device: &File, len: u64, sector: u64, ids: Option<(Uuid, Uuid)>) -> Result<()> {
     let protected = u32::try_from(size_of(device)? / sector - 1).unwrap_or(u32::MAX);
     ProtectiveMBR::with_lb_size(protected).overwrite_lba0(&mut device)?;
     let config = gpt::GptConfig::new().writable(true).logical_block_size(LogicalBlockSize::try_from(sector)?);
-    let mut table = config.create_from_device(device, None)?;
+    let mut table = config.create_from_device(device, ids.map(|(table, _)| table))?;
     let kind = Type { guid: Uuid::from_u128(TYPE), os: OperatingSystem::None };
     table.add_partition_at("levee", 1, START / sector, len / sector, kind, 0)?;
+    if let Some((_, id)) = ids {
+        let mut partitions = table.take_partitions();
+        partitions.values_mut().for_each(|partition| partition.part_guid = id);
+        table.update_partitions(partitions)?;
+    }
     table.write()?;
     Ok(())
 }
@@ -126,7 +134,7 @@ mod tests {
             let (device, len) = (tempfile::tempfile().unwrap(), len_within(SIZE));
             let mend = || mend_table_with(&device, len, sector);
             device.set_len(SIZE).unwrap();
-            write_table_with(&device, len, sector).unwrap();
+            write_table_with(&device, len, sector, None).unwrap();
             for (pos, erased) in [(0, 512), (0, 32 << 10), (SIZE - sector, sector)] {
                 device.write_all_at(&vec![0; erased as usize], pos).unwrap();
                 assert!(mend().unwrap() && !mend().unwrap());
@@ -143,13 +151,27 @@ mod tests {
     }
 
     #[test]
+    fn an_enlarged_partition_keeps_its_ids() {
+        const SIZE: u64 = 64 << 20;
+        let (device, ids) = (tempfile::tempfile().unwrap(), (Uuid::from_u128(1), Uuid::from_u128(2)));
+        device.set_len(SIZE).unwrap();
+        write_table_with(&device, len_within(SIZE), 512, Some(ids)).unwrap();
+        device.set_len(2 * SIZE).unwrap();
+        replace_table_with(&device, len_within(2 * SIZE), 512).unwrap();
+        let table = gpt::GptConfig::new().open_from_device(&device).unwrap();
+        let partition = &table.partitions()[&1];
+        assert_eq!((*table.guid(), partition.part_guid), ids);
+        assert_eq!((partition.last_lba + 1) * 512, START + len_within(2 * SIZE));
+    }
+
+    #[test]
     fn either_table_shows_the_partition_unless_a_superblock_is_at_the_start() {
         const SIZE: u64 = 64 << 20;
         for sector in [512, 4096] {
             let start_after = |writes: &[(u64, &[u8])]| {
                 let device = tempfile::tempfile().unwrap();
                 device.set_len(SIZE).unwrap();
-                write_table_with(&device, len_within(SIZE), sector).unwrap();
+                write_table_with(&device, len_within(SIZE), sector, None).unwrap();
                 writes.iter().for_each(|(pos, bytes)| device.write_all_at(bytes, *pos).unwrap());
                 start_of(&device).unwrap()
             };

@@ -59,7 +59,7 @@ pub enum FormatError {
     TooManyShards { size: u64, shards: u16, most: u64 },
     #[error("the disk now has {actual} bytes but was formatted with {expected}: it was truncated or is another disk")]
     SizeChanged { expected: u64, actual: u64 },
-    #[error("it has format version {0}: upgrade all nodes, and start its daemon once, so that it is converted")]
+    #[error("it has format version {0}: its daemon converts it once the cluster has the feature disk-3")]
     TooOldToGrow(u32),
     #[error("it has grown {0} times already: drain it, and format it again")]
     GrownTooOften(usize),

@@ -161,7 +161,7 @@ impl Superblock {
     }
 
     /// The segments that each shard would gain if the disk had `size` bytes.
-    pub fn growth_within(&self, size: u64) -> u32 {
+    fn growth_within(&self, size: u64) -> u32 {
         let (shards, segment_size) = (u64::from(self.shards), u64::from(self.segment_size));
         let room = (size.saturating_sub(SHARDS_START) / shards).saturating_sub(ROOT_AREA);
         (room.min(MAX_SHARD_BLOCKS * BLOCK as u64) / segment_size).saturating_sub(self.all_segments()) as u32

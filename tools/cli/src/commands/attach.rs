@@ -51,7 +51,7 @@ pub async fn attach(
 #[derive(Clone, Copy)]
 pub enum Unserved {
     StaysAttached,
-    /// The same for a guest, to which it counts as served exactly when requests are answered.
+    /// The same, and it does not count as served while all of its chunks wait for copies.
     StaysAttachedForGuest,
     IsDetached,
     IsRetried,
@@ -122,21 +122,20 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> any
         return Ok(Progress::Waiting(format!("{node} has not reported yet")));
     };
     let detail = report.detail.as_deref();
-    let served = |waits_for| {
-        let (volume, read_only, socket) = (name.clone(), volume.read_only, report.socket.clone().unwrap_or_default());
-        Progress::Served(Served { volume, node: node.clone(), epoch: report.epoch, socket, read_only, waits_for })
-    };
     let do_all_wait = report.healthy_chunks == 0 && report.waiting_chunks >= report.degraded_chunks.max(1);
     Ok(match (report.state, &report.socket) {
         (ServeState::Serving, _) if do_all_wait && matches!(unserved, Unserved::StaysAttachedForGuest) => {
             Progress::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())
         }
         // The gateway of a repair has no socket.
-        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => {
-            served(report.detail.clone().filter(|_| report.waiting_chunks > 0))
-        }
-        // A large volume is served while it is taken over.
-        (ServeState::Opening, Some(_)) if matches!(unserved, Unserved::StaysAttachedForGuest) => served(None),
+        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => Progress::Served(Served {
+            volume: name.clone(),
+            node: node.clone(),
+            epoch: report.epoch,
+            socket: socket.clone().unwrap_or_default(),
+            read_only: volume.read_only,
+            waits_for: report.detail.clone().filter(|_| report.waiting_chunks > 0),
+        }),
         (ServeState::Failed, _) => anyhow::bail!(
             "{node} cannot serve volume '{name}': {}; {}",
             detail.unwrap_or("it gives no reason"),
