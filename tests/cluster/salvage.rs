@@ -54,7 +54,8 @@ fn a_volume_comes_back_from_one_of_three_copies_and_regains_the_others() {
     for disk in &disks {
         cluster.ok(&["disk", "fail", disk]);
     }
-    cluster.attach("vol", "node-1");
+    let attach = ["volume", "attach", "vol", "--node", "node-1", "--timeout", "3s"];
+    assert!(cluster.refused(&attach, 1).contains("it stays attached"));
     until_salvage_is_advised(&cluster);
     assert!(cluster.refused(&["volume", "salvage", "vol"], 1).contains("detached"));
     cluster.ok(&["volume", "detach", "vol"]);
