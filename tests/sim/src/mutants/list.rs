@@ -179,6 +179,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
         "the source of a comparison is whole",
         "gateway::chunk::missing::tests::an_entry_that_the_source_may_lack_is_copied_although_both_agree",
     ),
+    ("moved blocks are not synced", "store::tests::aged::moved_blocks_are_durable_before_the_log_refers_to_them"),
     ("a closed chunk confirms reads", "confirmed::the_members_of_a_chunk_that_may_be_freed_confirm_nothing"),
     ("a flush does not wait for the takeover", "confirmed::a_flush_waits_until_the_earlier_gateway_is_fenced"),
     ("a read is confirmed by one copy too few", "confirmed::only_an_unconfirmed_read_returns_overwritten_data"),

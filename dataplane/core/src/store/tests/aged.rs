@@ -2,7 +2,9 @@
 
 use super::world::*;
 use crate::ports::Runtime;
+use crate::store::layout::BATCH_HEADER_LEN;
 use crate::store::limits::BLOCK;
+use crate::store::record::Record;
 use crate::sync::join_all;
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId};
 use levee_testing::{CrashStyle, TestRng};
@@ -78,6 +80,27 @@ fn cold_data_is_not_copied_again_and_again() {
         written
     });
     assert!(apart < 0.85 * together, "{apart} against {together}");
+}
+
+#[test]
+fn moved_blocks_are_durable_before_the_log_refers_to_them() {
+    let w = World::sized(2, 64);
+    let mut guest = Guest::new(&w, 20_000);
+    guest.overwrite(20_000, false);
+    w.rt.run_for(Duration::from_secs(10));
+    let relocates =
+        |page: &[u8]| matches!(Record::decode(&mut &page[BATCH_HEADER_LEN..]), Some(Record::Relocate { .. }));
+    w.disk.power_off_at_write(1, relocates);
+    // With pauses, so that no sync of these writes covers the moved blocks.
+    let writes = async {
+        for first in (0..20_000).step_by(100) {
+            guest.write(first, 64).issue(&guest.shard).await.unwrap();
+            w.rt.sleep(Duration::from_secs(1)).await;
+        }
+    };
+    assert_eq!(w.rt.run_until(writes, || w.disk.is_off()), None);
+    let content = |style| w.disk.fork(style, 0).peek(0, w.disk.size() as usize);
+    assert!(content(CrashStyle::LoseAll) == content(CrashStyle::KeepAll), "some write is not durable");
 }
 
 #[test]
