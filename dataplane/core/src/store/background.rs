@@ -49,6 +49,7 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
         let (action, unblocked) = {
             let s = &mut *inner.state.borrow_mut();
             let (action, was_blocking) = (decide(s, inner.rt.now()), s.pacer.is_blocking());
+            s.pacer.reprice(s.price());
             s.pacer.set_active(action.paces_requests() && !crate::mutant!("compaction is not paced"));
             (action, s.may_open() || was_blocking != s.pacer.is_blocking())
         };

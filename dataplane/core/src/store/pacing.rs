@@ -15,7 +15,7 @@ const UNIT: u64 = 256;
 const MAX_DEBT: u64 = PACING_DEBT_BLOCKS * UNIT;
 
 /// Background work that is due for one block of requests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Price(u64);
 
 impl Price {
@@ -31,6 +31,8 @@ pub struct Pacer {
     /// The background task is working, so a debt will be repaid.
     is_active: bool,
     debt: u64,
+    /// At which the debt was last raised.
+    price: Price,
     /// When the debt is cancelled, unless there is progress before.
     deadline: Duration,
 }
@@ -64,8 +66,16 @@ impl Pacer {
     /// Requests write so many blocks.
     pub fn charge(&mut self, blocks: u64, price: Price, now: Duration) {
         if self.is_active && blocks > 0 {
-            self.debt += blocks * price.0;
+            (self.debt, self.price) = (self.debt + blocks * price.0, price);
             self.deadline = now + Duration::from_millis(PACING_TIMEOUT_MS);
+        }
+    }
+
+    /// Lowers the debt with the price. Otherwise one large write, just before a segment becomes free, would hold up
+    /// all requests for space that is no longer scarce.
+    pub fn reprice(&mut self, price: Price) {
+        if price < self.price {
+            (self.debt, self.price) = (self.debt * price.0 / self.price.0, price);
         }
     }
 
