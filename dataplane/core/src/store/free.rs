@@ -1,16 +1,16 @@
 //! The free segments of a shard, in the order in which they will be used.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 #[derive(Default)]
 pub struct FreeSegments {
-    /// May be opened at once.
-    ready: VecDeque<u32>,
+    /// May be opened at once; by turn.
+    ready: BTreeMap<u64, u32>,
     /// Have to be allocated first.
     unused: VecDeque<u32>,
-    /// The ready ones that still take space on the device.
-    undiscarded: BTreeSet<u32>,
+    /// The ready ones that still take space on the device, with their turns.
+    undiscarded: BTreeMap<u32, u64>,
     /// No segment from this one on was ever used.
     used_below: u32,
 }
@@ -37,22 +37,28 @@ impl FreeSegments {
     }
 
     pub fn next_ready(&self) -> Option<u32> {
-        self.ready.front().copied()
+        self.ready.values().next().copied()
     }
 
     pub fn in_order(&self) -> impl Iterator<Item = u32> {
-        self.ready.iter().chain(&self.unused).copied()
+        self.ready.values().chain(&self.unused).copied()
     }
 
     pub fn push_ready(&mut self, segment: u32) {
-        self.ready.push_back(segment);
+        let turn = self.enqueue(segment);
         if segment < self.used_below {
-            self.undiscarded.insert(segment);
+            self.undiscarded.insert(segment, turn);
         }
     }
 
     pub fn push_discarded(&mut self, segment: u32) {
-        self.ready.push_back(segment);
+        self.enqueue(segment);
+    }
+
+    fn enqueue(&mut self, segment: u32) -> u64 {
+        let turn = self.ready.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.ready.insert(turn, segment);
+        turn
     }
 
     pub fn push_unused(&mut self, segment: u32) {
@@ -65,7 +71,7 @@ impl FreeSegments {
     }
 
     pub fn pop_ready(&mut self) -> Option<u32> {
-        let segment = self.ready.pop_front()?;
+        let (_, segment) = self.ready.pop_first()?;
         self.undiscarded.remove(&segment);
         self.mark_used_below(segment + 1);
         Some(segment)
@@ -84,12 +90,11 @@ impl FreeSegments {
 
     /// Removes the highest run of adjacent segments that are not discarded, at most `max` of them.
     pub fn pop_undiscarded(&mut self, max: u32) -> Range<u32> {
-        let end = self.undiscarded.last().map_or(0, |last| last + 1);
-        let len = (0..end).rev().take(max as usize).take_while(|segment| self.undiscarded.remove(segment)).count();
-        let run = end - len as u32..end;
+        let end = self.undiscarded.last_key_value().map_or(0, |(last, _)| last + 1);
+        let turns: Vec<u64> = (0..end).rev().take(max as usize).map_while(|it| self.undiscarded.remove(&it)).collect();
         if !crate::mutant!("a segment is opened while it is discarded") {
-            self.ready.retain(|segment| !run.contains(segment));
+            turns.iter().for_each(|turn| _ = self.ready.remove(turn));
         }
-        run
+        end - turns.len() as u32..end
     }
 }

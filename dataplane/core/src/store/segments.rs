@@ -63,6 +63,8 @@ type Readers = Rc<RefCell<Vec<u32>>>;
 
 pub struct SegmentTable {
     segments: Vec<Segment>,
+    /// Those of the log, by generation.
+    log: BTreeSet<(u64, u32)>,
     readers: Readers,
     /// The segments that only readers keep from being free.
     pinned: BTreeSet<u32>,
@@ -130,6 +132,7 @@ impl SegmentTable {
         SegmentTable {
             segments: vec![Segment::default(); count as usize],
             readers: Rc::new(RefCell::new(vec![0; count as usize])),
+            log: BTreeSet::new(),
             pinned: BTreeSet::new(),
             free: FreeSegments::default(),
             starved: false,
@@ -171,7 +174,12 @@ impl SegmentTable {
 
     /// Sets what recovery found a segment to be.
     pub fn set_state(&mut self, segment: u32, state: State) {
-        self.change_segment(segment).state = state;
+        if let State::Log(generation) = std::mem::replace(&mut self.change_segment(segment).state, state) {
+            self.log.remove(&(generation, segment));
+        }
+        if let State::Log(generation) = state {
+            self.log.insert((generation, segment));
+        }
     }
 
     #[inline]
@@ -260,11 +268,7 @@ impl SegmentTable {
     /// The list of the segments that a replay from a usable root needs, and of `next`.
     pub fn list(&self, next: &[u32]) -> SegmentList {
         let from = self.needed_from();
-        let log = (0..self.count()).filter_map(|segment| match self.state(segment) {
-            State::Log(generation) if generation >= from => Some((generation, segment)),
-            _ => None,
-        });
-        SegmentList::new(from, log.collect(), next, self.free.used_below())
+        SegmentList::new(from, self.log.range((from, 0)..).copied().collect(), next, self.free.used_below())
     }
 
     /// Withdraws a run of at most `max` free segments until [`Self::end_discard`].
