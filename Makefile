@@ -121,7 +121,7 @@ mutants: $(if $(BUILT),,unit-build levee-sim) ## Switch every rule off in turn: 
 	$(SIM) mutants $$(tools/dev/unit paths | grep -E '/(levee_core|replication)-' | tac)
 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
-	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --dir $(TARGET)/faults \
+	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --cores 2 --dir $(TARGET)/faults \
 		$(FREE_PORTS)
 	$(if $(KINDS),,$(BIN)/levee-faults --rounds $$((1 + $(N) / 10)) --seed $(SEED) --loop-devices --cores 2 \
 		--dir $(TARGET)/faults-devices $(FREE_PORTS))

@@ -4,6 +4,7 @@
 //! - [`results`]: what the suite measured, as a file, a table and a page, and compared with an earlier result.
 
 pub mod benchmarks;
+mod device;
 mod figures;
 mod foreground;
 mod plot;

@@ -1,5 +1,6 @@
 //! One module for each benchmark.
 //!
+//! - [`aged`]: what requests cost on full and on large disks.
 //! - [`api`]: how many changes a second the meta server takes.
 //! - [`background`]: what a steady load notices of scrubbing, snapshots and compaction.
 //! - [`failover`]: how long changes wait when the leader of the meta servers is taken away.
@@ -18,6 +19,7 @@
 //! - [`soak`]: whether a nearly full cluster under load evicts copies, or stalls.
 //! - [`suite`]: Levee beside raw disks and qemu-storage-daemon, in one run.
 
+pub mod aged;
 pub mod api;
 pub mod background;
 pub mod failover;

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Parser, Subcommand};
 use levee_harness::load::{self, LoadOptions};
 use levee_harness::options::say;
+use levee_perf::benchmarks::aged::{self, AgedOptions};
 use levee_perf::benchmarks::api::{self, ApiOptions};
 use levee_perf::benchmarks::background::{self, UpkeepOptions};
 use levee_perf::benchmarks::failover::{self, FailoverOptions};
@@ -104,6 +105,8 @@ enum Command {
     Soak(SoakOptions),
     /// Measure the memory of a daemon whose disk was written in small random blocks, and its restart
     Index(IndexOptions),
+    /// Measure what requests cost on a full disk in its steady state, and on a large one
+    Aged(AgedOptions),
     /// Count instructions per request under callgrind; the exit status is 1 if they exceed the budget
     Instructions(InstructionOptions),
     /// Measure the space that packs save, and their cost for reads and writes
@@ -164,6 +167,7 @@ fn bench(args: Args) -> Result<()> {
             return report.check();
         }
         Some(Command::Upkeep(options)) => (background::run(&options)?, options.out),
+        Some(Command::Aged(options)) => (aged::run(&options)?, options.out),
         Some(Command::Index(options)) => (index::run(&options)?, options.out),
         Some(Command::Security(options)) => (security::run(&options)?, options.out),
         Some(Command::Packs(options)) => (packs::run(&options)?, options.out),

@@ -200,3 +200,30 @@ incomplete() {
     wait_until_healthy "$TODAY"
     has_marker || die 'all is well without the third copy'
 }
+
+shard_bytes() {
+    local port
+    for port in $(jq '.nodes[].admin_port' "$CLUSTER_DIR/cluster.json"); do
+        curl --silent --noproxy '*' "http://127.0.0.1:$port/metrics" | awk '/^levee_shard_used_bytes/ { print $2 }'
+    done
+}
+
+# Whether the emptiest of the 12 shards holds at least half as much as the fullest.
+shards_are_even() { shard_bytes | sort -g | awk 'NR == 1 { least = $1 } END { exit !(NR == 12 && 2 * least >= $1) }'; }
+
+# With two disks and two cores, 0.3.0 uses one shard of each disk.
+skewed() {
+    local CLUSTER_UP_WITH=(must 0.3.0) sum
+    cluster_up --nodes 3 --disks-per-node 2 --cores 2 --disk-size 2G --insecure
+    : >"$FILES/steps"
+    head -c 1G /dev/urandom >"$FILES/base"
+    sum=$(sha256sum <"$FILES/base" | cut -d ' ' -f 1)
+    must 0.3.0 volume create base --size 1G
+    must 0.3.0 volume import "$FILES/base" base
+    ! shards_are_even || die '0.3.0 has used all shards'
+    must 0.3.0 down
+    must "$TODAY" up --detach
+    wait_for 300 'the shards to even out' shards_are_even
+    wait_until_healthy "$TODAY"
+    [ "$(checksum "$TODAY" base)" = "$sum" ] || die 'the content of base has changed'
+}
