@@ -24,6 +24,8 @@ pub const PACK_PASS_RETRY: Duration = Duration::from_secs(600);
 pub const REPAIR_SCAN: usize = 20_000;
 /// The same after a disk has come or gone, until all were counted again.
 pub const URGENT_SCAN: usize = 100_000;
+/// The counts of a volume with more chunks than this are kept until something changes.
+pub const LARGE_MAP: usize = 256;
 /// Unused volumes that are opened at a time to compare their copies.
 pub const MAX_CHECKS: usize = 16;
 /// How long a gateway may take to open or close a complete volume before its copies count as unconfirmed.

@@ -101,8 +101,8 @@ pub async fn compare(world: &World) -> bool {
         snapshots::compare(world, &guest).await;
         let chunks = world.meta().state().volume(guest.volume()).map(|v| v.chunks.clone()).unwrap_or_default();
         let keep = keep(world, &guest);
-        for (index, chunk) in chunks {
-            let info = chunk.info(index);
+        for (index, chunk) in &chunks {
+            let info = chunk.info(*index);
             let mut compared = compare_chunk(world, &info, &keep).await;
             // An index page that was in memory during the verification may be read from its bad sector only now.
             if compared.is_err() && info.replicas.iter().any(|place| has_unreported_loss(world, info.chunk, place)) {

@@ -3,8 +3,8 @@
 use super::view::View;
 use super::words::is_reachable;
 use crate::Moment;
-use crate::limits::{CONFIRM_WAIT, REPAIR_SCAN, URGENT_SCAN};
-use crate::observed::census::{Census, Counted, DiskSets, Shortfall};
+use crate::limits::{CONFIRM_WAIT, LARGE_MAP, REPAIR_SCAN, URGENT_SCAN};
+use crate::observed::census::{Census, Counted, DiskSets, Shortfall, Walk, WalkInputs};
 use crate::observed::reports::Observed;
 use crate::policy::Policy;
 use levee_meta_state::{Chunk, Spread, State, Volume};
@@ -60,72 +60,132 @@ fn disk_sets(view: &View<'_>) -> DiskSets {
 
 fn sweep(view: &View<'_>, census: &mut Census) {
     let (state, spread) = (view.state, Spread::of(view.state));
+    let mut sweep = Sweep { view, layout: spread.fingerprint(), spread, budget: usize::MAX };
     census.volumes.retain(|id, _| state.volume(*id).is_some());
+    census.walks.retain(|id, _| state.volume(*id).is_some());
     // A repair that has ended must not be started again for what it has done.
     let closed: Vec<(VolumeId, &Volume)> = (census.volumes.iter())
         .filter_map(|(id, counted)| Some((*id, state.volume(*id).filter(|it| Some(it.epoch) != counted.closed_at)?)))
         .filter(|(_, volume)| volume.attachment.is_none())
         .collect();
-    closed.into_iter().for_each(|(id, volume)| recount(view, &spread, census, id, volume));
+    for (id, volume) in closed {
+        census.walks.remove(&id);
+        sweep.recount(census, id, volume);
+    }
 
-    let (start, mut budget) = (census.cursor, if census.uncounted > 0 { URGENT_SCAN } else { REPAIR_SCAN });
+    let start = census.cursor;
+    sweep.budget = if census.uncounted > 0 { URGENT_SCAN } else { REPAIR_SCAN };
     let earlier = state.volumes_above(VolumeId(0)).take_while(|(id, _)| *id <= start);
     for (id, volume) in state.volumes_above(start).chain(earlier) {
-        if budget == 0 {
+        if sweep.budget == 0 || !sweep.recount(census, id, volume) {
             return;
         }
-        recount(view, &spread, census, id, volume);
-        budget = budget.saturating_sub(1 + volume.chunks.len());
         (census.cursor, census.uncounted) = (id, census.uncounted.saturating_sub(1));
     }
     census.uncounted = 0;
 }
 
-fn recount(view: &View<'_>, spread: &Spread<'_>, census: &mut Census, id: VolumeId, volume: &Volume) {
-    let (state, disks, flaws) = (view.state, &census.disks, view.flaws(id));
-    let mut counter = Counter { state, disks, behind: &flaws.behind, found: Shortfall::default() };
-    let lacks_quorum = |chunk: &Chunk| volume.lacks_quorum(chunk, |place| !disks.reachable.contains(&place.disk));
-    let has_node = |chunk: &Chunk| {
-        chunk.replicas.len() > usize::from(volume.copies)
-            || spread.has_free_node(chunk.replicas.iter().copied(), volume.class)
-    };
-    // A gateway changes a set only while the members that stay are up to date.
-    let can_change = |chunk: &Chunk| {
-        let absent =
-            chunk.replicas.iter().filter(|it| !disks.reachable.contains(&it.disk) && !state.is_on_dead_disk(it));
-        absent.count() <= usize::from(chunk.replicas.len() > usize::from(volume.copies)) && !lacks_quorum(chunk)
-    };
-    let is_offline = volume.user().is_some_and(|user| view.is_down(user.node));
-    for chunk in volume.chunks.values() {
-        let lacks_copies = counter.count(chunk.replicas.iter().copied(), volume.copies, 1) < usize::from(volume.copies);
-        let lacks_fragments = chunk.pack.as_ref().is_some_and(|pack| counter.count_pack(pack));
-        // After a recovery, a set can have enough good members and still too many absent ones.
-        let is_waiting = (lacks_copies || chunk.replicas.len() > usize::from(volume.copies)) && lacks_quorum(chunk);
-        let found = &mut counter.found;
-        found.degraded += u32::from(lacks_copies || lacks_fragments || is_waiting);
-        found.crowded += u32::from(spread.is_crowded(volume, chunk));
-        if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
-            found.lacks_nodes |= !has_node(chunk);
-            found.is_held_up |= is_offline || !can_change(chunk) || (lacks_copies && flaws.lost_version.is_some());
+struct Sweep<'a> {
+    view: &'a View<'a>,
+    spread: Spread<'a>,
+    layout: u64,
+    /// Volumes and chunks that may still be visited in this tick.
+    budget: usize,
+}
+
+impl Sweep<'_> {
+    /// Returns whether the volume is counted. If not, the next tick continues.
+    fn recount(&mut self, census: &mut Census, id: VolumeId, volume: &Volume) -> bool {
+        let (flaws, is_large) = (self.view.flaws(id), volume.chunks.len() > LARGE_MAP);
+        let (state, disks, behind) = (self.view.state, &census.disks, &flaws.behind);
+        let mut counter = Counter { state, disks, behind, found: Shortfall::default() };
+        if is_large {
+            let inputs = self.inputs(census.changes, volume, &flaws);
+            // A map that keeps changing would never be read to its end otherwise.
+            let holds = |it: &Walk| it.inputs == inputs || (it.next.is_some() && it.inputs.disks == inputs.disks);
+            let old = census.walks.remove(&id).filter(holds);
+            let mut walk = old.unwrap_or(Walk { inputs, next: Some(0), found: Shortfall::default() });
+            counter.found = walk.found;
+            let most = self.budget;
+            walk.next = walk.next.and_then(|from| self.walk(&mut counter, volume, &flaws, from, most));
+            walk.found = counter.found;
+            if census.walks.entry(id).or_insert(walk).next.is_some() {
+                return false;
+            }
+        } else {
+            self.walk(&mut counter, volume, &flaws, 0, usize::MAX);
         }
-        if is_waiting {
-            found.waiting += 1;
-            found.stranded += u32::from(volume.lacks_quorum(chunk, |place| state.is_on_dead_disk(place)));
+        self.budget = self.budget.saturating_sub(1);
+        counter.add_waiting(&flaws);
+        let is_scrub_due = volume.user().is_none() && volume.is_scrub_due(self.view.now_ms);
+        let shortfall = Shortfall { is_scrub_due, ..counter.found };
+        if shortfall == Shortfall::default() {
+            census.volumes.remove(&id);
+        } else {
+            let closed_at = volume.attachment.is_none().then_some(volume.epoch);
+            census.volumes.insert(id, Counted { closed_at, shortfall });
+        }
+        true
+    }
+
+    fn inputs(&self, disk_changes: u64, volume: &Volume, flaws: &Flaws) -> WalkInputs {
+        WalkInputs {
+            map: volume.chunks.revision().clone(),
+            disks: (disk_changes, self.layout),
+            behind: flaws.behind.clone(),
+            has_lost_version: flaws.lost_version.is_some(),
+            is_offline: volume.user().map(|user| self.view.is_down(user.node)),
+            storage: (volume.copies, volume.min_copies, volume.class),
+            storage_change: volume.storage_change.clone(),
+            has_reservation: volume.cold.as_ref().is_some_and(|cold| cold.reserved.is_some()),
         }
     }
-    counter.add_waiting(&flaws);
-    let is_unused = volume.user().is_none();
-    let shortfall = Shortfall {
-        needs_gateway: is_unused && state.needs_repair(volume, |chunk| has_node(chunk) && can_change(chunk)),
-        is_scrub_due: is_unused && volume.is_scrub_due(view.now_ms),
-        ..counter.found
-    };
-    if shortfall == Shortfall::default() {
-        census.volumes.remove(&id);
-    } else {
-        census
-            .volumes
-            .insert(id, Counted { closed_at: volume.attachment.is_none().then_some(volume.epoch), shortfall });
+
+    /// Counts at most `most` chunks from an index on, and returns the index of the next one.
+    fn walk(
+        &mut self,
+        counter: &mut Counter<'_>,
+        volume: &Volume,
+        flaws: &Flaws,
+        from: u32,
+        most: usize,
+    ) -> Option<u32> {
+        let (state, disks, copies) = (self.view.state, counter.disks, usize::from(volume.copies));
+        let lacks_quorum = |chunk: &Chunk| volume.lacks_quorum(chunk, |place| !disks.reachable.contains(&place.disk));
+        let has_node = |chunk: &Chunk| {
+            chunk.replicas.len() > copies || self.spread.has_free_node(chunk.replicas.iter().copied(), volume.class)
+        };
+        // A gateway changes a set only while the members that stay are up to date.
+        let can_change = |chunk: &Chunk| {
+            let absent =
+                chunk.replicas.iter().filter(|it| !disks.reachable.contains(&it.disk) && !state.is_on_dead_disk(it));
+            absent.count() <= usize::from(chunk.replicas.len() > copies) && !lacks_quorum(chunk)
+        };
+        let is_offline = volume.user().is_some_and(|user| self.view.is_down(user.node));
+        let mut chunks = volume.chunks.range(from..);
+        for (_, chunk) in chunks.by_ref().take(most) {
+            self.budget = self.budget.saturating_sub(1);
+            let lacks_copies = counter.count(chunk.replicas.iter().copied(), volume.copies, 1) < copies;
+            let lacks_fragments = chunk.pack.as_ref().is_some_and(|pack| counter.count_pack(pack));
+            // After a recovery, a set can have enough good members and still too many absent ones.
+            let is_waiting = (lacks_copies || chunk.replicas.len() > copies) && lacks_quorum(chunk);
+            let found = &mut counter.found;
+            found.degraded += u32::from(lacks_copies || lacks_fragments || is_waiting);
+            found.crowded += u32::from(self.spread.is_crowded(volume, chunk));
+            if chunk.replicas.iter().any(|it| disks.leaving.contains(&it.disk)) {
+                found.lacks_nodes |= !has_node(chunk);
+                found.is_held_up |= is_offline || !can_change(chunk) || (lacks_copies && flaws.lost_version.is_some());
+            }
+            if is_waiting {
+                found.waiting += 1;
+                found.stranded += u32::from(volume.lacks_quorum(chunk, |place| state.is_on_dead_disk(place)));
+            }
+        }
+        let next = chunks.next().map(|(index, _)| *index);
+        counter.found.needs_gateway = next.is_none()
+            && volume.user().is_none()
+            && state.needs_repair(volume, |chunk| has_node(chunk) && can_change(chunk));
+        next
     }
 }
 

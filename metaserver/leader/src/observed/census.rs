@@ -2,6 +2,8 @@
 
 use crate::Moment;
 use crate::limits::CONFIRM_WAIT;
+use levee_meta_state::{MapSummary, Revision, StorageChange};
+use levee_proto::api::DiskClass;
 use levee_proto::{DiskId, Epoch, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +19,8 @@ pub struct Census {
     pub changes: u64,
     /// The last volume that the sweep has visited.
     pub cursor: VolumeId,
+    /// Of large volumes, whose maps are read in parts, and again only after a change.
+    pub walks: BTreeMap<VolumeId, Walk>,
     /// How many volumes it has to visit until all were counted with the present `disks`.
     pub uncounted: usize,
     /// When a disk last stopped being good, or when the sweep after that ended.
@@ -40,6 +44,30 @@ pub struct DiskSets {
     pub excused: BTreeSet<DiskId>,
     /// Dead or draining.
     pub leaving: BTreeSet<DiskId>,
+}
+
+/// One pass over the map of a volume.
+pub struct Walk {
+    /// As they were when it began.
+    pub inputs: WalkInputs,
+    /// The index at which it continues; `None`: it has ended.
+    pub next: Option<u32>,
+    pub found: Shortfall,
+}
+
+/// All that the result of a [`Walk`] depends on.
+#[derive(PartialEq)]
+pub struct WalkInputs {
+    pub map: Revision<MapSummary>,
+    /// [`Census::changes`], and the fingerprint of nodes and disks.
+    pub disks: (u64, u64),
+    pub behind: BTreeSet<DiskId>,
+    pub has_lost_version: bool,
+    /// Whether the node of its user is down; `None`: it has no user.
+    pub is_offline: Option<bool>,
+    pub storage: (u8, u8, Option<DiskClass>),
+    pub storage_change: Option<Box<StorageChange>>,
+    pub has_reservation: bool,
 }
 
 pub struct Counted {

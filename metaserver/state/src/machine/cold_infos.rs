@@ -2,7 +2,6 @@
 
 use crate::machine::records::volumes::Volume;
 use crate::machine::state::State;
-use levee_proto::BLOCK_SIZE;
 use levee_proto::api::{ColdInfo, ColdOrders, ColdPolicy, DiskClass};
 
 impl State {
@@ -33,15 +32,9 @@ impl State {
     pub fn cold_info(&self, volume: &Volume) -> Option<Box<ColdInfo>> {
         let policy = self.cold_policy(volume);
         let from_type = policy.is_some() && volume.own_cold_policy().is_none();
-        let mut info = ColdInfo { policy, from_type, packing: volume.history().pack.is_some(), ..ColdInfo::default() };
-        info.problem = volume.cold.as_ref().and_then(|cold| cold.problem.clone());
-        let chunks = volume.cold.iter().flat_map(|_| volume.chunks.values());
-        for pack in chunks.filter_map(|chunk| chunk.pack.as_deref()) {
-            info.packs += 1;
-            info.max_fragments = info.max_fragments.max(pack.code.width());
-            info.data_bytes += u64::from(pack.data_blocks) * BLOCK_SIZE as u64;
-            info.disk_bytes += u64::from(pack.fragment_blocks) * (pack.fragments.len() * BLOCK_SIZE) as u64;
-        }
+        let packs = volume.cold.as_ref().map(|_| volume.chunks.summary().packs.clone()).unwrap_or_default();
+        let problem = volume.cold.as_ref().and_then(|cold| cold.problem.clone());
+        let info = ColdInfo { policy, from_type, packing: volume.history().pack.is_some(), problem, ..packs };
         (policy.is_some() || info.packs > 0).then(|| Box::new(info))
     }
 }

@@ -151,7 +151,7 @@ impl State {
         let Some(volume) = self.tables.volumes.get(&id) else { return BTreeSet::new() };
         match volume.parent.filter(|_| volume.chunks.is_empty()) {
             Some(parent) => self.holders(parent.volume),
-            None => volume.places().map(|(_, place)| place.node).collect(),
+            None => volume.nodes(),
         }
     }
 

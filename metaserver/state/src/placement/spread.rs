@@ -11,6 +11,7 @@ use levee_probe::mutant;
 use levee_proto::NodeId;
 use levee_proto::api::{DiskClass, DiskState, PackCode, ReplicaPlace};
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// With fewer zones, the loss of one cannot be survived at a useful cost.
 const MIN_ZONES: usize = 3;
@@ -122,6 +123,19 @@ impl<'a> Spread<'a> {
             }
         }
         spread
+    }
+
+    /// A hash of all that the answers depend on, apart from the volume and its chunks.
+    pub fn fingerprint(&self) -> u64 {
+        let (state, mut hasher) = (self.state, DefaultHasher::new());
+        for (id, node) in &state.tables.nodes {
+            (id, &node.zone, &node.rack, node.group, &node.disks).hash(&mut hasher);
+        }
+        for (id, disk) in state.disks() {
+            (id, disk.state() as u8, disk.death.is_some(), disk.class as u8, disk.weight).hash(&mut hasher);
+        }
+        state.level().hash(&mut hasher);
+        hasher.finish()
     }
 
     /// Whether there is a node for one more beside those of these places that stay.

@@ -31,7 +31,7 @@ fn refused(state: &mut State, command: &Command, words: &str) {
 fn replace_all(state: &mut State, disk: u32) {
     let volume = state.volume_named("v").unwrap();
     let chunks = state.volume(volume.id).unwrap().chunks.clone();
-    for (index, chunk) in chunks {
+    for (&index, chunk) in &chunks {
         let Some(gone) = chunk.replicas.iter().find(|r| r.disk == DiskId(disk)).copied() else { continue };
         let info = chunk.info(index);
         let changed = change(state, "v", volume.epoch, &[(&info, &[gone.replica], 1)]).unwrap();

@@ -215,6 +215,40 @@ fn a_sweep_is_bounded_and_goes_on_where_it_stopped() {
 }
 
 #[test]
+fn a_large_map_is_read_in_parts_and_again_only_after_a_change() {
+    let (mut scene, chunks, id) = (Scene::well(), 2 * REPAIR_SCAN as u32 + 8, VolumeId(2));
+    for node in 1..=3 {
+        let mut request = registration(node, node.into());
+        request.disks[0].capacity = 1 << 50;
+        scene.apply(request.into());
+    }
+    let (name, size, options) = (String::from("w"), 2 * u64::from(chunks) * CHUNK_SIZE, Default::default());
+    scene.apply(CreateVolume { name: name.clone(), size, copies: 3, min_copies: 2, class: None, options }.into());
+    let alive: BTreeSet<NodeId> = scene.state.node_ids().collect();
+    scene.apply(Attach { name: name.clone(), node: Some("n1".into()), alive: alive.clone() }.into());
+    let attachment = scene.state.volume_named("w").unwrap().attachment.unwrap().attachment;
+    let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
+    scene.apply(OnVolume { name: name.clone(), request }.into());
+    let allocate = |scene: &mut Scene, first: u32| {
+        let request =
+            AllocateChunks { epoch: scene.state.volume(id).unwrap().epoch, indexes: (first..first + 8).collect() };
+        let (name, alive) = (name.clone(), alive.clone());
+        scene.apply(Command::Allocate(Placing { name, request, alive, full: BTreeSet::new(), space: None }));
+    };
+    (0..chunks).step_by(8).for_each(|first| allocate(&mut scene, first));
+    let is_reading = |scene: &mut Scene| {
+        count_copies(&scene.state, &mut scene.observed, POLICY, scene.now, NOW_MS);
+        scene.observed.census.walks[&id].next.is_some()
+    };
+    assert_eq!([(); 5].map(|()| is_reading(&mut scene)), [true, true, false, false, false]);
+    allocate(&mut scene, chunks);
+    assert!(is_reading(&mut scene));
+    scene.set_disk(3, DiskState::Dead);
+    assert!(!is_reading(&mut scene));
+    assert_eq!(scene.observed.census.of(id).degraded, chunks + 8);
+}
+
+#[test]
 fn the_last_report_of_a_node_that_is_down_is_not_current() {
     let mut scene = Scene::recording();
     scene.report().load.load.writes = 100;

@@ -1,6 +1,7 @@
 //! The records that make up the state. Their serialised form is the snapshot: fields are only added, with a serde
 //! default.
 
+pub(super) mod chunk_map;
 pub(super) mod doubts;
 pub(super) mod encryption;
 pub(super) mod events;
@@ -21,7 +22,7 @@ pub(super) mod tables;
 pub(super) mod volumes;
 
 pub use {
-    doubts::*, encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*, schedules::*,
-    volumes::*,
+    chunk_map::*, doubts::*, encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*,
+    schedules::*, volumes::*,
 };
 pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, replication::*, security::*, tables::*};

@@ -1,5 +1,6 @@
 //! Volumes and their chunks.
 
+use super::chunk_map::ChunkMap;
 use super::doubts::ScrubPosition;
 use super::iscsi::IscsiAccess;
 use crate::machine::records::encryption::VolumeKey;
@@ -8,12 +9,12 @@ use crate::machine::records::packs::Cold;
 use crate::machine::records::qos::QosChoice;
 use crate::machine::refusals::{conflict, fenced};
 use levee_proto::api::{
-    ChunkInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, PackInfo, Problem, ReplicaPlace,
-    SnapshotState, TemporaryUse, Tenure, Writer,
+    ChunkInfo, ColdInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, PackInfo, Problem,
+    ReplicaPlace, SnapshotState, TemporaryUse, Tenure, Writer,
 };
-use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
+use levee_proto::{BLOCK_SIZE, ChunkId, ConfigNo, DiskId, Epoch, Geometry, NodeId, Version, View, VolumeId};
 use serde::{Deserialize, Serialize, Serializer};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// A virtual disk.
@@ -44,7 +45,7 @@ pub struct Volume {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub private_socket: Option<u64>,
     /// By position in the volume.
-    pub chunks: BTreeMap<u32, Chunk>,
+    pub chunks: ChunkMap<Chunk, MapSummary>,
     /// What it was cloned from: blocks that it has not written are there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<Parent>,
@@ -184,7 +185,7 @@ impl Volume {
             moved_by: None,
             second_socket: None,
             private_socket: None,
-            chunks: BTreeMap::new(),
+            chunks: ChunkMap::default(),
             parent: None,
             history: None,
             read_only: false,
@@ -243,8 +244,16 @@ impl Volume {
 
     /// The replicas of its chunks, and the fragments of its packs, reserved ones included.
     pub fn places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
-        let reserved = self.cold.iter().flat_map(|cold| &cold.reserved).flat_map(|one| fragment_places(&one.pack));
-        self.chunks.values().flat_map(Chunk::places).chain(reserved)
+        self.chunks.values().flat_map(Chunk::places).chain(self.reserved_places())
+    }
+
+    /// The nodes of those places.
+    pub(crate) fn nodes(&self) -> BTreeSet<NodeId> {
+        self.chunks.summary().nodes.iter().copied().chain(self.reserved_places().map(|(_, place)| place.node)).collect()
+    }
+
+    fn reserved_places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
+        self.cold.iter().flat_map(|cold| &cold.reserved).flat_map(|one| fragment_places(&one.pack))
     }
 
     /// How many chunks a volume of this size has.
@@ -428,6 +437,29 @@ impl Chunk {
     pub fn places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
         let fragments = self.pack.iter().flat_map(|pack| fragment_places(pack));
         self.replicas.iter().map(|place| (self.id, *place)).chain(fragments)
+    }
+}
+
+/// What requests need to know about all chunks of a volume.
+#[derive(Clone, Debug, Default)]
+pub struct MapSummary {
+    pub(crate) nodes: BTreeSet<NodeId>,
+    /// Only its figures are set.
+    pub(crate) packs: ColdInfo,
+}
+
+impl<'a> FromIterator<&'a Chunk> for MapSummary {
+    fn from_iter<I: IntoIterator<Item = &'a Chunk>>(chunks: I) -> MapSummary {
+        let MapSummary { mut nodes, mut packs } = MapSummary::default();
+        for chunk in chunks {
+            nodes.extend(chunk.places().map(|(_, place)| place.node));
+            let Some(pack) = &chunk.pack else { continue };
+            packs.packs += 1;
+            packs.max_fragments = packs.max_fragments.max(pack.code.width());
+            packs.data_bytes += u64::from(pack.data_blocks) * BLOCK_SIZE as u64;
+            packs.disk_bytes += u64::from(pack.fragment_blocks) * (pack.fragments.len() * BLOCK_SIZE) as u64;
+        }
+        MapSummary { nodes, packs }
     }
 }
 
