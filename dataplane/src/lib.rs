@@ -30,7 +30,7 @@ pub use crate::allocator::Allocator;
 use crate::backups::Backups;
 use crate::control::{Cores, Disks, FromCores};
 use crate::core::CoreConfig;
-use crate::disks::{Disk, ShardOptions};
+use crate::disks::ShardOptions;
 pub use crate::error::NotTheNode;
 use anyhow::{Context, Result, anyhow};
 use args::{FormatArgs, GrowArgs, RunArgs};
@@ -74,7 +74,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     let keyring = Keyring::open(&args.dir)?;
     let (disks, known) = disks::open_all(&args.disk, &args.dir)?;
     let shared = SharedBlocks::new(args.shared_cache);
-    let (cores, from_cores, threads) = start_cores(&args, &cpus, &disks, &shared, &keyring)?;
+    let (cores, from_cores, threads) = start_cores(&args, &cpus, &shared, &keyring)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(control::run(
         args,
@@ -106,11 +106,10 @@ fn make_absolute(args: &mut RunArgs) -> Result<()> {
     Ok(())
 }
 
-/// Starts an executor per core, and waits until each has recovered its shards.
+/// Starts an executor per core, and waits until each runs.
 fn start_cores(
     args: &RunArgs,
     cpus: &[usize],
-    disks: &[Disk],
     shared: &Option<SharedBlocks>,
     keyring: &Keyring,
 ) -> Result<(Cores, FromCores, Vec<std::thread::JoinHandle<()>>)> {
@@ -126,7 +125,6 @@ fn start_cores(
             shard_options: ShardOptions { index_memory: args.index_memory, no_discard: args.no_discard },
             core: i as u16,
             cores: args.data.len(),
-            disks: disks.iter().map(|d| (d.path.clone(), d.superblock().cloned())).collect(),
             listen: *listen,
             commands,
             asks: asks.clone(),

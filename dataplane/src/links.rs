@@ -8,6 +8,7 @@ use levee_buffer::Bytes;
 use levee_client::heartbeats;
 use levee_core::gateway::{Accomplished, Answer, Cluster, LinkDown, NotDone};
 use levee_core::shared::SharedBlocks;
+use levee_core::sync::{Event, Listener};
 use levee_proto::api::{
     AttachmentId, ByteRange, ChangePack, ChangedPack, ChangedReplicas, ChunkInfo, LinkReport, OpenedVolume, PackStep,
     ParentInfo, PeerInfo, ReplicaChange, RestoreSource, VolumeVersions,
@@ -16,7 +17,7 @@ use levee_proto::wire::Request;
 use levee_proto::{Caller, ChunkId, DiskId, Epoch, NodeId};
 use levee_rdma::{Client, ClientConfig, ClientLimits, Security, Transport};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -43,6 +44,9 @@ struct Inner {
     local: Vec<Client>,
     peers: RefCell<BTreeMap<NodeId, PeerInfo>>,
     clients: RefCell<OpenLinks<Client>>,
+    /// This daemon's disks that do not serve yet.
+    opening: RefCell<BTreeSet<DiskId>>,
+    opened: Event,
     asks: Asks,
     /// What all cores remember of snapshots.
     shared: Option<SharedBlocks>,
@@ -59,7 +63,13 @@ impl Links {
         backups: Backups,
     ) -> Links {
         let (peers, clients) = (RefCell::default(), RefCell::new(OpenLinks::new(Instant::now())));
-        Links(Rc::new(Inner { calling, local, peers, clients, asks, shared, backups }))
+        let (opening, opened) = Default::default();
+        Links(Rc::new(Inner { calling, local, peers, clients, opening, opened, asks, shared, backups }))
+    }
+
+    pub fn set_opening(&self, disks: BTreeSet<DiskId>) {
+        self.0.opening.replace(disks);
+        self.0.opened.notify();
     }
 
     /// The nodes and where their cores listen, as the meta server says now.
@@ -162,6 +172,10 @@ impl Cluster for VolumeLinks {
     /// Data from any core of this process arrives in the buffer that its store has verified.
     fn is_local(&self, node: NodeId) -> bool {
         node == self.links.0.calling.me.node
+    }
+
+    fn opening(&self, disk: DiskId) -> Option<Listener> {
+        self.links.0.opening.borrow().contains(&disk).then(|| self.links.0.opened.listen())
     }
 
     fn call(&self, node: NodeId, core: u16, request: Request, data: Bytes, done: impl FnOnce(Answer) + 'static) {

@@ -75,6 +75,29 @@ fn a_node_restarts_with_fewer_and_with_more_cores_than_its_disk_has_shards() {
     load.finish();
 }
 
+#[test]
+fn all_shards_of_all_disks_get_copies_also_from_a_repair() {
+    let shape = ["--nodes", "4", "--disks-per-node", "2", "--cores", "2", "--disk-size", "16G", "--repair-after", "1"];
+    let cluster = Cluster::start(&shape);
+    cluster.create("v", &["--size", "4G"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    let groups = || (0..16).map(|group| group << 28);
+    groups().for_each(|offset| guest.write(offset, 4 << 20));
+    // Each copy has 1 MiB.
+    let is_even = |node: &str, least: f64| {
+        let mut used = cluster.metric_values(node);
+        used.retain(|name, _| name.starts_with("levee_shard_used_bytes"));
+        let mean = used.values().sum::<f64>() / 4.0;
+        mean >= least * f64::from(1 << 18) && used.values().all(|bytes| (0.75 * mean..=1.25 * mean).contains(bytes))
+    };
+    let are_even = |least| ["node-1", "node-2", "node-3"].iter().all(|node| is_even(node, least)).then_some(());
+    cluster.until("the copies are spread", |_| are_even(32.0));
+    cluster.kill("node-4");
+    cluster.until("the new copies are spread", |_| are_even(64.0));
+    groups().for_each(|offset| guest.check(offset, 4 << 20));
+    guest.close();
+}
+
 /// Deletes the files with block data, so that restores cannot finish.
 fn remove_large_files(directory: &Path) {
     for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {

@@ -33,6 +33,7 @@ mod redundancy;
 mod repair;
 mod replication;
 mod resize;
+mod restarts;
 mod salvage;
 mod security;
 mod shared_reads;

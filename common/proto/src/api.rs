@@ -8,6 +8,7 @@
 //! | `POST /v1/nodes` | [`RegisterNode`] | [`Registered`] |
 //! | `GET /v1/nodes?after=&limit=` | | [`Page`]`<`[`NodeInfo`]`>` |
 //! | `GET /v1/disks?after=&limit=` | | [`Page`]`<`[`DiskInfo`]`>` |
+//! | `POST /v1/nodes/{id}/rejoin` | [`RegisterNode`] | [`Rejoined`] |
 //! | `POST /v1/nodes/{id}/heartbeat` | [`Heartbeat`] | [`HeartbeatAck`] |
 //! | `GET /v1/nodes/{id}/intent?after=REV&wait_ms=N&peers=MARK` | | [`Intent`] |
 //! | `POST /v1/nodes/{id}/inventory` | [`Inventory`] | 204 |

@@ -1,8 +1,12 @@
 //! The cores as the control thread sees them: channels.
 
 use crate::core::{Command, CoreReport};
+use crate::disks::Allowance;
+use crate::error::Error;
+use levee_core::store::Superblock;
 use levee_proto::api::{ReplicaRef, ReplicaSize};
 use levee_proto::{ChunkId, DiskId};
+use std::path::Path;
 use std::sync::Arc;
 
 /// Commands that may wait for a core.
@@ -50,6 +54,21 @@ impl Cores {
 
     pub async fn report(&self) -> Vec<CoreReport> {
         self.ask_all(|done| Command::Report { done }).await
+    }
+
+    /// Has every core recover its shards of a disk. Returns the capacity.
+    pub async fn add_disk(
+        &self,
+        position: usize,
+        path: &Path,
+        superblock: &Superblock,
+        allowance: Option<&Allowance>,
+    ) -> Result<u64, Error> {
+        let add = |done| {
+            let (path, superblock) = (path.to_owned(), Box::new(superblock.clone()));
+            Command::AddDisk { position, path, superblock, allowance: allowance.cloned(), done }
+        };
+        self.ask_all(add).await.into_iter().sum()
     }
 
     /// What each replica on the node takes, by disk and chunk: at most `max` from one on.

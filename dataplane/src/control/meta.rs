@@ -94,6 +94,10 @@ impl MetaClient {
         self.post("/v1/nodes", node).await
     }
 
+    pub async fn rejoin(&self, id: NodeId, node: &RegisterNode) -> Result<Rejoined> {
+        self.post(&format!("/v1/nodes/{id}/rejoin"), node).await
+    }
+
     pub async fn heartbeat(&self, node: NodeId, beat: &Heartbeat) -> Result<HeartbeatAck> {
         let path = format!("/v1/nodes/{node}/heartbeat");
         tokio::select! {

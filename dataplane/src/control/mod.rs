@@ -113,9 +113,17 @@ impl Control {
     }
 
     /// Joins the cluster, and serves until the cores have ended or another process is the node.
-    async fn work(&self, FromCores { asked, news }: FromCores) -> Result<()> {
-        let mut identity = Identity::start(self.node.clone()).await?;
-        self.registration.join().await?;
+    async fn work(&self, from_cores: FromCores) -> Result<()> {
+        let (sender, joined) = tokio::sync::oneshot::channel();
+        tokio::select! {
+            // An error also drops the sender.
+            biased;
+            Err(e) = self.registration.start(Identity::start(self.node.clone()), sender) => Err(e),
+            done = async { self.serve(joined.await?, from_cores).await } => done,
+        }
+    }
+
+    async fn serve(&self, mut identity: Identity, FromCores { asked, news }: FromCores) -> Result<()> {
         let replaced: NotTheNode = tokio::select! {
             other = self.reporter.beat(&news) => other,
             other = self.follower.follow() => other,

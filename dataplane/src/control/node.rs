@@ -10,7 +10,7 @@ use levee_core::control::Controller;
 use levee_proto::{DiskId, NodeId, VolumeId};
 use levee_trust::Keyring;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// The node that this process is.
@@ -41,6 +41,8 @@ pub struct JoinedDisk {
     pub id: DiskId,
     /// Why it could not be used when the daemon started, if so.
     pub missing: Option<String>,
+    /// It serves nothing yet: see [`super::registration`].
+    pub is_opening: bool,
 }
 
 impl Node {
@@ -87,8 +89,12 @@ impl Node {
 }
 
 impl Joined {
-    /// The disks' ids, by position.
+    /// The ids of the disks that are not being opened, by position.
     pub fn ids(&self) -> BTreeMap<usize, DiskId> {
-        self.disks.iter().map(|(position, disk)| (*position, disk.id)).collect()
+        self.disks.iter().filter(|(_, disk)| !disk.is_opening).map(|(position, disk)| (*position, disk.id)).collect()
+    }
+
+    pub fn opening(&self) -> BTreeSet<DiskId> {
+        self.disks.values().filter(|disk| disk.is_opening).map(|disk| disk.id).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! What the control thread asks of a core, and how a core does.
 
-use crate::disks::DiskShare;
+use crate::disks::{Allowance, DiskShare};
 use crate::error::Error;
 use crate::volume::{ServeOptions, VolumeStatus};
 use levee_core::control::{Holdings, Leaving};
@@ -11,7 +11,7 @@ use levee_proto::api::{
     VolumeVersions,
 };
 use levee_proto::{ChunkId, DiskId, NodeId, VolumeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -30,11 +30,12 @@ pub enum Command {
         disks: BTreeMap<usize, DiskId>,
         done: Reply<Result<(), Error>>,
     },
-    /// One more disk: recover the core's shards of it. The bytes that they may hold.
+    /// Recover the core's shards of a disk. The bytes that they may hold, or why one is out of service.
     AddDisk {
         position: usize,
         path: PathBuf,
         superblock: Box<Superblock>,
+        allowance: Option<Allowance>,
         done: Reply<Result<u64, Error>>,
     },
     /// The cluster knows the disk: answer for its replicas.
@@ -43,6 +44,8 @@ pub enum Command {
         disk: DiskId,
         done: Reply<()>,
     },
+    /// The disks that some core does not serve yet, after a start.
+    Opening(BTreeSet<DiskId>),
     /// Let go of a disk.
     RemoveDisk {
         position: usize,

@@ -17,7 +17,6 @@ use crate::service::{CoreLink, Replicas};
 use crate::volume::{Background, Endpoint, ServeOptions, Volume, Volumes};
 use levee_core::control::Holdings;
 use levee_core::shared::SharedBlocks;
-use levee_core::store::Superblock;
 use levee_proto::api::{
     AttachIntent, DiffEvent, Findings, IoShare, IoTotals, LinkTest, OpenedVolume, ReplicaRef, ReplicaSize,
     StandbyIntent, UsageEvent, VerifyEvent,
@@ -27,7 +26,7 @@ use levee_rdma::{Callers, ClientLimits, Identity, Mesh, MeshEndpoint, Security, 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
@@ -39,8 +38,6 @@ const LOOK: Duration = Duration::from_secs(1);
 pub struct CoreConfig {
     pub core: u16,
     pub cores: usize,
-    /// Path and content; without, the disk cannot be used.
-    pub disks: Vec<(PathBuf, Option<Superblock>)>,
     pub shard_options: ShardOptions,
     pub listen: SocketAddr,
     pub commands: async_channel::Receiver<Command>,
@@ -78,9 +75,9 @@ struct Core {
     closed_io: RefCell<BTreeMap<String, IoTotals>>,
 }
 
-/// Recovers the core's shards, says so through `ready`, and serves until told to stop.
+/// Says through `ready` that the core runs, and serves until told to stop.
 pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
-    let shards = Shards::open(config.disks.clone(), config.core, config.cores, config.shard_options).await;
+    let shards = Shards::new(config.core, config.cores, config.shard_options);
     let commands = config.commands.clone();
     let core = Rc::new(Core {
         config,
@@ -133,9 +130,10 @@ impl Core {
                 let Some(volume) = self.volumes.borrow().get(&volume).cloned() else { return };
                 spawn(examine(volume, what));
             }
-            Command::AddDisk { position, path, superblock, done } => {
-                spawn(answer(done, async move { self.shards.add(position, path, *superblock).await }));
+            Command::AddDisk { position, path, superblock, allowance, done } => {
+                spawn(answer(done, async move { self.shards.add(position, path, *superblock, allowance).await }));
             }
+            Command::Opening(disks) => self.if_joined(|joined| joined.links.set_opening(disks)),
             Command::ServeDisk { position, disk, done } => {
                 self.serve_disk(position, disk);
                 let _ = done.send(()).await;

@@ -27,7 +27,7 @@ pub use holdings::add_holdings;
 pub use known::{KnownDisk, KnownDisks};
 pub use lock::lock_dir;
 pub use owned::OwnedDisk;
-pub use shards::{DaemonDisk, DiskShare, PROBE_EVERY, ShardOptions, ShardReport, Shards};
+pub use shards::{Allowance, DaemonDisk, DiskShare, PROBE_EVERY, ShardOptions, ShardReport, Shards};
 
 use levee_core::store::Superblock;
 use levee_proto::api::DiskClass;

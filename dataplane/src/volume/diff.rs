@@ -38,7 +38,7 @@ impl Volume {
             return Ok(());
         }
         let (from, to) = self.views(what)?;
-        for group in gateway.groups() {
+        for group in gateway.differing_groups(&from, &to) {
             let changed = gateway.changed(group, &from, &to).await.map_err(stopped)?;
             let ranges: Vec<ByteRange> = changed.into_iter().map(ByteRange::from).collect();
             if !ranges.is_empty() && events.send(DiffEvent::Changed { ranges }).await.is_err() {

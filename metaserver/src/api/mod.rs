@@ -173,6 +173,7 @@ fn pack_routes() -> OpenApiRouter<Arc<App>> {
 
 fn recovery_routes() -> OpenApiRouter<Arc<App>> {
     OpenApiRouter::new()
+        .routes(routes!(nodes::rejoin))
         .routes(routes!(recovery::inventory))
         .routes(routes!(recovery::show))
         .routes(routes!(recovery::confirm_nodes))

@@ -20,7 +20,32 @@ use uuid::Uuid;
 /// Register a storage daemon; sent at each start
 #[utoipa::path(post, path = "/v1/nodes", tag = "daemons", request_body = RegisterNode, operation_id = "register_node",
     responses((status = 200, body = Registered)))]
-pub async fn register(call: Call, Body(mut request): Body<RegisterNode>) -> Result<Answer<Registered>, Error> {
+pub async fn register(call: Call, Body(request): Body<RegisterNode>) -> Result<Answer<Registered>, Error> {
+    admit(call, request).await.map(Answer)
+}
+
+/// Register a restarted storage daemon that has not opened its disks yet
+///
+/// Refused unless another node can tell whether the meta servers' state is outdated, which this one cannot yet.
+#[utoipa::path(post, path = "/v1/nodes/{id}/rejoin", tag = "daemons", request_body = RegisterNode,
+    operation_id = "rejoin_node",
+    params(("id" = NodeId, Path, description = "The node")), responses((status = 200, body = Rejoined)))]
+pub async fn rejoin(
+    call: Call,
+    Path(node): Path<NodeId>,
+    Body(request): Body<RegisterNode>,
+) -> Result<Answer<Rejoined>, Error> {
+    call.check_node(node).await?;
+    call.barrier.pass().await?;
+    let generation = call.observed(|observed, now| {
+        call.replicated.read(|state| {
+            successor::check_rejoin(state, observed, node, &request.name, now).map(|()| state.generation())
+        })
+    })?;
+    Ok(Answer(Rejoined { registered: admit(call, request).await?, generation }))
+}
+
+async fn admit(call: Call, mut request: RegisterNode) -> Result<Registered, Error> {
     if call.origin.actor.node().is_some_and(|own| own != request.name) {
         return Err(call.not_own());
     }
@@ -48,7 +73,7 @@ pub async fn register(call: Call, Body(mut request): Body<RegisterNode>) -> Resu
         observed.software.insert(node, (request.incarnation, software));
         observed.registered(node, locks, holds, now)
     });
-    Ok(Answer(registered))
+    Ok(registered)
 }
 
 /// Refuses a daemon that is too old. Its version is remembered, so that the cluster's health shows why it is down.

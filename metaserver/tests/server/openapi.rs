@@ -77,6 +77,7 @@ const OPERATIONS: &[&str] = &[
     "delete /v1/recovery/volumes/{volume}",
     "post /v1/nodes",
     "post /v1/nodes/{id}/heartbeat",
+    "post /v1/nodes/{id}/rejoin",
     "post /v1/nodes/{id}/inventory",
     "post /v1/nodes/{id}/state",
     "post /v1/rebalance",

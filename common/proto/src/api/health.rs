@@ -110,7 +110,7 @@ words! {
     Filling,
     /// Volume: it cannot be served. Cluster: no iSCSI target can open a volume.
     Unserved,
-    /// Volume: it is being opened.
+    /// Volume, disk: it is being opened.
     Opening,
     /// Volume: its guest's requests have waited for more than a second.
     Stalled,

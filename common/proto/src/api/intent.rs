@@ -56,10 +56,10 @@ pub struct VolumeEra {
 
 impl Intent {
     /// Each volume's replicas that are to be put elsewhere.
-    pub fn moves_by_volume(&self) -> BTreeMap<VolumeId, BTreeSet<ReplicaId>> {
-        let mut moves: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for MoveReplica { volume, replica } in &self.moves {
-            moves.entry(*volume).or_default().insert(*replica);
+    pub fn moves_by_volume(&self) -> BTreeMap<VolumeId, Moves> {
+        let mut moves: BTreeMap<_, Moves> = BTreeMap::new();
+        for MoveReplica { volume, replica, index } in &self.moves {
+            moves.entry(*volume).or_default().insert(*replica, *index);
         }
         moves
     }
@@ -70,7 +70,13 @@ impl Intent {
 pub struct MoveReplica {
     pub volume: VolumeId,
     pub replica: ReplicaId,
+    /// Of its chunk; absent before release 0.4.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<u32>,
 }
+
+/// The replicas of one volume that are to be put elsewhere, each with [`MoveReplica::index`].
+pub type Moves = BTreeMap<ReplicaId, Option<u32>>;
 
 /// A disk whose replicas are to be put elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

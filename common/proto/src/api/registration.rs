@@ -69,3 +69,11 @@ pub struct Registered {
     #[serde(default)]
     pub removed: Vec<Uuid>,
 }
+
+/// The response to a daemon that registers before it has opened its disks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Rejoined {
+    pub registered: Registered,
+    /// A generation that does not wait for the daemon's inventory.
+    pub generation: u64,
+}

@@ -15,6 +15,9 @@ pub struct Heartbeat {
     /// The one that the process registered with; an older one is refused as fenced.
     pub incarnation: Uuid,
     pub disks: Vec<DiskUsage>,
+    /// Disks that the daemon is still reading after its start. They are not among `disks`, and serve nothing yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub opening: Vec<DiskId>,
     /// Volumes that the daemon serves, or was to serve.
     pub volumes: Vec<VolumeReport>,
     /// Of volumes that are not named there is nothing new since the last heartbeat. Absent: there are no others.

@@ -2,9 +2,9 @@
 
 use crate::gateway::{self, Cluster, Gateway};
 use crate::ports::Runtime;
-use levee_proto::api::{AttachIntent, DiskState, OpenVolume, OpenedVolume, PeerInfo, StandbyIntent, VolumeEra};
-use levee_proto::{DiskId, Epoch, NodeId, ReplicaId, VolumeId};
-use std::collections::{BTreeMap, BTreeSet};
+use levee_proto::api::{AttachIntent, DiskState, Moves, OpenVolume, OpenedVolume, PeerInfo, StandbyIntent, VolumeEra};
+use levee_proto::{DiskId, Epoch, NodeId, VolumeId};
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// Something that the daemon has to do.
@@ -112,7 +112,7 @@ pub struct Leaving {
     /// All that are on these disks.
     pub disks: BTreeMap<DiskId, DiskState>,
     /// Single ones.
-    pub replicas: BTreeMap<VolumeId, BTreeSet<ReplicaId>>,
+    pub replicas: BTreeMap<VolumeId, Moves>,
 }
 
 impl Leaving {

@@ -250,6 +250,16 @@ impl Controller {
         self.actual.is_report_stale = true;
     }
 
+    /// The meta servers do not wait for the node's inventory in this generation, so volumes need not either.
+    pub fn defer_inventory(&mut self, generation: u64) {
+        (self.actual.reported, self.actual.is_report_stale) = (generation, true);
+    }
+
+    /// Whether an intent has arrived, and names no volume.
+    pub fn is_idle(&self) -> bool {
+        self.wanted.revision > 0 && self.wanted.volumes.is_empty() && self.wanted.standby.is_empty()
+    }
+
     /// The newest state of the meta servers that an intent came of.
     pub fn seen(&self) -> StateMark {
         self.actual.state

@@ -1,6 +1,7 @@
 //! The cluster as a gateway sees it: what it asks of daemons and of the meta server, and what they answer.
 
 use crate::shared::SharedBlocks;
+use crate::sync::Listener;
 use levee_buffer::Bytes;
 use levee_proto::api::{
     ByteRange, ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, RestoreSource,
@@ -55,6 +56,11 @@ pub trait Cluster: 'static {
     /// Whether the node is this process, whose responses cross no network.
     fn is_local(&self, _node: NodeId) -> bool {
         false
+    }
+
+    /// Present while this process is still opening one of its own disks. It completes when that may have changed.
+    fn opening(&self, _disk: DiskId) -> Option<Listener> {
+        None
     }
 
     /// Sends a request. `done` is never called from inside. Requests to one core arrive in call order.

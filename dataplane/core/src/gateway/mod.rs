@@ -47,11 +47,12 @@ use clones::Ancestors;
 use io::{Reader, Writer};
 use levee_buffer::Bytes;
 use levee_proto::api::{
-    ChunkLoad, DataMap, DiskState, Findings, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage, VolumeVersions,
+    ChunkLoad, DataMap, DiskState, Findings, Moves, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage,
+    VolumeVersions,
 };
 use levee_proto::wire::Crcs;
 use levee_proto::wire::{MAX_BLOCKS, Reply};
-use levee_proto::{BLOCK_SIZE, DiskId, NodeId, ReplicaId, Version, View};
+use levee_proto::{BLOCK_SIZE, DiskId, NodeId, Version, View};
 use levee_xts::{ReadData, Units};
 use packs::Packs;
 use peers::{PeerEvent, Peers};
@@ -145,7 +146,8 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.0.takeover.until_ready(false).await
     }
 
-    /// The same, or as soon as the takeover of a large volume serves chunks. Requests then hardly wait for it.
+    /// The same, or as soon as requests hardly wait for the takeover: that of a large volume serves chunks, or this
+    /// process opens its disks.
     pub async fn usable(&self) -> Result<(), Stopped> {
         self.0.takeover.until_ready(true).await
     }
@@ -359,7 +361,7 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
 
     /// These replicas are to be put elsewhere, whatever becomes of their disks. Those that were named before and are
     /// not any more stay: what was begun for them is undone.
-    pub fn move_replicas(&self, replicas: BTreeSet<ReplicaId>) {
+    pub fn move_replicas(&self, replicas: Moves) {
         self.0.volume.move_replicas(replicas);
     }
 
@@ -420,9 +422,9 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.0.snapshots.snapshot_view(version)
     }
 
-    /// The groups of chunks in which there is anything.
-    pub fn groups(&self) -> BTreeSet<u32> {
-        self.0.snapshots.groups()
+    /// The groups of chunks that two views may read differently.
+    pub fn differing_groups(&self, from: &View, to: &View) -> BTreeSet<u32> {
+        self.0.snapshots.differing_groups(from, to)
     }
 
     /// The parts of the volume in which it, or an ancestor, may hold anything: bytes, in order. Everything else reads

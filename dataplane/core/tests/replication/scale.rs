@@ -1,13 +1,15 @@
 //! The work of each operation, in steps and requests, on two volumes of which one has ten times as many chunks.
 
 use crate::cases::{N1, N2, N3, get, pass, put};
+use crate::packs::POLICY;
 use crate::snapshots::snapshot;
 use crate::world::{Fate, TestGateway, VOLUME, World};
+use levee_core::gateway::Options;
 use levee_core::ports::Runtime;
 use levee_core::probe;
-use levee_proto::api::DiskState;
+use levee_proto::api::{ColdPolicy, DiskState};
 use levee_proto::wire::Request;
-use levee_proto::{BLOCK_SIZE, CHUNK_SIZE, Epoch};
+use levee_proto::{BLOCK_SIZE, CHUNK_SIZE, Epoch, View};
 use levee_testing::TestRuntime;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -88,6 +90,29 @@ impl Rig {
         self.until(|| self.world.rt().now() >= end).await;
     }
 
+    /// Packs one chunk in every `step`.
+    async fn pack(&mut self, step: usize) {
+        self.gateway.stop("killed");
+        let options = Options { min_pack_blocks: 1, ..Options::default() };
+        self.gateway = self.world.attach_with(self.world.opened(VOLUME), options).0;
+        for index in (0..self.chunks).step_by(step) {
+            put(&self.world, &self.gateway, index * CHUNK_SIZE / BLOCK_SIZE as u64, 8).await;
+        }
+        self.until_whole().await;
+        self.begin();
+        self.world.set_cold(VOLUME, &self.gateway, ColdPolicy { hot_bytes: 1 << 30, ..POLICY }, true);
+        self.until(|| self.world.versions(VOLUME).cold.is_some_and(|cold| !cold.pass)).await;
+        assert!(self.world.pack_of(VOLUME).is_some());
+    }
+
+    async fn difference(&self, from: &View) -> usize {
+        let (to, mut count) = (self.gateway.head_view(), 0);
+        for group in self.gateway.differing_groups(from, &to) {
+            count += self.gateway.changed(group, from, &to).await.unwrap().len();
+        }
+        count
+    }
+
     /// Loses a node, and has the gateway notice.
     async fn lose_a_node(&self) {
         self.world.kill(N3);
@@ -118,6 +143,72 @@ fn a_takeover_is_linear() {
     assert_grows_at_most(LINEAR, 3, async |rig| {
         rig.reattach();
         rig.until_whole().await;
+    });
+}
+
+#[test]
+fn a_migration_is_linear() {
+    assert_grows_at_most(LINEAR, 3, async |rig| {
+        let target = rig.world.attach().0;
+        let source = std::mem::replace(&mut rig.gateway, target);
+        assert_eq!(get(&rig.world, &rig.gateway, 0).await, 7);
+        rig.gateway.ready().await.unwrap();
+        assert_eq!(u64::from(rig.gateway.health().healthy), rig.chunks);
+        rig.until(|| source.stopped().is_some()).await;
+    });
+}
+
+#[test]
+fn a_difference_after_a_takeover_is_linear() {
+    assert_grows_at_most(LINEAR, 3, async |rig| {
+        let view = snapshot(&rig.world, &rig.gateway).await;
+        put(&rig.world, &rig.gateway, 0, 8).await;
+        rig.reattach();
+        rig.until_whole().await;
+        rig.begin();
+        assert_eq!(rig.difference(&view).await, 1);
+    });
+}
+
+#[test]
+fn a_small_difference_costs_the_same() {
+    assert_grows_at_most(FIXED, 3, async |rig| {
+        let view = snapshot(&rig.world, &rig.gateway).await;
+        put(&rig.world, &rig.gateway, 0, 8).await;
+        rig.rest(70).await;
+        rig.begin();
+        assert_eq!(rig.difference(&view).await, 1);
+    });
+}
+
+#[test]
+fn packing_is_linear() {
+    assert_grows_at_most(LINEAR, 4, async |rig| rig.pack(20).await);
+}
+
+#[test]
+fn a_guest_on_few_packs_costs_the_same() {
+    assert_grows_at_most(FIXED, 4, async |rig| {
+        rig.pack(20).await;
+        rig.rest(30).await;
+        rig.begin();
+        for stamp in 0..100 {
+            put(&rig.world, &rig.gateway, 1, stamp).await;
+            assert_eq!(get(&rig.world, &rig.gateway, 0).await, 8);
+            rig.rest(1).await;
+        }
+    });
+}
+
+#[test]
+fn moving_a_few_copies_costs_the_same() {
+    assert_grows_at_most(FIXED, 4, async |rig| {
+        for index in 0..20 {
+            let members = rig.world.members(index);
+            let to = rig.world.nodes().into_iter().find(|node| !members.contains(node)).unwrap();
+            rig.gateway.move_replicas(rig.world.move_copy(index, members[0], to));
+            rig.until(|| !rig.world.members(index).contains(&members[0])).await;
+        }
     });
 }
 
@@ -252,5 +343,32 @@ fn a_copy_that_has_missed_the_takeover_is_compared_only_where_it_differs() {
         assert!(rig.requests.get() - before < 100, "{} requests", rig.requests.get() - before);
         let report = rig.gateway.verify(Duration::from_secs(60), |_| {}).await.unwrap();
         assert_eq!(report.mismatches, []);
+    });
+}
+
+#[test]
+fn only_requested_chunks_go_on_without_a_disk_that_is_being_opened() {
+    with_large_volume(async |rig| {
+        rig.world.kill(N3);
+        rig.world.set_opening(Some(N3));
+        rig.reattach();
+        rig.gateway.usable().await.unwrap();
+        put(&rig.world, &rig.gateway, 0, 8).await;
+        rig.rest(60).await;
+        assert_eq!((rig.gateway.health().degraded, rig.gateway.is_ready()), (1, false));
+        rig.world.start(N3).await;
+        rig.world.set_opening(None);
+        rig.gateway.ready().await.unwrap();
+        assert!(rig.gateway.health().degraded <= 1);
+        rig.until_whole().await;
+    });
+}
+
+#[test]
+fn a_snapshot_does_not_have_all_chunks_examined_at_once() {
+    with_large_volume(async |rig| {
+        rig.gateway.set_versions(rig.world.begin_snapshot(VOLUME).0).unwrap();
+        rig.gateway.report();
+        assert!(probe::steps() - rig.start.get()[0] < rig.chunks / 2);
     });
 }

@@ -16,6 +16,7 @@ use levee_core::ports::Disk;
 use levee_core::replica::{DiskShards, ReplicaService};
 use levee_core::shared::SharedBlocks;
 use levee_core::store::{self, Shard};
+use levee_core::sync::Event;
 use levee_proto::api::{ChunkInfo, DiskState, OpenedVolume, PackInfo, RestoreSource, VolumeVersions};
 use levee_proto::wire::{Reply, Request, Status};
 use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, Version, View, VolumeId};
@@ -179,6 +180,9 @@ struct Inner {
     shared: RefCell<Option<SharedBlocks>>,
     /// Replicas of which a fenced disk tells them at a time.
     page: Cell<u32>,
+    /// The node whose disk gateways know to be opening.
+    opening: Cell<Option<NodeId>>,
+    opened: Event,
     /// Further nodes whose index may take no memory.
     paged: RefCell<BTreeSet<NodeId>>,
     pub backup: RefCell<Backup>,
@@ -220,6 +224,8 @@ impl World {
             mirrors: RefCell::default(),
             shared: RefCell::default(),
             page: Cell::new(PAGE),
+            opening: Cell::default(),
+            opened: Event::new(),
             paged: RefCell::default(),
             backup: RefCell::default(),
             encrypted_from: Cell::new(VolumeId(u64::MAX)),
@@ -390,7 +396,7 @@ impl World {
         let options = Options { replicas_per_page: self.0.page.get(), ..options };
         let gateway = Gateway::open(self.0.rt.clone(), links, NodeId(1), opened, options);
         gateway.evacuate(self.0.leaving.borrow().clone());
-        gateway.move_replicas(self.0.wanted.borrow().keys().copied().collect());
+        gateway.move_replicas(self.0.wanted.borrow().keys().map(|id| (*id, None)).collect());
         self.0.gateways.borrow_mut().insert(id, gateway.clone());
         (gateway, number)
     }

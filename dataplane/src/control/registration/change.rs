@@ -215,14 +215,8 @@ impl Registration {
     async fn open(&self, position: usize, disk: Disk) -> Outcome<u64> {
         let (path, superblock) = (disk.path.clone(), disk.superblock().expect("a locked disk was read").clone());
         self.disks.borrow_mut().insert(position, disk);
-        let add =
-            |done| Command::AddDisk { position, path: path.clone(), superblock: Box::new(superblock.clone()), done };
-        let mut capacity = 0;
-        for part in self.node.cores.ask_all(add).await {
-            let unusable = |e: Error| Error::because(e.kind, format!("disk {} cannot be used", path.display()))(e);
-            capacity += part.map_err(unusable)?;
-        }
-        Ok(capacity)
+        let capacity = self.node.cores.add_disk(position, &path, &superblock, None).await;
+        Ok(capacity.map_err(|e| Error::because(e.kind, format!("disk {} cannot be used", path.display()))(e))?)
     }
 
     /// Has the disk served and known; its id and capacity.

@@ -4,9 +4,10 @@ use crate::control::node::{Joined, JoinedDisk};
 use crate::core::CoreReport;
 use crate::disks::{Disk, DiskState, KnownDisk, KnownDisks};
 use anyhow::{Result, bail};
+use levee_core::store::Superblock;
 use levee_proto::api::{RegisterDisk, Registered};
 use levee_proto::{DiskId, NodeId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use tracing::{error, warn};
 use uuid::Uuid;
@@ -19,6 +20,8 @@ pub struct Disks {
     dir_lock: String,
     /// Positions are not used again.
     next: usize,
+    /// The disks that the cores have not recovered since the start.
+    pub(super) opening: BTreeSet<usize>,
 }
 
 /// Disks as the cluster is told of them, by position.
@@ -27,7 +30,19 @@ pub(super) type Described = BTreeMap<usize, RegisterDisk>;
 impl Disks {
     pub fn new(all: Vec<Disk>, known: KnownDisks, dir_lock: String) -> Disks {
         let next = all.len();
-        Disks { all: all.into_iter().enumerate().collect(), known, dir_lock, next }
+        let opening = (0..next).filter(|position| all[*position].superblock().is_some()).collect();
+        Disks { all: all.into_iter().enumerate().collect(), known, dir_lock, next, opening }
+    }
+
+    /// The position, path and superblock of each disk that is being opened.
+    pub(super) fn to_open(&self) -> Vec<(usize, PathBuf, Superblock)> {
+        let of = |(position, disk): (&usize, &Disk)| Some((*position, disk.path.clone(), disk.superblock()?.clone()));
+        self.all.iter().filter(|(position, _)| self.opening.contains(position)).filter_map(of).collect()
+    }
+
+    /// Whether all disks were registered before, so that they can be described without being opened.
+    pub(super) fn are_all_known(&self) -> bool {
+        self.all.values().all(|disk| disk.cluster().is_some() && self.known.of(disk.uuid()).is_some())
     }
 
     /// The locks that the daemon holds, as others know them.
@@ -111,7 +126,12 @@ impl Disks {
         let one = |(i, disk): (&usize, &Disk)| {
             let shares = || cores.iter().filter_map(move |c| c.disks.get(i));
             let failed = shares().find_map(|s| s.failed.as_deref());
-            let described = disk.describe(self.known.of(disk.uuid()), shares().map(|s| s.capacity).sum(), failed)?;
+            let known = self.known.of(disk.uuid());
+            let capacity = match known {
+                Some(known) if self.opening.contains(i) => known.capacity,
+                _ => shares().map(|s| s.capacity).sum(),
+            };
+            let described = disk.describe(known, capacity, failed)?;
             Ok((*i, described))
         };
         self.all.iter().map(one).collect()
@@ -134,7 +154,7 @@ impl Disks {
                 DiskState::Missing { why, .. } => Some(why.clone()),
                 DiskState::Owned(_) => None,
             };
-            Some((*position, JoinedDisk { id: *id, missing }))
+            Some((*position, JoinedDisk { id: *id, missing, is_opening: self.opening.contains(position) }))
         };
         let disks = ids.iter().filter_map(joined).collect();
         Ok(Joined { cluster: registered.cluster, node: registered.node, disks })

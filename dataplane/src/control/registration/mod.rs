@@ -3,16 +3,17 @@
 mod change;
 mod disks;
 mod inventory;
+mod start;
 
 pub use disks::Disks;
 
 use super::addresses::announced;
-use super::complaint::{Complaint, RETRY};
+use super::complaint::RETRY;
 use super::meta::MetaError;
 use super::node::{Joined, Node};
 use crate::core::Command;
 use crate::disks::Disk;
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use disks::Described;
 use levee_core::store::LargestIds;
 use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen, Software};
@@ -22,7 +23,7 @@ use std::convert::Infallible;
 use std::path::PathBuf;
 use std::rc::Rc;
 use tokio::sync::Notify;
-use tracing::{info, warn};
+use tracing::warn;
 
 /// The node's disks, and what the cluster is told of them.
 pub struct Registration {
@@ -61,44 +62,6 @@ impl Registration {
     /// Where each disk is, or was last, by position.
     pub fn paths(&self) -> BTreeMap<usize, PathBuf> {
         self.disks.borrow().paths()
-    }
-
-    /// Registers with the cluster, claims the disks for it, and opens the cores to other daemons.
-    pub async fn join(&self) -> Result<()> {
-        let cores = self.node.cores.report().await;
-        let described = self.disks.borrow().describe(&cores)?;
-        let registered = self.register(&described).await?;
-        let joined = self.accept(&registered, described).await?;
-        let (cluster, node) = (*registered.cluster.as_bytes(), registered.node);
-        let incarnation = self.node.incarnation.into_bytes();
-        let join = |done| Command::Join { cluster, node, incarnation, disks: joined.ids(), done };
-        for outcome in self.node.cores.ask_all(join).await {
-            outcome.context("cannot serve other daemons")?;
-        }
-        info!("node {} ({}) of cluster {}", registered.node, self.node.args.name, registered.cluster);
-        self.node.set_joined(joined);
-        Ok(())
-    }
-
-    /// Waits until the cluster takes the node, or refuses it.
-    async fn register(&self, described: &Described) -> Result<Registered> {
-        let mut complaint = Complaint::default();
-        loop {
-            // A wildcard address can be replaced only once there is a route.
-            let request = self.introduction(described).await?;
-            let refused = match self.node.meta.register(&request).await {
-                Ok(registered) => return Ok(registered),
-                Err(e) => e,
-            };
-            if let Some(other) = refused.replaced() {
-                bail!(other);
-            }
-            match refused {
-                MetaError::Refused(p) => bail!("the cluster rejects this node: {}", p.detail),
-                MetaError::Unreachable(why) => complaint.say(&format!("waiting to join: {why}")),
-            }
-            tokio::time::sleep(RETRY).await;
-        }
     }
 
     /// What the cluster is told of this node.

@@ -48,10 +48,10 @@ impl Reporter {
         }
     }
 
-    /// The node's disks, once it has joined.
+    /// The node's disks, once it has joined and they are open.
     pub fn disk_usage(&self, cores: &[CoreReport]) -> Vec<DiskUsage> {
         let joined = self.node.joined();
-        let disks = joined.iter().flat_map(|j| &j.disks);
+        let disks = joined.iter().flat_map(|j| &j.disks).filter(|(_, disk)| !disk.is_opening);
         let usage = |(i, disk): (&usize, &JoinedDisk)| {
             let shares = || cores.iter().filter_map(move |c| c.disks.get(i));
             let failed = disk.missing.clone().or_else(|| shares().find_map(|s| s.failed.clone()));

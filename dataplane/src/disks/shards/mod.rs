@@ -5,11 +5,13 @@
 //! restart of the daemon would do, and is tried a few times in place, when nothing of the old shard is on its way to
 //! the disk any more.
 
+mod allowance;
 mod recover;
 mod slot;
 #[cfg(test)]
 mod tests;
 
+pub use allowance::Allowance;
 pub use recover::{DaemonDisk, ShardOptions};
 pub use slot::ShardReport;
 
@@ -51,8 +53,7 @@ pub struct Shards {
 
 struct DiskOfCore {
     path: PathBuf,
-    /// `None`: it could not be used when the daemon started.
-    superblock: Option<Superblock>,
+    superblock: Superblock,
     /// This core's, by number.
     mine: BTreeMap<u16, Slot>,
     removed: Cell<bool>,
@@ -77,41 +78,28 @@ pub struct DiskShare {
 pub type Place = (usize, u16);
 
 impl Shards {
-    /// Recovers this core's shards, all at once. One that cannot be is out of service; the others go on.
-    pub async fn open(
-        disks: Vec<(PathBuf, Option<Superblock>)>,
-        core: u16,
-        cores: usize,
-        options: ShardOptions,
-    ) -> Shards {
-        let shards = Shards { rt: GlommioRuntime, core, cores, options, disks: RefCell::default() };
-        let opened = join_all(disks.into_iter().map(|(path, superblock)| shards.open_disk(path, superblock))).await;
-        shards.disks.replace(opened.into_iter().map(Rc::new).enumerate().collect());
-        shards
+    pub fn new(core: u16, cores: usize, options: ShardOptions) -> Shards {
+        Shards { rt: GlommioRuntime, core, cores, options, disks: RefCell::default() }
     }
 
-    async fn open_disk(&self, path: PathBuf, superblock: Option<Superblock>) -> DiskOfCore {
-        let mut mine = BTreeMap::new();
-        if let Some(superblock) = &superblock {
-            let numbers = (0..superblock.shards).filter(|n| core_of_shard(*n, self.cores) == self.core);
-            let slots = join_all(numbers.clone().map(|number| self.first_slot(&path, superblock, number))).await;
-            mine.extend(numbers.zip(slots));
+    /// Recovers this core's shards of a disk, all at once, and returns the bytes that they may hold. After an error
+    /// the disk is kept as a failed one, until it is removed.
+    pub async fn add(
+        &self,
+        position: usize,
+        path: PathBuf,
+        superblock: Superblock,
+        allowance: Option<Allowance>,
+    ) -> Result<u64, Error> {
+        let numbers = (0..superblock.shards).filter(|n| core_of_shard(*n, self.cores) == self.core);
+        let slots = numbers.clone().map(|number| self.first_slot(&path, &superblock, number, allowance.as_ref()));
+        let mine = numbers.zip(join_all(slots).await).collect();
+        let disk = Rc::new(DiskOfCore { path, superblock, mine, removed: Cell::new(false) });
+        self.disks.borrow_mut().insert(position, disk.clone());
+        match disk.mine.values().find_map(|slot| slot.standing.borrow().out.clone()) {
+            Some(why) => Err(Error::new(ErrorKind::Disk, why)),
+            None => Ok(disk.report().capacity),
         }
-        DiskOfCore { path, superblock, mine, removed: Cell::new(false) }
-    }
-
-    /// Takes one more disk while the daemon runs; the bytes that this core's shards of it may hold. One that cannot be
-    /// recovered is not taken.
-    pub async fn add(&self, position: usize, path: PathBuf, superblock: Superblock) -> Result<u64, Error> {
-        let disk = Rc::new(self.open_disk(path, Some(superblock)).await);
-        let out = disk.mine.values().find_map(|slot| slot.standing.borrow().out.clone());
-        if let Some(why) = out {
-            disk.close().await;
-            return Err(Error::new(ErrorKind::Disk, why));
-        }
-        let capacity = disk.report().capacity;
-        self.disks.borrow_mut().insert(position, disk);
-        Ok(capacity)
     }
 
     /// Lets go of a disk: its shards are closed, gracefully if it works.
@@ -129,9 +117,15 @@ impl Shards {
         }
     }
 
-    async fn first_slot(&self, path: &Path, superblock: &Superblock, number: u16) -> Slot {
+    async fn first_slot(
+        &self,
+        path: &Path,
+        superblock: &Superblock,
+        number: u16,
+        allowance: Option<&Allowance>,
+    ) -> Slot {
         let mut attempts = Attempts::default();
-        let standing = match recover(path, superblock, number, self.options).await {
+        let standing = match recover(path, superblock, number, self.options, allowance).await {
             Ok((shard, disk, report)) => {
                 match report.is_clean() {
                     true => info!("disk {}, shard {number}: {report}", path.display()),
@@ -171,7 +165,7 @@ impl Shards {
         let disk = self.disks.borrow().get(&position).cloned()?;
         let shard = |(number, slot): (&u16, &Slot)| Some((*number, slot.standing.borrow().shard.clone()?.0));
         let mine = disk.mine.iter().map(shard).collect::<Option<BTreeMap<_, _>>>()?;
-        Some(DiskShards { total: disk.superblock.as_ref()?.shards, mine })
+        Some(DiskShards { total: disk.superblock.shards, mine })
     }
 
     /// Looks for shards that have failed; whether there are new ones. Says so once.
@@ -188,7 +182,7 @@ impl Shards {
         for ((_, number), disk) in self.places() {
             let standing = disk.mine[&number].standing.borrow();
             let Some((_, watched)) = standing.shard.as_ref().filter(|_| standing.out.is_none()) else { continue };
-            let (watched, Some(superblock)) = (watched.clone(), disk.superblock.clone()) else { continue };
+            let (watched, superblock) = (watched.clone(), disk.superblock.clone());
             if watched.watch().failed().is_none() && watched.oldest() < PROBE_EVERY {
                 levee_reactor::spawn_local(async move { check(&watched, &superblock).await }).detach();
             }
@@ -207,7 +201,7 @@ impl Shards {
         let Some(disk) = self.disks.borrow().get(&place.0).cloned() else { return false };
         let slot = &disk.mine[&place.1];
         slot.attempts.borrow_mut().begin();
-        let superblock = disk.superblock.as_ref().expect("it has shards");
+        let superblock = &disk.superblock;
         let no_discard = self.options.no_discard || slot.attempts.borrow().no_discard;
         let back = recover_soundly(&disk.path, superblock, place.1, ShardOptions { no_discard, ..self.options }).await;
         slot.attempts.borrow_mut().under_way = false;

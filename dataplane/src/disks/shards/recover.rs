@@ -1,12 +1,19 @@
 //! Opening a disk and recovering a shard on it.
 
+use super::allowance::Allowance;
 use crate::disks::watched::Watched;
 use crate::error::{Error, ErrorKind};
 use crate::ports::{DirectDisk, GlommioRuntime};
+use futures_lite::future::or;
 use levee_core::ports::Disk as _;
 use levee_core::store::{self, FormatError, RecoveryReport, Shard, Superblock};
+use levee_core::sync::timeout;
 use levee_proto::BLOCK_SIZE;
 use std::path::Path;
+use std::time::Duration;
+
+/// An operation that takes longer is never going to end: the disk is taken out of service.
+pub const STALLED: Duration = Duration::from_secs(30);
 
 pub type DaemonDisk = Watched<DirectDisk, GlommioRuntime>;
 pub type DaemonShard = Shard<DaemonDisk, GlommioRuntime>;
@@ -19,8 +26,17 @@ pub struct ShardOptions {
     pub no_discard: bool,
 }
 
+pub fn stalled() -> String {
+    format!("an operation has not completed for {} seconds", STALLED.as_secs())
+}
+
 /// Opens the disk, if it is at this path: names of devices shift.
 async fn open(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
+    let opened = timeout(&GlommioRuntime, STALLED, open_and_identify(path, superblock)).await;
+    opened.unwrap_or_else(|| Err(Error::new(ErrorKind::Disk, stalled())))
+}
+
+async fn open_and_identify(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
     let disk = DirectDisk::open(path).await.map_err(Error::because(ErrorKind::Disk, "it cannot be opened"))?;
     let there = store::read_superblock(&disk)
         .await
@@ -41,13 +57,29 @@ pub async fn recover(
     superblock: &Superblock,
     number: u16,
     options: ShardOptions,
+    allowance: Option<&Allowance>,
 ) -> Result<(DaemonShard, DaemonDisk, RecoveryReport), Error> {
     let disk = Watched::new(open(path, superblock).await?.with_discards(!options.no_discard), GlommioRuntime);
     let of_disk = u128::from(superblock.size) * u128::from(options.index_memory) / u128::from(TIB);
     let of_shard = LEAST_INDEX.max(of_disk as u64) / u64::from(superblock.shards);
-    let opened = Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard).await;
+    let opening = or(Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard), fail_if_stalled(&disk));
+    let opened = match allowance {
+        Some(allowance) => allowance.limit(opening, || disk.watch().totals().read_bytes).await,
+        None => opening.await,
+    };
     let (shard, report) = opened.map_err(|e| Error::new(ErrorKind::Disk, e.to_string()))?;
     Ok((shard, disk, report))
+}
+
+/// Nothing else watches a shard that is being recovered.
+async fn fail_if_stalled<T>(disk: &DaemonDisk) -> T {
+    loop {
+        levee_reactor::sleep(STALLED.saturating_sub(disk.oldest())).await;
+        if disk.oldest() >= STALLED {
+            disk.watch().fail(&stalled());
+            return std::future::pending().await;
+        }
+    }
 }
 
 /// Recovers a shard that failed in this process: only if its disk is whole and nothing is missing from the log.
@@ -62,7 +94,7 @@ pub async fn recover_soundly(
         .read(last_block(superblock), BLOCK_SIZE)
         .await
         .map_err(Error::because(ErrorKind::Disk, "its end cannot be read"))?;
-    let (shard, disk, report) = recover(path, superblock, number, options).await?;
+    let (shard, disk, report) = recover(path, superblock, number, options, None).await?;
     let watch = disk.watch();
     if report.is_clean() && watch.failed().is_none() {
         return Ok((shard, disk));

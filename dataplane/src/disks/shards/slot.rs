@@ -1,6 +1,6 @@
 //! One shard: whether it is in service, and when it is tried again if it is not.
 
-use super::recover::{DaemonDisk, DaemonShard};
+use super::recover::{DaemonDisk, DaemonShard, STALLED, stalled};
 use crate::disks::watched::Watch;
 use levee_core::load::{Rates, Totals};
 use levee_core::store::Usage;
@@ -12,8 +12,6 @@ use std::rc::Rc;
 use std::time::Duration;
 use tracing::error;
 
-/// An operation that takes longer is never going to end: the disk is taken out of service.
-pub const STALLED: Duration = Duration::from_secs(30);
 /// Before a failed shard is first tried again; then twice as long each time.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Attempts to take a shard back into service, since the daemon's start: four minutes of them.
@@ -99,8 +97,8 @@ impl Slot {
         let standing = &mut *self.standing.borrow_mut();
         let (shard, disk) = standing.shard.as_ref().filter(|_| standing.out.is_none())?;
         let watch = disk.watch();
-        let stalled = disk.oldest() > STALLED;
-        if stalled {
+        let is_stalled = disk.oldest() > STALLED;
+        if is_stalled {
             self.fail_stalled(watch);
         }
         let why = watch.failed().map(|why| why.to_string()).or_else(|| shard.failed().map(|e| e.to_string()))?;
@@ -108,13 +106,13 @@ impl Slot {
         standing.out = Some(why);
         let attempts = &mut *self.attempts.borrow_mut();
         attempts.failed(now);
-        attempts.lasting |= stalled;
+        attempts.lasting |= is_stalled;
         attempts.under_way = true;
         Some(shard.clone())
     }
 
     pub fn fail_stalled(&self, watch: &Watch) {
-        let mut why = format!("an operation has not completed for {} seconds", STALLED.as_secs());
+        let mut why = stalled();
         if watch.is_discarding() {
             self.attempts.borrow_mut().no_discard = true;
             why += ", during a discard; discards are off until the daemon restarts, or for good with `no-discard`";

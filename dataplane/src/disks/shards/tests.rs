@@ -1,5 +1,5 @@
-use super::recover::DaemonShard;
-use super::slot::{MAX_ATTEMPTS, PATIENCE, RETRY_AFTER, STALLED};
+use super::recover::{DaemonShard, STALLED};
+use super::slot::{MAX_ATTEMPTS, PATIENCE, RETRY_AFTER};
 use super::*;
 use crate::args::FormatArgs;
 use crate::disks::OwnedDisk;
@@ -22,9 +22,11 @@ fn test<F: Future<Output = ()> + 'static>(story: impl FnOnce(Shards) -> F + Send
     let path = dir.path().join("disk");
     format(&path);
     let owned = OwnedDisk::open(&path, Duration::ZERO).map_err(|e| e.why).unwrap();
-    let disks = vec![(path, Some(owned.superblock.clone()))];
+    let superblock = owned.superblock.clone();
     let core = crate::executor::spawn("test", move || async move {
-        story(Shards::open(disks, 0, 1, ShardOptions::default()).await).await
+        let shards = Shards::new(0, 1, ShardOptions::default());
+        shards.add(0, path, superblock, None).await.unwrap();
+        story(shards).await
     });
     core.unwrap().join().unwrap();
 }
@@ -139,7 +141,7 @@ fn a_shard_stops_when_both_copies_of_its_superblock_are_overwritten() {
         test(move |shards| async move {
             let (of_core, (_, disk)) = (shards.disks.borrow()[&0].clone(), live(&shards));
             let file = std::fs::File::options().write(true).open(&of_core.path).unwrap();
-            let (superblock, reads) = (of_core.superblock.as_ref().unwrap(), disk.watch().totals().reads);
+            let (superblock, reads) = (&of_core.superblock, disk.watch().totals().reads);
             file.write_all_at(&[0xff; 4096], 0).unwrap();
             check(&disk, superblock).await;
             assert_eq!((disk.watch().failed(), disk.watch().totals().reads), (None, reads), "one copy is enough");
@@ -162,7 +164,7 @@ fn a_disk_that_is_added_or_taken_back_late_is_not_given_up_for_what_it_is_doing(
     test(move |shards| async move {
         // The daemon has been up for longer than any operation may take.
         assert!(shards.rt.now() > STALLED);
-        shards.add(1, path, superblock).await.unwrap();
+        shards.add(1, path, superblock, None).await.unwrap();
         live(&shards).1.watch().fail("a test");
         assert!(shards.look());
         until_due(&shards).await;

@@ -102,7 +102,7 @@ fn emptied(view: &View<'_>, id: NodeId, name: &str) -> Option<Condition> {
 
 pub fn derive_disks(view: &View<'_>, all: &mut Vec<Condition>) {
     for (id, disk) in view.state.disks() {
-        all.extend(of_disk(view, id, disk));
+        all.extend(opening(view, id, disk).or_else(|| of_disk(view, id, disk)));
     }
     let RecoveryInfo { unknown_replicas: unknown, held, .. } = view.state.recovery_info();
     // Until then, they may return to their volumes.
@@ -119,6 +119,14 @@ pub fn derive_disks(view: &View<'_>, all: &mut Vec<Condition>) {
                 ),
         });
     }
+}
+
+fn opening(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {
+    (view.is_up(disk.node) && view.observed.is_opening(disk.node, id)).then(|| {
+        let what = format!("disk {id} of {} is being opened", view.name(disk.node));
+        condition(EventKind::Disk, id, ConditionWord::Opening, Severity::Warning, what)
+            .doing("wait: its daemon has restarted and reads its log, and other copies are used meanwhile")
+    })
 }
 
 fn of_disk(view: &View<'_>, id: DiskId, disk: &Disk) -> Option<Condition> {

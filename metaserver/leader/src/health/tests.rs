@@ -23,6 +23,7 @@ mod local_copies;
 mod packs;
 mod reachability;
 mod redundancy;
+mod restarts;
 mod schedules;
 mod shards;
 mod space;

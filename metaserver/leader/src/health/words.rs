@@ -45,6 +45,8 @@ pub fn disk(view: &View<'_>, id: DiskId, disk: &Disk) -> String {
         words.push("unreachable");
     } else if is_absent(view, id, disk.node) {
         words.push("missing");
+    } else if view.observed.is_opening(disk.node, id) {
+        words.push("opening");
     } else if view.observed.used(disk.node, id).is_some_and(|used| is_full(view.state, used, disk.capacity)) {
         words.push("full");
     }
@@ -74,7 +76,8 @@ pub fn is_serving(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
 /// The same, but a disk that is draining, or was declared dead, counts too.
 pub fn is_reachable(view: &View<'_>, id: DiskId, disk: &Disk) -> bool {
     let works = view.observed.disk_failure(disk.node, id).is_none() && !is_absent(view, id, disk.node);
-    works && !view.is_down(disk.node) && !view.observed.is_blocked(disk.node, view.now)
+    let is_open = !view.observed.is_opening(disk.node, id);
+    works && is_open && !view.is_down(disk.node) && !view.observed.is_blocked(disk.node, view.now)
 }
 
 /// `serving, 3 degraded`, `its node is down`

@@ -37,6 +37,7 @@ fn slot_limit(state: &State, observed: &Observed, id: DiskId, disk: &Disk, deman
     let by_bytes = match observed.node_state(disk.node, now) {
         // It gets a copy only if no live node can take it, and guests would stall until it reports again.
         NodeState::Down if !is_older_daemon => u64::MAX,
+        _ if observed.is_opening(disk.node, id) => u64::MAX,
         _ => reported(state, observed, id, disk, demand).map_or(0, |(complete, free)| complete + free),
     };
     state.slot_limit(disk, by_bytes, demand == Demand::Repair)

@@ -129,6 +129,7 @@ mod tests {
             demands: vec![],
             incarnation: Uuid::nil(),
             disks: vec![],
+            opening: vec![],
             volumes,
             only_news: false,
             gone: vec![],

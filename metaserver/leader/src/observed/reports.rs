@@ -54,11 +54,13 @@ pub enum Demand {
 }
 
 /// The last word of one node.
+#[derive(Default)]
 pub(crate) struct Heard {
     pub at: Moment,
     /// It said that it stops.
     pub stopping: bool,
     pub disks: BTreeMap<DiskId, DiskUsage>,
+    pub opening: BTreeSet<DiskId>,
     volumes: BTreeMap<VolumeId, VolumeReport>,
     /// It has named them all since this leader hears it.
     knows_volumes: bool,
@@ -118,10 +120,7 @@ impl Observed {
         let locks = locks.into_iter().collect();
         self.forget_cuts(node);
         self.forget_views(node);
-        let (disks, volumes, watched, damaged) = Default::default();
-        let heard =
-            Heard { at: now, stopping: false, disks, volumes, knows_volumes: false, locks, holds, watched, damaged };
-        self.hear(node, heard, now);
+        self.hear(node, Heard { at: now, locks, holds, ..Heard::default() }, now);
     }
 
     /// Takes in what a node says. Whether that is enough: if not, it is to name all of its volumes.
@@ -138,11 +137,13 @@ impl Observed {
         let mut volumes = before.map(|heard| std::mem::take(&mut heard.volumes)).unwrap_or_default();
         beat.gone.iter().for_each(|volume| drop(volumes.remove(volume)));
         volumes.extend(beat.volumes.into_iter().map(|report| (report.volume, report)));
+        let working = beat.disks.iter().filter(|d| d.failed.is_none()).map(|d| d.disk);
         let heard = Heard {
             at: now,
             stopping: false,
             locks: beat.locks.into_iter().collect(),
-            holds: beat.disks.iter().filter(|d| d.failed.is_none()).map(|d| d.disk).collect(),
+            holds: working.chain(beat.opening.iter().copied()).collect(),
+            opening: beat.opening.into_iter().collect(),
             disks: beat.disks.into_iter().map(|d| (d.disk, d)).collect(),
             volumes,
             knows_volumes,
@@ -270,7 +271,8 @@ impl Observed {
     /// The nodes that are up and in good condition; those that are up, or may be, if there are too few.
     pub fn best(&self, state: &State, now: Moment) -> BTreeSet<NodeId> {
         let up: BTreeSet<NodeId> = state.node_ids().filter(|id| self.node_state(*id, now) == NodeState::Up).collect();
-        let fine: BTreeSet<NodeId> = up.difference(&self.troubled).copied().collect();
+        let is_open = |id: &NodeId| self.nodes[id].opening.is_empty();
+        let fine: BTreeSet<NodeId> = up.difference(&self.troubled).copied().filter(is_open).collect();
         match () {
             // Where most are in trouble, it is no reason to leave copies unmade.
             () if fine.len() * 2 > up.len() => fine,
@@ -306,6 +308,16 @@ impl Observed {
     /// Whether the node said in its last word that it uses the disk.
     pub fn disk_works(&self, node: NodeId, disk: DiskId) -> bool {
         self.usage(node, disk).is_some_and(|usage| usage.failed.is_none())
+    }
+
+    /// Whether the disk's daemon is still reading it after a start.
+    pub fn is_opening(&self, node: NodeId, disk: DiskId) -> bool {
+        self.nodes.get(&node).is_some_and(|heard| heard.opening.contains(&disk))
+    }
+
+    /// Whether some node that is up has not opened all its disks.
+    pub fn is_any_opening(&self, now: Moment) -> bool {
+        self.nodes.iter().any(|(id, heard)| !heard.opening.is_empty() && self.node_state(*id, now) == NodeState::Up)
     }
 
     /// For how long nothing was heard of the node, as far as this term reaches back.

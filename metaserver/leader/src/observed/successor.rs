@@ -51,6 +51,27 @@ pub fn check(
     }
 }
 
+/// Refuses a process that has not opened its disks, unless the state is known to be current. The ids on a daemon's
+/// disks reveal a restored state, on which guests would read zeros where they have written.
+pub fn check_rejoin(state: &State, observed: &Observed, node: NodeId, name: &str, now: Moment) -> Result<(), Problem> {
+    let is_witness = |other: &NodeId| {
+        *other != node
+            && observed.node_state(*other, now) == NodeState::Up
+            && observed.nodes[other].disks.values().any(|disk| disk.failed.is_none())
+    };
+    let is_dead = |id: &DiskId| state.disk(*id).is_some_and(|disk| disk.death.is_some());
+    let why = match state.node(node).filter(|known| known.name == name) {
+        None => "the cluster does not know it",
+        // A recovery does not wait for dead disks, so their inventory may still be due.
+        Some(known) if state.is_recovering() || (state.generation() > 0 && known.disks.iter().any(is_dead)) => {
+            "a recovery of the meta servers needs their inventory"
+        }
+        Some(_) if !observed.nodes.keys().any(is_witness) => "no other node with open disks is up",
+        Some(_) => return Ok(()),
+    };
+    Err(Problem::new(ProblemKind::Conflict, format!("node '{name}' has to open its disks first: {why}")))
+}
+
 /// Whether a process with these locks and disks takes the place of one that was heard of.
 fn follows(heard: &Heard, locks: &[String], brings: &BTreeSet<DiskId>) -> bool {
     if locks.iter().any(|lock| heard.locks.contains(lock)) {

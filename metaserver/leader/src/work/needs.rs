@@ -49,7 +49,12 @@ impl Need {
         };
         let mut ids: BTreeSet<VolumeId> = match self {
             Need::Repair => repairs(view),
-            Need::Check => census.doubtful.keys().copied().filter(|id| view.is_unconfirmed(*id)).collect(),
+            Need::Check => {
+                // A check without the restarted disks would have to be repeated.
+                let is_early = view.observed.is_any_opening(view.now);
+                let is_due = |id: &VolumeId| view.is_unconfirmed(*id) && (!is_early || state.is_attached(*id));
+                census.doubtful.keys().copied().filter(is_due).collect()
+            }
             Need::Chore => with_chores()
                 .filter(|(_, it)| it.pack.is_none() || it.prune.is_some() || it.flatten || it.pending().is_some())
                 .map(|(id, _)| id)

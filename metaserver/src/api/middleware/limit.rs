@@ -39,7 +39,7 @@ fn is_free(method: &Method, path: &str) -> bool {
     let parts: Vec<&str> = path.trim_start_matches('/').split('/').collect();
     match parts.as_slice() {
         ["v1", "nodes"] => *method == Method::POST,
-        ["v1", "nodes", _, "heartbeat" | "intent" | "grants"] | ["v1", "roster"] | ["raft", ..] => true,
+        ["v1", "nodes", _, "rejoin" | "heartbeat" | "intent" | "grants"] | ["v1", "roster"] | ["raft", ..] => true,
         ["v1", "volumes", _, last] => GATEWAYS.contains(last),
         ["metrics" | "healthz"] => true,
         _ => false,

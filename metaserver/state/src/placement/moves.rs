@@ -300,7 +300,7 @@ impl State {
     pub(crate) fn move_intents(&self, node: NodeId) -> Vec<MoveReplica> {
         let served = |volume: &VolumeId| self.index.attached.get(&node).is_some_and(|volumes| volumes.contains(volume));
         let moves = self.moves_under_way().filter(|m| served(&m.volume));
-        moves.map(|m| MoveReplica { volume: m.volume, replica: m.replica }).collect()
+        moves.map(|m| MoveReplica { volume: m.volume, replica: m.replica, index: Some(m.index) }).collect()
     }
 
     /// Volumes with moves under way.

@@ -6,11 +6,13 @@
 use super::changes::bits;
 use super::marks::{DiskMark, Mark, Marks};
 use super::positions::Positions;
-use levee_proto::DiskId;
+use levee_proto::{DiskId, Version};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 static NONE: Positions = Positions::EMPTY;
 
+#[derive(Default)]
 pub struct Census {
     marked: [Positions; Mark::COUNT],
     /// Only disks that have a member or a fragment.
@@ -18,18 +20,25 @@ pub struct Census {
     leaving: u32,
     /// Chunks that are or were misplaced, and have changed since the last [`super::ChunkTable::take_unplanned`].
     pub(super) unplanned: Positions,
-}
-
-impl Default for Census {
-    fn default() -> Census {
-        let marked = [Positions::EMPTY; Mark::COUNT];
-        Census { marked, disks: BTreeMap::new(), leaving: 0, unplanned: Positions::EMPTY }
-    }
+    /// Chunks that have changed, come or gone since the last [`super::ChunkTable::take_touched`].
+    pub(super) touched: Positions,
+    /// Chunks that were not examined since the versions have changed.
+    pub(super) stale: Positions,
+    /// By [`super::Chunk::newest`].
+    by_newest: BTreeMap<Version, Positions>,
 }
 
 impl Census {
     pub fn marked(&self, mark: Mark) -> &Positions {
+        assert!(self.stale.is_empty() || !mark.is_of_versions(), "the census is behind the versions");
         &self.marked[mark as usize]
+    }
+
+    /// The chunks for whose newest version this holds.
+    pub fn with_newest(&self, holds: impl Fn(Version) -> bool) -> Positions {
+        let mut all = Positions::default();
+        self.by_newest.iter().filter(|(version, _)| holds(**version)).for_each(|(_, some)| all.add_all(some));
+        all
     }
 
     pub fn on(&self, disk: DiskId, mark: DiskMark) -> &Positions {
@@ -53,6 +62,11 @@ impl Census {
         if old.has(Mark::Misplaced) || new.has(Mark::Misplaced) {
             self.unplanned.insert(index);
         }
+        self.touched.insert(index);
+        self.stale.remove(index);
+        if old.newest != new.newest {
+            self.move_to_newest(index, old.newest, new.newest);
+        }
         if old.disks == new.disks {
             return;
         }
@@ -66,5 +80,15 @@ impl Census {
                 self.disks.remove(&disk);
             }
         }
+    }
+
+    fn move_to_newest(&mut self, index: u32, old: Option<Version>, new: Option<Version>) {
+        if let Some(Entry::Occupied(mut chunks)) = old.map(|version| self.by_newest.entry(version)) {
+            chunks.get_mut().remove(index);
+            if chunks.get().is_empty() {
+                chunks.remove();
+            }
+        }
+        new.into_iter().for_each(|version| self.by_newest.entry(version).or_default().insert(index));
     }
 }

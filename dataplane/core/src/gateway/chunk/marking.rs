@@ -3,12 +3,12 @@
 //! Invariant: marks depend only on the [`Context`] and on what notes a change of the chunk.
 
 use super::leaving::Leaving;
-use super::marks::{Context, DiskMark, Mark, Marks};
+use super::marks::{Context, DiskMark, Mark, Marks, VersionContext};
 use super::{Chunk, Stage};
 
 impl Chunk {
     pub(super) fn find_marks(&self, context: &Context, leaving: &Leaving) -> Marks {
-        let mut marks = Marks::default();
+        let mut marks = Marks { newest: Some(self.newest()), ..Marks::default() };
         marks.set(Mark::Allocated, true);
         marks.set(Mark::Zeroed, self.zeroed.get());
         marks.set(Mark::Active, self.traffic.is_active());
@@ -39,11 +39,12 @@ impl Chunk {
 
     fn mark_versions(&self, marks: &mut Marks, context: &Context) {
         marks.set(Mark::CommitDue, self.commit_point(context.epoch).is_some());
-        let Some((number, is_asked)) = context.pruning else { return };
-        if marks.set(Mark::Unsealed, self.sealed_members(context.frozen) < self.copies()) {
-            marks.set(Mark::Sealable, !self.to_seal(context.frozen).is_empty());
+        let VersionContext { frozen, pending, pruning } = context.versions;
+        let Some((number, is_asked)) = pruning else { return };
+        if marks.set(Mark::Unsealed, self.sealed_members(frozen) < self.copies()) {
+            marks.set(Mark::Sealable, !self.to_seal(frozen).is_empty());
         }
-        marks.set(Mark::DelaysSnapshot, self.sealed_members(context.pending) < context.min_copies);
+        marks.set(Mark::DelaysSnapshot, self.sealed_members(pending) < context.min_copies);
         if marks.set(Mark::PruneDue, self.is_prune_due(number, is_asked)) {
             marks.set(Mark::Prunable, self.is_served() && self.is_healthy());
         }

@@ -67,6 +67,11 @@ pub enum DiskMark {
 
 impl Mark {
     pub(super) const COUNT: usize = Mark::Active as usize + 1;
+
+    /// Whether it depends on [`Context::versions`].
+    pub fn is_of_versions(self) -> bool {
+        matches!(self, Mark::Unsealed | Mark::Sealable | Mark::DelaysSnapshot | Mark::PruneDue | Mark::Prunable)
+    }
 }
 
 impl DiskMark {
@@ -79,6 +84,12 @@ pub struct Context {
     pub epoch: Epoch,
     pub copies: usize,
     pub min_copies: usize,
+    pub versions: VersionContext,
+}
+
+/// The part that changes with each snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VersionContext {
     /// The version below the head.
     pub frozen: Version,
     /// The version of the snapshot that is being completed, or else `frozen`.
@@ -94,6 +105,8 @@ pub struct Marks {
     pub(super) disks: List<(DiskId, u8), 4>,
     /// Members and fragments that are to move.
     pub(super) leaving: u32,
+    /// [`super::Chunk::newest`]; `None`: there is no chunk.
+    pub(super) newest: Option<Version>,
 }
 
 impl Marks {

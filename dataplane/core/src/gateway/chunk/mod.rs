@@ -44,7 +44,7 @@ mod writes;
 pub use census::Census;
 pub use leaving::Leaving;
 pub use locks::{Held, Mode};
-pub use marks::{Context, DiskMark, Mark};
+pub use marks::{Context, DiskMark, Mark, VersionContext};
 pub use member::{Found, Member};
 pub use missing::Step;
 pub use newest::distinct_readings;

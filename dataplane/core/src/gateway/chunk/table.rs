@@ -5,7 +5,7 @@ use super::census::Census;
 use super::changes::Changes;
 use super::leaving::Leaving;
 use super::locks::{Orders, RangeLocks};
-use super::marks::{Context, Marks};
+use super::marks::{Context, Mark, Marks};
 use super::positions::Positions;
 use crate::probe;
 use crate::sync::Event;
@@ -55,20 +55,32 @@ impl ChunkTable {
         indexes.inspect(|_| probe::add_steps(1)).filter_map(|index| self.get(index))
     }
 
-    /// Examines the chunks that have changed, or all if the context has.
-    pub fn census(&self, context: Context, leaving: &Leaving) -> Ref<'_, Census> {
-        if self.context.replace(Some(context)) != Some(context) {
-            self.borrow().iter().flatten().for_each(|chunk| chunk.note_change());
+    /// Examines the chunks that have changed, or all if the context has. If only its versions have, it examines at most
+    /// `catch_up` more, and the marks that depend on them cannot be read until all were.
+    pub fn census(&self, context: Context, leaving: &Leaving, catch_up: usize) -> Ref<'_, Census> {
+        match self.context.replace(Some(context)) {
+            Some(old) if old == context => {}
+            Some(old) if Context { versions: context.versions, ..old } == context => {
+                let census = &mut *self.census.borrow_mut();
+                census.stale = census.marked(Mark::Allocated).clone();
+            }
+            _ => self.borrow().iter().flatten().for_each(|chunk| chunk.note_change()),
         }
+        self.census.borrow().stale.iter().take(catch_up).for_each(|index| self.changes.insert(index));
         for chunk in self.at(self.changes.take().into_iter()) {
             self.recount(&chunk, chunk.find_marks(&context, leaving));
         }
-        if self.is_audited() {
+        if self.is_audited() && !self.is_stale() {
             for chunk in self.borrow().iter().flatten() {
                 assert_eq!(*chunk.marks.borrow(), chunk.find_marks(&context, leaving), "a change was not noted");
             }
         }
         self.census.borrow()
+    }
+
+    /// Whether the last census has left chunks that were marked with older versions.
+    pub fn is_stale(&self) -> bool {
+        !self.census.borrow().stale.is_empty()
     }
 
     /// Whether simulations compare what is kept incrementally with a scan. In large volumes, they count the work.
@@ -84,6 +96,11 @@ impl ChunkTable {
     /// The chunks whose plan may have changed between the last call and the last census.
     pub fn take_unplanned(&self) -> Positions {
         std::mem::take(&mut self.census.borrow_mut().unplanned)
+    }
+
+    /// The chunks that have changed, come or gone between the last call and the last census.
+    pub fn take_touched(&self) -> Positions {
+        std::mem::take(&mut self.census.borrow_mut().touched)
     }
 
     pub fn get(&self, index: u32) -> Option<Rc<Chunk>> {

@@ -2,14 +2,15 @@
 
 use super::members::waits_for;
 use super::{Harmless, PeerError, Peers, Session, Waits};
-use crate::gateway::chunk::Chunk;
+use crate::gateway::chunk::{Chunk, Slot};
 use crate::gateway::cluster::Cluster;
 use crate::ports::Runtime;
+use crate::sync::join_all;
 use levee_buffer::Bytes;
 use levee_proto::api::ReplicaPlace;
-use levee_proto::wire::{Reply, Request};
+use levee_proto::wire::{MAX_LIST, Reply, Request};
 use levee_proto::{ChunkId, DiskId, ReplicaId, Seq, Version, View};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tracing::warn;
 
@@ -27,7 +28,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
     }
 
     /// Replicas hold exactly the reconciled state of this epoch, durably when it returns.
-    pub async fn adopt(
+    async fn adopt(
         self: &Rc<Self>,
         waits: Waits,
         session: &Rc<Session>,
@@ -37,6 +38,25 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         let request = Request::Adopt { volume: self.volume.id(), epoch: self.volume.epoch(), replicas };
         let reply = self.ask_core(waits, session, core, Harmless::None, "an adoption", request).await?;
         self.is_done(session, "an adoption", reply)
+    }
+
+    /// Has members adopt this epoch, with as few requests to each core as possible. Returns those that did.
+    pub async fn adopt_all<'a>(
+        self: &Rc<Self>,
+        members: impl Iterator<Item = (&'a Chunk, Slot)>,
+        waits: fn() -> Waits,
+    ) -> BTreeSet<(ChunkId, Slot)> {
+        let mut by_core = ByCore::new();
+        for (chunk, slot) in members {
+            let place = chunk.place(slot);
+            self.sort(&mut by_core, place, chunk.id, (slot, (place.disk, chunk.id, place.replica)));
+        }
+        let parts = by_core.iter().flat_map(|(at, members)| members.chunks(MAX_LIST).map(move |part| (at, part)));
+        let requests = parts.map(|((disk, core), part)| async move {
+            let replicas = part.iter().map(|(_, replica)| *replica).collect();
+            self.adopt(waits(), &self.fenced(*disk)?, *core, replicas).await.ok().map(|()| part)
+        });
+        join_all(requests).await.into_iter().flatten().flatten().map(|(slot, (_, chunk, _))| (*chunk, *slot)).collect()
     }
 
     /// Has one replica adopt this epoch.

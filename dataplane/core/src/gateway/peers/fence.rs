@@ -38,6 +38,11 @@ struct FencedPart {
 impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// Fences the disk on all cores of the node and gathers what they hold of the volume.
     pub async fn fence(self: &Rc<Self>, session: &Rc<Session>) -> Result<Held, NotFenced> {
+        while let Some(changed) = self.cluster.opening(session.disk) {
+            session.advance_first_fence(FirstFence::AwaitsDisk);
+            changed.await;
+            self.note_progress(session);
+        }
         let held = self.fence_and_list(session).await;
         let outcome = if held.is_ok() { FirstFence::Done { at: self.volume.rt.now() } } else { FirstFence::Failed };
         session.advance_first_fence(outcome);

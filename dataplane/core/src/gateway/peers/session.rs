@@ -139,8 +139,14 @@ impl Call {
 /// How far the first attempt to fence a disk has come. A takeover waits for it while it makes progress.
 #[derive(Clone, Copy)]
 pub enum FirstFence {
-    Running { heard_at: Duration },
-    Done { at: Duration },
+    /// The disk is one of this process's, and will be there soon.
+    AwaitsDisk,
+    Running {
+        heard_at: Duration,
+    },
+    Done {
+        at: Duration,
+    },
     Failed,
 }
 
@@ -207,9 +213,13 @@ impl Session {
     }
 
     pub fn advance_first_fence(&self, to: FirstFence) {
-        if matches!(self.first_fence.get(), FirstFence::Running { .. }) {
+        if matches!(self.first_fence.get(), FirstFence::AwaitsDisk | FirstFence::Running { .. }) {
             self.first_fence.set(to);
         }
+    }
+
+    pub fn awaits_disk(&self) -> bool {
+        matches!(self.first_fence.get(), FirstFence::AwaitsDisk)
     }
 
     /// For how long nothing was asked of it.

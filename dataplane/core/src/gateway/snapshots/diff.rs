@@ -6,7 +6,7 @@
 use super::Snapshots;
 use crate::bitmap::BlockSet;
 
-use crate::gateway::chunk::Swap;
+use crate::gateway::chunk::{Mark, Positions, Swap, distinct_readings};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::packs::Unreadable;
 use crate::gateway::volume::Stopped;
@@ -28,10 +28,15 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
         self.volume.versions.told().snapshots.iter().find(|v| v.version == version).cloned()
     }
 
-    /// The groups of chunks in which there is anything.
-    pub fn groups(&self) -> BTreeSet<u32> {
-        let group_chunks = u32::from(self.volume.opened.geometry.group_chunks);
-        self.volume.chunks.all().iter().map(|c| c.index / group_chunks).collect()
+    /// The groups of chunks that two views may read differently.
+    pub fn differing_groups(&self, from: &View, to: &View) -> BTreeSet<u32> {
+        let may_differ = |newest| distinct_readings(&[from.clone(), to.clone()], newest) > 1;
+        self.groups_of(&self.volume.census().with_newest(may_differ))
+    }
+
+    fn groups_of(&self, chunks: &Positions) -> BTreeSet<u32> {
+        crate::probe::add_steps(chunks.len() as usize);
+        chunks.iter().map(|index| index / u32::from(self.volume.opened.geometry.group_chunks)).collect()
     }
 
     /// The parts of the volume in which it, or an ancestor, may hold anything: bytes, in order. Everything else reads
@@ -39,7 +44,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     pub fn mapped(&self) -> Vec<Range<u64>> {
         let geometry = self.volume.opened.geometry;
         let group_chunks = u32::from(geometry.group_chunks);
-        let mut groups = self.groups();
+        let mut groups = self.groups_of(self.volume.census().marked(Mark::Allocated));
         groups.extend(self.ancestors.indexes().into_iter().map(|index| index / group_chunks));
         let size = self.volume.size();
         let range = |group: u32| {

@@ -37,6 +37,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
     pub async fn keep_sealed(self: &Rc<Self>) {
         let (volume, mut pause) = (&self.volume, MIN_PAUSE);
         while !volume.is_stopped() {
+            volume.catch_up_census().await;
             let changed = volume.changed.listen();
             let head = volume.versions.head();
             let Some(frozen) = head.0.checked_sub(1).map(Version).filter(|v| *v >= Version::FIRST) else {
@@ -47,7 +48,9 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             for slice in volume.marked(Mark::Sealable).chunks(SLICE) {
                 sealed += self.seal(slice, frozen).await;
             }
+            volume.catch_up_census().await;
             self.complete_snapshots().await;
+            volume.catch_up_census().await;
             if volume.versions.head() != head || sealed > 0 {
                 pause = MIN_PAUSE;
                 continue;

@@ -30,6 +30,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         let (mut progress, mut end) = (self.began, self.began);
         for session in self.peers.sessions() {
             match session.first_fence.get() {
+                FirstFence::AwaitsDisk => progress = self.volume.rt.now(),
                 FirstFence::Running { heard_at } => progress = progress.max(heard_at),
                 FirstFence::Done { at } => end = end.max(at),
                 FirstFence::Failed => {}
@@ -43,7 +44,10 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     pub(super) fn requested(&self, agenda: &mut Agenda) -> Vec<Rc<Chunk>> {
         let requested = &mut *self.volume.requested.borrow_mut();
         let in_doubt = self.volume.chunks.at(requested.iter()).filter(|chunk| chunk.stage() == Stage::InDoubt);
-        let (ready, waiting): (Vec<_>, _) = in_doubt.partition(|c| self.can_begin(c, agenda.patience.for_requests));
+        // A request does not wait for a disk that is being opened, unless there is no quorum without it.
+        let lacks_disk = |chunk: &Chunk| self.peers.sessions_of(chunk).iter().any(|session| session.awaits_disk());
+        let can_begin = |chunk: &Rc<Chunk>| self.can_begin(chunk, agenda.patience.for_requests && !lacks_disk(chunk));
+        let (ready, waiting): (Vec<_>, _) = in_doubt.partition(can_begin);
         *requested = Positions::default();
         waiting.iter().for_each(|chunk| requested.insert(chunk.index));
         ready.iter().for_each(|chunk| agenda.to_examine.remove(chunk.index));

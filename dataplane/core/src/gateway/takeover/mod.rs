@@ -118,7 +118,8 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
         has_decided
     }
 
-    /// See [`super::Gateway::ready`]. `may_go_on`: it is enough that a long takeover is under way.
+    /// See [`super::Gateway::ready`]. `may_go_on`: it is enough that a long takeover is under way, or waits for a
+    /// disk that is being opened.
     pub async fn until_ready(&self, may_go_on: bool) -> Result<(), Stopped> {
         let volume = &self.volume;
         let grace = volume.rt.now() + volume.options.takeover_grace * 2;
@@ -129,7 +130,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
                 volume.is_ready.set(true);
                 return Ok(());
             }
-            if may_go_on && self.is_under_way.get() {
+            if may_go_on && (self.is_under_way.get() || self.peers.sessions().iter().any(|s| s.awaits_disk())) {
                 return Ok(());
             }
             timeout(&volume.rt, Duration::from_millis(20), changed).await;
@@ -140,6 +141,7 @@ impl<R: Runtime, C: Cluster> Takeover<R, C> {
     fn are_all_blocked(&self) -> bool {
         let (volume, silence) = (&self.volume, self.volume.options.answer_timeout * FENCE_TIMEOUTS);
         let is_fencing = self.peers.sessions().iter().any(|session| match session.first_fence.get() {
+            FirstFence::AwaitsDisk => true,
             FirstFence::Running { heard_at } => volume.rt.now() < heard_at.max(self.began) + silence,
             _ => false,
         });

@@ -12,9 +12,9 @@ use crate::gateway::chunk::{Chunk, Mark, Swap, distinct_readings};
 use crate::gateway::cluster::{Accomplished, Cluster};
 use crate::gateway::peers::{ByCore, PeerError, Peers};
 use crate::gateway::snapshots::Snapshots;
-use crate::gateway::volume::{Volume, live_views};
+use crate::gateway::volume::{SLICE, Volume, live_views};
 use crate::ports::Runtime;
-use crate::sync::timeout;
+use crate::sync::{timeout, yield_now};
 use levee_proto::api::VolumeVersions;
 use levee_proto::wire::MAX_PRUNE;
 use levee_proto::{Version, View};
@@ -42,8 +42,9 @@ pub struct Pruning<R: Runtime, C: Cluster> {
 impl<R: Runtime, C: Cluster> Pruning<R, C> {
     /// Prunes for as long as the gateway runs.
     pub async fn run(&self) {
-        let (volume, versions, mut reused_for) = (&self.volume, &self.volume.versions, None);
+        let (volume, versions, mut reused_for, mut unpruned) = (&self.volume, &self.volume.versions, None, 0);
         while !volume.is_stopped() {
+            volume.catch_up_census().await;
             let changed = volume.changed.listen();
             let told = versions.told();
             if versions.head() == Version::FIRST {
@@ -55,7 +56,7 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
                 self.until_due(&told).await;
                 continue;
             }
-            if left == 0 && versions.told().number == told.number && self.are_packs_pruned(&told) {
+            if left == 0 && versions.told().number == told.number && self.are_packs_pruned(&told, &mut unpruned) {
                 self.snapshots.accomplished(Accomplished::Pruned(told.number)).await;
             }
             if versions.told().number == told.number {
@@ -65,12 +66,16 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
     }
 
     /// Packs lose the entries of hidden ranges by merging. One that is being committed may have such entries.
-    fn are_packs_pruned(&self, told: &VolumeVersions) -> bool {
+    /// The search begins at `unpruned`, where the last one has ended.
+    fn are_packs_pruned(&self, told: &VolumeVersions, unpruned: &mut u32) -> bool {
         let views = live_views(told);
         let is_pruned = |chunk: &Rc<Chunk>| {
             chunk.swap() == Swap::None && chunk.pack.as_ref().is_none_or(|pack| pack.is_pruned(&views) == Some(true))
         };
-        self.volume.chunks.borrow().iter().flatten().all(is_pruned) || crate::mutant!("pruning ignores packs")
+        let census = self.volume.census();
+        let found = self.volume.chunks.at(census.marked(Mark::Allocated).cycle_from(*unpruned)).find(|c| !is_pruned(c));
+        *unpruned = found.as_ref().map_or(0, |chunk| chunk.index);
+        found.is_none() || crate::mutant!("pruning ignores packs")
     }
 
     /// Waits until the meta server wants something pruned, or it is time to look again.
@@ -94,7 +99,16 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
         let mut readings =
             |c: &Chunk| *counted.entry(c.newest()).or_insert_with(|| distinct_readings(&keep, c.newest()));
         if is_first {
-            self.volume.marked(Mark::PruneDue).iter().for_each(|c| c.reuse_pruning(number, readings(c)));
+            for slice in self.volume.marked(Mark::PruneDue).chunks(SLICE) {
+                slice.iter().for_each(|c| c.reuse_pruning(number, readings(c)));
+                if slice.len() == SLICE {
+                    self.volume.census();
+                    yield_now().await;
+                }
+                if self.volume.versions.told().number != number {
+                    return 1;
+                }
+            }
         }
         let due = self.volume.marked(Mark::Prunable);
         let mut left = self.volume.count(Mark::PruneDue) as usize - due.len();

@@ -10,7 +10,7 @@ use super::compare::Settled;
 use crate::gateway::chunk::{Chunk, DiskMark, Slot, Slots, Step, Swap, ToCopy};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::{Reader, Retried, Writer};
-use crate::gateway::peers::{Blocks, ByCore, Peers, Session, Waits};
+use crate::gateway::peers::{Blocks, Peers, Session, Waits};
 use crate::gateway::takeover::differences;
 use crate::gateway::volume::{SLICE, Volume, count};
 use crate::ports::Runtime;
@@ -82,25 +82,21 @@ impl<R: Runtime, C: Cluster> Resync<R, C> {
     /// Has the members that miss nothing else adopt the epoch, with one request to each core. After a disk has missed
     /// the takeover, that is nearly all of them.
     async fn adopt_together(&self, chunks: &[Rc<Chunk>], session: &Rc<Session>, generation: u64) {
-        let mut by_core = ByCore::new();
+        let mut members = Vec::new();
         for chunk in chunks.iter().filter(|chunk| session.is_live(generation) && chunk.is_served()) {
             let Some(slot) = chunk.member_on(session.disk).filter(|_| chunk.swap() == Swap::None) else { continue };
             self.recognize(chunk, slot);
             if chunk.next_step(slot) == Some(Step::Adopt) && chunk.begin_step(slot) {
-                self.peers.sort(&mut by_core, chunk.place(slot), chunk.id, (chunk, slot, chunk.place(slot).replica));
+                members.push((&**chunk, slot));
             }
         }
-        let requests = by_core.into_iter().map(|((disk, core), members)| async move {
-            let named = members.iter().map(|(chunk, _, replica)| (disk, chunk.id, *replica)).collect();
-            let is_done = self.peers.adopt(Waits::Nobody, session, core, named).await.is_ok();
-            for (chunk, slot, _) in members {
-                if is_done && session.is_live(generation) {
-                    chunk.adopted_alone(slot);
-                }
-                chunk.end_step(slot);
+        let adopted = self.peers.adopt_all(members.iter().copied(), || Waits::Nobody).await;
+        for (chunk, slot) in members {
+            if adopted.contains(&(chunk.id, slot)) && session.is_live(generation) {
+                chunk.adopted_alone(slot);
             }
-        });
-        join_all(requests).await;
+            chunk.end_step(slot);
+        }
     }
 
     /// A member that has missed the takeover needs no comparison if it holds what the others agreed on.

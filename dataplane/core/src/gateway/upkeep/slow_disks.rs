@@ -127,12 +127,9 @@ impl<R: Runtime, C: Cluster> SlowDisks<R, C> {
         let is_slow = |s: &Rc<Session>| s.evictions.is_quarantined() || s.is_overdue(now, limit, true);
         let slow: Vec<DiskId> = self.peers.sessions().into_iter().filter(is_slow).map(|s| s.disk).collect();
         let (census, mut suspects) = (self.volume.census(), Positions::default());
-        [DiskMark::Needed, DiskMark::InDoubt]
-            .into_iter()
-            .for_each(|mark| suspects.add_all(census.on(session.disk, mark)));
-        if slow.iter().any(|disk| *disk != session.disk) {
-            suspects.add_all(census.on(session.disk, DiskMark::Present));
-        }
+        let is_alone = slow.iter().all(|disk| *disk == session.disk);
+        let marks: &[_] = if is_alone { &[DiskMark::Needed, DiskMark::InDoubt] } else { &[DiskMark::Present] };
+        marks.iter().for_each(|mark| suspects.add_all(census.on(session.disk, *mark)));
         let needs = move |c: &Rc<Chunk>| {
             let Some(slot) = c.member_on(session.disk) else { return false };
             match c.stage() {

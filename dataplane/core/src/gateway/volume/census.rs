@@ -1,9 +1,10 @@
 //! Finding the volume's chunks by their marks, without a scan.
 
 use super::Volume;
-use crate::gateway::chunk::{Census, Chunk, Context, DiskMark, Mark, Positions};
+use crate::gateway::chunk::{Census, Chunk, Context, DiskMark, Mark, Positions, VersionContext};
 use crate::ports::Runtime;
-use levee_proto::api::DiskState;
+use crate::sync::yield_now;
+use levee_proto::api::{DiskState, Moves};
 use levee_proto::{DiskId, ReplicaId, Version};
 use std::cell::Ref;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,28 +14,42 @@ use std::rc::Rc;
 pub const SLICE: usize = 1024;
 
 impl<R: Runtime> Volume<R> {
-    /// The current census. No chunk may change while it is held.
+    /// The current census, without the marks that depend on versions. No chunk may change while it is held.
     pub fn census(&self) -> Ref<'_, Census> {
+        self.take_census(0)
+    }
+
+    fn take_census(&self, catch_up: usize) -> Ref<'_, Census> {
         let (told, head) = (self.versions.told(), self.versions.head());
         let frozen = Version(head.0.saturating_sub(1));
-        let context = Context {
-            epoch: self.epoch(),
-            copies: self.copies().into(),
-            min_copies: self.min_copies(),
-            frozen,
-            pending: told.pending.unwrap_or(frozen),
-            pruning: (head > Version::FIRST).then_some((told.number, told.prune)),
-        };
-        self.chunks.census(context, &self.leaving.borrow())
+        let pruning = (head > Version::FIRST).then_some((told.number, told.prune));
+        let versions = VersionContext { frozen, pending: told.pending.unwrap_or(frozen), pruning };
+        let (copies, min_copies) = (self.copies().into(), self.min_copies());
+        let context = Context { epoch: self.epoch(), copies, min_copies, versions };
+        self.chunks.census(context, &self.leaving.borrow(), catch_up)
+    }
+
+    fn census_for(&self, mark: Mark) -> Ref<'_, Census> {
+        self.take_census(if mark.is_of_versions() { usize::MAX } else { 0 })
+    }
+
+    /// Examines all chunks after a change of versions, while guests go on. Otherwise the next reader of a mark that
+    /// depends on versions does it at once.
+    pub async fn catch_up_census(&self) {
+        drop(self.take_census(SLICE));
+        while self.chunks.is_stale() {
+            yield_now().await;
+            drop(self.take_census(SLICE));
+        }
     }
 
     pub fn count(&self, mark: Mark) -> u32 {
-        self.census().marked(mark).len()
+        self.census_for(mark).marked(mark).len()
     }
 
     /// The chunks with a mark, in order.
     pub fn marked(&self, mark: Mark) -> Vec<Rc<Chunk>> {
-        self.chunks.at(self.census().marked(mark).iter()).collect()
+        self.chunks.at(self.census_for(mark).marked(mark).iter()).collect()
     }
 
     /// The chunks whose member or fragment on a disk has a mark, in order.
@@ -66,15 +81,15 @@ impl<R: Runtime> Volume<R> {
     }
 
     /// See [`crate::gateway::Gateway::move_replicas`].
-    pub fn move_replicas(&self, replicas: BTreeSet<ReplicaId>) {
-        let named = self.leaving.borrow().replicas().clone();
-        // Only a search finds the chunk of a replica that was not named before.
-        let suspects = match (replicas.is_subset(&named), replicas == named) {
-            (_, true) => Vec::new(),
-            (true, _) => self.marked(Mark::Misplaced),
-            (false, _) => self.chunks.all(),
+    pub fn move_replicas(&self, moves: Moves) {
+        let replicas: BTreeSet<ReplicaId> = moves.keys().copied().collect();
+        let differing = &replicas ^ self.leaving.borrow().replicas();
+        let new = moves.into_iter().filter(|(replica, _)| differing.contains(replica));
+        let suspects = match new.map(|(_, index)| index).collect::<Option<Vec<u32>>>() {
+            _ if differing.is_empty() => Vec::new(),
+            Some(indexes) => self.chunks.at(indexes.into_iter()).chain(self.marked(Mark::Misplaced)).collect(),
+            None => self.chunks.all(),
         };
-        let differing: BTreeSet<ReplicaId> = replicas.symmetric_difference(&named).copied().collect();
         self.leaving.borrow_mut().set_replicas(replicas);
         suspects.iter().filter(|chunk| chunk.has_any(&differing)).for_each(|chunk| chunk.note_change());
         self.changed.notify();

@@ -6,6 +6,7 @@ use levee_buffer::Bytes;
 use levee_core::gateway::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 use levee_core::ports::Runtime;
 use levee_core::shared::SharedBlocks;
+use levee_core::sync::Listener;
 use levee_proto::api::{
     ByteRange, ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, RestoreSource,
     VolumeVersions,
@@ -17,6 +18,11 @@ use std::time::Duration;
 impl World {
     pub fn set_known_cores(&self, cores: u16) {
         self.0.known_cores.set(cores);
+    }
+
+    pub fn set_opening(&self, node: Option<NodeId>) {
+        self.0.opening.set(node);
+        self.0.opened.notify();
     }
 
     /// A request arrives at a core of a node, in a life of it.
@@ -78,6 +84,10 @@ pub struct TestLinks {
 impl Cluster for TestLinks {
     fn shared(&self) -> Option<&SharedBlocks> {
         self.shared.as_ref()
+    }
+
+    fn opening(&self, disk: DiskId) -> Option<Listener> {
+        (self.world.0.opening.get() == Some(NodeId(disk.0))).then(|| self.world.0.opened.listen())
     }
 
     fn cores(&self, _: NodeId) -> u16 {

@@ -8,13 +8,13 @@ use levee_core::replica::MAX_EPOCH_GAP;
 use levee_core::store::NewReplica;
 use levee_core::sync::join_all;
 use levee_proto::api::{
-    ChangedReplicas, ChunkInfo, DataKey, DiskState, MirrorInfo, OpenedEncryption, OpenedVolume, ParentInfo,
+    ChangedReplicas, ChunkInfo, DataKey, DiskState, MirrorInfo, Moves, OpenedEncryption, OpenedVolume, ParentInfo,
     ReplicaChange, ReplicaPlace, RestoreSource, Restoring, VolumeVersions,
 };
 use levee_proto::wire::Request;
 use levee_proto::{ChunkId, ConfigNo, DiskId, Epoch, Era, Geometry, NodeId, ReplicaId, Version, View, VolumeId};
 use std::cell::RefMut;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Chunk ids of one volume.
@@ -312,17 +312,17 @@ impl World {
 
     /// The member of chunk `index` on one node is to be put on another. Gateways are to be told
     /// ([`Gateway::move_replicas`]).
-    pub fn move_copy(&self, index: u32, from: NodeId, to: NodeId) -> BTreeSet<ReplicaId> {
+    pub fn move_copy(&self, index: u32, from: NodeId, to: NodeId) -> Moves {
         let replica = self.0.volumes.borrow()[&VOLUME].chunks[&index].replicas.iter().find(|r| r.node == from).copied();
         let mut wanted = self.0.wanted.borrow_mut();
         wanted.extend(replica.map(|r| (r.replica, to)));
-        wanted.keys().copied().collect()
+        wanted.keys().map(|id| (*id, replica.filter(|r| r.replica == *id).map(|_| index))).collect()
     }
 
     /// Nothing is to be moved any more.
-    pub fn move_nothing(&self) -> BTreeSet<ReplicaId> {
+    pub fn move_nothing(&self) -> Moves {
         self.0.wanted.borrow_mut().clear();
-        BTreeSet::new()
+        Moves::new()
     }
 
     /// Whether requests for a clone's ancestors fail.

@@ -34,9 +34,6 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             self.watches.borrow_mut().of(chunk.index).packing = Default::default();
             return (false, true);
         };
-        if now < self.packs_refused.get() {
-            return (false, true);
-        }
         if !may_retry {
             return (false, is_given_up || !is_pass);
         }
@@ -52,6 +49,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Returns whether a pass is done with the chunk.
     fn note_outcome(&self, chunk: &Chunk, was_cold: bool, outcome: &Result<(), Skipped>) -> bool {
         let (watches, now) = (&mut *self.watches.borrow_mut(), self.volume.rt.now());
+        watches.failing.insert(chunk.index);
         let watch = watches.of(chunk.index);
         watch.packing.note(outcome, now);
         if outcome.is_err() && watch.packing.are_used_up() {

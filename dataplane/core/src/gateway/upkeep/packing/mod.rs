@@ -12,6 +12,7 @@ mod skipped;
 mod swap;
 mod watch;
 
+use crate::gateway::chunk::Mark;
 use crate::gateway::cluster::Cluster;
 use crate::gateway::io::Reader;
 use crate::gateway::packs::Packs;
@@ -26,13 +27,13 @@ use std::rc::Rc;
 use std::time::Duration;
 use watch::{Watches, cold_after};
 
-/// The shortest time between two rounds over all chunks, and the longest while some job waits for its retry.
+/// The shortest time between two rounds, and the longest while some job waits for its retry.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// After the meta server has found no room, no reservation of that kind is requested for so long.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
-/// Between jobs, all packs are checked for new damage at most so often.
+/// Between jobs, packs are checked for new damage at most so often.
 const SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// A sleep that lets other tasks run, and the chunks that are looked at between two of them.
 const YIELD: Duration = Duration::from_micros(1);
@@ -57,7 +58,7 @@ pub struct Packing<R: Runtime, C: Cluster> {
     /// The index of the chunk for which an earlier gateway has left a reservation.
     leftover: Cell<Option<u32>>,
     started_at: Duration,
-    /// When all packs were last checked for damage.
+    /// When packs were last checked for damage.
     scanned_at: Cell<Duration>,
     /// Until when no fragment is moved, and no pack is begun.
     moves_refused: Cell<Duration>,
@@ -91,6 +92,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Runs for as long as the gateway does.
     pub async fn run(&self) {
         let (volume, mut pass) = (&self.volume, Pass::None);
+        let mut last_orders = None;
         while !volume.is_stopped() {
             let (changed, told) = (volume.changed.listen(), volume.versions.told());
             let Some(orders) = told.cold.as_deref() else {
@@ -103,8 +105,12 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
                 (false, Pass::Running) => pass = Pass::None,
                 _ => {}
             }
+            let these = Some((told.number, told.prune, orders.policy, orders.class, orders.pass));
+            if std::mem::replace(&mut last_orders, these) != these {
+                self.watches.borrow_mut().touch(volume.census().marked(Mark::Allocated));
+            }
             let is_complete = self.round(orders, is_pass).await;
-            let (problem, is_retrying) = self.watches.borrow().problems();
+            let (problem, is_retrying) = self.watches.borrow_mut().problems();
             volume.counters.pack_problem.replace(problem.clone());
             if is_pass && is_complete {
                 // The next round forgets the problems of chunks that are not cold, so the meta server records it.
@@ -129,27 +135,44 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         Pass::Running
     }
 
-    /// Looks at every chunk once. Returns whether a pass has nothing left to try.
+    /// Looks at the chunks that have changed or are due. Returns whether a pass has nothing left to try.
     async fn round(&self, orders: &ColdOrders, is_pass: bool) -> bool {
-        self.watches.borrow_mut().retain(|index| self.volume.chunks.get(index).is_some());
         self.drop_leftover().await;
-        self.sample_heat(orders);
+        self.sample_heat(orders).await;
         self.repair_all(orders).await;
-        let mut is_complete = true;
-        for (count, chunk) in self.volume.chunks.all().into_iter().enumerate() {
+        self.watches.borrow_mut().collect_due(self.volume.rt.now());
+        let (mut left, mut is_complete) = (std::mem::take(&mut self.watches.borrow_mut().to_tend), true);
+        for count in 0.. {
             self.yield_after(count).await;
             // Another round begins with the new orders.
             if self.volume.is_stopped() || !self.are_current(orders) {
-                return false;
+                is_complete = false;
+                break;
             }
+            let may_pack = self.volume.rt.now() >= self.packs_refused.get();
+            let Some(index) = may_pack.then(|| left.pop_first()).flatten() else { break };
+            let Some(chunk) = self.volume.chunks.at([index].into_iter()).next() else {
+                self.watches.borrow_mut().forget(index);
+                continue;
+            };
             let (has_worked, is_settled) = self.tend(&chunk, orders, is_pass).await;
-            is_complete &= is_settled;
+            self.watches.borrow_mut().schedule(index, self.volume.rt.now(), cold_after(orders));
+            if !is_settled {
+                is_complete = false;
+                self.watches.borrow_mut().to_tend.insert(index);
+            }
             if has_worked && self.is_scan_due() {
-                self.sample_heat(orders);
+                self.sample_heat(orders).await;
                 self.repair_all(orders).await;
             }
         }
+        self.watches.borrow_mut().to_tend.add_all(&left);
         is_complete
+    }
+
+    fn collect_changes(&self) {
+        self.volume.census();
+        self.watches.borrow_mut().touch(&self.volume.chunks.take_touched());
     }
 
     fn is_scan_due(&self) -> bool {

@@ -4,7 +4,7 @@
 //! same, so readers may use it meanwhile.
 
 use super::{Packing, REFUSED_PAUSE, Skipped};
-use crate::gateway::chunk::{Chunk, Pack};
+use crate::gateway::chunk::{Chunk, Pack, Positions};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::packs::Unreadable;
 use crate::gateway::volume::{Invalid, count};
@@ -39,9 +39,10 @@ enum Filled {
 impl<R: Runtime, C: Cluster> Packing<R, C> {
     /// Drains and changes of class yield to new damage.
     pub(super) async fn repair_all(&self, orders: &ColdOrders) {
-        for (need, chunk) in self.due_repairs(orders).await {
+        for (need, chunk) in self.due_repairs(orders, true).await {
             if need > Need::Replace && self.is_scan_due() {
-                for (_, chunk) in self.due_repairs(orders).await.iter().filter(|(need, _)| *need <= Need::Replace) {
+                let urgent = self.due_repairs(orders, false).await;
+                for (_, chunk) in urgent.iter().filter(|(need, _)| *need <= Need::Replace) {
                     self.repair(chunk, orders).await;
                 }
             }
@@ -51,17 +52,28 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         }
     }
 
-    /// Packs with the fewest sound fragments come first.
-    async fn due_repairs(&self, orders: &ColdOrders) -> Vec<(Need, Rc<Chunk>)> {
+    /// Packs with the fewest sound fragments come first. Without `with_moves`, it leaves out those that are known to
+    /// need nothing urgent.
+    async fn due_repairs(&self, orders: &ColdOrders, with_moves: bool) -> Vec<(Need, Rc<Chunk>)> {
+        self.collect_changes();
+        let mut suspects = std::mem::take(&mut self.watches.borrow_mut().to_check);
+        suspects.add_all(&self.watches.borrow().urgent);
+        if with_moves {
+            suspects.add_all(&self.watches.borrow().movable);
+        }
+        self.audit(&suspects, orders);
         let mut due = vec![];
-        for (count, chunk) in self.volume.chunks.all().into_iter().enumerate() {
+        for (count, index) in suspects.iter().enumerate() {
             self.yield_after(count).await;
-            let Some(pack) = &chunk.pack else { continue };
-            let first = self.needs(pack, self.class_of(&chunk, orders)).first().copied();
-            let watches = &mut self.watches.borrow_mut();
-            let repair = &mut watches.of(chunk.index).repair;
-            match first {
-                Some((need, _)) if repair.retry_at <= self.volume.rt.now() || pack.is_retry_due.get() => {
+            let chunk = self.volume.chunks.at([index].into_iter()).next();
+            let need = chunk.as_ref().and_then(|chunk| self.first_need(chunk, orders));
+            let watches = &mut *self.watches.borrow_mut();
+            watches.urgent.set(index, need.is_some_and(|need| need <= Need::Replace));
+            watches.movable.set(index, need.is_some_and(|need| need > Need::Replace));
+            let Some((pack, chunk)) = chunk.and_then(|chunk| Some((chunk.pack.clone()?, chunk))) else { continue };
+            let repair = &mut watches.of(index).repair;
+            match need {
+                Some(need) if repair.retry_at <= self.volume.rt.now() || pack.is_retry_due.get() => {
                     due.push(((need > Need::Replace, pack.sound_fragments(), repair.retry_at), need, chunk));
                 }
                 Some(_) => {}
@@ -71,6 +83,21 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         self.scanned_at.set(self.volume.rt.now());
         due.sort_by_key(|(urgency, need, _)| (*urgency, *need));
         due.into_iter().map(|(_, need, chunk)| (need, chunk)).collect()
+    }
+
+    /// Simulations compare the sets with a scan.
+    fn audit(&self, suspects: &Positions, orders: &ColdOrders) {
+        if self.volume.chunks.is_audited() {
+            let mut missed = Positions::default();
+            let needy = self.volume.chunks.all().into_iter().filter(|chunk| self.first_need(chunk, orders).is_some());
+            needy.for_each(|chunk| missed.insert(chunk.index));
+            suspects.iter().chain(self.watches.borrow().movable.iter()).for_each(|index| missed.remove(index));
+            assert!(missed.is_empty(), "a pack needs a repair, and it was not noted");
+        }
+    }
+
+    fn first_need(&self, chunk: &Chunk, orders: &ColdOrders) -> Option<Need> {
+        Some(self.needs(chunk.pack.as_ref()?, self.class_of(chunk, orders)).first()?.0)
     }
 
     fn needs(&self, pack: &Pack, class: Option<DiskClass>) -> Vec<(Need, u8)> {
@@ -128,6 +155,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             outcomes.push(outcome);
         }
         if !outcomes.is_empty() {
+            self.watches.borrow_mut().failing.insert(chunk.index);
             self.watches.borrow_mut().of(chunk.index).repair.note(&outcomes.into_iter().collect(), rt.now());
             self.volume.changed.notify();
         }

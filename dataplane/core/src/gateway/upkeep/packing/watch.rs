@@ -1,8 +1,9 @@
-//! What is remembered about each chunk from one round to the next.
+//! What is remembered about each chunk from one round to the next, and which chunks a round has to look at.
 
 use super::skipped::Skipped;
+use crate::gateway::chunk::Positions;
 use levee_proto::api::{ColdOrders, DEFAULT_COLD_AFTER_S};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const FIRST_RETRY: Duration = Duration::from_millis(500);
@@ -17,12 +18,26 @@ const WARM_WRITES: u64 = 256;
 #[derive(Default)]
 pub struct Watches {
     by_index: BTreeMap<u32, Watch>,
+    /// When chunks turn cold, or may be tried again.
+    deadlines: BTreeSet<(Duration, u32)>,
+    /// Chunks that are to be looked at in the next round.
+    pub to_tend: Positions,
+    /// Chunks whose fragments may need something new.
+    pub to_check: Positions,
+    /// Packs with a fragment to rewrite or to replace, and others with one to move.
+    pub urgent: Positions,
+    pub movable: Positions,
+    /// Packs that may have been read lately, or count as often read.
+    pub warm: Positions,
+    /// Includes all chunks with a failed attempt.
+    pub failing: Positions,
 }
 
 #[derive(Default)]
 pub struct Watch {
     /// When the present period without many writes began, and the bytes and writes up to then.
     calm: Option<(Duration, u64, u64)>,
+    deadline: Option<Duration>,
     /// The writes, and the number of the versions, with which there was nothing to gain.
     pub examined: Option<(u64, u64)>,
     pub packing: Attempts,
@@ -32,7 +47,8 @@ pub struct Watch {
 
 #[derive(Default)]
 pub struct Heat {
-    /// When the present window began.
+    pub is_known: bool,
+    /// When the present window began; `None` while the pack is not read.
     pub since: Option<Duration>,
     pub busy_windows: u32,
     /// Until when it counts as often read.
@@ -91,25 +107,56 @@ impl Watches {
         self.by_index.entry(index).or_default()
     }
 
-    pub fn retain(&mut self, exists: impl Fn(u32) -> bool) {
-        self.by_index.retain(|index, _| exists(*index));
+    /// Has these chunks looked at again.
+    pub fn touch(&mut self, chunks: &Positions) {
+        [&mut self.to_tend, &mut self.to_check, &mut self.warm].into_iter().for_each(|set| set.add_all(chunks));
+    }
+
+    /// The chunk is gone.
+    pub fn forget(&mut self, index: u32) {
+        if let Some(deadline) = self.by_index.remove(&index).and_then(|watch| watch.deadline) {
+            self.deadlines.remove(&(deadline, index));
+        }
+    }
+
+    /// Notes when a chunk that was just looked at is due again, unless it changes before.
+    pub fn schedule(&mut self, index: u32, now: Duration, cold_after: Duration) {
+        let watch = self.by_index.entry(index).or_default();
+        let cold_at = watch.calm.map_or(Some(now), |(since, ..)| Some(since + cold_after).filter(|at| *at > now));
+        let next = cold_at.into_iter().chain((watch.packing.count > 0).then_some(watch.packing.retry_at)).min();
+        if let Some(old) = std::mem::replace(&mut watch.deadline, next) {
+            self.deadlines.remove(&(old, index));
+        }
+        self.deadlines.extend(next.map(|at| (at, index)));
+    }
+
+    pub fn collect_due(&mut self, now: Duration) {
+        while let Some((_, index)) = self.deadlines.first().copied().filter(|(at, _)| *at <= now) {
+            self.deadlines.pop_first();
+            self.to_tend.insert(index);
+        }
     }
 
     pub fn forget_attempts(&mut self) {
-        self.by_index.values_mut().for_each(|watch| (watch.packing, watch.repair) = Default::default());
+        for index in std::mem::take(&mut self.failing).iter() {
+            self.by_index.entry(index).and_modify(|watch| (watch.packing, watch.repair) = Default::default());
+        }
     }
 
     /// The first problem, those of repairs before others, and whether any job waits for a retry.
-    pub fn problems(&self) -> (Option<String>, bool) {
+    pub fn problems(&mut self) -> (Option<String>, bool) {
+        let has_failed = |watch: &&Watch| watch.packing.count > 0 || watch.repair.count > 0;
+        let of = |index| Some((index, self.by_index.get(&index).filter(has_failed)?));
+        let failing: Vec<(u32, &Watch)> = std::mem::take(&mut self.failing).iter().filter_map(of).collect();
+        failing.iter().for_each(|(index, _)| self.failing.insert(*index));
         let first = |what: &str, of: fn(&Watch) -> &Attempts| {
-            let mut all = self.by_index.iter();
-            all.find_map(|(index, watch)| {
+            failing.iter().find_map(|(index, watch)| {
                 Some(format!("chunk {index} cannot be {what}: {}", of(watch).problem.as_ref()?))
             })
         };
         let problem =
             first("repaired or moved", |watch| &watch.repair).or_else(|| first("packed", |watch| &watch.packing));
-        (problem, self.by_index.values().any(|watch| watch.packing.count > 0 || watch.repair.count > 0))
+        (problem, !failing.is_empty())
     }
 }
 

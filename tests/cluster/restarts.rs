@@ -1,0 +1,46 @@
+//! A daemon with much to replay serves its guests before its disks are open.
+
+use crate::cluster::Cluster;
+use levee_harness::guest::Guest;
+
+const LEN: u64 = 96 << 20;
+const EARLY: &str = "volumes are served from other nodes";
+
+fn log(cluster: &Cluster, node: &str) -> String {
+    std::fs::read_to_string(cluster.dir.join(format!("log/{node}.log"))).unwrap()
+}
+
+fn with_long_logs() -> (Cluster, Guest) {
+    let cluster = Cluster::start(&["--disk-size", "16G", "--disks-per-node", "2", "--cores", "2"]);
+    cluster.create("v", &["--size", "1G"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    guest.write(0, LEN);
+    cluster.verify_equal("v");
+    (cluster, guest)
+}
+
+#[test]
+fn a_node_joins_before_its_disks_are_open() {
+    let (cluster, mut guest) = with_long_logs();
+    cluster.kill("node-1");
+    cluster.up();
+    guest.write(512 << 20, 8 << 20);
+    guest.check(0, LEN);
+    cluster.until("both disks are open", |it| (log(it, "node-1").matches(" is open\n").count() == 2).then_some(()));
+    assert!(log(&cluster, "node-1").contains(EARLY));
+    cluster.verify_equal("v");
+    cluster.kill("node-2");
+    guest.check(512 << 20, 8 << 20);
+    guest.close();
+}
+
+#[test]
+fn the_first_node_to_start_opens_its_disks_first() {
+    let (cluster, mut guest) = with_long_logs();
+    cluster.kill_all();
+    cluster.up();
+    guest.check(0, LEN);
+    assert!(!["node-1", "node-2", "node-3"].iter().all(|node| log(&cluster, node).contains(EARLY)));
+    cluster.verify_equal("v");
+    guest.close();
+}
