@@ -260,7 +260,7 @@ impl Volume {
             bad_blocks: gateway.bad_blocks,
             longest_cut: self.0.longest_cut.get(),
         };
-        let socket = self.0.options.socket.as_ref().filter(|_| state == ServeState::Serving);
+        let socket = self.0.options.socket.as_ref().filter(|_| matches!(*self.0.state.borrow(), State::Serving(_)));
         let report = VolumeReport {
             socket: socket.map(|path| path.display().to_string()),
             detail,

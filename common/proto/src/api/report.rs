@@ -93,7 +93,7 @@ pub struct VolumeReport {
     pub volume: VolumeId,
     pub epoch: Epoch,
     pub state: ServeState,
-    /// Path of the vhost-user socket on the gateway's host; set once the volume is served.
+    /// Path of the vhost-user socket on the gateway's host; set once it takes requests, which may be while opening.
     #[serde(default)]
     pub socket: Option<String>,
     /// What it waits for, or why it failed.

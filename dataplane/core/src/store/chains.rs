@@ -227,6 +227,13 @@ impl Chains {
         self.change_all(|page| page.image().is_some() && !page.is_stored(), evict);
     }
 
+    /// The same for the page that begins with a block.
+    pub fn evict_at(&mut self, first: u32) {
+        if self.settled(first).is_some() {
+            self.change_settled(first, SettledPage::evict);
+        }
+    }
+
     /// Whether entries of these blocks are in the log alone.
     pub fn are_stored(&self, blocks: Range<u32>) -> bool {
         self.counts.stored_pages > 0 && self.stored(blocks).next().is_some()

@@ -83,6 +83,13 @@ pub const PAGES_WHEN_TOO_LARGE: usize = 192;
 pub const RECORDS_WHEN_TOO_LARGE: usize = PAGES_WHEN_TOO_LARGE / 3;
 /// The least by which the index exceeds its limit before requests are held back, bytes: more than its open pages take.
 pub const LEAST_EXCESS: u64 = 32 << 10;
+/// While the index is full, one in so many pages that reads bring back stays; the others go after [`probation`] more.
+/// So a page that is read often soon stays, and scattered reads keep reusing memory that the processor has cached.
+pub const ADMIT_ONE_IN: u32 = 8;
+/// See [`ADMIT_ONE_IN`].
+pub fn probation() -> usize {
+    if is_scaled_down() { 2 } else { 64 }
+}
 /// Replicas whose pages are looked at before others have their turn.
 pub const EVICT_AT_ONCE: usize = 256;
 /// Pause after a step of shrinking the index that had nothing to wait for.

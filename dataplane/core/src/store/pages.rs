@@ -84,6 +84,15 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         };
         let read: List<_> = collect_all(pages.iter().map(|page| read(&self.disk, &self.geometry, &page.image))).await;
         drop(pins);
+        self.take_pages(pages, read)
+    }
+
+    /// Takes in what was read of pages. `None`: that one is lost.
+    pub fn take_pages(
+        &self,
+        pages: &[StoredPage],
+        read: impl IntoIterator<Item = Option<Packed>>,
+    ) -> Result<(), StoreError> {
         if self.disk.has_failed() {
             return Err(StoreError::Io("the disk has failed".into()));
         }

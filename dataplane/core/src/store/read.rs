@@ -2,8 +2,10 @@
 
 use super::coalesce::{coalesce, join_in_place};
 use super::error::StoreError;
+use super::image::StoredPage;
 use super::layout::ShardGeometry;
 use super::limits::*;
+use super::packed::Packed;
 use super::page::span;
 use super::replica::Replica;
 use super::segments::Pin;
@@ -23,6 +25,14 @@ struct Run {
     count: u32,
     /// Keeps the segment from being reused meanwhile.
     _pin: Pin,
+}
+
+struct Read {
+    chunk: ChunkId,
+    blocks: Range<u32>,
+    view: View,
+    /// See [`Plan::counts_fragments`].
+    counts_fragments: bool,
 }
 
 /// What a read found in the index.
@@ -67,8 +77,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.plan(chunk, |r, each| r.chains.visible(block..block + count, view, each))
     }
 
-    /// Like [`Shard::read`], but `done` gets the result, possibly inside this call. This needs no task if the index
-    /// entries are in memory and the data is adjacent on the disk.
+    /// Like [`Shard::read`], but `done` gets the result, possibly inside this call. This needs no task if at most one
+    /// page of the index has to be read, and the data is adjacent on the disk.
     pub fn start_read(
         self,
         chunk: ChunkId,
@@ -77,14 +87,51 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         counts_fragments: bool,
         done: impl FnOnce(&Self, Fetched) + 'static,
     ) {
-        let is_valid = !blocks.is_empty() && blocks.end <= BLOCKS_PER_CHUNK;
-        if !is_valid || !self.inner().state.borrow().index.stored(chunk, blocks.clone()).is_empty() {
-            let read = async move |shard: &Self| {
-                let plan = shard.load_and_plan(chunk, blocks.start, blocks.len() as u32, &view).await?;
-                shard.fetch(chunk, Plan { counts_fragments, ..plan }).await
-            };
-            return self.in_task(read, done);
+        let read = Read { chunk, blocks, view, counts_fragments };
+        if read.blocks.is_empty() || read.blocks.end > BLOCKS_PER_CHUNK {
+            return self.read_in_task(read, done);
         }
+        let missing = self.inner().state.borrow().index.stored(chunk, read.blocks.clone());
+        match missing[..] {
+            [] => self.start_data(read, done),
+            [page] => self.start_page(page, read, done),
+            _ => self.read_in_task(read, done),
+        }
+    }
+
+    fn read_in_task(self, read: Read, done: impl FnOnce(&Self, Fetched) + 'static) {
+        let Read { chunk, blocks, view, counts_fragments } = read;
+        let read = async move |shard: &Self| {
+            let plan = shard.load_and_plan(chunk, blocks.start, blocks.len() as u32, &view).await?;
+            shard.fetch(chunk, Plan { counts_fragments, ..plan }).await
+        };
+        self.in_task(read, done);
+    }
+
+    /// Reads the page that a read lacks, and then the data. A task deals with anything unusual.
+    #[inline(never)]
+    fn start_page(self, page: StoredPage, read: Read, done: impl FnOnce(&Self, Fetched) + 'static) {
+        let (g, image, shard) = (&self.inner().geometry, page.image, self.clone());
+        let (pos, len) = (g.block_pos(image.at), image.block_count() as usize * BLOCK);
+        let pin = self.inner().state.borrow().segments.pin(g.segment_of(image.at));
+        let finish = move |blocks: io::Result<Bytes>| {
+            drop(pin);
+            let Some(entries) = blocks.ok().and_then(|it| Packed::from_blocks(&it, image.len as usize, image.crc))
+            else {
+                return shard.read_in_task(read, done);
+            };
+            shard.inner().state.borrow_mut().index.note_read_miss(&page);
+            let is_loaded = shard.inner().take_pages(&[page], [Some(entries)]).is_ok()
+                && shard.inner().state.borrow().index.stored(read.chunk, read.blocks.clone()).is_empty();
+            if is_loaded { shard.start_data(read, done) } else { shard.read_in_task(read, done) }
+        };
+        self.read_then(pos, len, finish);
+    }
+
+    /// The entries must be in memory.
+    #[inline]
+    fn start_data(self, read: Read, done: impl FnOnce(&Self, Fetched) + 'static) {
+        let Read { chunk, blocks, view, counts_fragments } = read;
         match self.plan(chunk, |r, each| r.chains.visible(blocks, &view, each)) {
             Ok(plan) if plan.runs.is_empty() => done(&self, self.verify(chunk, plan, [])),
             Ok(plan) if plan.runs.len() == 1 => self.start_run(chunk, plan, done),
@@ -109,6 +156,11 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
                 shard.in_task(retry, done);
             }
         };
+        self.read_then(pos, len, finish);
+    }
+
+    #[inline]
+    fn read_then(self, pos: u64, len: usize, finish: impl FnOnce(io::Result<Bytes>) + 'static) {
         if let Err(finish) = self.inner().disk.start_read(pos, len, finish) {
             let rt = self.inner().rt.clone();
             rt.spawn(async move { finish(self.inner().disk.read(pos, len).await.map(Into::into)) });

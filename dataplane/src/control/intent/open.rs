@@ -32,6 +32,7 @@ impl Follower {
         let opened = self.node.meta.open(&attached(&open.want), &request).await;
         let opened = opened.map_err(|e| NotServed { epoch: None, why: e.to_string() })?;
         let (serving, epoch) = (open.accept(&opened)?, opened.epoch);
+        self.registration.note_volume(&opened);
         let taken = self.hand_over(&open.want, opened).await;
         taken.map(|()| serving).map_err(|e| NotServed { epoch: Some(epoch), why: e.to_string() })
     }

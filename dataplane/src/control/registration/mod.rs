@@ -17,7 +17,7 @@ use anyhow::Result;
 use disks::Described;
 use levee_core::store::LargestIds;
 use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen, Software};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -36,6 +36,8 @@ pub struct Registration {
     pub changed: Notify,
     /// The meta servers were unavailable for such a change.
     unregistered: Notify,
+    /// A volume may wait for the disks that are being opened.
+    are_disks_needed: Cell<bool>,
 }
 
 impl Registration {
@@ -46,6 +48,7 @@ impl Registration {
             changing: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             unregistered: Notify::new(),
+            are_disks_needed: Cell::new(false),
         }
     }
 

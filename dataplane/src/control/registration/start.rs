@@ -13,7 +13,7 @@ use crate::disks::Allowance;
 use anyhow::{Context, Result, bail};
 use levee_core::store::Superblock;
 use levee_core::sync::join_all;
-use levee_proto::api::Registered;
+use levee_proto::api::{OpenedVolume, Registered};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -25,8 +25,8 @@ use tracing::info;
 /// A recovery is long once it has read so much, or taken so long.
 const SHORT_BYTES: u64 = 32 << 20;
 const SHORT_TIME: Duration = Duration::from_millis(300);
-/// On a node with volumes, a long recovery pauses until so long after the start. Takeovers have the cores meanwhile.
-const HEAD_START: Duration = Duration::from_secs(2);
+/// A long recovery pauses until so long after the start, while volumes are taken over and front ends reconnect.
+const HEAD_START: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The positions of the disks that all cores have recovered. The sender is dropped after the last one.
@@ -96,7 +96,7 @@ impl Registration {
     /// Serves the disks that were not open when the node joined.
     async fn serve_rest(&self, allowance: &Allowance, recovered: &mut Recovered) -> Result<()> {
         while self.is_opening() {
-            if self.node.controller.borrow().is_idle() {
+            if self.are_disks_needed.get() || self.node.controller.borrow().is_idle() {
                 allowance.lift();
             }
             let new = &self.disks.borrow().opening & &recovered.borrow();
@@ -106,6 +106,13 @@ impl Registration {
             }
         }
         Ok(())
+    }
+
+    /// Ends the pause of a recovery if this volume cannot be taken over without one of its copies.
+    pub fn note_volume(&self, volume: &OpenedVolume) {
+        if !(2..volume.copies).contains(&volume.min_copies) {
+            self.are_disks_needed.set(true);
+        }
     }
 
     fn is_opening(&self) -> bool {

@@ -32,7 +32,7 @@ pub async fn attach(
 ) -> anyhow::Result<()> {
     let volume = meta.attach(name, &AttachVolume { node: node.map(String::from), job: None, temporary: None }).await?;
     let bar = out.spinner(format!("attaching {name}"));
-    let served = wait_served(meta, &volume, timeout, &bar, Unserved::StaysAttachedForGuest).await;
+    let served = wait_until(meta, &volume, Stage::Usable, timeout, &bar, Unserved::StaysAttached).await;
     bar.finish_and_clear();
     let served = served?;
     if let Some(why) = &served.waits_for {
@@ -51,8 +51,6 @@ pub async fn attach(
 #[derive(Clone, Copy)]
 pub enum Unserved {
     StaysAttached,
-    /// The same, and it does not count as served while all of its chunks wait for copies.
-    StaysAttachedForGuest,
     IsDetached,
     IsRetried,
 }
@@ -61,7 +59,7 @@ impl Unserved {
     /// The end of a sentence that says why.
     fn words(self, name: &str) -> String {
         match self {
-            Unserved::StaysAttached | Unserved::StaysAttachedForGuest => format!(
+            Unserved::StaysAttached => format!(
                 "it stays attached, `levee volume show {name}` shows its state and `levee volume detach {name}` cancels"
             ),
             Unserved::IsDetached => "it is detached again".into(),
@@ -70,10 +68,31 @@ impl Unserved {
     }
 }
 
+/// How far a gateway has to come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// Its socket takes requests. The takeover may still run.
+    Listening,
+    Serving,
+    /// It serves, and not all chunks wait for copies.
+    Usable,
+}
+
 /// Waits until the attachment that `volume` shows is served.
 pub async fn wait_served(
     meta: &MetaClient,
     volume: &VolumeInfo,
+    timeout: Duration,
+    bar: &ProgressBar,
+    unserved: Unserved,
+) -> anyhow::Result<Served> {
+    wait_until(meta, volume, Stage::Serving, timeout, bar, unserved).await
+}
+
+pub async fn wait_until(
+    meta: &MetaClient,
+    volume: &VolumeInfo,
+    stage: Stage,
     timeout: Duration,
     bar: &ProgressBar,
     unserved: Unserved,
@@ -90,7 +109,7 @@ pub async fn wait_served(
             Some(other) => anyhow::bail!("volume '{name}' was attached to {} meanwhile", other.node_name),
             None => anyhow::bail!("volume '{name}' was detached meanwhile"),
         };
-        let progress = look(volume, &attachment, unserved)?;
+        let progress = look(volume, &attachment, stage, unserved)?;
         if let Progress::Waiting(words) = &progress {
             bar.set_message(format!("attaching {name} to {}: {words}", attachment.node_name));
             reported.clone_from(words);
@@ -115,7 +134,7 @@ enum Progress {
     Waiting(String),
 }
 
-fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> anyhow::Result<Progress> {
+fn look(volume: &VolumeInfo, attachment: &Attachment, stage: Stage, unserved: Unserved) -> anyhow::Result<Progress> {
     let name = &volume.name;
     let node = &attachment.node_name;
     let Some(report) = &attachment.report else {
@@ -123,8 +142,9 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, unserved: Unserved) -> any
     };
     let detail = report.detail.as_deref();
     let do_all_wait = report.healthy_chunks == 0 && report.waiting_chunks >= report.degraded_chunks.max(1);
-    Ok(match (report.state, &report.socket) {
-        (ServeState::Serving, _) if do_all_wait && matches!(unserved, Unserved::StaysAttachedForGuest) => {
+    let is_enough = stage == Stage::Listening && report.state == ServeState::Opening && report.socket.is_some();
+    Ok(match (if is_enough { ServeState::Serving } else { report.state }, &report.socket) {
+        (ServeState::Serving, _) if do_all_wait && stage == Stage::Usable => {
             Progress::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())
         }
         // The gateway of a repair has no socket.

@@ -1,6 +1,6 @@
 //! Uses a volume on this host for an unlimited time, as a guest does. It is left attached or detached, as it was found.
 
-use super::attach::{Unserved, wait_served};
+use super::attach::{Stage, Unserved, wait_served, wait_until};
 use super::follow::Follower;
 use super::migrate::wait_listening;
 use super::redundancy;
@@ -61,7 +61,8 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
         (attachment, unserved) = (attachment_of(&volume), Unserved::IsDetached);
     }
     let connect = async {
-        let served = wait_served(meta, &volume, place.timeout, &ProgressBar::hidden(), unserved).await?;
+        let served =
+            wait_until(meta, &volume, Stage::Listening, place.timeout, &ProgressBar::hidden(), unserved).await?;
         if attachment.is_none() {
             // If the daemon has just restarted, a guest may be about to reconnect. It must get there first.
             tokio::time::sleep(HOLD_PATIENCE).await;

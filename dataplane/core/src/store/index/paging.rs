@@ -149,7 +149,24 @@ impl Index {
         }
     }
 
-    /// The same for some chunks, in turn, until entries take no more memory than they may.
+    /// A read has brought a page back. Makes room for it at the cost of an earlier one: see [`ADMIT_ONE_IN`].
+    pub fn note_read_miss(&mut self, page: &StoredPage) {
+        let memory = &mut self.memory;
+        memory.read_misses = memory.read_misses.wrapping_add(1);
+        if !memory.read_misses.is_multiple_of(ADMIT_ONE_IN) {
+            memory.on_probation.push_back((page.chunk, page.first));
+        }
+        let is_full = self.counts.memory > memory.limit - memory.limit / 16;
+        if memory.on_probation.len() > probation()
+            && let Some((chunk, first)) = memory.on_probation.pop_front()
+            && is_full
+            && !memory.in_use.contains(&chunk)
+        {
+            self.with(chunk, u64::MAX, |r| r.chains.evict_at(first));
+        }
+    }
+
+    /// Evicts the pages of some chunks, in turn, until entries take no more memory than they may.
     pub fn evict_some(&mut self) {
         // A second visit evicts nothing, so further whole rounds over the replicas are skipped.
         let round = self.replicas.len().max(1);

@@ -1,4 +1,4 @@
-//! What a write costs on a shard that is full or large, in blocks written and in steps.
+//! What a request costs on a shard that is full or large, in blocks written and in steps.
 
 use super::world::*;
 use crate::ports::Runtime;
@@ -6,7 +6,7 @@ use crate::store::layout::BATCH_HEADER_LEN;
 use crate::store::limits::BLOCK;
 use crate::store::record::Record;
 use crate::sync::join_all;
-use levee_proto::{BLOCKS_PER_CHUNK, ChunkId};
+use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Version, View};
 use levee_testing::{CrashStyle, TestRng};
 use std::time::Duration;
 
@@ -131,4 +131,26 @@ fn a_write_takes_no_more_steps_on_a_full_shard_that_is_ten_times_as_large() {
         crate::probe::steps() - before
     });
     assert!(2 * large <= 3 * small, "{large} against {small}");
+}
+
+#[test]
+fn pages_that_are_read_often_stay_in_a_full_index() {
+    let mut w = World::sized(2, 400).in_format(3);
+    w.index = 320 << 10;
+    w.disk.become_device();
+    let mut guest = Guest::new(&w, 120_000);
+    guest.overwrite(10_000, false);
+    let mut disk_reads = |blocks: u64| {
+        let before = w.disk.reads();
+        for _ in 0..5_000 {
+            let (at, (sender, done)) = (guest.rng.below(blocks), crate::sync::oneshot());
+            let (chunk, block) = (ChunkId(at / u64::from(BLOCKS_PER_CHUNK) + 1), at as u32 % BLOCKS_PER_CHUNK);
+            let finish = move |_: &TestShard, read: Result<_, _>| sender.send(read.is_ok());
+            guest.shard.clone().start_read(chunk, block..block + 1, View::of(Version::FIRST), false, finish);
+            assert_eq!(w.rt.block_on(done), Some(true));
+        }
+        (w.disk.reads() - before) as f64 / 5_000.0
+    };
+    let (scattered, _, hot) = (disk_reads(120_000), disk_reads(25_000), disk_reads(25_000));
+    assert!(scattered > 1.4 && hot < 1.05, "{scattered}, then {hot}");
 }
