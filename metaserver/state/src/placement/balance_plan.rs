@@ -6,7 +6,8 @@
 //! to each other, also not together with those before it in the plan.
 //!
 //! Then the shards are evened out, since writes wait when theirs is full. A copy leaves a shard that is fuller than the
-//! average one of its disk, and only for a shard that stays emptier than that one was.
+//! average one of its disk. In both steps a copy goes only to a shard that stays emptier than its old one was, so
+//! neither undoes the other.
 //!
 //! With goal `load` the same is done with what guests ask of copies in place of what they hold, as far as it is known,
 //! and no disk is filled beyond what the goal `space` would allow.
@@ -284,11 +285,14 @@ impl Planner<'_> {
     /// The disk that has least of what it should have, and can take the copy. Those come last on which the copy's shard
     /// is already fuller than the others.
     fn target(&self, from: DiskId, one: &Candidate, is_over: bool) -> Option<DiskId> {
-        let tolerance = u64::from(self.bounds.tolerance_percent);
+        let (tolerance, shards) = (u64::from(self.bounds.tolerance_percent), &self.shards);
         let fits = |id: &DiskId, side: &Side| {
             let after = side.amount.saturating_add(one.amount);
             let lacks = side.amount < side.floor(tolerance);
+            let has_shards =
+                self.bounds.goal == RebalanceGoal::Space && [from, *id].iter().any(|it| shards.has_several(*it));
             *id != from
+                && (!has_shards || shards.is_improvement(from, *id, one.owner, one.bytes))
                 && (is_over || lacks)
                 && after <= side.limit(tolerance / 2)
                 && side.used.saturating_add(one.bytes) <= side.used_limit
@@ -334,12 +338,14 @@ impl Planner<'_> {
         let (state, shards, source) = (&self.state, &self.shards, self.state.disk(from)?);
         let user = state.volume(one.volume)?.user().filter(|_| state.placement().local_copy);
         let is_local = user.is_some_and(|user| user.node == source.node);
-        let (before, limit) = (shards.fullness(from, shards.used(from, one.owner)), shards.fullness(from, limit));
+        let limit = shards.fullness(from, limit);
         let rank = |id: &DiskId| {
             let disk = state.disk(*id).filter(|disk| disk.class == source.class)?;
             let after = shards.fullness(*id, shards.used(*id, one.owner).saturating_add(one.bytes));
             let is_near = disk.node == source.node;
-            let fits = after < before && (is_near || !is_local) && !self.weights.around.full.contains(id);
+            let fits = shards.is_improvement(from, *id, one.owner, one.bytes)
+                && (is_near || !is_local)
+                && !self.weights.around.full.contains(id);
             fits.then_some((!(is_near && after <= limit), after, *id))
         };
         let mut fitting: Vec<_> = self.sides.keys().filter_map(rank).collect();

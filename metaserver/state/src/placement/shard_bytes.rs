@@ -66,6 +66,16 @@ impl ShardBytes {
         self.0[&disk].average().saturating_add(self.0[&disk].tolerance)
     }
 
+    pub fn has_several(&self, disk: DiskId) -> bool {
+        self.0[&disk].bytes.len() > 1
+    }
+
+    /// Whether the shard that gets a copy stays emptier than the one that gives it was. Moves of this kind cannot go
+    /// round in a circle.
+    pub fn is_improvement(&self, from: DiskId, to: DiskId, chunk: ChunkId, bytes: u64) -> bool {
+        self.fullness(to, self.used(to, chunk).saturating_add(bytes)) < self.fullness(from, self.used(from, chunk))
+    }
+
     /// How full a shard of the disk is with these bytes, in units that compare across disks.
     pub fn fullness(&self, disk: DiskId, bytes: u64) -> u128 {
         (u128::from(bytes) << 64).checked_div(self.0[&disk].size).unwrap_or(u128::MAX)

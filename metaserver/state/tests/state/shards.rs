@@ -120,29 +120,43 @@ fn shards_are_evened_out_by_bytes() {
     assert!(moves.iter().all(|one| is_large(one.index)));
 }
 
+/// How many rebalances move something after a node has joined, up to eight.
+fn rebalances(shape: Shape, percent: u64, size: impl Fn(u32) -> u64) -> usize {
+    let mut state = shape.filled(LEVEL, percent);
+    shape.join(&mut state, 4);
+    let run = |_: &u32| {
+        let moves = plan(&state, false, &size).moves;
+        let has_moves = !moves.is_empty();
+        has_moves.then(|| start(&mut state, moves).unwrap());
+        // A move waits until its target has deleted an earlier copy of the chunk.
+        for _ in 0..50 {
+            obey(&mut state);
+            for id in state.disks().map(|(id, _)| id).collect::<Vec<_>>() {
+                let disk = state.disk(id).unwrap();
+                state.apply(&ConfirmDeleted { node: disk.node, replicas: disk.due_deletes().collect() }).unwrap();
+            }
+        }
+        has_moves
+    };
+    (0..8).take_while(run).count()
+}
+
 #[test]
 fn repeated_rebalances_come_to_an_end() {
     // A shard holds one or two large copies, so no plan can make both the disks and their shards even.
     for (shards, percent) in [(2, 27), (2, 30), (2, 33), (4, 20), (3, 25)] {
         let shape = Shape { nodes: 3, disks: 2, shards };
-        let mut state = shape.filled(LEVEL, percent);
-        shape.join(&mut state, 4);
-        let run = |_: &u32| {
-            let moves = plan(&state, false, |index| if index < 16 { 4096 } else { CHUNK_SIZE }).moves;
-            let has_moves = !moves.is_empty();
-            has_moves.then(|| start(&mut state, moves).unwrap());
-            // A move waits until its target has deleted an earlier copy of the chunk.
-            for _ in 0..50 {
-                obey(&mut state);
-                for id in state.disks().map(|(id, _)| id).collect::<Vec<_>>() {
-                    let disk = state.disk(id).unwrap();
-                    state.apply(&ConfirmDeleted { node: disk.node, replicas: disk.due_deletes().collect() }).unwrap();
-                }
-            }
-            has_moves
-        };
-        let runs = (0..8).take_while(run).count();
+        let runs = rebalances(shape, percent, |index| if index < 16 { 4096 } else { CHUNK_SIZE });
         assert!(runs <= 3, "{shape:?} at {percent} %: {runs} runs");
+    }
+}
+
+#[test]
+fn rebalances_of_mixed_sizes_come_to_an_end() {
+    for seed in 0..40 {
+        let size = |index: u32| [1, 1, 2, 5, 25][(wire::mix(seed << 8 | u64::from(index)) % 5) as usize] << 20;
+        let runs = rebalances(Shape { nodes: 3, disks: 2, shards: 3 }, 40, size);
+        assert!(runs < 8, "seed {seed}");
     }
 }
 
