@@ -26,7 +26,7 @@ fn a_node_joins_before_its_disks_are_open() {
     cluster.up();
     guest.write(512 << 20, 8 << 20);
     guest.check(0, LEN);
-    cluster.until("both disks are open", |it| (log(it, "node-1").matches(" is open\n").count() == 2).then_some(()));
+    assert_eq!(log(&cluster, "node-1").matches(" is open\n").count(), 2);
     assert!(log(&cluster, "node-1").contains(EARLY));
     cluster.verify_equal("v");
     cluster.kill("node-2");
@@ -35,12 +35,13 @@ fn a_node_joins_before_its_disks_are_open() {
 }
 
 #[test]
-fn the_first_node_to_start_opens_its_disks_first() {
+fn a_node_does_not_join_a_restarted_meta_server_before_its_disks_are_open() {
     let (cluster, mut guest) = with_long_logs();
     cluster.kill_all();
+    cluster.ok(&["up", "--detach", "meta-1", "node-2"]);
     cluster.up();
     guest.check(0, LEN);
-    assert!(!["node-1", "node-2", "node-3"].iter().all(|node| log(&cluster, node).contains(EARLY)));
+    assert!(["node-1", "node-2", "node-3"].iter().all(|node| !log(&cluster, node).contains(EARLY)));
     cluster.verify_equal("v");
     guest.close();
 }

@@ -26,7 +26,8 @@ pub async fn register(call: Call, Body(request): Body<RegisterNode>) -> Result<A
 
 /// Register a restarted storage daemon that has not opened its disks yet
 ///
-/// Refused unless another node can tell whether the meta servers' state is outdated, which this one cannot yet.
+/// Refused unless the leader has heard the node use these disks: the daemon cannot yet tell whether the meta servers'
+/// state is outdated.
 #[utoipa::path(post, path = "/v1/nodes/{id}/rejoin", tag = "daemons", request_body = RegisterNode,
     operation_id = "rejoin_node",
     params(("id" = NodeId, Path, description = "The node")), responses((status = 200, body = Rejoined)))]
@@ -37,10 +38,9 @@ pub async fn rejoin(
 ) -> Result<Answer<Rejoined>, Error> {
     call.check_node(node).await?;
     call.barrier.pass().await?;
-    let generation = call.observed(|observed, now| {
-        call.replicated.read(|state| {
-            successor::check_rejoin(state, observed, node, &request.name, now).map(|()| state.generation())
-        })
+    let generation = call.observed(|observed, _| {
+        call.replicated
+            .read(|state| successor::check_rejoin(state, observed, node, &request).map(|()| state.generation()))
     })?;
     Ok(Answer(Rejoined { registered: admit(call, request).await?, generation }))
 }

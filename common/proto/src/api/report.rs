@@ -311,4 +311,7 @@ pub struct DaemonStatus {
     pub uptime_ms: u64,
     pub volumes: Vec<VolumeReport>,
     pub disks: Vec<DiskUsage>,
+    /// Disks that the daemon is still reading after its start. They are not among `disks`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub opening: Vec<DiskId>,
 }

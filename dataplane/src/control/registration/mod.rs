@@ -67,6 +67,11 @@ impl Registration {
         self.disks.borrow().paths()
     }
 
+    async fn describe(&self) -> Result<Described> {
+        let cores = self.node.cores.report().await;
+        self.disks.borrow().describe(&cores)
+    }
+
     /// What the cluster is told of this node.
     async fn introduction(&self, described: &Described) -> Result<RegisterNode> {
         let seen = self.seen().await;
@@ -156,8 +161,7 @@ impl Registration {
     /// Tells the cluster which disks there are now. Only for whoever holds `changing`.
     async fn register_again(&self) -> Result<(), Problem> {
         let internal = |e: anyhow::Error| Problem::new(ProblemKind::Internal, format!("{e:#}"));
-        let cores = self.node.cores.report().await;
-        let described = self.disks.borrow().describe(&cores).map_err(internal)?;
+        let described = self.describe().await.map_err(internal)?;
         let request = self.introduction(&described).await.map_err(internal)?;
         let registered = self.node.meta.register(&request).await;
         // Also after an error: the request may have taken effect.

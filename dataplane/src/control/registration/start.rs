@@ -1,13 +1,13 @@
 //! The daemon's start: opening its disks and joining the cluster.
 //!
 //! A short recovery comes first. If it is long, the node joins before its end, and gateways use other nodes' copies
-//! meanwhile. Each disk is then served as soon as it is open and the cluster has accepted the ids on it.
+//! meanwhile. Each disk is then served as soon as it is open.
 
 use super::Registration;
 use super::disks::Described;
 use crate::control::complaint::{Complaint, RETRY};
 use crate::control::meta::MetaError;
-use crate::control::node::Joined;
+use crate::control::node::{Joined, JoinedDisk};
 use crate::core::Command;
 use crate::disks::Allowance;
 use anyhow::{Context, Result, bail};
@@ -20,7 +20,7 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
-use tracing::info;
+use tracing::{debug, info};
 
 /// A recovery is long once it has read so much, or taken so long.
 const SHORT_BYTES: u64 = 32 << 20;
@@ -45,7 +45,7 @@ impl Registration {
             self.join(&allowance, &mut recovered).await?;
             let _one = self.changing.lock().await;
             let _ = joined.send(credentials);
-            self.serve_rest(&allowance, &mut recovered).await
+            self.serve_rest(&allowance, &recovered).await
         };
         tokio::try_join!(self.recover_all(&allowance, sender), join).map(drop)
     }
@@ -94,16 +94,21 @@ impl Registration {
     }
 
     /// Serves the disks that were not open when the node joined.
-    async fn serve_rest(&self, allowance: &Allowance, recovered: &mut Recovered) -> Result<()> {
-        while self.is_opening() {
+    async fn serve_rest(&self, allowance: &Allowance, recovered: &Recovered) -> Result<()> {
+        let registered = self.describe().await?;
+        while !self.disks.borrow().opening.is_empty() {
             if self.are_disks_needed.get() || self.node.controller.borrow().is_idle() {
                 allowance.lift();
             }
             let new = &self.disks.borrow().opening & &recovered.borrow();
             match new.is_empty() {
                 true => sleep(POLL).await,
-                false => self.serve(&new).await?,
+                false => self.serve(&new).await,
             }
+        }
+        // A disk has grown.
+        if self.describe().await? != registered {
+            self.unregistered.notify_one();
         }
         Ok(())
     }
@@ -115,15 +120,11 @@ impl Registration {
         }
     }
 
-    fn is_opening(&self) -> bool {
-        !self.disks.borrow().opening.is_empty()
-    }
-
     /// Registers before the disks are open, if the meta servers agree. Those before release 0.4.0 never do.
     async fn rejoin(&self) -> Result<Option<(Registered, Described)>> {
         let (node, _) = self.disks.borrow().claims();
         let Some(node) = node.filter(|_| self.disks.borrow().are_all_known()) else { return Ok(None) };
-        let described = self.disks.borrow().describe(&[])?;
+        let described = self.describe().await?;
         match self.node.meta.rejoin(node, &self.introduction(&described).await?).await {
             Ok(rejoined) => {
                 self.node.controller.borrow_mut().defer_inventory(rejoined.generation);
@@ -131,7 +132,8 @@ impl Registration {
                 Ok(Some((rejoined.registered, described)))
             }
             Err(e) => {
-                info!("volumes wait until the disks are open: {e}");
+                info!("volumes wait until the disks are open");
+                debug!("the node cannot join earlier: {e}");
                 Ok(None)
             }
         }
@@ -139,8 +141,7 @@ impl Registration {
 
     /// Waits until the cluster takes the node, or refuses it.
     async fn register(&self) -> Result<(Registered, Described)> {
-        let cores = self.node.cores.report().await;
-        let (described, mut complaint) = (self.disks.borrow().describe(&cores)?, Complaint::default());
+        let (described, mut complaint) = (self.describe().await?, Complaint::default());
         loop {
             // A wildcard address can be replaced only once there is a route.
             let request = self.introduction(&described).await?;
@@ -159,23 +160,22 @@ impl Registration {
         }
     }
 
-    async fn serve(&self, positions: &BTreeSet<usize>) -> Result<()> {
+    /// This needs no meta server.
+    async fn serve(&self, positions: &BTreeSet<usize>) {
         self.disks.borrow_mut().opening.retain(|position| !positions.contains(position));
-        let (registered, described) = self.register().await?;
-        self.node.controller.borrow_mut().repeat_inventory();
-        let joined = self.accept(&registered, described).await?;
+        let mut joined = self.node.joined().expect("the node has joined");
         for position in positions.iter().copied() {
-            match joined.disks.get(&position).map(|disk| disk.id) {
-                Some(disk) => {
-                    self.node.cores.ask_all(|done| Command::ServeDisk { position, disk, done }).await;
-                    info!("disk {disk} is open");
+            match joined.disks.get_mut(&position) {
+                Some(JoinedDisk { id, is_opening, .. }) => {
+                    self.node.cores.ask_all(|done| Command::ServeDisk { position, disk: *id, done }).await;
+                    info!("disk {id} is open");
+                    *is_opening = false;
                 }
-                // It was removed from the cluster while the cores were recovering it.
+                // The cluster has removed it, and the cores were still recovering it then.
                 None => drop(self.let_go(position).await),
             }
         }
         self.publish(joined).await;
-        Ok(())
     }
 
     async fn publish(&self, joined: Joined) {

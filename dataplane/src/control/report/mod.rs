@@ -6,7 +6,7 @@ use super::complaint::Complaint;
 use super::gateways::Gateways;
 use super::intent::Follower;
 use super::meta::MetaError;
-use super::node::{Joined, Node};
+use super::node::Node;
 use super::registration::Registration;
 use crate::core::{Command, CoreReport};
 use crate::error::NotTheNode;
@@ -109,14 +109,13 @@ impl Reporter {
         damaged: &[DamagedCopy],
     ) -> Result<bool, MetaError> {
         let (incarnation, disks, held) = (self.node.incarnation, status.disks, self.registration.locks());
-        let opening: Vec<_> = self.node.joined().iter().flat_map(Joined::opening).collect();
         let news = self.told.borrow().news(status.volumes, Instant::now());
         for News { only_news, volumes, gone } in news {
             let (disks, deleted, links, locks) = (disks.clone(), deleted.to_vec(), links.clone(), held.clone());
             let beat = Heartbeat {
                 incarnation,
                 disks,
-                opening: opening.clone(),
+                opening: status.opening.clone(),
                 volumes,
                 only_news,
                 gone,

@@ -1,7 +1,7 @@
 //! How the daemon does, as whoever asks is told.
 
 use super::Reporter;
-use crate::control::node::JoinedDisk;
+use crate::control::node::{Joined, JoinedDisk};
 use crate::core::CoreReport;
 use crate::volume::VolumeStatus;
 use levee_core::control::NotServed;
@@ -44,6 +44,7 @@ impl Reporter {
             commit,
             uptime_ms: self.started.elapsed().as_millis() as u64,
             disks,
+            opening: self.node.joined().iter().flat_map(Joined::opening).collect(),
             volumes,
         }
     }

@@ -101,6 +101,7 @@ fn add_flaws(view: &View<'_>, id: VolumeId, redundancy: &VolumeRedundancy, found
         let severity = if counted_now.is_unexpected { Severity::Error } else { Severity::Info };
         let blocked = of(name, ConditionWord::Waiting, severity, what);
         found.push(match counted_now.stranded < counted_now.waiting {
+            true if view.observed.is_any_opening(view.now) => blocked.doing("wait for the disks that are being opened"),
             true => blocked.doing("start the nodes that are down, and bring back missing disks; do not wipe them"),
             false => blocked,
         });

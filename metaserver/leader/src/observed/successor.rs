@@ -51,25 +51,22 @@ pub fn check(
     }
 }
 
-/// Refuses a process that has not opened its disks, unless the state is known to be current. The ids on a daemon's
-/// disks reveal a restored state, on which guests would read zeros where they have written.
-pub fn check_rejoin(state: &State, observed: &Observed, node: NodeId, name: &str, now: Moment) -> Result<(), Problem> {
-    let is_witness = |other: &NodeId| {
-        *other != node
-            && observed.node_state(*other, now) == NodeState::Up
-            && observed.nodes[other].disks.values().any(|disk| disk.failed.is_none())
-    };
+/// Refuses a process that has not opened its disks, unless this leader has heard its predecessor use them all. Only
+/// their ids could otherwise reveal a restored state, on which guests would read zeros where they have written.
+pub fn check_rejoin(state: &State, observed: &Observed, node: NodeId, request: &RegisterNode) -> Result<(), Problem> {
+    let disks = brought(state, node, request);
+    let are_heard = observed.nodes.get(&node).is_some_and(|heard| disks.is_subset(&heard.holds))
+        && disks.len() + request.missing.len() == request.disks.len();
     let is_dead = |id: &DiskId| state.disk(*id).is_some_and(|disk| disk.death.is_some());
-    let why = match state.node(node).filter(|known| known.name == name) {
-        None => "the cluster does not know it",
+    let why = match () {
+        () if state.node_named(&request.name) != Some(node) || !are_heard => "this leader has not seen them in use",
         // A recovery does not wait for dead disks, so their inventory may still be due.
-        Some(known) if state.is_recovering() || (state.generation() > 0 && known.disks.iter().any(is_dead)) => {
+        () if state.is_recovering() || (state.generation() > 0 && disks.iter().any(is_dead)) => {
             "a recovery of the meta servers needs their inventory"
         }
-        Some(_) if !observed.nodes.keys().any(is_witness) => "no other node with open disks is up",
-        Some(_) => return Ok(()),
+        () => return Ok(()),
     };
-    Err(Problem::new(ProblemKind::Conflict, format!("node '{name}' has to open its disks first: {why}")))
+    Err(Problem::new(ProblemKind::Conflict, format!("node '{}' has to open its disks first: {why}", request.name)))
 }
 
 /// Whether a process with these locks and disks takes the place of one that was heard of.

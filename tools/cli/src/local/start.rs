@@ -153,6 +153,7 @@ async fn node_not_ready(name: &str, meta: &MetaClient) -> client::Result<Option<
     Ok(match meta.admin(node).status().await {
         Ok(status) if status.name != name => Some(format!("{} is answered by {}", node.admin_url, status.name)),
         Ok(status) if status.node.is_none() => Some(UNREGISTERED.into()),
+        Ok(status) if !status.opening.is_empty() => Some("it is still opening its disks".into()),
         Ok(_) if node.state != NodeState::Up => Some("the meta server gets no heartbeat from it".into()),
         Ok(_) => None,
         Err(e) => Some(e.to_string()),

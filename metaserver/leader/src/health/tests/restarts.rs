@@ -14,7 +14,7 @@ impl Scene {
     }
 
     fn may_rejoin(&self, node: u32) -> bool {
-        check_rejoin(&self.state, &self.observed, NodeId(node), &format!("n{node}"), self.now).is_ok()
+        check_rejoin(&self.state, &self.observed, NodeId(node), &registration(node, 99)).is_ok()
     }
 }
 
@@ -38,15 +38,19 @@ fn a_disk_that_is_being_opened_counts_as_away() {
 }
 
 #[test]
-fn a_node_rejoins_only_if_another_one_has_seen_its_disks() {
+fn a_node_rejoins_only_with_disks_that_this_leader_has_seen_in_use() {
     let mut scene = Scene::well();
     scene.begin_opening(2);
-    assert!(scene.may_rejoin(1) && !scene.may_rejoin(4));
-    scene.beats.remove(&3);
-    scene.pass(DOWN * 2);
-    assert!(!scene.may_rejoin(1) && scene.may_rejoin(3));
+    scene.beats.get_mut(&3).unwrap().disks[0].failed = Some("missing".into());
+    scene.pass(DOWN);
+    assert_eq!([1, 2, 3, 4].map(|node| scene.may_rejoin(node)), [true, true, false, false]);
+    let mut request = registration(1, 99);
+    request.disks.extend(registration(5, 99).disks);
+    assert!(check_rejoin(&scene.state, &scene.observed, NodeId(1), &request).is_err());
+    scene.beats.remove(&1);
     scene.observed.enter(2, scene.now);
-    assert!(!scene.may_rejoin(3));
+    scene.pass(DOWN);
+    assert!(!scene.may_rejoin(1));
 }
 
 #[test]
