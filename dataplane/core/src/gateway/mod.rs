@@ -22,6 +22,7 @@
 mod chunk;
 mod clones;
 mod cluster;
+mod exclusive;
 mod extents;
 mod findings;
 mod io;

@@ -162,6 +162,25 @@ fn clones_with_old_maps_follow_the_pack() {
 }
 
 #[test]
+fn a_clone_follows_a_merge_although_a_read_was_cancelled() {
+    scenario(|world, gateway| async move {
+        put(&world, &gateway, 0, 1).await;
+        let base = snapshot(&world, &gateway).await;
+        pack(&world, VOLUME, &gateway).await;
+        let (clone, _) = world.attach_volume(world.clone_volume(VOLUME, &base));
+        put(&world, &gateway, 0, 9).await;
+        pack(&world, VOLUME, &gateway).await;
+        pass(&world, 1000).await;
+        world.fail_lookups(true);
+        for limit in (1..30).map(|n| Duration::from_micros(100 * n)) {
+            assert!(levee_core::sync::timeout(world.rt(), limit, clone.read(0, BLOCK_SIZE)).await.is_none());
+        }
+        world.fail_lookups(false);
+        assert_eq!(get(&world, &clone, 0).await, 1);
+    });
+}
+
+#[test]
 fn flattening_keeps_what_the_clone_has_packed() {
     scenario(|world, gateway| async move {
         for block in 0..3 {

@@ -1,7 +1,8 @@
 //! Which blocks a chunk of a clone has itself: the others are read from ancestors.
 
 use crate::bitmap::BlockSet;
-use std::cell::{Cell, RefCell};
+use crate::gateway::exclusive::{Exclusive, Guard};
+use std::cell::RefCell;
 use std::ops::Range;
 
 #[derive(Default)]
@@ -10,7 +11,7 @@ pub struct Presence {
     listed: RefCell<Option<BlockSet>>,
     /// Written, or about to be, in this epoch.
     written: RefCell<BlockSet>,
-    listing: Cell<bool>,
+    listing: Exclusive,
 }
 
 impl Presence {
@@ -45,16 +46,12 @@ impl Presence {
         Some(missing)
     }
 
-    /// Whether it is to be listed, and nobody does that. The caller does from now on, until [`Presence::listed`].
-    pub fn begin_listing(&self) -> bool {
-        self.listed.borrow().is_none() && !self.listing.replace(true)
+    /// Present if it is to be listed, and nobody else does that.
+    pub fn begin_listing(&self) -> Option<Guard<'_>> {
+        self.listed.borrow().is_none().then(|| self.listing.try_begin())?
     }
 
-    /// `None`: it could not be listed.
-    pub fn listed(&self, found: Option<BlockSet>) {
-        if found.is_some() {
-            self.listed.replace(found);
-        }
-        self.listing.set(false);
+    pub fn listed(&self, found: BlockSet) {
+        self.listed.replace(Some(found));
     }
 }

@@ -24,6 +24,7 @@ pub use found::{Found, zeros};
 pub use layers::check_ancestors;
 
 use super::cluster::Cluster;
+use super::exclusive::Exclusive;
 use super::packs::Packs;
 use super::peers::Peers;
 use super::volume::Volume;
@@ -48,8 +49,8 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
     layers: RefCell<Rc<Vec<Layer>>>,
     /// What the volume is restored from; it has no other ancestors then.
     backup: RefCell<Option<Rc<Backup>>>,
-    /// The meta server is being asked where they are.
-    is_asking: Cell<bool>,
+    /// Asking the meta server where they are.
+    asking: Exclusive,
     /// When it was asked last.
     asked: Cell<Duration>,
     pending: pending::Pending,
@@ -60,8 +61,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let layers = layers(volume.opened.parent.as_ref(), volume.id(), &[]);
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
-        let (is_asking, asked, pending) = Default::default();
-        Rc::new(Ancestors { volume, peers, packs, layers, backup, is_asking, asked, pending })
+        let (asking, asked, pending) = Default::default();
+        Rc::new(Ancestors { volume, peers, packs, layers, backup, asking, asked, pending })
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.
@@ -121,12 +122,9 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
 
     /// Asks the meta server where the ancestors' replicas are, unless that is going on. Returns whether it responded.
     async fn look_for_replicas(&self) -> bool {
-        if self.is_asking.replace(true) {
-            return false;
-        }
+        let Some(_asking) = self.asking.try_begin() else { return false };
         self.asked.set(self.volume.rt.now());
         let parent = self.peers.find_ancestors().await;
-        self.is_asking.set(false);
         let Ok(parent) = parent else { return false };
         if let Some(parent) = parent {
             self.follow(parent);

@@ -48,19 +48,15 @@ impl<R: Runtime, C: Cluster> Reader<R, C> {
 
     /// Finds out which blocks the volume itself has of a chunk, if a member can tell and nobody else is finding out.
     pub async fn list_presence(&self, chunk: &Rc<Chunk>) {
-        if !chunk.presence.begin_listing() {
-            return;
-        }
-        let mut found = None;
+        let Some(_listing) = chunk.presence.begin_listing() else { return };
         if let Some(slot) = chunk.some_current()
             && let Ok(entries) = self.peers.list(chunk, slot, Seq::ZERO).await
         {
             let view = self.volume.versions.head_view();
             let mut listed = BlockSet::default();
             entries.iter().filter(|e| view.sees(e.version)).for_each(|e| listed.insert(e.block));
-            found = Some(listed);
+            chunk.presence.listed(listed);
         }
-        chunk.presence.listed(found);
     }
 }
 
