@@ -305,6 +305,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("moved before it is fenced", "groups::a_volume_has_not_moved_while_the_gateway_before_may_still_answer"),
     ("newcomers alone decide", "changes::an_unfilled_newcomer_does_not_speak_for_what_was_before"),
     ("one holder is enough to adopt", "cases::fewer_nodes_than_copies_wanted_do_not_keep_an_open_waiting"),
+    ("reads are not confirmed", "confirmed::concurrent_reads_share_a_probe_and_need_no_meta_server"),
     ("read before adopted", "replica::guests_read_only_what_was_adopted"),
     (
         "recovery ignores deleted snapshots",
