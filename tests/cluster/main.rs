@@ -14,6 +14,7 @@ mod disk_growth;
 mod encryption;
 mod front_ends;
 mod groups;
+mod hung_disks;
 mod images;
 mod init;
 mod large;

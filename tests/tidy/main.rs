@@ -234,6 +234,8 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/erasure/src/kernel/vector.rs", "vector loads and stores"),
     ("common/erasure/src/kernel/x86.rs", "vector instructions"),
     ("common/reactor/src/ring.rs", "buffers that the kernel writes to"),
+    ("common/reactor/src/disk/request.rs", "buffers that the kernel reads and writes"),
+    ("common/reactor/src/disk/threads.rs", "a descriptor table for each thread"),
     ("common/reactor/src/driver.rs", "an eventfd is handed to glommio"),
     ("dataplane/src/allocator.rs", "calls of the allocator are counted and passed on"),
     ("dataplane/src/disks/block_device.rs", "ioctls"),

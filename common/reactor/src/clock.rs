@@ -22,6 +22,11 @@ pub fn now() -> Duration {
     now
 }
 
+/// The kernel's last timer tick. File times advance with it.
+pub(crate) fn tick() -> Duration {
+    clock_gettime(ClockId::CLOCK_MONOTONIC_COARSE).map(Duration::from).unwrap_or_default()
+}
+
 /// The last answer of [`now`] since the calling task last waited, or a new one.
 #[inline]
 pub fn recently() -> Duration {

@@ -16,6 +16,7 @@
 
 pub mod clock;
 mod deadlines;
+mod disk;
 mod driver;
 mod expected;
 mod remote;
@@ -26,6 +27,7 @@ mod spin;
 mod timer;
 mod turn;
 
+pub use disk::{DiskFile, DiskQueue};
 pub use expected::ExpectedResponse;
 pub use remote::promptly;
 pub use ring::Ring;

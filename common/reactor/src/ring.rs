@@ -21,10 +21,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// Operations that are submitted at once; more cost more system calls.
-const ENTRIES: u32 = 256;
+pub(crate) const ENTRIES: u32 = 256;
 /// A disk often completes its whole queue at once. The first reads reach the guest, which refills the queue, while the
 /// others are still being verified and copied.
-const CALLBACKS_PER_ROUND: usize = 8;
+pub(crate) const CALLBACKS_PER_ROUND: usize = 8;
+/// Workers of the kernel for disks: enough that several hung ones leave some to the others. They start on demand.
+const MAX_WORKERS: u32 = 1024;
 /// Length of an eventfd's counter.
 const COUNTER_LEN: usize = 8;
 /// Of what nobody waits for.
@@ -46,8 +48,6 @@ pub struct Ring {
     has_arena: Cell<bool>,
     /// The kernel can gather a write from registered memory, as Linux can since 6.15.
     gathers_registered: bool,
-    /// Lists that earlier writes have used.
-    spare_vectors: RefCell<Vec<Vec<libc::iovec>>>,
     /// The eventfd of [`Ring::try_count`], kept open until the kernel has answered.
     counting: Cell<Option<Arc<OwnedFd>>>,
     /// The kernel's answer.
@@ -57,28 +57,39 @@ pub struct Ring {
     /// Something was asked for, or has completed while the driver slept.
     pub(crate) work: Signal,
     #[cfg(test)]
-    system_calls: Cell<u64>,
+    pub(crate) system_calls: Cell<u64>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// Starts the operations on one disk, here or elsewhere.
+pub(crate) trait Scheduler {
+    /// Returns whether this is the operation's result. If not, the scheduler starts it again.
+    fn completed(&self, key: usize, result: i32) -> bool;
+}
+
+pub(crate) struct DiskOperation {
+    /// It keeps the file open.
+    pub scheduler: Rc<dyn Scheduler>,
+    pub key: usize,
+    pub is_read: bool,
+}
+
 enum Kind {
-    DiskRead,
-    DiskWrite,
+    Disk(DiskOperation),
     /// It ends when something happens, if ever: so it is taken back when nobody waits for it any more.
-    Event,
+    Event {
+        _file: Rc<OwnedFd>,
+    },
 }
 
 struct Operation {
     kind: Kind,
-    /// Kept open until the kernel is done with it.
-    _file: Rc<OwnedFd>,
     memory: Memory,
     state: State,
 }
 
 /// What the kernel uses until an operation has completed.
 #[derive(Default)]
-enum Memory {
+pub(crate) enum Memory {
     #[default]
     None,
     /// It is read into.
@@ -88,7 +99,7 @@ enum Memory {
 }
 
 /// The kernel's result, and the operation's memory.
-type Outcome = io::Result<(u32, Memory)>;
+pub(crate) type Outcome = io::Result<(u32, Memory)>;
 
 enum State {
     Waiting(Option<Waker>),
@@ -108,11 +119,12 @@ impl Ring {
         }
         uring.submitter().register_eventfd(event.as_raw_fd())?;
         uring.completion().disable_eventfd();
+        // Linux knows this since 5.15.
+        _ = uring.submitter().register_iowq_max_workers(&mut [MAX_WORKERS, 0]);
         let mut probe = Probe::new();
         uring.submitter().register_probe(&mut probe)?;
         Ok(Ring {
             gathers_registered: probe.is_supported(opcode::WritevFixed::CODE),
-            spare_vectors: RefCell::default(),
             uring: RefCell::new(uring),
             operations: RefCell::default(),
             queued: RefCell::default(),
@@ -139,98 +151,44 @@ impl Ring {
         Ok(())
     }
 
-    fn is_registered(&self, memory: &[u8]) -> bool {
+    pub(crate) fn is_registered(&self, memory: &[u8]) -> bool {
         self.has_arena.get() && is_in_arena(memory)
     }
 
-    /// Reads into the whole buffer.
-    pub async fn read(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, mut buffer: Buffer) -> io::Result<Buffer> {
-        let entry = self.read_entry(file, pos, &mut buffer);
-        whole_read(self.start(entry, file, Memory::Target(buffer), Kind::DiskRead).await, pos)
+    pub(crate) fn gathers_registered(&self) -> bool {
+        self.gathers_registered
     }
 
-    /// The same without a task: the ring's driver calls `done`.
-    pub fn start_read(
+    /// Holds an operation's memory until it has completed, and returns its number. Without a callback, the caller
+    /// has to [wait for it](Self::wait_for).
+    #[inline]
+    pub(crate) fn add_disk_operation(
         &self,
-        file: &Rc<OwnedFd>,
-        pos: u64,
-        mut buffer: Buffer,
-        done: impl FnOnce(io::Result<Buffer>) + 'static,
-    ) {
-        let entry = self.read_entry(file, pos, &mut buffer);
-        let state = State::Callback(Callback::new(move |outcome| done(whole_read(outcome, pos))));
-        self.add(entry, Operation { kind: Kind::DiskRead, _file: file.clone(), memory: Memory::Target(buffer), state });
+        operation: DiskOperation,
+        memory: Memory,
+        callback: Option<Callback<Outcome, 6>>,
+    ) -> usize {
+        self.reads.set(self.reads.get() + usize::from(operation.is_read));
+        let state = callback.map_or(State::Waiting(None), State::Callback);
+        self.operations.borrow_mut().insert(Operation { kind: Kind::Disk(operation), memory, state })
     }
 
-    fn read_entry(&self, file: &OwnedFd, pos: u64, buffer: &mut [u8]) -> squeue::Entry {
-        let (fd, len) = (types::Fd(file.as_raw_fd()), buffer.len());
-        match self.is_registered(buffer) {
-            true => opcode::ReadFixed::new(fd, buffer.as_mut_ptr(), len as u32, 0).offset(pos).build(),
-            false => opcode::Read::new(fd, buffer.as_mut_ptr(), len as u32).offset(pos).build(),
-        }
-    }
-
-    /// Writes all pieces, one after the other; `durable`: they are when this returns. There may be up to 1,024.
-    pub async fn write(
-        self: &Rc<Self>,
-        file: &Rc<OwnedFd>,
-        pos: u64,
-        pieces: Rc<Vec<Bytes>>,
-        durable: bool,
-    ) -> io::Result<()> {
-        let (fd, len) = (types::Fd(file.as_raw_fd()), pieces.iter().map(|piece| piece.len()).sum::<usize>());
-        let flags = if durable { libc::RWF_DSYNC } else { 0 };
-        let is_registered = pieces.iter().all(|piece| self.is_registered(piece));
-        let mut vectors = self.spare_vectors.borrow_mut().pop().unwrap_or_default();
-        let vector = |piece: &Bytes| libc::iovec { iov_base: piece.as_ptr().cast_mut().cast(), iov_len: piece.len() };
-        vectors.clear();
-        vectors.extend(pieces.iter().map(vector));
-        let (first, count) = (vectors.as_ptr(), vectors.len() as u32);
-        let entry = match &pieces[..] {
-            [one] if is_registered => {
-                opcode::WriteFixed::new(fd, one.as_ptr(), len as u32, 0).offset(pos).rw_flags(flags).build()
-            }
-            _ if is_registered && self.gathers_registered => {
-                opcode::WritevFixed::new(fd, first, count, 0).offset(pos).rw_flags(flags).build()
-            }
-            _ => opcode::Writev::new(fd, first, count).offset(pos).rw_flags(flags).build(),
-        };
-        let (done, memory) =
-            self.start(entry, file, Memory::Source { _pieces: pieces, vectors }, Kind::DiskWrite).await?;
-        if let Memory::Source { vectors, .. } = memory {
-            self.spare_vectors.borrow_mut().push(vectors);
-        }
-        match done as usize == len {
-            true => Ok(()),
-            false => Err(io::Error::new(io::ErrorKind::WriteZero, format!("wrote {done} of {len} bytes at {pos}"))),
-        }
-    }
-
-    /// Makes what was written durable.
-    pub async fn sync(self: &Rc<Self>, file: &Rc<OwnedFd>) -> io::Result<()> {
-        let fd = types::Fd(file.as_raw_fd());
-        let entry = opcode::Fsync::new(fd).flags(types::FsyncFlags::DATASYNC).build();
-        self.start(entry, file, Memory::None, Kind::DiskWrite).await.map(|_| ())
-    }
-
-    /// Has the file system give a file room for `len` bytes.
-    pub async fn allocate(self: &Rc<Self>, file: &Rc<OwnedFd>, pos: u64, len: usize) -> io::Result<()> {
-        let entry = opcode::Fallocate::new(types::Fd(file.as_raw_fd()), len as u64).offset(pos).build();
-        self.start(entry, file, Memory::None, Kind::DiskWrite).await.map(|_| ())
+    pub(crate) fn wait_for(self: &Rc<Self>, number: usize) -> impl Future<Output = Outcome> + use<> {
+        Started { ring: self.clone(), number }
     }
 
     /// Waits until a socket can be read (`writable`: written) without waiting, or has ended.
     pub async fn ready(self: &Rc<Self>, socket: &Rc<OwnedFd>, writable: bool) -> io::Result<()> {
         let events = if writable { libc::POLLOUT } else { libc::POLLIN };
         let entry = opcode::PollAdd::new(types::Fd(socket.as_raw_fd()), events as u32).build();
-        self.start(entry, socket, Memory::None, Kind::Event).await.map(|_| ())
+        self.start_event(entry, socket, Memory::None).await.map(|_| ())
     }
 
     /// Waits for an eventfd's counter and takes it back to zero.
     pub async fn counted(self: &Rc<Self>, event: &Rc<OwnedFd>) -> io::Result<()> {
         let mut counter = Buffer::new(COUNTER_LEN);
         let entry = opcode::Read::new(types::Fd(event.as_raw_fd()), counter.as_mut_ptr(), COUNTER_LEN as u32).build();
-        match self.start(entry, event, Memory::Target(counter), Kind::Event).await?.0 as usize {
+        match self.start_event(entry, event, Memory::Target(counter)).await?.0 as usize {
             COUNTER_LEN => Ok(()),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
@@ -269,16 +227,17 @@ impl Ring {
         }
     }
 
-    fn start(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, memory: Memory, kind: Kind) -> Started {
-        let operation = Operation { kind, _file: file.clone(), memory, state: State::Waiting(None) };
-        Started { ring: self.clone(), number: self.add(entry, operation) }
+    fn start_event(self: &Rc<Self>, entry: squeue::Entry, file: &Rc<OwnedFd>, memory: Memory) -> Started {
+        let operation = Operation { kind: Kind::Event { _file: file.clone() }, memory, state: State::Waiting(None) };
+        let number = self.operations.borrow_mut().insert(operation);
+        self.start(number, entry);
+        Started { ring: self.clone(), number }
     }
 
-    fn add(&self, entry: squeue::Entry, operation: Operation) -> usize {
-        self.reads.set(self.reads.get() + usize::from(operation.kind == Kind::DiskRead));
-        let number = self.operations.borrow_mut().insert(operation);
+    /// The entry may point only to memory and files that the operation holds.
+    #[inline]
+    pub(crate) fn start(&self, number: usize, entry: squeue::Entry) {
         self.queue(entry.user_data(number as u64));
-        number
     }
 
     fn queue(&self, entry: squeue::Entry) {
@@ -371,19 +330,27 @@ impl Ring {
                     self.counting.set(None);
                     self.count_result.set(Some(done.result()));
                 }
-                number => {
-                    self.has_completed.set(true);
-                    self.end(number as usize, done.result()).into_iter().for_each(Waker::wake);
-                }
+                number => self.complete(number as usize, done.result()),
             }
         }
+    }
+
+    /// The kernel or a thread has returned an operation's result.
+    pub(crate) fn complete(&self, number: usize, result: i32) {
+        self.has_completed.set(true);
+        self.end(number, result).into_iter().for_each(Waker::wake);
     }
 
     /// An operation has completed: whom to wake.
     fn end(&self, number: usize, result: i32) -> Option<Waker> {
         let operations = &mut *self.operations.borrow_mut();
         let operation = &mut operations[number];
-        self.reads.set(self.reads.get() - usize::from(operation.kind == Kind::DiskRead));
+        if let Kind::Disk(DiskOperation { scheduler, key, is_read }) = &operation.kind {
+            if !scheduler.completed(*key, result) {
+                return None;
+            }
+            self.reads.set(self.reads.get() - usize::from(*is_read));
+        }
         if matches!(operation.state, State::Callback(_)) {
             self.finished.borrow_mut().push_back((number, result));
             self.work.set();
@@ -418,20 +385,13 @@ fn outcome(result: i32, memory: Memory) -> Outcome {
     u32::try_from(result).map(|n| (n, memory)).map_err(|_| io::Error::from_raw_os_error(-result))
 }
 
-fn whole_read(outcome: Outcome, pos: u64) -> io::Result<Buffer> {
-    let (done, Memory::Target(buffer)) = outcome? else { unreachable!("a read has a target") };
-    match buffer.len() {
-        len if len == done as usize => Ok(buffer),
-        len => Err(io::Error::new(io::ErrorKind::UnexpectedEof, format!("read {done} of {len} bytes at {pos}"))),
-    }
-}
-
-/// Memory that the kernel may still use is never freed.
+/// Memory and files that the kernel may still use are never freed.
 impl Drop for Ring {
     fn drop(&mut self) {
         let mut operations = self.operations.take();
         operations.retain(|_, operation| {
-            !matches!((&operation.memory, &operation.state), (Memory::None, _) | (_, State::Done(_)))
+            let holds_nothing = matches!((&operation.kind, &operation.memory), (Kind::Event { .. }, Memory::None));
+            !holds_nothing && !matches!(operation.state, State::Done(_))
         });
         std::mem::forget(operations);
     }
@@ -467,7 +427,7 @@ impl Drop for Started {
             return drop(operations.remove(self.number));
         }
         operation.state = State::Left;
-        if operation.kind == Kind::Event {
+        if matches!(operation.kind, Kind::Event { .. }) {
             self.ring.queue(opcode::AsyncCancel::new(self.number as u64).build().user_data(NOBODY));
         }
     }

@@ -1,9 +1,10 @@
-//! Requests to the kernel about a disk's device or file: discards, and the partition table.
+//! Requests to the kernel about a disk's device or file: allocation, discards, and the partition table.
 
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::{ioctl_none, ioctl_read_bad, ioctl_write_ptr_bad, request_code_none};
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileTypeExt;
 
@@ -11,8 +12,14 @@ ioctl_none!(blkrrpart, 0x12, 95);
 ioctl_read_bad!(blksszget, request_code_none!(0x12, 104), libc::c_int);
 ioctl_write_ptr_bad!(blkdiscard, request_code_none!(0x12, 119), [u64; 2]);
 
+/// Has the file system allocate a range of a file.
+pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::empty(), range.start as libc::off_t, (range.end - range.start) as libc::off_t)?)
+}
+
 /// Discards a range of a device, or punches a hole in a file. This blocks, on some devices for seconds.
-pub fn discard(disk: &File, pos: u64, len: u64) -> io::Result<()> {
+pub fn discard(disk: &File, range: Range<u64>) -> io::Result<()> {
+    let (pos, len) = (range.start, range.end - range.start);
     if disk.metadata()?.file_type().is_block_device() {
         // SAFETY: the kernel only reads the range.
         unsafe { blkdiscard(disk.as_raw_fd(), &[pos, len]) }?;

@@ -17,6 +17,8 @@ use uuid::Uuid;
 
 /// How long a device's lock is waited for. udev holds it while it probes the device, as after each change.
 const UDEV_PATIENCE: Duration = Duration::from_secs(5);
+/// The same for a file: a daemon closes a removed disk in the background.
+const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 
 /// By default, no shard is smaller: each has reserves of its own, and can be full alone.
 const LEAST_DEFAULT_SHARD: u64 = 64 << 30;
@@ -61,7 +63,7 @@ pub fn make_disk(args: &FormatArgs) -> Result<Superblock> {
         Some(libc::EBUSY) => anyhow!("{path} {BUSY}"),
         _ => anyhow!("cannot open {path}: {e}"),
     })?;
-    let lock = exclusively(file, &args.path, if is_device { UDEV_PATIENCE } else { Duration::ZERO })?;
+    let lock = exclusively(file, &args.path, if is_device { UDEV_PATIENCE } else { CLOSE_PATIENCE })?;
     let made = make(&lock, args, is_device || has > 0);
     if made.is_err() && existing.is_none() {
         let _ = std::fs::remove_file(&args.path);
@@ -106,7 +108,7 @@ fn make(file: &File, args: &FormatArgs, exists: bool) -> Result<Superblock> {
 /// Leaves the wiped ends alone, because discarded blocks need not read as zeros.
 fn discard_all(file: &File, size: u64) {
     let len = size / signature::WIPED * signature::WIPED - 2 * signature::WIPED;
-    match block_device::discard(file, signature::WIPED, len) {
+    match block_device::discard(file, signature::WIPED..signature::WIPED + len) {
         Err(e) if e.kind() != io::ErrorKind::Unsupported => eprintln!("warning: discarding the disk failed: {e}"),
         _ => {}
     }

@@ -5,11 +5,10 @@ use crate::disks::{block_device, extents, lock, partition};
 use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
-use levee_reactor::{Ring, turn};
+use levee_reactor::{DiskFile, DiskQueue, turn};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::rc::Rc;
@@ -21,12 +20,11 @@ const TABLE_LEN: usize = 24 << 10;
 
 /// A file or block device, opened by one executor. Each executor opens its own.
 pub struct DirectDisk {
-    file: Rc<OwnedFd>,
+    queue: Rc<DiskQueue>,
     /// Where the Levee disk begins in the file.
     start: u64,
     /// Of the file, bytes.
     size: u64,
-    ring: Rc<Ring>,
     /// A file whose space is allocated as it is used.
     is_sparse: bool,
     discards: bool,
@@ -37,8 +35,7 @@ impl DirectDisk {
     /// Opens a formatted disk. The open file holds the disk's lock: see [`lock`].
     pub async fn open(path: &Path) -> io::Result<DirectDisk> {
         let path = path.to_path_buf();
-        // A device that hangs should not stop the executor.
-        let opened = glommio::executor().spawn_blocking(move || {
+        let opened = in_thread(move || {
             let is_mapped = MemoryDisk::is_wanted(&path)?;
             if is_mapped {
                 tracing::warn!("{} is a disk in memory, for benchmarks only", path.display());
@@ -50,11 +47,10 @@ impl DirectDisk {
             let memory = is_mapped.then(|| MemoryDisk::map(&file)).transpose()?;
             let is_sparse = file.metadata()?.is_file() && !is_mapped;
             let size = partition::size_of(&file)?;
-            io::Result::Ok((file, partition::start_of(&File::open(&path)?)?, size, is_sparse, memory))
+            Ok((DiskFile::new(file)?, partition::start_of(&File::open(&path)?)?, size, is_sparse, memory))
         });
         let (file, start, size, is_sparse, memory) = opened.await?;
-        let (file, ring) = (Rc::new(file.into()), Ring::of_executor()?);
-        let disk = DirectDisk { file, start, size, ring, is_sparse, discards: false, memory };
+        let disk = DirectDisk { queue: DiskQueue::new(file)?, start, size, is_sparse, discards: false, memory };
         // One of the two superblocks may be lost.
         let copies = [disk.read(0, BLOCK_SIZE).await, disk.read(BLOCK_SIZE as u64, BLOCK_SIZE).await];
         if copies.iter().flatten().all(|block| block.iter().all(|b| *b == 0)) {
@@ -71,7 +67,7 @@ impl DirectDisk {
         }
         let mut ends = Vec::new();
         for pos in [0, self.size - TABLE_LEN as u64] {
-            ends.push((pos, self.ring.read(&self.file, pos, Buffer::new(TABLE_LEN)).await?));
+            ends.push((pos, self.queue.read(pos, Buffer::new(TABLE_LEN)).await?));
         }
         let has = |pos: u64, expected: &[u8]| {
             let mut found = ends.iter().filter_map(|(start, bytes)| bytes.get(pos.checked_sub(*start)? as usize..));
@@ -80,24 +76,20 @@ impl DirectDisk {
         Ok(levee_format::partition::find_start(self.size, has) != self.start)
     }
 
-    /// In a thread of its own: on the executor's single blocking thread, a disk that hangs would hold up the others.
-    async fn blocking<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let (file, (done, result)) = (File::from(self.file.try_clone()?), async_channel::bounded(1));
-        std::thread::Builder::new().name("disk".into()).spawn(move || {
-            let outcome = call(&file);
-            // The file holds the disk's lock, which must be free once the caller has closed the disk.
-            drop(file);
-            let _ = done.try_send(outcome);
-        })?;
-        result.recv().await.map_err(io::Error::other)?
+    fn range(&self, pos: u64, len: usize) -> Range<u64> {
+        self.start + pos..self.start + pos + len as u64
     }
 
     pub fn with_discards(self, discards: bool) -> DirectDisk {
         DirectDisk { discards: discards && self.memory.is_none(), ..self }
     }
+}
+
+/// On the executor's single blocking thread, a disk that hangs would hold up the others.
+async fn in_thread<T: Send + 'static>(call: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    let (done, result) = async_channel::bounded(1);
+    std::thread::Builder::new().name("disk".into()).spawn(move || drop(done.try_send(call())))?;
+    result.recv().await.map_err(io::Error::other)?
 }
 
 impl Disk for DirectDisk {
@@ -125,7 +117,7 @@ impl Disk for DirectDisk {
     }
 
     async fn allocate(&self, pos: u64, len: usize) -> io::Result<()> {
-        match self.ring.allocate(&self.file, self.start + pos, len).await {
+        match self.queue.call(block_device::allocate, self.range(pos, len)).await {
             // Not every file system can.
             Err(e) if e.kind() == io::ErrorKind::Unsupported => allocate_by_writing(self, pos, len).await,
             done => done,
@@ -134,13 +126,13 @@ impl Disk for DirectDisk {
 
     async fn allocated(&self, range: Range<u64>) -> io::Result<Vec<Range<u64>>> {
         let start = self.start;
-        let parts = self.blocking(move |file| extents::allocated(file, start + range.start..start + range.end)).await?;
+        let parts = self.queue.call(extents::allocated, start + range.start..start + range.end).await?;
         Ok(parts.into_iter().map(|part| part.start - start..part.end - start).collect())
     }
 
     async fn write_gathered(&self, pos: u64, pieces: Rc<Vec<Bytes>>, durable: bool) -> io::Result<()> {
         let pos = self.start + pos;
-        let Some(memory) = &self.memory else { return self.ring.write(&self.file, pos, pieces, durable).await };
+        let Some(memory) = &self.memory else { return self.queue.write(pos, pieces, durable).await };
         // Callers rely on I/O to let other tasks run.
         turn().await;
         memory.write(pos, &pieces)
@@ -148,7 +140,7 @@ impl Disk for DirectDisk {
 
     async fn read(&self, pos: u64, len: usize) -> io::Result<Buffer> {
         let pos = self.start + pos;
-        let Some(memory) = &self.memory else { return self.ring.read(&self.file, pos, Buffer::new(len)).await };
+        let Some(memory) = &self.memory else { return self.queue.read(pos, Buffer::new(len)).await };
         turn().await;
         memory.read(pos, len)
     }
@@ -157,7 +149,7 @@ impl Disk for DirectDisk {
         let done = move |read: io::Result<Buffer>| done(read.map(Bytes::from));
         let pos = self.start + pos;
         match &self.memory {
-            None => self.ring.start_read(&self.file, pos, Buffer::new(len), done),
+            None => self.queue.start_read(pos, Buffer::new(len), done),
             Some(memory) => done(memory.read(pos, len)),
         }
         Ok(())
@@ -168,11 +160,10 @@ impl Disk for DirectDisk {
     }
 
     async fn discard(&self, pos: u64, len: usize) -> io::Result<()> {
-        let pos = self.start + pos;
-        self.blocking(move |file| block_device::discard(file, pos, len as u64)).await
+        self.queue.call(block_device::discard, self.range(pos, len)).await
     }
 
     async fn sync(&self) -> io::Result<()> {
-        self.ring.sync(&self.file).await
+        self.queue.sync().await
     }
 }

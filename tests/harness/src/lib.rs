@@ -11,6 +11,7 @@
 pub mod cluster;
 pub mod connect;
 pub mod guest;
+pub mod hanging;
 pub mod http;
 pub mod interrupt;
 pub mod limits;

@@ -1,0 +1,54 @@
+//! A disk that hangs delays no other disk, and neither keeps its daemon alive nor from starting.
+
+use crate::cluster::Cluster;
+use levee_frontend::{Operation, Shape};
+use levee_harness::guest::Guest;
+use levee_harness::hanging::HangingDevice;
+use std::path::Path;
+
+const MIB: u64 = 1 << 20;
+const BLOCK: u64 = 4096;
+const LEN: u64 = 8 * MIB;
+
+fn device(directory: &Path) -> Option<HangingDevice> {
+    HangingDevice::create(directory, 1 << 30).inspect_err(|e| eprintln!("skipped: no device can hang: {e:#}")).ok()
+}
+
+fn log(cluster: &Cluster) -> String {
+    std::fs::read_to_string(cluster.dir.join("log/node-1.log")).unwrap()
+}
+
+/// Node 1 has only the disk at `path`, and serves a volume whose blocks are scattered over it.
+fn cluster_with(path: &Path) -> (Cluster, Guest) {
+    let (path, directory) = (path.to_str().unwrap(), path.parent().unwrap().to_str().unwrap());
+    let is_device = directory == "/dev";
+    let cluster = Cluster::start(&["--disk-size", "1G", "--allow-format", if is_device { path } else { directory }]);
+    let disks = cluster.ok(&["disk", "list"]);
+    let old = disks.as_array().unwrap().iter().find(|disk| disk["node"] == "node-1").unwrap()["id"].to_string();
+    let size: &[&str] = if is_device { &[] } else { &["--size", "768M"] };
+    cluster.ok(&[&["disk", "add", "node-1", path, "--format"], size].concat());
+    cluster.ok(&["disk", "drain", &old, "--wait"]);
+    cluster.create("v", &["--size", "64M"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    (0..LEN / BLOCK).for_each(|n| guest.begin_block(n * 1021 % (LEN / BLOCK) * BLOCK));
+    guest.finish();
+    (cluster, guest)
+}
+
+#[test]
+fn a_guest_continues_when_the_device_below_a_disk_file_hangs() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut device) = device(directory.path()) else { return };
+    let (cluster, mut guest) = cluster_with(&device.mount().unwrap().join("disk"));
+    guest.check(0, MIB);
+    let _hang = device.hang().unwrap();
+    guest.write(0, 64 << 10);
+    // These are more requests than the device's queue holds.
+    for offset in (0..LEN).step_by(64 << 10) {
+        guest.begin(Operation::Read { offset, len: 64 << 10 }, Shape::default());
+    }
+    guest.finish();
+    guest.check(0, LEN);
+    assert!(!log(&cluster).contains("has made no progress"));
+    guest.close();
+}
