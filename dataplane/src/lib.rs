@@ -32,7 +32,7 @@ use crate::control::{Cores, Disks, FromCores};
 use crate::core::CoreConfig;
 use crate::disks::ShardOptions;
 pub use crate::error::NotTheNode;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use args::{FormatArgs, GrowArgs, RunArgs};
 use levee_core::shared::SharedBlocks;
 use levee_rdma::{Callers, Mesh, RdmaOptions, Security};
@@ -106,7 +106,7 @@ fn make_absolute(args: &mut RunArgs) -> Result<()> {
     Ok(())
 }
 
-/// Starts an executor per core, and waits until each runs.
+/// Starts an executor per core.
 fn start_cores(
     args: &RunArgs,
     cpus: &[usize],
@@ -115,7 +115,6 @@ fn start_cores(
 ) -> Result<(Cores, FromCores, Vec<std::thread::JoinHandle<()>>)> {
     let (asks, asked) = meta_requests::channel();
     let (news, heard) = async_channel::bounded(1);
-    let (ready, readiness) = async_channel::bounded(args.data.len());
     let backups = Backups::start(args.repository_key.clone()).context("cannot start a thread")?;
     let (mut senders, mut threads, callers) = (vec![], vec![], Callers::default());
     let mesh = Mesh::new(args.data.len() as u16).context("cannot create the channels between cores")?;
@@ -135,17 +134,13 @@ fn start_cores(
             shared: shared.clone(),
             backups: backups.clone(),
         };
-        let (ready, cpu) = (ready.clone(), cpus.get(i).copied());
+        let cpu = cpus.get(i).copied();
         let thread = executor::spawn(&format!("core-{i}"), move || {
             pinning::enter_core(i, cpu);
-            core::run(config, ready)
+            core::run(config)
         });
         threads.push(thread.context("cannot start a thread")?);
         senders.push(sender);
-    }
-    drop(ready);
-    for _ in 0..args.data.len() {
-        futures_lite::future::block_on(readiness.recv()).map_err(|_| anyhow!("a core ended early"))?;
     }
     Ok((Cores::new(senders), FromCores { asked, news: heard }, threads))
 }

@@ -75,8 +75,8 @@ struct Core {
     closed_io: RefCell<BTreeMap<String, IoTotals>>,
 }
 
-/// Says through `ready` that the core runs, and serves until told to stop.
-pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
+/// Serves until told to stop.
+pub async fn run(config: CoreConfig) {
     let shards = Shards::new(config.core, config.cores, config.shard_options);
     let commands = config.commands.clone();
     let core = Rc::new(Core {
@@ -90,7 +90,6 @@ pub async fn run(config: CoreConfig, ready: async_channel::Sender<()>) {
     });
     let watcher = core.clone();
     spawn(async move { watcher.watch().await });
-    let _ = ready.send(()).await;
     while let Ok(command) = commands.recv().await {
         if let Command::Stop { done } = command {
             core.stop().await;

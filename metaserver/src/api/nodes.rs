@@ -21,6 +21,7 @@ use uuid::Uuid;
 #[utoipa::path(post, path = "/v1/nodes", tag = "daemons", request_body = RegisterNode, operation_id = "register_node",
     responses((status = 200, body = Registered)))]
 pub async fn register(call: Call, Body(request): Body<RegisterNode>) -> Result<Answer<Registered>, Error> {
+    call.barrier.pass().await?;
     admit(call, request).await.map(Answer)
 }
 
@@ -45,6 +46,7 @@ pub async fn rejoin(
     Ok(Answer(Rejoined { registered: admit(call, request).await?, generation }))
 }
 
+/// The caller has passed the barrier.
 async fn admit(call: Call, mut request: RegisterNode) -> Result<Registered, Error> {
     if call.origin.actor.node().is_some_and(|own| own != request.name) {
         return Err(call.not_own());
@@ -88,7 +90,6 @@ fn check_features(call: &Call, request: &RegisterNode, software: &Software) -> R
 
 /// Two daemons with one name would take the node from each other: the second one is refused, and it is told.
 async fn refuse_stranger(call: &Call, request: &RegisterNode) -> Result<(), Error> {
-    call.barrier.pass().await?;
     let check = |observed: &mut Observed, now| {
         let verdict = call.replicated.read(|state| successor::check(state, observed, request, now));
         verdict.map_err(|(problem, node)| (problem, node.is_some_and(|node| observed.refused(node, request, now))))

@@ -12,12 +12,12 @@ use super::complaint::RETRY;
 use super::meta::MetaError;
 use super::node::{Joined, Node};
 use crate::core::Command;
-use crate::disks::Disk;
+use crate::disks::{Allowance, Disk};
 use anyhow::Result;
 use disks::Described;
 use levee_core::store::LargestIds;
 use levee_proto::api::{Problem, ProblemKind, RegisterNode, Registered, Seen, Software};
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -36,8 +36,8 @@ pub struct Registration {
     pub changed: Notify,
     /// The meta servers were unavailable for such a change.
     unregistered: Notify,
-    /// A volume may wait for the disks that are being opened.
-    are_disks_needed: Cell<bool>,
+    /// Pauses a long recovery at the start.
+    allowance: Allowance,
 }
 
 impl Registration {
@@ -48,7 +48,7 @@ impl Registration {
             changing: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             unregistered: Notify::new(),
-            are_disks_needed: Cell::new(false),
+            allowance: Allowance::new(start::SHORT_BYTES),
         }
     }
 

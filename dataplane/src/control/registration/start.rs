@@ -9,7 +9,6 @@ use crate::control::complaint::{Complaint, RETRY};
 use crate::control::meta::MetaError;
 use crate::control::node::{Joined, JoinedDisk};
 use crate::core::Command;
-use crate::disks::Allowance;
 use anyhow::{Context, Result, bail};
 use levee_core::store::Superblock;
 use levee_core::sync::join_all;
@@ -23,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
 /// A recovery is long once it has read so much, or taken so long.
-const SHORT_BYTES: u64 = 32 << 20;
+pub(super) const SHORT_BYTES: u64 = 32 << 20;
 const SHORT_TIME: Duration = Duration::from_millis(300);
 /// A long recovery pauses until so long after the start, while volumes are taken over and front ends reconnect.
 const HEAD_START: Duration = Duration::from_secs(3);
@@ -39,43 +38,43 @@ impl Registration {
         credentials: impl Future<Output = Result<T>>,
         joined: oneshot::Sender<T>,
     ) -> Result<()> {
-        let (allowance, (sender, mut recovered)) = (Allowance::new(SHORT_BYTES), watch::channel(BTreeSet::new()));
+        let (sender, mut recovered) = watch::channel(BTreeSet::new());
         let join = async {
             let credentials = credentials.await?;
-            self.join(&allowance, &mut recovered).await?;
+            self.join(&mut recovered).await?;
             let _one = self.changing.lock().await;
             let _ = joined.send(credentials);
-            self.serve_rest(&allowance, &recovered).await
+            self.serve_rest(&recovered).await
         };
-        tokio::try_join!(self.recover_all(&allowance, sender), join).map(drop)
+        tokio::try_join!(self.recover_all(sender), join).map(drop)
     }
 
-    async fn recover_all(&self, allowance: &Allowance, recovered: watch::Sender<BTreeSet<usize>>) -> Result<()> {
+    async fn recover_all(&self, recovered: watch::Sender<BTreeSet<usize>>) -> Result<()> {
         let recover = async |(position, path, superblock): (usize, PathBuf, Superblock)| {
             // A disk with a failed shard is registered, too, and reported as failed.
-            let _ = self.node.cores.add_disk(position, &path, &superblock, Some(allowance)).await;
+            let _ = self.node.cores.add_disk(position, &path, &superblock, Some(&self.allowance)).await;
             recovered.send_modify(|positions| _ = positions.insert(position));
         };
         let disks = self.disks.borrow().to_open();
         let mut all = pin!(join_all(disks.into_iter().map(recover)));
         if timeout(HEAD_START, &mut all).await.is_err() {
-            allowance.lift();
+            self.allowance.lift();
             all.await;
         }
         Ok(())
     }
 
     /// Registers, claims the disks for the cluster, and opens the cores to other daemons.
-    async fn join(&self, allowance: &Allowance, recovered: &mut Recovered) -> Result<()> {
+    async fn join(&self, recovered: &mut Recovered) -> Result<()> {
         let early = tokio::select! {
             biased;
             () = until_all(recovered) => None,
-            _ = timeout(SHORT_TIME, allowance.spent()) => self.rejoin().await?,
+            _ = timeout(SHORT_TIME, self.allowance.spent()) => self.rejoin().await?,
         };
         let (registered, described) = match early {
             Some(early) => early,
             None => {
-                allowance.lift();
+                self.allowance.lift();
                 until_all(recovered).await;
                 self.disks.borrow_mut().opening.clear();
                 self.register().await?
@@ -94,11 +93,11 @@ impl Registration {
     }
 
     /// Serves the disks that were not open when the node joined.
-    async fn serve_rest(&self, allowance: &Allowance, recovered: &Recovered) -> Result<()> {
+    async fn serve_rest(&self, recovered: &Recovered) -> Result<()> {
         let registered = self.describe().await?;
         while !self.disks.borrow().opening.is_empty() {
-            if self.are_disks_needed.get() || self.node.controller.borrow().is_idle() {
-                allowance.lift();
+            if self.node.controller.borrow().is_idle() {
+                self.allowance.lift();
             }
             let new = &self.disks.borrow().opening & &recovered.borrow();
             match new.is_empty() {
@@ -116,7 +115,7 @@ impl Registration {
     /// Ends the pause of a recovery if this volume cannot be taken over without one of its copies.
     pub fn note_volume(&self, volume: &OpenedVolume) {
         if !(2..volume.copies).contains(&volume.min_copies) {
-            self.are_disks_needed.set(true);
+            self.allowance.lift();
         }
     }
 

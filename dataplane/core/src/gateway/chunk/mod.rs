@@ -47,7 +47,7 @@ pub use locks::{Held, Mode};
 pub use marks::{Context, DiskMark, Mark, VersionContext};
 pub use member::{Found, Member};
 pub use missing::Step;
-pub use newest::distinct_readings;
+pub use newest::{distinct_readings, read_alike};
 pub use pack::{Pack, Swap, are_seen};
 pub use positions::Positions;
 pub use progress::Retired;

@@ -15,8 +15,13 @@ impl Chunk {
 
     /// Whether both views are known to read the same entries.
     pub fn reads_alike(&self, one: &View, other: &View) -> bool {
-        visible(one, self.newest()) == visible(other, self.newest())
+        read_alike(one, other, self.newest())
     }
+}
+
+/// Whether both views read the same entries of a chunk without entries above `newest`.
+pub fn read_alike(one: &View, other: &View, newest: Version) -> bool {
+    visible(one, newest) == visible(other, newest)
 }
 
 /// In how many different ways `views` read a chunk without entries above `newest`.

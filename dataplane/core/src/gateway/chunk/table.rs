@@ -52,7 +52,13 @@ impl ChunkTable {
 
     /// The chunks at these positions.
     pub fn at(&self, indexes: impl Iterator<Item = u32>) -> impl Iterator<Item = Rc<Chunk>> {
-        indexes.inspect(|_| probe::add_steps(1)).filter_map(|index| self.get(index))
+        indexes.filter_map(|index| self.visit(index))
+    }
+
+    /// [`Self::get`] for background work, whose steps are counted.
+    pub fn visit(&self, index: u32) -> Option<Rc<Chunk>> {
+        probe::add_steps(1);
+        self.get(index)
     }
 
     /// Examines the chunks that have changed, or all if the context has. If only its versions have, it examines at most

@@ -6,7 +6,7 @@
 use super::Snapshots;
 use crate::bitmap::BlockSet;
 
-use crate::gateway::chunk::{Mark, Positions, Swap, distinct_readings};
+use crate::gateway::chunk::{Mark, Positions, Swap, read_alike};
 use crate::gateway::cluster::Cluster;
 use crate::gateway::packs::Unreadable;
 use crate::gateway::volume::Stopped;
@@ -30,7 +30,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
 
     /// The groups of chunks that two views may read differently.
     pub fn differing_groups(&self, from: &View, to: &View) -> BTreeSet<u32> {
-        let may_differ = |newest| distinct_readings(&[from.clone(), to.clone()], newest) > 1;
+        let may_differ = |newest| !read_alike(from, to, newest);
         self.groups_of(&self.volume.census().with_newest(may_differ))
     }
 

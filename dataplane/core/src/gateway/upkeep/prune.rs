@@ -102,10 +102,11 @@ impl<R: Runtime, C: Cluster> Pruning<R, C> {
             for slice in self.volume.marked(Mark::PruneDue).chunks(SLICE) {
                 slice.iter().for_each(|c| c.reuse_pruning(number, readings(c)));
                 if slice.len() == SLICE {
-                    self.volume.census();
+                    self.volume.update_census();
                     yield_now().await;
                 }
                 if self.volume.versions.told().number != number {
+                    // Any number but zero starts another pass.
                     return 1;
                 }
             }

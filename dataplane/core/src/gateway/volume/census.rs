@@ -19,6 +19,11 @@ impl<R: Runtime> Volume<R> {
         self.take_census(0)
     }
 
+    /// Updates the marks of the chunks that have changed.
+    pub fn update_census(&self) {
+        drop(self.census());
+    }
+
     fn take_census(&self, catch_up: usize) -> Ref<'_, Census> {
         let (told, head) = (self.versions.told(), self.versions.head());
         let frozen = Version(head.0.saturating_sub(1));

@@ -151,7 +151,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
             }
             let may_pack = self.volume.rt.now() >= self.packs_refused.get();
             let Some(index) = may_pack.then(|| left.pop_first()).flatten() else { break };
-            let Some(chunk) = self.volume.chunks.at([index].into_iter()).next() else {
+            let Some(chunk) = self.volume.chunks.visit(index) else {
                 self.watches.borrow_mut().forget(index);
                 continue;
             };
@@ -171,7 +171,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
     }
 
     fn collect_changes(&self) {
-        self.volume.census();
+        self.volume.update_census();
         self.watches.borrow_mut().touch(&self.volume.chunks.take_touched());
     }
 

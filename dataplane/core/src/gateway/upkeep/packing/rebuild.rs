@@ -65,7 +65,7 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         let mut due = vec![];
         for (count, index) in suspects.iter().enumerate() {
             self.yield_after(count).await;
-            let chunk = self.volume.chunks.at([index].into_iter()).next();
+            let chunk = self.volume.chunks.visit(index);
             let need = chunk.as_ref().and_then(|chunk| self.first_need(chunk, orders));
             let watches = &mut *self.watches.borrow_mut();
             watches.urgent.set(index, need.is_some_and(|need| need <= Need::Replace));
