@@ -50,9 +50,19 @@ impl Credits {
         Credits { max_requests, max_bytes: max_bytes as usize, requests: 0, bytes: 0 }
     }
 
-    /// Takes what a request costs; false if it does not fit. A request that is alone always fits.
+    /// A request that is alone always fits.
+    pub fn fits(&self, cost: usize) -> bool {
+        self.requests == 0 || (self.requests < self.max_requests && self.bytes + cost <= self.max_bytes)
+    }
+
+    /// Requests and bytes that are not in use.
+    pub fn free(&self) -> (u32, usize) {
+        (self.max_requests.saturating_sub(self.requests), self.max_bytes.saturating_sub(self.bytes))
+    }
+
+    /// Takes what a request costs; false if it does not fit.
     pub fn take(&mut self, cost: usize) -> bool {
-        let fits = self.requests == 0 || (self.requests < self.max_requests && self.bytes + cost <= self.max_bytes);
+        let fits = self.fits(cost);
         if fits {
             self.requests += 1;
             self.bytes += cost;

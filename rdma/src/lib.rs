@@ -34,6 +34,7 @@
 //! [`Client::loopback`] serves the local core without serialising anything, and the [`Mesh`] does the same for the
 //! other cores of the process. Neither uses certificates or grants.
 
+mod backlog;
 mod backoff;
 mod bundle;
 mod callers;

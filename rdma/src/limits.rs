@@ -107,7 +107,7 @@ impl Default for ClientLimits {
 /// Bounds of a [`Server`](crate::Server).
 #[derive(Clone, Debug)]
 pub struct ServerLimits {
-    /// Requests in flight granted to each link; at least 1.
+    /// Requests in flight granted to each link; at least 1. A client uses at most half for one disk.
     pub max_requests: u32,
     /// Bytes in flight granted to each link: requests with their data and the largest possible answers.
     /// A request that exceeds this is admitted when it is alone.
@@ -128,8 +128,8 @@ impl Default for ServerLimits {
     /// 3 s for the hello, 10 s of silence, 20 s for a frame.
     fn default() -> Self {
         ServerLimits {
-            max_requests: 256,
-            max_bytes: 16 << 20,
+            max_requests: 512,
+            max_bytes: 32 << 20,
             max_links: 4096,
             tick: Duration::from_millis(500),
             hello_ticks: 6,

@@ -1,13 +1,13 @@
 //! A client's side of a TCP link across its connections: state, queue, reconnecting.
 //!
-//! Invariants: a request is in exactly one place, `waiting` or `table`, until its `done` is taken out to
-//! be called. `waiting` is empty or something keeps it waiting: no connection yet, or no credits. No
+//! Invariants: a request is in exactly one place, `backlog` or `table`, until its `done` is taken out to
+//! be called. Something keeps each call in `backlog` waiting: no connection yet, or no credits. No
 //! borrow of `state` is held while a `done` runs.
 
+use crate::backlog::{Backlog, Charge};
 use crate::backoff::Backoff;
 use crate::config::{ClientConfig, Transport};
 use crate::connect::{Attempt, Connected, HELLO_ID};
-use crate::credits::{Credits, cost};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
@@ -24,7 +24,6 @@ use levee_proto::VolumeId;
 use levee_proto::wire::{GRANT, REPLY_BIT, Reply, Request, Status, Versions};
 use levee_reactor::{ExpectedResponse, sleep};
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -49,9 +48,8 @@ pub(crate) struct Peer {
 
 struct State {
     phase: Phase,
-    credits: Credits,
     table: Table,
-    waiting: VecDeque<Waiting>,
+    backlog: Backlog<Waiting>,
 }
 
 enum Phase {
@@ -71,7 +69,7 @@ struct Waiting {
     gateway: Option<VolumeId>,
     request: Request,
     data: Bytes,
-    cost: usize,
+    charge: Charge,
     done: Done,
 }
 
@@ -86,12 +84,7 @@ impl Job for (Done, LinkError) {
 
 impl Peer {
     pub fn new(config: ClientConfig) -> Rc<Peer> {
-        let state = State {
-            phase: Phase::Idle,
-            credits: Credits::default(),
-            table: Table::default(),
-            waiting: VecDeque::new(),
-        };
+        let state = State { phase: Phase::Idle, table: Table::default(), backlog: Backlog::default() };
         let address = RefCell::new(config.address.clone());
         Rc::new(Peer {
             config,
@@ -108,8 +101,8 @@ impl Peer {
     }
 
     pub fn call(self: &Rc<Self>, gateway: Option<VolumeId>, request: Request, data: Bytes, done: Done) {
-        let cost = cost(&request, data.len());
-        let refused = self.state.borrow_mut().submit(self, Waiting { gateway, request, data, cost, done });
+        let charge = Charge::of(&request, data.len());
+        let refused = self.state.borrow_mut().submit(self, Waiting { gateway, request, data, charge, done });
         if let Err((done, error)) = refused {
             self.fail_later(done, error);
         }
@@ -143,11 +136,11 @@ impl Peer {
 
     /// Whether the peer owes an answer.
     pub fn is_owed(&self) -> bool {
-        self.state.borrow().credits.in_flight() > 0
+        self.state.borrow().backlog.in_flight() > 0
     }
 
     pub fn is_idle(&self) -> bool {
-        !self.is_owed() && self.state.borrow().waiting.is_empty()
+        self.state.borrow().backlog.is_idle()
     }
 
     fn address(&self) -> String {
@@ -223,7 +216,7 @@ impl Peer {
         let pending = {
             let mut state = self.state.borrow_mut();
             let pending = state.table.remove(id, kind & !REPLY_BIT);
-            pending.inspect(|p| state.credits.release(p.cost))
+            pending.inspect(|p| state.backlog.release(p.charge))
         };
         let Some(pending) = pending else {
             return Err("malformed frame: a reply to nothing".into());
@@ -280,32 +273,27 @@ impl State {
         match &self.phase {
             Phase::Down(reason) => return Err((call.done, LinkError::Down(reason.clone()))),
             Phase::Closed => return Err((call.done, dropped())),
-            Phase::Up(link) if self.waiting.is_empty() && self.credits.take(call.cost) => {
-                return transmit_call(link, &mut self.table, &mut self.credits, peer, call);
+            Phase::Up(link) if self.backlog.take(call.charge) => {
+                return transmit_call(link, &mut self.table, &mut self.backlog, peer, call);
             }
             _ => {}
         }
-        self.waiting.push_back(call);
+        self.backlog.push(call.charge, call);
         Ok(())
     }
 
     fn pump(&mut self, peer: &Peer) -> Failed {
         let mut failed = Failed::new();
         let Phase::Up(link) = &self.phase else { return failed };
-        while let Some(call) = self.waiting.front() {
-            if !self.credits.take(call.cost) {
-                break;
-            }
-            let Some(call) = self.waiting.pop_front() else { break };
-            failed.extend(transmit_call(link, &mut self.table, &mut self.credits, peer, call).err());
+        while let Some(call) = self.backlog.pop() {
+            failed.extend(transmit_call(link, &mut self.table, &mut self.backlog, peer, call).err());
         }
         failed
     }
 
     fn take_all(&mut self, error: &LinkError) -> Failed {
-        self.credits = Credits::default();
         let sent = self.table.drain().into_iter().map(|p| p.done);
-        let waiting = std::mem::take(&mut self.waiting).into_iter().map(|w| w.done);
+        let waiting = self.backlog.reset().map(|w| w.done);
         sent.chain(waiting).map(|done| (done, error.clone())).collect()
     }
 }
@@ -314,11 +302,11 @@ impl State {
 fn transmit_call(
     link: &Link,
     table: &mut Table,
-    credits: &mut Credits,
+    backlog: &mut Backlog<Waiting>,
     peer: &Peer,
     call: Waiting,
 ) -> Result<(), (Done, LinkError)> {
-    let Waiting { gateway, mut request, data, cost, done } = call;
+    let Waiting { gateway, mut request, data, charge, done } = call;
     request.downgrade(peer.version.get());
     let due = |volume| peer.presented.borrow_mut().due(&peer.config.security.keyring, volume);
     if let Some(grant) = link.certificate().and(gateway).and_then(due) {
@@ -326,11 +314,11 @@ fn transmit_call(
         let _ = link.send(Label::request(GRANT, HELLO_ID), |out| out.extend(grant.0.as_bytes()), Bytes::new());
     }
     let (kind, is_read) = (request.kind(), matches!(request, Request::Read { .. } | Request::ReadShared { .. }));
-    let id = table.insert(Pending { kind, cost, done, _expected: is_read.then(ExpectedResponse::begin) });
+    let id = table.insert(Pending { kind, charge, done, _expected: is_read.then(ExpectedResponse::begin) });
     let label = Label::request(kind, id);
     peer.latency.sent(id);
     if link.send(label, |out| request.encode(out), data).is_err() {
-        credits.release(cost);
+        backlog.release(charge);
         if let Some(pending) = table.remove(id, kind) {
             return Err((pending.done, LinkError::Invalid("the message is too long for one request")));
         }
@@ -382,7 +370,7 @@ async fn run(peer: &Rc<Peer>, Connected { link, credits, ticket, version, mut bu
     peer.pinging.set(false);
     peer.latency.reset();
     peer.presented.take();
-    peer.state.borrow_mut().credits = credits;
+    peer.state.borrow_mut().backlog.grant(credits);
     if peer.is_closed() {
         // Whoever is not there any more must not end the links of a successor.
         link.close("the client was dropped".into());

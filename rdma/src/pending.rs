@@ -1,6 +1,7 @@
 //! Requests in flight on a link, by the id in their frames.
 
 use crate::Answer;
+use crate::backlog::Charge;
 use levee_buffer::Callback;
 use levee_reactor::ExpectedResponse;
 
@@ -20,7 +21,7 @@ impl Done {
 /// A request that the peer owes an answer to.
 pub(crate) struct Pending {
     pub kind: u16,
-    pub cost: usize,
+    pub charge: Charge,
     pub done: Done,
     /// Present for a read from another process.
     pub _expected: Option<ExpectedResponse>,
@@ -74,8 +75,13 @@ impl Table {
 mod tests {
     use super::*;
 
-    fn pending(cost: usize) -> Pending {
-        Pending { kind: 1, cost, done: Done::new(|_| {}), _expected: None }
+    fn pending(kind: u16) -> Pending {
+        Pending {
+            kind,
+            charge: Charge::of(&levee_proto::wire::Request::Ping, 0),
+            done: Done::new(|_| {}),
+            _expected: None,
+        }
     }
 
     #[test]
@@ -84,21 +90,21 @@ mod tests {
         let a = t.insert(pending(1));
         let b = t.insert(pending(2));
         assert!(t.remove(a, 2).is_none(), "another kind");
-        assert_eq!(t.remove(a, 1).map(|p| p.cost), Some(1));
+        assert_eq!(t.remove(a, 1).map(|p| p.kind), Some(1));
         let c = t.insert(pending(3));
         assert_eq!(c as u32, a as u32, "the slot is used again");
-        assert!(t.remove(a, 1).is_none());
+        assert!(t.remove(a, 3).is_none());
         assert!(t.remove(u64::MAX, 1).is_none());
-        assert_eq!(t.drain().iter().map(|p| p.cost).collect::<Vec<_>>(), [2, 3]);
-        assert!(t.remove(b, 1).is_none());
+        assert_eq!(t.drain().iter().map(|p| p.kind).collect::<Vec<_>>(), [2, 3]);
+        assert!(t.remove(b, 2).is_none());
     }
 
     #[test]
     fn requests_are_drained_in_call_order_across_the_wrap() {
         let mut t = Table { last: u32::MAX - 1, ..Table::default() };
-        for cost in 0..4 {
-            t.insert(pending(cost));
+        for kind in 0..4 {
+            t.insert(pending(kind));
         }
-        assert_eq!(t.drain().iter().map(|p| p.cost).collect::<Vec<_>>(), [0, 1, 2, 3]);
+        assert_eq!(t.drain().iter().map(|p| p.kind).collect::<Vec<_>>(), [0, 1, 2, 3]);
     }
 }

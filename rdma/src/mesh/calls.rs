@@ -1,11 +1,12 @@
 //! A core's outstanding calls to the other cores.
 //!
-//! Invariants: a call is in exactly one of `waiting`, `table` and `failed` until its callback runs, and no borrow is
+//! Invariants: a call is in exactly one of `backlog`, `table` and `failed` until its callback runs, and no borrow is
 //! held then. A link that has timed out sends nothing until its peer has emptied its inbox, which bounds the inbox.
 
 use super::batch::{Batch, Message, Tag};
 use super::outbox::Outbox;
-use crate::credits::{Credits, cost};
+use crate::backlog::{Backlog, Charge};
+use crate::credits::Credits;
 use crate::errors::LinkError;
 use crate::later::Later;
 use crate::limits::{ClientLimits, ServerLimits};
@@ -14,7 +15,6 @@ use levee_buffer::Bytes;
 use levee_proto::wire::{Reply, Request};
 use levee_reactor::{Signal, sleep};
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 pub(super) const NOT_RUNNING: &str = "it is not running";
@@ -33,19 +33,18 @@ pub(crate) struct Calls {
 
 #[derive(Default)]
 struct Link {
-    credits: Credits,
     table: Table,
-    /// Calls that wait for credits.
-    waiting: VecDeque<(Request, Bytes, Pending)>,
+    backlog: Backlog<(Request, Bytes, Pending)>,
     /// The peer's count of receipts at the last tick.
     receipts: u64,
     /// Ticks for which that count has not changed.
     silent_ticks: u32,
 }
 
-fn credits(limits: &ClientLimits) -> Credits {
-    let ServerLimits { max_requests, max_bytes, .. } = ServerLimits::default();
-    Credits::new(max_requests.min(limits.max_in_flight), max_bytes)
+fn backlog<T>(limits: &ClientLimits) -> Backlog<T> {
+    let (ServerLimits { max_requests, max_bytes, .. }, mut backlog) = (ServerLimits::default(), Backlog::default());
+    backlog.grant(Credits::new(max_requests.min(limits.max_in_flight), max_bytes));
+    backlog
 }
 
 fn down(core: u16, reason: &str) -> LinkError {
@@ -54,7 +53,7 @@ fn down(core: u16, reason: &str) -> LinkError {
 
 impl Calls {
     pub(super) fn new(outbox: Rc<Outbox>, limits: ClientLimits) -> Calls {
-        let links = outbox.cores().map(|_| Link { credits: credits(&limits), ..Link::default() }.into()).collect();
+        let links = outbox.cores().map(|_| Link { backlog: backlog(&limits), ..Link::default() }.into()).collect();
         Calls { outbox, limits, links, failed: Later::default(), called: Signal::default() }
     }
 
@@ -62,11 +61,11 @@ impl Calls {
         if let Some(reason) = self.refusal(to) {
             return self.failed.push((done, down(to, reason)));
         }
-        let pending = Pending { kind: request.kind(), cost: cost(&request, data.len()), done, _expected: None };
+        let pending = Pending { kind: request.kind(), charge: Charge::of(&request, data.len()), done, _expected: None };
         let link = &mut *self.links[usize::from(to)].borrow_mut();
-        match link.waiting.is_empty() && link.credits.take(pending.cost) {
+        match link.backlog.take(pending.charge) {
             true => self.send(to, link, request, data, pending),
-            false => link.waiting.push_back((request, data, pending)),
+            false => link.backlog.push(pending.charge, (request, data, pending)),
         }
         self.called.set();
     }
@@ -94,11 +93,8 @@ impl Calls {
     pub(super) fn complete(&self, from: u16, tag: Tag, reply: Reply, data: Bytes) {
         let mut link = self.links[usize::from(from)].borrow_mut();
         let Some(completed) = link.table.remove(tag.id, tag.kind) else { return };
-        link.credits.release(completed.cost);
-        while let Some(cost) = link.waiting.front().map(|(_, _, pending)| pending.cost)
-            && link.credits.take(cost)
-            && let Some((request, data, pending)) = link.waiting.pop_front()
-        {
+        link.backlog.release(completed.charge);
+        while let Some((request, data, pending)) = link.backlog.pop() {
             self.send(from, &mut link, request, data, pending);
         }
         drop(link);
@@ -108,8 +104,8 @@ impl Calls {
     /// Fails all calls to a core, in their order, on a later turn.
     pub(super) fn fail_all(&self, to: u16, reason: &str) {
         let (link, error) = (&mut *self.links[usize::from(to)].borrow_mut(), down(to, reason));
-        link.credits = credits(&self.limits);
-        let waiting = link.waiting.drain(..).map(|(_, _, pending)| pending);
+        let waiting =
+            std::mem::replace(&mut link.backlog, backlog(&self.limits)).reset().map(|(_, _, pending)| pending);
         for pending in link.table.drain().into_iter().chain(waiting) {
             self.failed.push((pending.done, error.clone()));
         }
@@ -117,7 +113,7 @@ impl Calls {
 
     /// Detects cores that hang. A slow service is not a failure as long as its core receives messages.
     pub(super) async fn watch(self: Rc<Self>) {
-        let is_busy = |to: &u16| self.links[usize::from(*to)].borrow().credits.in_flight() > 0;
+        let is_busy = |to: &u16| self.links[usize::from(*to)].borrow().backlog.in_flight() > 0;
         loop {
             self.called.wait().await;
             sleep(self.limits.tick).await;

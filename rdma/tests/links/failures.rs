@@ -44,7 +44,7 @@ fn is_down(answer: &Answer) -> bool {
 fn a_broken_link_fails_everything_outstanding_once_and_comes_back() {
     run(|| async {
         let service = Rc::new(Hold::default());
-        let server = serve_with(service.clone(), ServerLimits { max_requests: 5, ..ServerLimits::default() }).await;
+        let server = serve_with(service.clone(), ServerLimits { max_requests: 10, ..ServerLimits::default() }).await;
         let address = server.local_addr();
         let client = client(&server);
         let answers = Answers::default();
@@ -140,7 +140,7 @@ fn who_looks_for_somebody_else_is_refused_with_the_reason() {
 fn the_grant_is_kept_and_what_exceeds_it_waits() {
     run(|| async {
         let service = Rc::new(Hold::default());
-        let server = serve_with(service.clone(), ServerLimits { max_requests: 4, ..ServerLimits::default() }).await;
+        let server = serve_with(service.clone(), ServerLimits { max_requests: 8, ..ServerLimits::default() }).await;
         let client = Client::remote(config(server.local_addr()));
         assert_eq!(client.request(Request::Ping, Bytes::new()).await, Ok((Reply::Done, Bytes::new())));
         let answers = Answers::default();

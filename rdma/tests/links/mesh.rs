@@ -140,7 +140,7 @@ fn a_slow_service_gets_a_bounded_number_of_requests_and_does_not_time_out() {
             sleep(Duration::from_millis(1)).await;
         }
         expect(&outcomes, 0..1000, Some(Status::Unavailable)).await;
-        assert_eq!(service.most.get(), ServerLimits::default().max_requests as usize);
+        assert_eq!(service.most.get(), ServerLimits::default().max_requests as usize / 2, "half for one disk");
     });
 }
 

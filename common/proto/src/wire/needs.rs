@@ -1,7 +1,7 @@
-//! The permission that each request needs on a secured link.
+//! What each request needs: a disk, and a permission on a secured link.
 
 use super::request::Request;
-use crate::ids::{ChunkId, Epoch, Era, ReplicaId, Version, VolumeId};
+use crate::ids::{ChunkId, DiskId, Epoch, Era, ReplicaId, Version, VolumeId};
 
 /// What a [`Grant`](crate::api::Grant) has to say for a request to be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,26 @@ pub enum Need {
 }
 
 impl Request {
+    /// The disk that the request waits for. A gateway names only one in a list.
+    #[inline]
+    pub fn disk(&self) -> Option<DiskId> {
+        use Request::*;
+        match self {
+            Create { target, .. }
+            | Write { target, .. }
+            | Read { target, .. }
+            | List { target, .. }
+            | Repair { target, .. }
+            | Tally { target, .. }
+            | Scan { target, .. } => Some(target.disk),
+            Replicas { disk, .. } | ReadShared { disk, .. } | Presence { disk, .. } => Some(*disk),
+            Fence { disks, .. } => disks.first().copied(),
+            Adopt { replicas, .. } | Prune { replicas, .. } | Seal { replicas, .. } => replicas.first().map(|it| it.0),
+            Commit { points, .. } => points.first().map(|it| it.0),
+            Hello(_) | Enter { .. } | ReadRestoring { .. } | Ping => None,
+        }
+    }
+
     /// The permission that the request needs; none for the link's own messages.
     pub fn need(&self) -> Option<Need> {
         use Request::*;
