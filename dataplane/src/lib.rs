@@ -54,7 +54,7 @@ pub fn grow(args: &GrowArgs) -> Result<()> {
 pub fn run(mut args: RunArgs) -> Result<()> {
     allocator::use_mimalloc();
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).init();
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| levee_log::Writer).init();
     abort_on_panic();
     raise_file_limit();
     make_absolute(&mut args)?;
@@ -87,6 +87,8 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     for thread in threads {
         let _ = thread.join();
     }
+    // A blocking task may be waiting for a disk that hangs.
+    runtime.shutdown_background();
     done
 }
 

@@ -22,7 +22,7 @@ fn main() -> ExitCode {
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
-            eprintln!("levee-stored: {e:#}");
+            levee_log::log!("levee-stored: {e:#}");
             match e.is::<NotTheNode>() {
                 true => NOT_THE_NODE.into(),
                 false => ExitCode::FAILURE,

@@ -21,13 +21,13 @@ fn main() -> ExitCode {
         Args::command().error(clap::error::ErrorKind::ValueValidation, error).exit();
     }
     if let Some(warning) = args.wildcard_warning() {
-        eprintln!("levee-metad: warning: {warning}");
+        levee_log::log!("levee-metad: warning: {warning}");
     }
     if args.check_config {
         return end(check::run(&args));
     }
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG));
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_target(false).init();
+    tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| levee_log::Writer).with_target(false).init();
     end(server::run(args))
 }
 
@@ -35,7 +35,7 @@ fn end(outcome: anyhow::Result<()>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("levee-metad: {error:#}");
+            levee_log::log!("levee-metad: {error:#}");
             ExitCode::FAILURE
         }
     }

@@ -169,7 +169,7 @@ pub fn check_options(args: &RunArgs) -> Result<()> {
         bail!("--data and --admin name {twice} twice: each core and the admin endpoint need their own port");
     }
     if let Some(warning) = addresses::warning(args) {
-        eprintln!("levee-stored: warning: {warning}");
+        levee_log::log!("levee-stored: warning: {warning}");
     }
     Ok(())
 }

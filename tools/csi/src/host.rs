@@ -10,6 +10,7 @@ use crate::record::{Attached, Record, if_exists};
 use crate::socket;
 use crate::v1::{VolumeUsage, volume_usage::Unit};
 use anyhow::{Context, Result, bail, ensure};
+use levee_log::log;
 use levee_mount::{Levee, Mapping, Volume, run, table};
 use levee_proto::api::{IscsiLogin, Scope};
 use serde::de::IgnoredAny;
@@ -271,7 +272,7 @@ impl Local<'_> {
             Kind::Block => volume.map(read_only, wanted.is_multi_node)?,
             _ => {
                 if let Some(why) = volume.mount(&record.staging, &wanted.options)?.not_grown {
-                    eprintln!("levee: the file system of '{}' keeps its old size: {why}", self.name);
+                    log!("levee: the file system of '{}' keeps its old size: {why}", self.name);
                 }
                 record.staging.clone()
             }

@@ -9,6 +9,7 @@ use crate::pump::Pump;
 use anyhow::{Result, ensure};
 use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{FrontEnd, FrontEndOptions, Identity};
+use levee_log::log;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -277,7 +278,7 @@ impl Driver {
     pub fn complain(&mut self, error: &anyhow::Error) {
         let complaint = format!("{error:#}");
         if complaint != self.complaint {
-            eprintln!("levee: requests wait: {complaint}");
+            log!("levee: requests wait: {complaint}");
             self.complaint = complaint;
         }
     }

@@ -2,6 +2,7 @@
 
 use super::Access;
 use super::http::{attempt, http_client};
+use levee_log::log;
 use levee_proto::api::{Role, Session};
 use reqwest::Method;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -78,9 +79,7 @@ impl Http {
         if is_same && session.role != Role::Viewer {
             self.adopt(access);
         } else {
-            eprintln!(
-                "levee: the token was replaced by one of another project or of a viewer, so the old one stays in use"
-            );
+            log!("levee: the token was replaced by one of another project or of a viewer, so the old one stays in use");
             self.state().refused = Some(access);
         }
     }

@@ -11,6 +11,7 @@ use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECON
 use anyhow::{Context, Result, bail, ensure};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Identity, Link, Route};
+use levee_log::log;
 use levee_proto::NodeId;
 use levee_proto::api::{
     Attachment, FrontEndId, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo,
@@ -121,7 +122,7 @@ impl Follower {
             };
             let problem = outcome.err().map(|error| format!("{error:#}"));
             if let Some(problem) = problem.filter(|problem| *problem != told) {
-                eprintln!("levee: cannot follow volume '{name}' yet: {problem}");
+                log!("levee: cannot follow volume '{name}' yet: {problem}");
                 told = problem;
             }
         }
@@ -186,10 +187,10 @@ impl Follower {
         };
         (self.at, self.identity) = (at, route.identity());
         if let Err(error) = (self.on_reroute)(self.front_end()) {
-            eprintln!("levee: {error:#}");
+            log!("levee: {error:#}");
         }
         self.disk.reroute(route);
-        eprintln!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
+        log!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
         Ok(())
     }
 

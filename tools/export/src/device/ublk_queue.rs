@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::BufMut;
 use io_uring::opcode::{PollAdd, UringCmd16};
 use io_uring::{IoUring, squeue::Entry, types::Fd};
+use levee_log::log;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -67,7 +68,7 @@ pub fn spawn(disk: Disk, number: u32, depth: u16, buffer_len: u32) -> Result<()>
         Ok(mut queue) => {
             let _ = ready.send(Ok(()));
             if let Err(error) = queue.serve(&disk) {
-                eprintln!("levee: /dev/ublkb{number} has failed: {error:#}");
+                log!("levee: /dev/ublkb{number} has failed: {error:#}");
             }
             disk.disconnect();
         }

@@ -12,6 +12,7 @@ use super::order::Connections;
 use super::transmit::transmit;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, MAX_STRANGERS, NEGOTIATION_TIME};
 use anyhow::{Context, Result};
+use levee_log::log;
 use std::net::IpAddr;
 use std::rc::Rc;
 use tokio::task::{AbortHandle, JoinSet, LocalSet};
@@ -42,7 +43,7 @@ async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
             Some(ended) = clients.join_next() => {
                 // A client that just hangs up is not worth a line.
                 if let Ok(Err(error)) = ended && !error.is::<std::io::Error>() {
-                    eprintln!("levee: an NBD connection was closed: {error:#}");
+                    log!("levee: an NBD connection was closed: {error:#}");
                 }
             }
             Some(admitted) = handshakes.join_next() => {
@@ -50,7 +51,7 @@ async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
                 if clients.len() < max_clients {
                     clients.spawn_local(attend(client, exports.clone(), connections.clone()));
                 } else {
-                    eprintln!("levee: a client was refused: {max_clients} are connected; see --max-connections");
+                    log!("levee: a client was refused: {max_clients} are connected; see --max-connections");
                 }
             }
             accepted = listener.accept() => match accepted {

@@ -1,6 +1,7 @@
 //! TLS with certificates on both sides, from files that have the names that QEMU and nbdkit use.
 
 use anyhow::{Context, Result, ensure};
+use levee_log::log;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -41,7 +42,7 @@ impl<T: Clone> Reloading<T> {
             match (self.build)(&files) {
                 Ok(settings) => last.1 = settings,
                 Err(error) => {
-                    eprintln!("levee: the certificates have changed, but the old ones stay in use: {error:#}")
+                    log!("levee: the certificates have changed, but the old ones stay in use: {error:#}")
                 }
             }
             last.0 = files;

@@ -9,6 +9,7 @@ use crate::{cluster, errors};
 use anyhow::{Result, ensure};
 use levee_csi::host::Host;
 use levee_csi::limits::MAX_CALLS;
+use levee_log::log;
 use levee_proto::api::without_commands;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +40,7 @@ impl Driver {
             let _permit = permit;
             tokio::runtime::Handle::current().block_on(answer(&self, request)).map_err(|error| {
                 let status = status(&error);
-                eprintln!("levee: {call}: {:?}: {:?}", status.code(), status.message());
+                log!("levee: {call}: {:?}: {:?}", status.code(), status.message());
                 // The log is for Levee's operators, and the response for the users of Kubernetes.
                 match error.is::<Status>() {
                     true => status,

@@ -8,6 +8,7 @@ use super::call::{Driver, found};
 use anyhow::Result;
 use levee_csi::limits::{RECHECK_TIME, WATCH_PAUSE};
 use levee_csi::record::Record;
+use levee_log::log;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub async fn watch(driver: &Driver) -> Infallible {
             let tenure = record.attached.tenure;
             match check(driver, &record, before.remove(&tenure)).await {
                 Ok(checked) => _ = by_tenure.insert(tenure, checked),
-                Err(error) => eprintln!("levee: cannot check the attachment of '{}': {error:#}", record.volume),
+                Err(error) => log!("levee: cannot check the attachment of '{}': {error:#}", record.volume),
             }
         }
         tokio::time::sleep(WATCH_PAUSE).await;
@@ -49,10 +50,7 @@ async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Resul
         return Ok(Checked::At(Instant::now(), created));
     }
     driver.host.fence(record)?;
-    eprintln!(
-        "levee: volume '{}' has left this node while it was staged here: its pods here get I/O errors",
-        record.volume
-    );
+    log!("levee: volume '{}' has left this node while it was staged here: its pods here get I/O errors", record.volume);
     Ok(Checked::Fenced)
 }
 
@@ -62,7 +60,7 @@ pub fn recover_devices(driver: Arc<Driver>) -> std::io::Result<()> {
         loop {
             std::thread::sleep(RECHECK_TIME);
             if let Err(error) = driver.host.recover_devices() {
-                eprintln!("levee: cannot restart the process of a device yet: {error:#}");
+                log!("levee: cannot restart the process of a device yet: {error:#}");
             }
         }
     };

@@ -11,6 +11,7 @@ use crate::commands::image_mount::create_private;
 use crate::commands::redundancy;
 use crate::{cluster, values};
 use anyhow::{Context, Error, Result, bail, ensure};
+use levee_log::log;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
 use serde::Deserialize;
@@ -150,7 +151,7 @@ impl Driver {
         // From here on, the sweep cleans up after a failure.
         create_private(&self.users(name).0)?;
         if let Some(why) = volume.mount(&target, &Options { file_system, ..Default::default() })?.not_grown {
-            eprintln!("levee: the file system of '{name}' keeps its old size: {why}");
+            log!("levee: the file system of '{name}' keeps its old size: {why}");
         }
         // Docker fills only empty volumes from the image, and databases want an empty directory. This fails unless
         // lost+found is there and empty; e2fsck creates it when needed.

@@ -16,6 +16,7 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use driver::Driver;
+use levee_log::log;
 use levee_proto::api::without_commands;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -68,7 +69,7 @@ async fn sweep(driver: Arc<Driver>) {
     loop {
         let driver = driver.clone();
         if let Err(error) = on_own_thread(async move || driver.sweep().await).await {
-            eprintln!("levee: cannot release an unused volume yet: {error:#}");
+            log!("levee: cannot release an unused volume yet: {error:#}");
         }
         tokio::time::sleep(DOCKER_SWEEP_PAUSE).await;
     }

@@ -3,6 +3,7 @@
 use crate::client::MetaClient;
 use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, FOLLOW_PATIENCE, LEFTOVER_TIME};
 use anyhow::{Result, ensure};
+use levee_log::log;
 use levee_proto::VolumeId;
 use levee_proto::api::{Portal, ServedVolume};
 use levee_target::Directory;
@@ -93,8 +94,8 @@ impl Watcher {
             drop(timeout(DIRECTORY_PERIOD, self.wanted.notified()).await);
             let fetched = timeout(FOLLOW_PATIENCE, self.fetch()).await.map_err(anyhow::Error::from).flatten();
             match (&fetched, self.is_cut_off.replace(fetched.is_err())) {
-                (Err(error), false) => eprintln!("levee: cannot learn of changes from the meta servers: {error:#}"),
-                (Ok(()), true) => eprintln!("levee: the meta servers respond again"),
+                (Err(error), false) => log!("levee: cannot learn of changes from the meta servers: {error:#}"),
+                (Ok(()), true) => log!("levee: the meta servers respond again"),
                 _ => {}
             }
             if fetched.is_err() {

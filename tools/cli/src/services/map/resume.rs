@@ -12,6 +12,7 @@ use crate::commands::tenure::Tenure;
 use crate::limits::RESUME_RETRY;
 use anyhow::{Context, Result};
 use levee_export::Disk;
+use levee_log::log;
 use levee_proto::NodeId;
 use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, Scope, VolumeInfo};
 
@@ -25,7 +26,7 @@ pub async fn reconnect(meta: &MetaClient, name: &str, record: &Record, session: 
                 let error = format!("{error:#}");
                 // Request ids differ in each attempt.
                 if error.split(" (request ").next() != logged.split(" (request ").next() {
-                    eprintln!("levee: the requests of {} wait: {error}", record.device.path());
+                    log!("levee: the requests of {} wait: {error}", record.device.path());
                 }
                 logged = error;
             }

@@ -17,6 +17,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use levee_export::Disk;
 use levee_export::device::{Backend, Device, become_io_flusher};
 use levee_export::nbd::Peers;
+use levee_log::log;
 use levee_proto::api::SnapshotName;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -197,7 +198,7 @@ impl Server<'_> {
         claim.update(|session| session.front_end = front_end)?;
         device.recover(disk)?;
         claim.update(|session| session.process = std::process::id())?;
-        eprintln!("levee: {} continues with process {}", device.path(), std::process::id());
+        log!("levee: {} continues with process {}", device.path(), std::process::id());
         if device.size().is_some_and(|size| size < disk.size()) {
             grow(&device, disk.size());
         }
@@ -229,7 +230,7 @@ async fn serve_until_end(
 
 fn grow(device: &Device, size: u64) {
     if let Err(error) = device.grow(size) {
-        eprintln!("levee: {} keeps its old size until it is mapped again: {error:#}", device.path());
+        log!("levee: {} keeps its old size until it is mapped again: {error:#}", device.path());
     }
 }
 

@@ -19,6 +19,7 @@ use crate::signals::Signals;
 use anyhow::{Context, Result};
 use connector::{Dialer, GroupConnector};
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
+use levee_log::log;
 use levee_proto::api::{MAX_PEERS, SentGroup};
 use levee_replication::{ErrorKind, Site, receive, send};
 use link::TlsLink;
@@ -116,7 +117,7 @@ async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, grou
         match send(&*site, &*connector, group.id).await {
             Err(error) if error.kind == ErrorKind::Stopped => return,
             Err(error) => log.problem(format!("group {}: {error}", group.name)),
-            Ok(()) => eprintln!("levee: group {}: the other site was promoted", group.name),
+            Ok(()) => log!("levee: group {}: the other site was promoted", group.name),
         }
         delay = if begun.elapsed() > delay.max(BUSY_PAUSE) { first } else { (delay * 2).min(longest) };
         tokio::select! {
@@ -166,7 +167,7 @@ struct Log(Option<(String, Instant)>);
 impl Log {
     fn problem(&mut self, text: String) {
         if self.0.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed().as_secs() >= 60) {
-            eprintln!("levee: {text}");
+            log!("levee: {text}");
             self.0 = Some((text, Instant::now()));
         }
     }
