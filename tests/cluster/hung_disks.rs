@@ -52,3 +52,20 @@ fn a_guest_continues_when_the_device_below_a_disk_file_hangs() {
     assert!(!log(&cluster).contains("has made no progress"));
     guest.close();
 }
+
+#[test]
+fn a_daemon_stops_and_starts_again_while_its_writes_hang() {
+    for (is_file, how) in [(false, None), (true, Some("--kill"))] {
+        let directory = tempfile::tempdir().unwrap();
+        let Some(mut device) = device(directory.path()) else { return };
+        let path = if is_file { device.mount().unwrap().join("disk") } else { device.path().into() };
+        let (cluster, mut guest) = cluster_with(&path);
+        let _hang = device.hang().unwrap();
+        guest.write(0, 2 * LEN);
+        cluster.ok(&["down", "node-1"].into_iter().chain(how).collect::<Vec<_>>());
+        cluster.up();
+        guest.check(0, 2 * LEN);
+        assert!(log(&cluster).contains("writes of the previous daemon that hang"));
+        guest.close();
+    }
+}

@@ -3,25 +3,52 @@
 //!
 //! A path says where to look, and nothing more: names of devices shift when one is away. So a disk may be found at
 //! another's path; a path at which nothing usable is stands for a disk that was here before and was not found anywhere.
-//! Only if there is none, the configuration is wrong.
+//! Only if there is none, the configuration is wrong. A disk that hangs counts as missing, too.
 
 use super::lock::LOCK_PATIENCE;
 use super::owned::{OwnedDisk, Unusable};
 use super::{Disk, DiskState, KnownDisk, KnownDisks, class_of, partition};
 use crate::args::DiskArg;
 use anyhow::{Context, Result, anyhow, bail};
+use levee_proto::api::DiskClass;
 use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::time::{Duration, Instant};
 use tracing::{error, warn};
 use uuid::Uuid;
+
+/// For all disks together. It is longer than the wait for a lock, and than a hard disk takes to spin up.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long the next path waits for the lookup of this one.
+const LOCATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Somewhere to look, and what was there.
 struct Look {
     arg: DiskArg,
     /// The configuration names it; otherwise a disk was there that was added while the daemon ran.
     named: bool,
-    found: Result<OwnedDisk>,
+    found: Result<Found>,
+}
+
+struct Found {
+    owned: OwnedDisk,
+    /// As the kernel reports it.
+    class: DiskClass,
+}
+
+impl Found {
+    /// Does everything that may wait for the disk.
+    fn at(path: &Path) -> Result<Found, Unusable> {
+        let owned = OwnedDisk::open(path, LOCK_PATIENCE)?;
+        owned.warn_of_unused_space(path);
+        Ok(Found { owned, class: class_of(path) })
+    }
+
+    fn uuid(&self) -> Uuid {
+        self.owned.uuid()
+    }
 }
 
 /// Opens all disks of the command line, and those that were added while the daemon ran.
@@ -53,22 +80,66 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
     let is_new = |k: &&KnownDisk| !named.iter().any(|n| n.path == k.path);
     let added = known.added().filter(is_new).map(|k| DiskArg { path: k.path.clone(), class: Some(k.class) });
     let places = named.iter().cloned().map(|arg| (arg, true)).chain(added.map(|arg| (arg, false)));
-    let (mut looks, mut seen) = (vec![], BTreeSet::new());
+    let (deadline, mut opening) = (Instant::now() + OPEN_TIMEOUT, vec![]);
+    let seen = Arc::new(Mutex::new(BTreeSet::new()));
     for (arg, named) in places {
-        if let Some(target) = target_of(&arg.path)
-            && !seen.insert(target)
-        {
-            warn!("{} leads to a disk that another path has led to: it is used once", arg.path.display());
-            continue;
-        }
-        let found = match OwnedDisk::open(&arg.path, LOCK_PATIENCE) {
-            Ok(owned) => Ok(owned),
-            Err(Unusable { is_intact: true, why }) => bail!(why),
-            Err(unusable) => Err(unusable.why),
+        let (path, seen, (sender, steps)) = (arg.path.clone(), seen.clone(), mpsc::channel());
+        let open = move || {
+            let is_new = |target| seen.lock().unwrap_or_else(PoisonError::into_inner).insert(target);
+            let is_new = target_of(&path).is_none_or(is_new);
+            if sender.send(Step::Located { is_new }).is_ok() && is_new {
+                drop(sender.send(Step::Opened(Found::at(&path).map(Box::new))));
+            }
         };
-        looks.push(Look { arg, named, found });
+        std::thread::Builder::new().name("disk".into()).spawn(open).context("cannot start a thread")?;
+        // Of two paths to one disk, the first counts.
+        match steps.recv_timeout(LOCATE_TIMEOUT) {
+            Ok(Step::Located { is_new: false }) => warn_of_second_path(&arg.path),
+            _ => opening.push((arg, named, steps)),
+        }
     }
-    Ok(looks)
+    let finish = |(arg, named, steps): (DiskArg, bool, mpsc::Receiver<Step>)| {
+        let found = wait_for(&arg.path, &steps, deadline, known).transpose()?;
+        Some(found.map(|found| Look { arg, named, found }))
+    };
+    opening.into_iter().filter_map(finish).collect()
+}
+
+/// What the thread of one path reports.
+enum Step {
+    Located { is_new: bool },
+    Opened(Result<Box<Found>, Unusable>),
+}
+
+fn warn_of_second_path(path: &Path) {
+    warn!("{} leads to a disk that another path has led to: it is used once", path.display());
+}
+
+/// The outer error keeps the daemon from starting. `None`: the path is to be ignored.
+fn wait_for(
+    path: &Path,
+    steps: &mpsc::Receiver<Step>,
+    deadline: Instant,
+    known: &KnownDisks,
+) -> Result<Option<Result<Found>>> {
+    let (show, was_here) = (path.display(), known.all().any(|disk| disk.path == path));
+    let found = loop {
+        match steps.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            Ok(Step::Located { is_new: true }) => {}
+            Ok(Step::Located { is_new: false }) => {
+                warn_of_second_path(path);
+                return Ok(None);
+            }
+            Ok(Step::Opened(Ok(found))) => break Ok(*found),
+            Ok(Step::Opened(Err(Unusable { may_hang: true, .. }))) if was_here => {
+                break Err(anyhow!("{show} is still locked, probably by writes of the previous daemon that hang"));
+            }
+            Ok(Step::Opened(Err(Unusable { is_intact: true, why, .. }))) => bail!(why),
+            Ok(Step::Opened(Err(unusable))) => break Err(unusable.why),
+            Err(_) => break Err(anyhow!("{show} has not responded for {} seconds", OPEN_TIMEOUT.as_secs())),
+        }
+    };
+    Ok(Some(found))
 }
 
 /// What a path leads to.
@@ -139,17 +210,16 @@ impl Look {
 impl Disk {
     /// Opens a disk that the daemon has not had before.
     pub fn take(arg: &DiskArg) -> Result<Disk> {
-        let owned = OwnedDisk::open(&arg.path, LOCK_PATIENCE).map_err(|unusable| unusable.why)?;
-        Ok(Disk { added: true, ..Disk::found(arg, owned, &KnownDisks::default()) })
+        let found = Found::at(&arg.path).map_err(|unusable| unusable.why)?;
+        Ok(Disk { added: true, ..Disk::found(arg, found, &KnownDisks::default()) })
     }
 
-    fn found(arg: &DiskArg, owned: OwnedDisk, known: &KnownDisks) -> Disk {
+    fn found(arg: &DiskArg, Found { owned, class }: Found, known: &KnownDisks) -> Disk {
         let (path, known) = (arg.path.clone(), known.of(owned.uuid()));
-        owned.warn_of_unused_space(&path);
         let class = match known {
             // What is said of a path was said of the disk that was there.
             Some(known) if known.path != path => known.class,
-            _ => arg.class.unwrap_or_else(|| class_of(&path)),
+            _ => arg.class.unwrap_or(class),
         };
         Disk { path, class, added: known.is_some_and(|k| k.added), state: DiskState::Owned(owned) }
     }

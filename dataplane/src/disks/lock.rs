@@ -6,10 +6,13 @@
 //! a lock on one open file says nothing of writes that went through another. Therefore every open file through which a
 //! disk is written holds a shared lock, and who takes the disk must once get it exclusively: that is possible only when
 //! the last write of whoever had it has ended.
+//!
+//! On a disk that hangs, that may be never. So the owner also sets a record lock through a file without such writes,
+//! which tells a running daemon from the remains of a dead one.
 
 use anyhow::{Context, Result, bail};
 use nix::errno::Errno;
-use nix::fcntl::{Flock, FlockArg};
+use nix::fcntl::{FcntlArg, Flock, FlockArg, fcntl};
 use std::fs::{DirBuilder, File, Metadata, OpenOptions};
 use std::io;
 use std::os::fd::AsRawFd;
@@ -47,10 +50,22 @@ pub fn lock_dir(dir: &Path) -> Result<Flock<File>> {
 /// Takes a disk for this process, which may then open it for writing as often as it likes: see [`join`].
 pub(super) fn take_disk(file: File, path: &Path, patience: Duration) -> Result<DiskLock> {
     let lock = exclusively(file, path, patience)?;
+    // Without record locks, others take this daemon for a dead one, and the meta servers refuse them.
+    let _ = fcntl(&*lock, FcntlArg::F_OFD_SETLK(&first_byte(libc::F_RDLCK)));
     match lock.relock(FlockArg::LockSharedNonblock) {
         Ok(()) => Ok(lock),
         Err(e) => bail!("cannot share the lock of {}: {e}", path.display()),
     }
+}
+
+/// Whether a running process has [taken](take_disk) the disk.
+pub(super) fn has_live_owner(file: &File) -> bool {
+    let mut lock = first_byte(libc::F_WRLCK);
+    fcntl(file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok() && i32::from(lock.l_type) != libc::F_UNLCK
+}
+
+fn first_byte(kind: i32) -> libc::flock {
+    libc::flock { l_type: kind as i16, l_whence: libc::SEEK_SET as i16, l_start: 0, l_len: 1, l_pid: 0 }
 }
 
 /// Takes a file's lock, as soon as nobody else has it.

@@ -29,12 +29,14 @@ pub struct Unusable {
     /// Nothing is wrong with the disk: another daemon has it, or a newer Levee wrote it. It must not be reported as
     /// failed, so the daemon does not start.
     pub is_intact: bool,
+    /// It is locked, but by no running daemon of this release: writes of a killed one may hang on it.
+    pub may_hang: bool,
     pub why: anyhow::Error,
 }
 
 impl From<anyhow::Error> for Unusable {
     fn from(why: anyhow::Error) -> Self {
-        Unusable { is_intact: why.downcast_ref().is_some_and(FormatError::is_newer), why }
+        Unusable { is_intact: why.downcast_ref().is_some_and(FormatError::is_newer), may_hang: false, why }
     }
 }
 
@@ -53,8 +55,10 @@ impl OwnedDisk {
             }
             _ => anyhow::anyhow!("cannot open disk {show}: {e}"),
         })?;
-        let in_use = |why| Unusable { is_intact: true, why };
-        let lock = lock::take_disk(file, path, patience).map_err(in_use)?;
+        let in_use = |why| Unusable { is_intact: true, may_hang: false, why };
+        let same = file.try_clone().with_context(|| unusable(path))?;
+        let lock = lock::take_disk(same, path, patience)
+            .map_err(|why| Unusable { may_hang: !lock::has_live_owner(&file), ..in_use(why) })?;
         // After a reboot the path may name a mounted device. That is a missing disk, not one that is in use.
         let found = block_on(store::read_superblock(&PlainDisk::of(&lock)?));
         if let Err(FormatError::NotLevee) = found

@@ -207,7 +207,7 @@ fn a_disk_whose_threads_all_hang_delays_no_other() {
     let (stuck, is_stuck) = mpsc::channel();
     let executor = std::thread::spawn(|| {
         on(temporary(), |_, hung| async move {
-            let wait = |_: &File, _| Ok(drop(HANG.read()));
+            let wait = |_: &File, _| HANG.read().map(drop).map_err(|_| io::Error::other("the test has failed"));
             let calls = spawn_local(all(vec![hung.clone(); 3 * MAX_THREADS]
                 .into_iter()
                 .map(move |hung| async move { hung.call(wait, 0..0).await })));

@@ -25,6 +25,9 @@ use std::rc::Rc;
 use tokio::sync::Notify;
 use tracing::warn;
 
+/// Bytes that the recoveries of all disks may read before the node tries to join without them.
+const SHORT_RECOVERY: u64 = 32 << 20;
+
 /// The node's disks, and what the cluster is told of them.
 pub struct Registration {
     node: Rc<Node>,
@@ -48,7 +51,7 @@ impl Registration {
             changing: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             unregistered: Notify::new(),
-            allowance: Allowance::new(start::SHORT_BYTES),
+            allowance: Allowance::new(SHORT_RECOVERY),
         }
     }
 

@@ -21,8 +21,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
-/// A recovery is long once it has read so much, or taken so long.
-pub(super) const SHORT_BYTES: u64 = 32 << 20;
+/// A recovery is long once it has spent its allowance, or taken so long.
 const SHORT_TIME: Duration = Duration::from_millis(300);
 /// A long recovery pauses until so long after the start, while volumes are taken over and front ends reconnect.
 const HEAD_START: Duration = Duration::from_secs(3);

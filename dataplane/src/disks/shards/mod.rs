@@ -25,7 +25,7 @@ use levee_core::store::{self, LargestIds, Superblock, Usage};
 use levee_core::sync::join_all;
 use levee_proto::api::{DiskLoad, Load};
 use levee_proto::{ChunkId, DiskId};
-use recover::{check, recover, recover_soundly};
+use recover::{check, fail_if_stalled, recover, recover_soundly};
 use slot::{Attempts, Slot, Standing};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -38,8 +38,8 @@ pub(super) type ServedShards = DiskShards<DaemonDisk, GlommioRuntime>;
 
 /// Between two checks of each disk's end and superblock.
 pub const PROBE_EVERY: Duration = Duration::from_secs(5);
-/// A disk that is removed may take so long to write out what it owes; then it is taken out of service.
-const CLOSING: Duration = Duration::from_secs(10);
+/// A shard is not closed cleanly if one operation takes so long: guests wait for the next daemon meanwhile.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// All shards of one core.
 pub struct Shards {
@@ -213,7 +213,8 @@ impl Shards {
             }
             Ok(recovered) => {
                 info!("{show}: it works again and is back in service");
-                slot.attempts.borrow_mut().lasting = false;
+                let attempts = &mut *slot.attempts.borrow_mut();
+                (attempts.lasting, attempts.written_by_recovery) = (false, recovered.1.watch().totals().write_bytes);
                 *slot.standing.borrow_mut() = Standing { shard: Some(recovered), out: None };
                 true
             }
@@ -278,23 +279,13 @@ impl DiskOfCore {
     /// Closes the shards for good: the disk is taken away.
     async fn close(&self) {
         self.removed.set(true);
-        let give_up = async {
-            glommio::timer::sleep(CLOSING).await;
-            for slot in self.mine.values() {
-                if let Some((_, disk)) = &slot.standing.borrow().shard {
-                    disk.watch().fail("it was removed");
-                }
-            }
-            std::future::pending().await
-        };
-        futures_lite::future::or(self.close_shards(), give_up).await;
+        self.close_shards().await;
     }
 
     async fn close_shards(&self) {
         for (number, slot) in &self.mine {
-            let shard = slot.standing.borrow().shard.as_ref().map(|(shard, _)| shard.clone());
-            let Some(shard) = shard else { continue };
-            if let Err(e) = shard.close().await {
+            let Some((shard, disk)) = slot.standing.borrow().shard.clone() else { continue };
+            if let Err(e) = futures_lite::future::or(shard.close(), fail_if_stalled(&disk, CLOSE_TIMEOUT)).await {
                 warn!(
                     "disk {}, shard {number} was not closed cleanly: {e}; it recovers at the next start",
                     self.path.display()

@@ -26,14 +26,14 @@ pub struct ShardOptions {
     pub no_discard: bool,
 }
 
-pub fn stalled() -> String {
-    format!("an operation has not completed for {} seconds", STALLED.as_secs())
+pub fn stalled(timeout: Duration) -> String {
+    format!("an operation has not completed for {} seconds", timeout.as_secs())
 }
 
 /// Opens the disk, if it is at this path: names of devices shift.
 async fn open(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
     let opened = timeout(&GlommioRuntime, STALLED, open_and_identify(path, superblock)).await;
-    opened.unwrap_or_else(|| Err(Error::new(ErrorKind::Disk, stalled())))
+    opened.unwrap_or_else(|| Err(Error::new(ErrorKind::Disk, stalled(STALLED))))
 }
 
 async fn open_and_identify(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
@@ -62,7 +62,8 @@ pub async fn recover(
     let disk = Watched::new(open(path, superblock).await?.with_discards(!options.no_discard), GlommioRuntime);
     let of_disk = u128::from(superblock.size) * u128::from(options.index_memory) / u128::from(TIB);
     let of_shard = LEAST_INDEX.max(of_disk as u64) / u64::from(superblock.shards);
-    let opening = or(Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard), fail_if_stalled(&disk));
+    let opening = Shard::open(disk.clone(), GlommioRuntime, superblock, number, of_shard);
+    let opening = or(opening, fail_if_stalled(&disk, STALLED));
     let opened = match allowance {
         Some(allowance) => allowance.limit(opening, || disk.watch().totals().read_bytes).await,
         None => opening.await,
@@ -71,12 +72,12 @@ pub async fn recover(
     Ok((shard, disk, report))
 }
 
-/// Nothing else watches a shard that is being recovered.
-async fn fail_if_stalled<T>(disk: &DaemonDisk) -> T {
+/// Watches a shard while it is being recovered or closed.
+pub async fn fail_if_stalled<T>(disk: &DaemonDisk, timeout: Duration) -> T {
     loop {
-        levee_reactor::sleep(STALLED.saturating_sub(disk.oldest())).await;
-        if disk.oldest() >= STALLED {
-            disk.watch().fail(&stalled());
+        levee_reactor::sleep(timeout.saturating_sub(disk.oldest())).await;
+        if disk.oldest() >= timeout {
+            disk.watch().fail(&stalled(timeout));
             return std::future::pending().await;
         }
     }

@@ -14,10 +14,13 @@ use tracing::error;
 
 /// Before a failed shard is first tried again; then twice as long each time.
 pub const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Attempts to take a shard back into service, since the daemon's start: four minutes of them.
+/// Attempts to take a shard back into service in one outage: four minutes of them.
 pub const MAX_ATTEMPTS: u32 = 8;
 /// Attempts before the disk is reported as failed, and what was on it re-replicated.
 pub const PATIENCE: u32 = 3;
+/// A disk is also reported if it has so many outages that are not forgotten yet. One is forgotten in each period.
+pub const MAX_OUTAGES: u32 = 10;
+pub const OUTAGE_PERIOD: Duration = Duration::from_secs(300);
 
 /// The place of a shard: one incarnation of it follows another.
 pub struct Slot {
@@ -37,7 +40,12 @@ pub struct Standing {
 /// Attempts to take a shard back into service.
 #[derive(Clone, Copy, Default)]
 pub struct Attempts {
+    /// Since the shard last worked.
     pub made: u32,
+    /// When all outages so far are forgotten.
+    forgotten_at: Duration,
+    /// Bytes that the last recovery wrote. Only further ones show that the disk works.
+    pub written_by_recovery: u64,
     /// When the next one is due; `None`: there is nothing to attempt.
     pub due: Option<Duration>,
     /// An attempt is being made, or the failed shard has not ended yet.
@@ -49,6 +57,17 @@ pub struct Attempts {
 }
 
 impl Attempts {
+    /// A shard that was in service has failed. `written`: bytes that it has written, including its recovery.
+    pub fn interrupted(&mut self, written: u64, now: Duration) {
+        self.forgotten_at = self.forgotten_at.max(now) + OUTAGE_PERIOD;
+        let is_flapping = self.forgotten_at > now + OUTAGE_PERIOD * (MAX_OUTAGES - 1);
+        if written > self.written_by_recovery && !is_flapping {
+            self.made = 0;
+        }
+        self.failed(now);
+        self.lasting |= is_flapping;
+    }
+
     /// The shard is out of service, or still is: when it is tried again.
     pub fn failed(&mut self, now: Duration) {
         let pause = RETRY_AFTER * 2u32.pow(self.made.min(MAX_ATTEMPTS));
@@ -105,14 +124,14 @@ impl Slot {
         error!("disk {}, shard {number} failed: {why}; out of service, other copies are used", path.display());
         standing.out = Some(why);
         let attempts = &mut *self.attempts.borrow_mut();
-        attempts.failed(now);
+        attempts.interrupted(watch.totals().write_bytes, now);
         attempts.lasting |= is_stalled;
         attempts.under_way = true;
         Some(shard.clone())
     }
 
     pub fn fail_stalled(&self, watch: &Watch) {
-        let mut why = stalled();
+        let mut why = stalled(STALLED);
         if watch.is_discarding() {
             self.attempts.borrow_mut().no_discard = true;
             why += ", during a discard; discards are off until the daemon restarts, or for good with `no-discard`";

@@ -224,3 +224,18 @@ fn attempts_take_longer_and_longer_and_end() {
     assert_eq!(made, MAX_ATTEMPTS);
     assert!(attempts.lasting);
 }
+
+#[test]
+fn outages_that_end_at_once_are_forgotten_unless_they_are_frequent() {
+    let is_reported = |pause: Duration, written: u64| {
+        let mut attempts = Attempts::default();
+        (0..1000).position(|outage| {
+            attempts.interrupted(written, pause * outage);
+            attempts.begin();
+            attempts.lasting
+        })
+    };
+    assert_eq!(is_reported(slot::OUTAGE_PERIOD, 4096), None);
+    assert_eq!(is_reported(Duration::from_secs(3), 4096), Some(slot::MAX_OUTAGES as usize - 1));
+    assert_eq!(is_reported(slot::OUTAGE_PERIOD, 0), Some(PATIENCE as usize), "it recovers, but cannot be written");
+}

@@ -84,6 +84,13 @@ impl Identity {
     }
 }
 
+/// The threads of a storage daemon that wait for a disk, possibly for ever. They hold nothing but that disk.
+fn waiting_for_disks(pid: i32) -> u32 {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+    stats.filter(|stat| stat.contains(" (disk-io) D ")).count() as u32
+}
+
 fn look(pid: i32) -> io::Result<Seen> {
     let stat = match std::fs::read_to_string(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
@@ -95,7 +102,7 @@ fn look(pid: i32) -> io::Result<Seen> {
     };
     if matches!(state, 'Z' | 'X') {
         // A zombie has ended, only its parent has not looked yet; unless other threads are still at it.
-        return Ok(if threads <= 1 { Seen::Nothing } else { Seen::Ending { start } });
+        return Ok(if threads <= 1 + waiting_for_disks(pid) { Seen::Nothing } else { Seen::Ending { start } });
     }
     let exe = match std::fs::read_link(format!("/proc/{pid}/exe")) {
         Ok(exe) => exe,
