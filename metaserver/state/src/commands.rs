@@ -25,6 +25,7 @@ use crate::placement::respread::Respread;
 use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
 use crate::projects::usage::RecordUsage;
+use crate::replication::give_up::GiveUpPoints;
 use crate::replication::groups::{DeleteGroup, OnGroup, SyncGroup};
 use crate::replication::roles::{Demote, Rejoin};
 use crate::security::audit::{Audit, Audited};
@@ -230,6 +231,7 @@ commands! {
     FreeUnknown(FreeUnknown),
     RecordCaExpiry(RecordCaExpiry),
     ReportSiteCertificate(ReportSiteCertificate),
+    GiveUpPoints(GiveUpPoints),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -83,6 +83,7 @@ pub use placement::storage_changes::{Obstacle, StoragePass, StorageStatus, Targe
 pub use placement::what_if::Surroundings;
 pub use projects::manage::{DeleteProject, SetQuotas};
 pub use projects::usage::{Reading, RecordUsage};
+pub use replication::give_up::{GiveUpPoints, HeldPoints};
 pub use replication::groups::{DeleteGroup, OnGroup, SyncGroup};
 pub use replication::roles::{Demote, Rejoin};
 pub use security::audit::{Audit, Audited};

@@ -23,7 +23,7 @@ pub trait Site {
 
     fn step(&self, request: &ReplicatorRequest) -> impl Future<Output = Result<GroupProgress>>;
 
-    /// Waits until the volume's present attachment is served.
+    /// Waits until the volume's present attachment is served. Fails if its node is down.
     fn served(&self, volume: &str) -> impl Future<Output = Result<()>>;
 
     /// Whether anything was written to a served volume after a snapshot.

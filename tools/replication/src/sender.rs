@@ -11,6 +11,10 @@ use levee_proto::api::{Greeting, GroupProgress, RecoveryPoint, ReplicatorStep, S
 use std::time::Duration;
 use uuid::Uuid;
 
+/// Before another point is taken after one was given up: at first, and at most. Each attempt holds guests' writes.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
+const MAX_RETRY: Duration = Duration::from_secs(30);
+
 /// Sends a group until something fails, or until this site learns that it is no longer the primary.
 pub async fn send(site: &impl Site, connector: &impl Connector, id: Uuid) -> Result<()> {
     let (session, group) = Session::begin(site, id, ReplicatorStep::Claim { node: site.node().into() }).await?;
@@ -34,11 +38,11 @@ async fn greet_and_send<S: Site>(
         return Ok(());
     }
     check_follows(&peer, &group)?;
-    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None };
+    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry: FIRST_RETRY };
     let cycles = async {
         loop {
             let begun = session.site.now();
-            let Some(interval) = sender.cycle().await? else { continue };
+            let Some(interval) = sender.cycle(begun).await? else { continue };
             or(connector.woken(), session.site.sleep((begun + interval).saturating_sub(session.site.now()))).await;
         }
     };
@@ -61,11 +65,12 @@ struct Sender<'a, S, L> {
     resume: Option<Uuid>,
     /// The last point that this session took. Only that one is known to have all members, at both sites.
     taken: Option<Uuid>,
+    retry: Duration,
 }
 
 impl<S: Site, L: Link> Sender<'_, S, L> {
-    /// Returns the time between cycles, or `None` if the next one is due at once.
-    async fn cycle(&mut self) -> Result<Option<Duration>> {
+    /// Returns the time from `begun` to the next cycle, or `None` if that is due at once.
+    async fn cycle(&mut self, begun: Duration) -> Result<Option<Duration>> {
         let mut group = self.session.step(ReplicatorStep::Open).await?;
         let interval = Duration::from_secs(group.settings.interval_seconds);
         // Guests wait while a point is taken, so every gateway must be ready first.
@@ -89,7 +94,11 @@ impl<S: Site, L: Link> Sender<'_, S, L> {
         let group = self.session.until_sealed(group).await?;
         let point = taken.and_then(|id| group.point(id)).filter(|point| point.is_complete);
         // A gateway was replaced, or a user took snapshots. The next session would pause and reattach for nothing.
-        let Some(point) = point else { return Ok(Some(Duration::from_secs(1))) };
+        let Some(point) = point else {
+            let longer = (self.retry * 2).min(MAX_RETRY);
+            return Ok(Some(self.session.site.now() - begun + std::mem::replace(&mut self.retry, longer)));
+        };
+        self.retry = FIRST_RETRY;
         self.deliver(&group, point).await?;
         self.taken = taken;
         Ok(Some(interval))

@@ -22,6 +22,7 @@ mod failover;
 mod local_copies;
 mod packs;
 mod reachability;
+mod recovery_points;
 mod redundancy;
 mod restarts;
 mod schedules;

@@ -4,9 +4,11 @@
 //! is proposed. Deleting, discarding, repairing and writing to what exists go on until disks are really full.
 
 use super::reports::Observed;
-use levee_meta_state::State;
+use levee_meta_state::{State, Volume};
+use levee_proto::DiskId;
 use levee_proto::api::*;
 use levee_proto::units::show_size;
+use std::collections::BTreeSet;
 
 /// How full the cluster is, as far as is known.
 pub fn info(state: &State, observed: &Observed) -> CapacityInfo {
@@ -92,6 +94,13 @@ fn detail(level: CapacityLevel, limits: &CapacityLimits, used: u64, reported: u6
             "the cluster is full: {so}, and new volumes, clones, snapshots and growth are refused: {todo}"
         )),
     }
+}
+
+/// The disks on which a volume whose writes wait for space needs it.
+pub fn blocking_disks(volume: &Volume, full: &BTreeSet<DiskId>) -> BTreeSet<DiskId> {
+    let own: BTreeSet<_> = volume.places().map(|(_, at)| at.disk).collect();
+    // One core's share of a disk can be full while the disk is not.
+    if own.is_disjoint(full) { own } else { &own & full }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ mod lost_disks;
 pub(crate) mod needs;
 mod optional_moves;
 pub(crate) mod packs;
-mod replicators;
+pub(crate) mod replicators;
 mod respread;
 pub(crate) mod salvages;
 pub(crate) mod scheduler;

@@ -119,9 +119,7 @@ fn shortage(view: &View<'_>) -> Option<(BTreeSet<DiskId>, Duration)> {
     }
     let starved = observed.notable(state, |report| report.full).filter_map(|(id, _)| state.volume(id));
     for volume in starved.filter(|volume| volume.user().is_some_and(|user| view.is_up(user.node))) {
-        let own: BTreeSet<_> = volume.places().map(|(_, at)| at.disk).collect();
-        // One core's share of a disk can be full while the disk is not.
-        disks.extend(if own.is_disjoint(&full) { own } else { &own & &full });
+        disks.extend(fullness::blocking_disks(volume, &full));
     }
     if !disks.is_empty() {
         return Some((disks, TRASH_URGENT_NOTICE));

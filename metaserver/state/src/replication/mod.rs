@@ -5,12 +5,13 @@
 //! point. Replicators keep no state: each step is checked here.
 //!
 //! Invariants:
-//! - A point is dropped only after both sites have a later one, or when it is in doubt.
+//! - A point is dropped only after both sites have a later one, when it is in doubt, or when a primary needs its space.
 //! - A standby's volumes equal its newest point unless it is dirty. A promotion returns dirty ones to that point.
 //! - A transfer is accepted only from the highest known term, and is written on top of the base that it names.
 //! - Only one session writes to a standby. A change of role ends it, with its attachments.
 //! - Nothing is promoted or rejoined by itself, and a rejoin keeps the site's data in snapshots.
 
+pub mod give_up;
 pub mod groups;
 mod points;
 mod receive;

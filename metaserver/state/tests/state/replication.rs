@@ -228,3 +228,22 @@ fn a_standby_with_a_lost_block_is_copied_again_before_a_planned_switch() {
     lose_block(&mut site);
     assert_refused(site.state.apply(&promote), "has unreadable blocks");
 }
+
+#[test]
+fn only_a_primary_gives_up_its_points_and_only_those_that_the_leader_has_seen() {
+    assert_eq!(Site::standby().state.held_points().count(), 0);
+    let mut site = Site::primary();
+    let deliver = |site: &mut Site| {
+        let point = site.take_point().id;
+        site.step(ReplicatorStep::Delivered { point, sent_bytes: 0 }).unwrap();
+        site.state.held_points().next().unwrap().command
+    };
+    let (outdated, current) = (deliver(&mut site), deliver(&mut site));
+    site.state.apply(&outdated).unwrap();
+    assert_eq!(site.step(ReplicatorStep::Take).unwrap().points.len(), 2);
+    site.state.apply(&current).unwrap();
+    assert_eq!(site.step(ReplicatorStep::Look).unwrap_err().kind, ProblemKind::Fenced);
+    let group = site.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap();
+    assert!(group.points.is_empty() && group.delivered.is_none());
+    deliver(&mut site);
+}

@@ -65,6 +65,10 @@ pub fn replaced(world: &World, at: usize, id: VolumeId) {
     site(world, at);
 }
 
+pub fn gives_up_points(world: &World) {
+    world.ledger.borrow_mut().may_lose_points = true;
+}
+
 pub fn salvaged(world: &World, at: usize, id: VolumeId) {
     {
         let mut ledger = world.ledger.borrow_mut();

@@ -34,6 +34,8 @@ pub async fn run(world: Rc<World>) {
             }
             5 => world.sites[site].start_daemons(),
             _ if has_salvages => _ = salvage(&world, site),
+            // In the other seeds, the sites always share a point.
+            _ if longest_ms % 3 == 0 => give_up_points(&world, site),
             _ => {}
         }
     }
@@ -55,6 +57,16 @@ fn cut_links(world: &Rc<World>) {
             let wire = wire.clone();
             later(world, 20_000, move || wire.lose(end));
         }
+    }
+}
+
+/// As the leader does when the primary's disks are full.
+fn give_up_points(world: &World, site: usize) {
+    let held = world.sites[site].state.borrow().held_points().next();
+    if let Some(held) = held {
+        check::gives_up_points(world);
+        world.reach("a primary gave up its points");
+        world.apply(site, &held.command).expect("it is never refused");
     }
 }
 

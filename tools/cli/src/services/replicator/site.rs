@@ -7,7 +7,7 @@ use crate::commands::{data_map, diff, gateway};
 use anyhow::{Context, anyhow};
 use indicatif::ProgressBar;
 use levee_proto::Version;
-use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, ReplicatorRequest};
+use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, NodeState, ReplicatorRequest};
 use levee_replication::{Error, Result, Site};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -72,7 +72,13 @@ impl Site for ClusterSite {
     }
 
     async fn served(&self, volume: &str) -> Result<()> {
-        self.wait_served(volume).await.map(drop).map_err(failed)
+        let node = self.wait_served(volume).await.map_err(failed)?.node;
+        // A volume counts as served until it is moved, even if its node has died.
+        let nodes = self.meta.nodes().await.map_err(failed)?;
+        match nodes.iter().any(|other| other.name == node && other.state == NodeState::Up) {
+            true => Ok(()),
+            false => Err(Error::failed(format!("volume '{volume}' is attached to {node}, which is down"))),
+        }
     }
 
     async fn has_changed(&self, volume: &str, since: Version) -> Result<bool> {
