@@ -19,6 +19,7 @@ use super::tickets::{Earlier, Ticket, Write};
 use crate::ports::{Disk, Runtime};
 use crate::sync::Event;
 use levee_buffer::Bytes;
+use levee_proto::api::FragmentRole;
 use levee_proto::wire::{BlockEntry, BlockKind, Crcs, Scope, Spent};
 use levee_proto::{BLOCKS_PER_CHUNK, ChunkId, Epoch, Fence, ReplicaId, Seq, Version, VolumeId};
 use std::cell::{Cell, RefCell};
@@ -161,7 +162,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// whether they have some: so it may be until they are [in memory](Shard::load).
     pub fn must_load(&self, chunk: ChunkId, blocks: Range<u32>) -> bool {
         let s = self.0.state.borrow();
-        !s.index.stored(chunk, blocks.clone()).is_empty() && !s.has_room_for(blocks.len() as u32)
+        !s.index.stored(chunk, blocks.clone()).is_empty() && !s.has_room_for(blocks.len() as u32, false)
     }
 
     /// At most `max` entries that are not absent and have a larger seq than `above`, by block, of each the newest
@@ -447,11 +448,9 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// Checks that there is a replica, and room for what a request adds.
     fn admit(&self, chunk: ChunkId, growth: impl FnOnce(&State) -> u32) -> Result<u32, StoreError> {
         let s = self.0.state.borrow();
-        if s.index.get(chunk).is_none() {
-            return Err(StoreError::UnknownReplica(chunk));
-        }
+        let config = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?.config;
         let growth = growth(&s);
-        if s.has_room_for(growth) { Ok(growth) } else { Err(StoreError::Full) }
+        if s.has_room_for(growth, FragmentRole::of(config).is_some()) { Ok(growth) } else { Err(StoreError::Full) }
     }
 
     fn enqueue_one(&self, record: Record) -> Ticket {
@@ -476,7 +475,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
 
 /// Blocks that a write may add, at most. Only a shard that is nearly full asks its index which of them are new.
 fn growth(s: &State, chunk: ChunkId, version: Version, block: u32, count: u32) -> u32 {
-    if s.has_room_for(count + AMPLE_BLOCKS) { count } else { s.index.growth(chunk, version, block, count) }
+    if s.has_room_for(count + AMPLE_BLOCKS, false) { count } else { s.index.growth(chunk, version, block, count) }
 }
 
 /// Cuts a repair into records that fit a batch.

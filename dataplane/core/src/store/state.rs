@@ -253,9 +253,13 @@ impl State {
 
     /// Whether `growth` more blocks of data can be promised. A request that adds none always fits:
     /// what it replaces can be compacted away.
-    pub fn has_room_for(&self, growth: u32) -> bool {
-        let promised = self.live_blocks() + self.foreground.growth();
-        growth == 0 || promised + u64::from(growth) <= self.usable_blocks()
+    ///
+    /// A fragment may also take half of compaction's working space: a merge frees the old pack only after it has
+    /// written the new one.
+    pub fn has_room_for(&self, growth: u32, is_fragment: bool) -> bool {
+        let (promised, usable) = (self.live_blocks() + self.foreground.growth(), self.usable_blocks());
+        let extra = if is_fragment { usable * (FILL_DENOMINATOR - FILL_NUMERATOR) / FILL_NUMERATOR / 2 } else { 0 };
+        growth == 0 || promised + u64::from(growth) <= usable + extra
     }
 
     /// Free segments are few enough to compact.

@@ -312,7 +312,7 @@ fn a_slow_fragment_holds_no_write_and_its_pack_misses_none() {
 /// The pack is committed, and the gateway does not learn of it.
 async fn commit_in_doubt(world: &World, gateway: &TestGateway) {
     put(world, gateway, 0, 1).await;
-    world.mute_changes(true);
+    world.mute_commits();
     world.set_cold(VOLUME, gateway, POLICY, true);
     until(world, "the commit", || world.pack_of(VOLUME).is_some()).await;
 }
@@ -426,5 +426,35 @@ fn an_encrypted_volume_is_packed_without_its_keys() {
         let options = levee_core::gateway::Options { min_pack_blocks: 1, ..Default::default() };
         pack(&world, VOLUME, &world.attach_with(opened, options).0).await;
         assert_eq!(get(&world, &world.attach().0, 0).await, 5);
+    });
+}
+
+#[test]
+fn a_pack_holds_no_write_while_the_meta_server_is_down() {
+    scenario(|world, gateway| async move {
+        write_noise(&world, &gateway).await;
+        world.fail_changes(true);
+        world.set_cold(VOLUME, &gateway, POLICY, true);
+        pass(&world, 5000).await;
+        assert!(world.is_reserved(VOLUME) && world.pack_of(VOLUME).is_none());
+        put(&world, &gateway, 3, 7).await;
+        world.fail_changes(false);
+        until(&world, "the pack", || world.pack_of(VOLUME).is_some()).await;
+        assert_eq!(get(&world, &gateway, 3).await, 7);
+    });
+}
+
+#[test]
+fn a_merge_frees_discarded_blocks_on_full_disks() {
+    scenario(|world, gateway| async move {
+        let noise = write_noise(&world, &gateway).await;
+        pack(&world, VOLUME, &gateway).await;
+        for node in world.nodes() {
+            world.fill_disk(node, 0).await;
+        }
+        gateway.discard(64 * BLOCK, 192 * BLOCK).await.unwrap();
+        pack(&world, VOLUME, &gateway).await;
+        assert_eq!(world.pack_of(VOLUME).unwrap().data_blocks, 64);
+        assert_reads(&world, &gateway, &noise[..64 * BLOCK_SIZE]).await;
     });
 }

@@ -164,6 +164,7 @@ struct Inner {
     last_replica: Cell<u64>,
     /// Changes of replica sets and packs that are carried out but whose answer is lost, and how many were made.
     mute_changes: Cell<bool>,
+    mute_commits: Cell<bool>,
     fail_changes: Cell<bool>,
     fail_lookups: Cell<bool>,
     keeps_deleted: Cell<bool>,
@@ -214,6 +215,7 @@ impl World {
             wanted: RefCell::default(),
             last_replica: Cell::new(1 << 40),
             mute_changes: Cell::new(false),
+            mute_commits: Cell::new(false),
             fail_changes: Cell::new(false),
             fail_lookups: Cell::new(false),
             keeps_deleted: Cell::new(false),

@@ -338,6 +338,7 @@ impl World {
     /// Whether the answers to changes of replica sets are lost.
     pub fn mute_changes(&self, mute: bool) {
         self.0.mute_changes.set(mute);
+        self.0.mute_commits.set(mute);
     }
 
     /// Changes of replica sets made so far.

@@ -32,6 +32,11 @@ impl World {
         self.0.keeps_deleted.set(true);
     }
 
+    /// Only the responses to commits of packs get lost, until [`World::mute_changes`] is called.
+    pub fn mute_commits(&self) {
+        self.0.mute_commits.set(true);
+    }
+
     pub fn is_reserved(&self, id: VolumeId) -> bool {
         self.0.volumes.borrow()[&id].reserved.is_some()
     }
@@ -55,11 +60,11 @@ impl World {
                     Some(pack) if number == versions.number => self.replace(id, index, pack),
                     other => other.iter().for_each(|pack| self.delete_fragments(pack)),
                 }
-                (index, self.0.mute_changes.get())
+                (index, self.0.mute_commits.get())
             }
             PackStep::CommitMove { index, .. } => {
                 self.take_reserved(id).iter().for_each(|new| self.move_fragment(id, index, new.fragments[0]));
-                (index, self.0.mute_changes.get())
+                (index, self.0.mute_commits.get())
             }
             PackStep::Abort => {
                 self.take_reserved(id).iter().for_each(|pack| self.delete_fragments(pack));

@@ -8,6 +8,7 @@ use super::swap::Built;
 use super::{Packing, Skipped};
 use crate::gateway::chunk::{Chunk, Held, Mode};
 use crate::gateway::cluster::Cluster;
+use crate::gateway::volume::Invalid;
 use crate::pack::Writer;
 use crate::ports::Runtime;
 use crate::sync::{join_all, timeout};
@@ -131,8 +132,9 @@ impl<R: Runtime, C: Cluster> Packing<R, C> {
         self.agreed_entries(job.chunk, since, next, |all| all).await
     }
 
-    /// Reads go on.
+    /// Reads go on. Writes wait for the commit, so they are not held back before the meta server has responded.
     async fn hold_writes(&self, chunk: &Chunk) -> Option<Held> {
+        self.peers.change(&[], "a pack waits for the meta server", |_| Ok::<_, Invalid>(())).await?;
         let lock = chunk.locks.acquire(0..BLOCKS_PER_CHUNK, Mode::Shared).held();
         timeout(&self.volume.rt, MAX_LOCK_WAIT, lock).await.filter(|held| !held.has_passed_merges())
     }
