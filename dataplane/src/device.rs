@@ -8,7 +8,7 @@ use levee_core::ports::Runtime;
 use levee_proto::api::{Claim, Claimed, FrontEndId, OpenedVolume};
 use levee_proto::wire::Crcs;
 use levee_vhost::{Answered, BlockDevice, CompletionQueue, IoError, LastWriter, ReadData, Units};
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 pub struct VolumeDevice<R: Runtime, C: Cluster> {
     /// Empty while the other node of a migration serves the volume.
     pub gateway: OnceCell<Gateway<R, C>>,
+    /// Writes fail instead of waiting for space: the user is an iSCSI target.
+    pub fails_when_full: Cell<bool>,
     pub admission: Rc<Admission<R>>,
     pub writers: Rc<Writers<R>>,
     /// A copy of [`Writers::last`] for the protocol thread.
@@ -35,6 +37,7 @@ impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
     /// Lets requests through to the gateway of an attachment.
     pub fn open(&self, gateway: &Gateway<R, C>, opened: &OpenedVolume, attachment: Claimed) {
         self.gateway.get_or_init(|| gateway.clone());
+        self.fails_when_full.set(opened.confirm_reads);
         self.writers.open(opened.epoch, opened.writer);
         self.last_writer.set(self.writers.last());
         self.admission.open(attachment);
@@ -72,6 +75,18 @@ impl<R: Runtime, C: Cluster> VolumeDevice<R, C> {
             Failure::Stopped(_) => IoError::Stopped,
             Failure::Lost => IoError::Failed,
         })
+    }
+
+    /// The same for a request that may need space.
+    async fn written(
+        &self,
+        gateway: &Gateway<R, C>,
+        io: Pin<&mut impl Future<Output = Result<(), Failure>>>,
+    ) -> Result<(), IoError> {
+        match self.fails_when_full.get() {
+            true => Box::pin(gateway.unless_full(pin!(self.waited(io)))).await.unwrap_or(Err(IoError::NoSpace)),
+            false => self.waited(io).await,
+        }
     }
 
     async fn give_back(
@@ -142,6 +157,8 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         tag: usize,
     ) -> Option<usize> {
         let gateway = self.gateway.get().filter(|_| self.admission.is_free() && self.writers.is_free())?;
+        // A write of the fast path cannot be dropped.
+        (!self.fails_when_full.get()).then_some(())?;
         gateway.start_write(offset, len, copy, queue, tag).then(|| self.stats.start(self.clock.recently()))
     }
 
@@ -160,7 +177,7 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
 
     async fn write(&self, offset: u64, data: Bytes, crcs: Option<Crcs>, trace: &Trace) -> Result<(), IoError> {
         let gateway = self.admitted(true).await?;
-        self.waited(pin!(gateway.write_traced(offset, data, crcs, trace))).await
+        self.written(gateway, pin!(gateway.write_traced(offset, data, crcs, trace))).await
     }
 
     fn answered(&self, request: &Answered, trace: &Trace) {

@@ -19,6 +19,8 @@ pub type CompletionQueue<D> = Completions<(ReadData, <D as BlockDevice>::Trace)>
 pub enum IoError {
     /// The request failed; the guest sees an I/O error.
     Failed,
+    /// A write has found no space. Only Levee's own front ends understand its status.
+    NoSpace,
     /// The disk is shutting down or fenced. The request is *not* completed: it stays in flight, and
     /// the next daemon that the front end connects to takes it up again.
     Stopped,

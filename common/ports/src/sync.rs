@@ -45,6 +45,11 @@ pub fn oneshot<T>() -> (Sender<T>, Receiver<T>) {
 }
 
 impl<T> Sender<T> {
+    /// Whether the receiver was dropped.
+    pub fn is_closed(&self) -> bool {
+        Rc::strong_count(&self.0) == 1
+    }
+
     /// Hands the value over.
     pub fn send(self, value: T) {
         self.0.borrow_mut().value = Some(value);

@@ -45,6 +45,7 @@ impl Endpoint {
         last_writer.set(volume.writer.unwrap_or_default());
         let device = VolumeDevice {
             gateway: OnceCell::new(),
+            fails_when_full: Default::default(),
             admission: Rc::new(Admission::new(GlommioRuntime, claim.clone())),
             writers: Writers::new(GlommioRuntime, claim),
             last_writer,

@@ -4,7 +4,7 @@ use super::call::Call;
 use super::extract::{Answer, Body, Path, Query};
 use super::volumes::change;
 use crate::error::Error;
-use crate::health::{View, with_view};
+use crate::health::{View, targets, with_view};
 use levee_meta_state::{OnNode, OnVolume, Sight};
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -39,11 +39,16 @@ fn directory_of(view: &View<'_>, node: NodeId, known: Option<String>) -> TargetD
     let (volumes, mut hasher) = (view.state.exported_volumes().collect::<Vec<_>>(), DefaultHasher::new());
     volumes.hash(&mut hasher);
     let tag = format!("{:016x}", hasher.finish());
-    let portals = view.state.portals().map(|(node, address)| Portal {
-        node: view.name(node),
-        address: address.into(),
-        down: view.observed.silence(node, view.now) >= view.policy.down_after && !view.is_reached(node),
-        takes_volumes: view.has_room(node) && view.state.takes_volumes(node),
+    let portals = view.state.portals().map(|(node, address)| {
+        let (silent, is_isolated) = (!targets::is_heard(view, node), view.observed.is_isolated(node, view.now));
+        let is_down = view.observed.silence(node, view.now) >= view.policy.down_after && !view.is_reached(node);
+        Portal {
+            node: view.name(node),
+            address: address.into(),
+            down: is_down || is_isolated,
+            takes_volumes: view.has_room(node) && view.state.takes_volumes(node) && !silent && !is_isolated,
+            silent,
+        }
     });
     let volumes = (known.as_ref() != Some(&tag)).then_some(volumes);
     TargetDirectory { tag, volumes, portals: portals.collect(), served }
@@ -65,7 +70,8 @@ pub async fn set_portal(
 
 /// Attach a volume for an iSCSI target
 ///
-/// This fences the target that had it. It is refused while a running node reports that the volume's socket is in use.
+/// This fences the target that had it. It is refused while that target reports, and its node says that the volume's
+/// socket is in use.
 #[utoipa::path(post, path = "/v1/volumes/{name}/target/claim", tag = "iscsi", operation_id = "claim_for_target",
     request_body = ClaimForTarget, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
@@ -85,7 +91,8 @@ fn check_unused(view: &View<'_>, name: &str, request: &ClaimForTarget) -> Result
         return Ok(());
     };
     let is_connected = view.observed.report(view.state, request.volume).is_some_and(|it| it.front_end.connected);
-    if !is_connected || view.observed.silence(user.node, view.now) >= view.policy.down_after / 2 {
+    let is_alive = view.observed.silence(user.node, view.now) < view.policy.down_after / 2;
+    if !is_connected || !is_alive || !targets::is_heard(view, user.node) {
         return Ok(());
     }
     let detail = format!("volume '{name}' is in use on node '{}'", view.name(user.node));

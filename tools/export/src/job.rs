@@ -57,7 +57,7 @@ pub struct Job {
     pub started: Option<u64>,
     /// Pieces that are in flight.
     pub unconfirmed: usize,
-    pub has_failed: bool,
+    pub error: Option<Errno>,
     done: Option<Callback>,
 }
 
@@ -66,7 +66,7 @@ impl Job {
         const { assert!(size_of::<Option<F>>() <= size_of::<CallbackSpace>(), "the callback would be allocated") };
         let mut done = Some(done);
         let done: Callback = smallbox!(move |outcome| done.take().map_or((), |done| done(outcome)));
-        Job { command, is_barrier, started: Some(0), unconfirmed: 0, has_failed: false, done: Some(done) }
+        Job { command, is_barrier, started: Some(0), unconfirmed: 0, error: None, done: Some(done) }
     }
 
     /// Ends a job that was carried out whole.
@@ -80,8 +80,10 @@ impl Job {
 impl Drop for Job {
     fn drop(&mut self) {
         let Some(mut done) = self.done.take() else { return };
+        if let Some(error) = self.error {
+            return done(Err(error));
+        }
         done(match (self.started, self.unconfirmed, self.command.kind) {
-            _ if self.has_failed => Err(Errno::EIO),
             (None, 0, Kind::Read) => Ok(std::mem::take(&mut self.command.data)),
             (None, 0, _) => Ok(Vec::new()),
             // This tells an NBD client that the request may succeed elsewhere.
@@ -98,10 +100,10 @@ mod tests {
     #[test]
     fn a_job_completes_once_and_succeeds_only_if_all_its_pieces_have() {
         let (sender, outcomes) = channel();
-        let job = |started, unconfirmed, has_failed| {
+        let job = |started, unconfirmed, has_failed: bool| {
             let (sender, command) = (sender.clone(), Command { data: vec![7], ..Command::new(Kind::Read, 0, 1) });
             let mut job = Job::new(command, false, move |outcome| sender.send(outcome).unwrap());
-            (job.started, job.unconfirmed, job.has_failed) = (started, unconfirmed, has_failed);
+            (job.started, job.unconfirmed, job.error) = (started, unconfirmed, has_failed.then_some(Errno::EIO));
             job
         };
         job(Some(0), 0, false).answer(Ok(vec![8]));

@@ -9,7 +9,8 @@ use crate::job::{Job, Kind};
 use crate::limits::{BLOCK, MAX_PAYLOAD, STALL};
 use anyhow::Result;
 use levee_frontend::limits::MAX_SLOTS;
-use levee_frontend::{Completion, DeviceConfig, FrontEnd, Operation};
+use levee_frontend::{Completion, DeviceConfig, FrontEnd, Operation, STATUS_NO_SPACE};
+use nix::errno::Errno;
 use slab::Slab;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -67,7 +68,7 @@ impl Pump {
         let mut jobs: Vec<_> = self.jobs.into_iter().map(|(_, numbered)| numbered).collect();
         jobs.sort_by_key(|(number, _)| *number);
         jobs.into_iter().map(|(_, mut job)| {
-            (job.started, job.unconfirmed, job.has_failed) = (Some(0), 0, false);
+            (job.started, job.unconfirmed, job.error) = (Some(0), 0, None);
             job
         })
     }
@@ -105,7 +106,11 @@ impl Pump {
             let Some(piece) = self.slots[tag.slot].take() else { continue };
             let (_, job) = &mut self.jobs[piece.job];
             job.unconfirmed -= 1;
-            job.has_failed |= status != 0;
+            job.error = match status {
+                0 => job.error,
+                STATUS_NO_SPACE => Some(Errno::ENOSPC),
+                _ => Some(Errno::EIO),
+            };
             if let Some(data) = piece.data {
                 // A read is never split.
                 if job.command.kind == Kind::Read {

@@ -2,6 +2,7 @@
 
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Command, Disk, Outcome};
+use levee_proto::VolumeId;
 use levee_proto::api::{ExportedVolume, InitiatorAccess, Reservations};
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -42,6 +43,9 @@ pub trait Cluster {
     /// The address of another target that is to serve the volume, if that is known. It changes nothing, because
     /// strangers cause it.
     fn locate<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Option<String>>;
+
+    /// The address of another target that responds, for a volume that this one cannot serve.
+    fn substitute(&self, volume: VolumeId) -> Answer<'_, Option<String>>;
 
     /// Claims the volume, unless another target is to serve it.
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement>;

@@ -15,6 +15,19 @@ macro_rules! mutant {
     }};
 }
 
+/// The timers of units, which tests control.
+mod clock {
+    #[cfg(test)]
+    pub use crate::tests::clock::{now, sleep};
+    #[cfg(not(test))]
+    pub use tokio::time::sleep;
+
+    #[cfg(not(test))]
+    pub fn now() -> std::time::Instant {
+        std::time::Instant::now()
+    }
+}
+
 mod cluster;
 mod iscsi;
 pub mod limits;

@@ -22,6 +22,8 @@ pub const MAX_IMMEDIATE: usize = 16;
 pub const MAX_PATHS: usize = 8;
 /// Aborted reads of a volume that may still be at its gateway. Further aborts wait for their reads.
 pub const MAX_ABANDONED_READS: usize = 1024;
+/// While writes of so many bytes are set aside, further writes wait before they start.
+pub const MAX_SET_ASIDE: u64 = 16 << 20;
 /// Most blocks of one UNMAP, and its descriptors.
 pub const MAX_UNMAP_BLOCKS: u32 = 1 << 20;
 pub const MAX_UNMAP_RANGES: usize = 256;
@@ -45,3 +47,9 @@ pub const REVIEW: Duration = Duration::from_millis(100);
 pub const CHANGE_TIME: Duration = Duration::from_secs(5);
 /// How long an initiator may leave data unacknowledged before it counts as dead.
 pub const DEAD_PEER: Duration = Duration::from_secs(60);
+/// How long an abort, a reset or a change of reservations waits for a write before that is set aside.
+pub const SET_ASIDE_AFTER: Duration = Duration::from_secs(2);
+/// While the meta servers do not respond: how long commands may make no progress before the volume is probed, and
+/// before its sessions are closed.
+pub const PROBE_AFTER: Duration = Duration::from_secs(1);
+pub const GIVE_WAY_AFTER: Duration = Duration::from_secs(8);

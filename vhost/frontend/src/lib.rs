@@ -24,3 +24,6 @@ pub use identity::Identity;
 pub use memory::GuestMemory;
 pub use request::{Operation, Shape};
 pub use session::DeviceConfig;
+
+/// The status of a write that has found no space. Only the sockets of iSCSI targets return it; others wait.
+pub const STATUS_NO_SPACE: u8 = 0x80;

@@ -57,6 +57,7 @@ impl<D: BlockDevice> Job<D> {
             // What is not completed goes to the next daemon, whatever else has happened to it.
             (Err(IoError::Stopped), _) | (_, Err(IoError::Stopped)) => Err(IoError::Stopped),
             (Err(IoError::Failed), _) | (_, Err(IoError::Failed)) => Err(IoError::Failed),
+            (Err(IoError::NoSpace), _) | (_, Err(IoError::NoSpace)) => Err(IoError::NoSpace),
         };
         self.outcome.set(all);
         if all.is_err() {

@@ -80,6 +80,9 @@ pub(crate) async fn run<D: BlockDevice>(
     let _ = ended.send(());
 }
 
+/// The status of [`IoError::NoSpace`]. virtio-blk has none.
+const STATUS_NO_SPACE: u32 = 0x80;
+
 /// A request that the disk has accepted for its fast path.
 struct Started {
     head: u16,
@@ -230,6 +233,7 @@ impl<D: BlockDevice> Queue<D> {
         let (status, data_len) = match outcome {
             Ok(len) => (VIRTIO_BLK_S_OK, len),
             Err(IoError::Failed) => (VIRTIO_BLK_S_IOERR, 0),
+            Err(IoError::NoSpace) => (STATUS_NO_SPACE, 0),
             Err(IoError::Stopped) if self.ring.breakage.is_broken() => return self.break_off(&Broken::Memory),
             Err(IoError::Stopped) => return,
         };

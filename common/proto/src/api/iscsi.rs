@@ -238,6 +238,9 @@ pub struct ExportedVolume {
     pub name: String,
     pub target: String,
     pub initiators: Vec<InitiatorAccess>,
+    /// Name of the node whose target has claimed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
@@ -252,10 +255,13 @@ pub struct Portal {
     /// Name of the node.
     pub node: String,
     pub address: String,
-    /// The node counts as down.
+    /// The node counts as down, or cannot connect to most others.
     pub down: bool,
-    /// The node is up, and may serve further volumes.
+    /// The node and its target are up, and may serve further volumes.
     pub takes_volumes: bool,
+    /// The target does not report: it is dead, hangs, is cut off, or its token is refused.
+    #[serde(default)]
+    pub silent: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -99,7 +99,7 @@ impl<R: Runtime> Admission<R> {
                         return Ok(());
                     }
                 }
-                Err(NotDone::Retry(_)) => self.rt.sleep(RETRY).await,
+                Err(NotDone::Retry(_) | NotDone::Full(_)) => self.rt.sleep(RETRY).await,
                 Err(NotDone::Fenced(why)) => return Err(Stopped(why)),
             }
         }

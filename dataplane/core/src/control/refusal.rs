@@ -7,6 +7,7 @@ use levee_proto::api::{Problem, ProblemKind};
 pub fn refusal(problem: Problem) -> NotDone {
     match problem.kind {
         ProblemKind::Fenced | ProblemKind::NotFound => NotDone::Fenced(problem.detail),
+        ProblemKind::NoSpace => NotDone::Full(problem.detail),
         _ => NotDone::Retry(problem.detail),
     }
 }

@@ -173,7 +173,7 @@ impl<R: Runtime> Writers<R> {
                     self.has_met_recorded.set(true);
                     self.changed.notify();
                 }
-                Err(NotDone::Retry(_)) => self.rt.sleep(RETRY).await,
+                Err(NotDone::Retry(_) | NotDone::Full(_)) => self.rt.sleep(RETRY).await,
                 Err(NotDone::Fenced(why)) => self.stop(why),
             }
         }

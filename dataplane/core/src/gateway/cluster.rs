@@ -28,6 +28,8 @@ pub enum NotDone {
     Fenced(String),
     /// For now; why, for a person.
     Retry(String),
+    /// The same, because the disks have no room.
+    Full(String),
 }
 
 /// What the meta server is told of a volume's versions.

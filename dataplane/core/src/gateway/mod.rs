@@ -36,6 +36,7 @@ mod volume;
 
 pub use chunk::{Completed, RoundTrip};
 pub use cluster::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
+pub use io::NoSpace;
 pub use report::GatewayReport;
 pub use snapshots::NotCounted;
 pub use upkeep::Scrubbed;
@@ -280,6 +281,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         trace: &Trace,
     ) -> Result<(), Failure> {
         self.0.writer.write(offset, data, crcs, trace).await
+    }
+
+    /// Runs a write, but drops it if it has waited for space for long. It may still land, in its order.
+    pub async fn unless_full<T>(&self, write: std::pin::Pin<&mut impl Future<Output = T>>) -> Result<T, NoSpace> {
+        self.0.writer.unless_full(write).await
     }
 
     /// Whether writes are encrypted, so that checksums of their plain data are of no use.

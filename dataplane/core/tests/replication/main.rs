@@ -22,6 +22,7 @@ mod lost_pages;
 mod mirrors;
 mod moves;
 mod new_chunks;
+mod no_space;
 mod order;
 mod overload;
 mod pack_repair;

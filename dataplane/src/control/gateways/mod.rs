@@ -55,7 +55,7 @@ impl Gateways {
         let allocated: Answer<Vec<ChunkInfo>> = allocated.map(|a| a.chunks).map_err(refusal);
         match &allocated {
             Ok(_) => drop(self.without_chunks.borrow_mut().remove(&volume.caller.volume)),
-            Err(NotDone::Retry(why)) => {
+            Err(NotDone::Retry(why) | NotDone::Full(why)) => {
                 self.without_chunks.borrow_mut().insert(volume.caller.volume, (epoch, why.clone()));
             }
             Err(NotDone::Fenced(_)) => {}

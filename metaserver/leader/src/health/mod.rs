@@ -26,7 +26,7 @@ pub mod schedules;
 mod sight;
 mod space;
 mod storage;
-mod targets;
+pub mod targets;
 mod tell;
 #[cfg(test)]
 mod tests;

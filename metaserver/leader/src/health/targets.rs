@@ -7,7 +7,7 @@ use levee_proto::NodeId;
 use levee_proto::api::*;
 
 /// A target asks for its directory twice a second, unless it is dead, cut off, or its token is refused.
-fn is_heard(view: &View<'_>, node: NodeId) -> bool {
+pub fn is_heard(view: &View<'_>, node: NodeId) -> bool {
     view.observed.target_silence(node, view.now) < 2 * view.policy.down_after
 }
 

@@ -34,6 +34,11 @@ impl Observed {
             && self.cut_inbound(node, now).is_some()
     }
 
+    /// Whether the node is up, but of no use as a place for gateways.
+    pub fn is_isolated(&self, node: NodeId, now: Moment) -> bool {
+        self.node_state(node, now) == NodeState::Up && self.cut_outbound(node, now).is_some()
+    }
+
     /// Whether most links to it are down now, however briefly. A new leader does not know for how long.
     pub fn may_be_blocked(&self, node: NodeId, now: Moment) -> bool {
         Links::if_mostly_cut(self.views_of(node, now).iter().map(|(_, link)| !link.up)).is_some()

@@ -47,7 +47,8 @@ impl State {
     pub fn exported_volumes(&self) -> impl Iterator<Item = ExportedVolume> + '_ {
         self.volumes_with_initiators().filter_map(|(id, volume)| {
             let initiators = volume.iscsi.as_ref()?.initiators.clone();
-            Some(ExportedVolume { id, name: volume.name.clone(), target: self.target_name(id), initiators })
+            let node = volume.target_attachment().map(|user| self.node_name(user.node));
+            Some(ExportedVolume { id, name: volume.name.clone(), target: self.target_name(id), initiators, node })
         })
     }
 

@@ -33,7 +33,7 @@ pub async fn write(request: Request<'_>) -> Response {
     if request.data.is_empty() {
         return Ok(Vec::new());
     }
-    Ok(request.unit.execute(Command::write(range.start, request.data)).await?)
+    Ok(request.unit.execute(request.task, Command::write(range.start, request.data)).await?)
 }
 
 /// Compares the blocks with all of the data, with one block that is repeated, or with nothing.
@@ -67,7 +67,7 @@ pub async fn compare_and_write(mut request: Request<'_>) -> Response {
     }
     let new = request.data.split_off(request.data.len() / 2);
     compare(&read_range(&request, range.clone()).await?, &request.data)?;
-    Ok(request.unit.execute(Command::write(range.start, new)).await?)
+    Ok(request.unit.execute(request.task, Command::write(range.start, new)).await?)
 }
 
 /// PRE-FETCH and SYNCHRONIZE CACHE. There is no cache.

@@ -35,7 +35,7 @@ pub async fn unmap(request: &Request<'_>) -> Response {
     let span = ranges.iter().cloned().reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or_default();
     let _permit = request.admit(Needs::Write, Lock::Shared(span)).await?;
     for range in &ranges {
-        request.unit.execute(zeros(range, true)).await?;
+        request.unit.execute(request.task, zeros(range, true)).await?;
     }
     Ok(Vec::new())
 }
@@ -50,11 +50,11 @@ pub async fn write_same(request: &Request<'_>) -> Response {
     let range = request.named_range(MAX_WRITE_SAME_BLOCKS)?;
     let _permit = request.admit(Needs::Write, Lock::Shared(range.clone())).await?;
     if block.iter().all(|byte| *byte == 0) {
-        return Ok(request.unit.execute(zeros(&range, flags & UNMAP != 0)).await?);
+        return Ok(request.unit.execute(request.task, zeros(&range, flags & UNMAP != 0)).await?);
     }
     for start in range.clone().step_by(MAX_TRANSFER) {
         let len = MAX_TRANSFER.min((range.end - start) as usize);
-        request.unit.execute(Command::write(start, block.repeat(len / block.len()))).await?;
+        request.unit.execute(request.task, Command::write(start, block.repeat(len / block.len()))).await?;
     }
     Ok(Vec::new())
 }

@@ -6,6 +6,7 @@ use crate::unit::reservations::{Attention, Refusal};
 const MEDIUM_ERROR: u8 = 3;
 const ILLEGAL_REQUEST: u8 = 5;
 const UNIT_ATTENTION: u8 = 6;
+const DATA_PROTECT: u8 = 7;
 const ABORTED_COMMAND: u8 = 0xb;
 const MISCOMPARE: u8 = 0xe;
 
@@ -33,6 +34,8 @@ pub const INVALID_PARAMETER: Failure = illegal(0x2600);
 pub const SAVING_UNSUPPORTED: Failure = illegal(0x3900);
 pub const READ_ERROR: Failure =
     Failure::Check(Sense { key: MEDIUM_ERROR, code: 0x1100, information: None, field: None });
+const SPACE_ALLOCATION_FAILED: Failure =
+    Failure::Check(Sense { key: DATA_PROTECT, code: 0x2707, information: None, field: None });
 
 pub const DATA_LOST_IN_TRANSIT: Failure =
     Failure::Check(Sense { key: ABORTED_COMMAND, code: 0x4705, information: None, field: None });
@@ -108,6 +111,7 @@ impl From<Denial> for Failure {
             Denial::Busy => Failure::Busy,
             // A write fails only if it has to read the rest of a block.
             Denial::Failed => READ_ERROR,
+            Denial::NoSpace => SPACE_ALLOCATION_FAILED,
             Denial::Lost => Failure::Lost,
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Strangers are counted apart from sessions, so that they cannot take their places. They cause no log lines.
 
+mod stall;
 mod units;
 
 pub use units::Units;
@@ -12,6 +13,7 @@ use crate::limits::{DEAD_PEER, LOGIN_TIME, OPEN_TIME};
 use anyhow::{Context, Result};
 use levee_export::limits::ACCEPT_PAUSE;
 use levee_export::nbd::{make_room, tune};
+use levee_log::log;
 use socket2::SockRef;
 use std::rc::Rc;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -46,7 +48,7 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
             Some(ended) = sessions.join_next() => {
                 // An initiator that just hangs up is not worth a line.
                 if let Ok(Err(error)) = ended && !error.is::<std::io::Error>() {
-                    eprintln!("levee: {error:#}");
+                    log!("levee: {error:#}");
                 }
             }
             Some(login) = logins.join_next() => {
@@ -54,7 +56,7 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
                 if sessions.len() < max_sessions {
                     sessions.spawn_local(attend(stream, applicant, units.clone()));
                 } else {
-                    eprintln!("levee: a login was refused: there are {max_sessions} sessions; see --max-connections");
+                    log!("levee: a login was refused: there are {max_sessions} sessions; see --max-connections");
                     let mut sender = Applicant::refuse(applicant, Status::OutOfResources);
                     drop(timeout(ACCEPT_PAUSE, sender.flush(&mut stream)).await);
                 }

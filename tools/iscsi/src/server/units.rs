@@ -2,15 +2,19 @@
 //!
 //! One task for each volume does both in turn. So they never overlap, and a login that gives up interrupts neither.
 
+use super::stall::Stall;
+use crate::clock::{self, sleep};
 use crate::cluster::{Cluster, Placement};
 use crate::limits::{LINGER, REVIEW};
 use crate::unit::Unit;
+use levee_log::log;
+use levee_proto::api::ExportedVolume;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 #[derive(Clone)]
 pub enum Found {
@@ -82,7 +86,7 @@ async fn keep(
                 problems.borrow_mut().remove(&target);
                 let unit = Rc::new(Unit::new(target.clone(), claim));
                 drop(login.send(Found::Here(unit.clone())));
-                next = attend(&*cluster, &unit, &volume.name, &mut logins).await;
+                next = attend(&*cluster, &unit, volume, &mut logins).await;
                 close(&unit).await;
             }
             Err(error) => {
@@ -90,7 +94,7 @@ async fn keep(
                 // The id of the request differs each time.
                 let cause = problem.split(" (request ").next().unwrap_or_default();
                 if problems.borrow_mut().insert(target.clone(), cause.into()).as_deref() != Some(cause) {
-                    eprintln!("levee: {problem}");
+                    log!("levee: {problem}");
                 }
             }
         }
@@ -101,10 +105,11 @@ async fn keep(
 async fn attend(
     cluster: &dyn Cluster,
     unit: &Rc<Unit>,
-    name: &str,
+    volume: &ExportedVolume,
     logins: &mut Logins,
 ) -> Option<oneshot::Sender<Found>> {
-    let (mut used, mut failed) = (Instant::now(), unit.medium.failed());
+    let (mut used, mut failed) = (clock::now(), unit.medium.failed());
+    let (name, mut stall, mut gives_way) = (&volume.name, Stall::new(), false);
     loop {
         let login = tokio::select! {
             login = logins.recv() => Some(login?),
@@ -112,23 +117,34 @@ async fn attend(
             () = &mut failed => return None,
         };
         if let Err(why) = unit.tenure.review() {
-            eprintln!("levee: the sessions of volume '{name}' are closed: {why}");
+            log!("levee: the sessions of volume '{name}' are closed: {why}");
             return login;
         }
         let (directory, sessions) = (cluster.directory(), unit.sessions());
+        let gave_way = std::mem::replace(&mut gives_way, stall.check(unit, cluster.is_cut_off()));
+        match (gave_way, gives_way) {
+            (false, true) => log!("levee: the sessions of volume '{name}' are closed: this target is cut off"),
+            (true, false) => log!("levee: volume '{name}' responds again"),
+            _ => {}
+        }
         for session in &sessions {
-            if directory.access(&unit.name, &session.access.name) != Some(&session.access) {
+            if gives_way || directory.access(&unit.name, &session.access.name) != Some(&session.access) {
                 session.close();
             }
         }
         // Without the meta servers, the volume could not be claimed again.
         if login.is_some() || !sessions.is_empty() || cluster.is_cut_off() {
-            used = Instant::now();
+            used = clock::now();
         }
-        if unit.is_closed() || used.elapsed() >= LINGER {
+        if unit.is_closed() || clock::now() >= used + LINGER {
             return login;
         }
-        login.into_iter().for_each(|login| drop(login.send(Found::Here(unit.clone()))));
+        let Some(login) = login else { continue };
+        if !gives_way {
+            drop(login.send(Found::Here(unit.clone())));
+        } else if let Ok(Some(portal)) = cluster.substitute(volume.id).await {
+            drop(login.send(Found::Elsewhere(portal)));
+        }
     }
 }
 
@@ -137,6 +153,6 @@ async fn close(unit: &Unit) {
     unit.close();
     unit.medium.close().await;
     if !matches!(timeout(LINGER, unit.tenure.release()).await, Ok(Ok(()))) {
-        eprintln!("levee: {} stays attached until the meta servers respond", unit.name);
+        log!("levee: {} stays attached until the meta servers respond", unit.name);
     }
 }

@@ -24,6 +24,8 @@ pub struct Volume {
     pub is_manual: Cell<bool>,
     pub commands: RefCell<Vec<(Command, oneshot::Sender<Outcome>)>>,
     pub commits: RefCell<Vec<oneshot::Sender<()>>>,
+    /// Flushes wait in any case.
+    pub is_fencing: Cell<bool>,
     pub is_flushed: Cell<bool>,
     pub table: RefCell<Reservations>,
     pub is_meta_down: Cell<bool>,
@@ -63,9 +65,11 @@ impl Medium for Volume {
 
     fn submit(&self, command: Command) -> oneshot::Receiver<Outcome> {
         let (done, outcome) = oneshot::channel();
+        let waits = self.is_manual.get() || command.kind == Kind::Flush && self.is_fencing.get();
+        let index = self.commands.borrow().len();
         self.commands.borrow_mut().push((command, done));
-        if !self.is_manual.get() {
-            self.end_command(0);
+        if !waits {
+            self.end_command(index);
         }
         outcome
     }
@@ -127,6 +131,10 @@ impl Cluster for OneVolume {
         Box::pin(async { Ok(None) })
     }
 
+    fn substitute(&self, _: VolumeId) -> Answer<'_, Option<String>> {
+        Box::pin(async { Ok(Some("192.0.2.2:3260".into())) })
+    }
+
     fn open<'a>(&'a self, _: &'a ExportedVolume) -> Answer<'a, Placement> {
         let claim =
             Claim { medium: self.0.clone(), tenure: self.0.clone(), reservations: self.0.table.borrow().clone() };
@@ -141,7 +149,8 @@ pub fn target() -> (Rc<Units>, Rc<Volume>) {
         by_name: name == INITIATORS[2],
     };
     let initiators = INITIATORS.map(access).into();
-    let exported = ExportedVolume { id: VolumeId(1), name: "disk".into(), target: TARGET.into(), initiators };
+    let exported =
+        ExportedVolume { id: VolumeId(1), name: "disk".into(), target: TARGET.into(), initiators, node: None };
     let portals = (1..=16).map(|host| format!("192.0.2.{host}:3260")).collect();
     let directory = Rc::new(Directory { volumes: Rc::new([(TARGET.into(), exported)].into()), portals });
     let volume = Rc::new(Volume { bytes: vec![0; 1 << 20].into(), directory: directory.into(), ..Volume::default() });

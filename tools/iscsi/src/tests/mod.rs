@@ -1,12 +1,14 @@
 //! The whole target on one thread, with connections and a cluster in memory. The tests decide when the medium and the
 //! meta servers respond.
 
+pub mod clock;
 mod cluster;
 mod fuzz;
 mod initiator;
 mod protocol;
 mod reservations;
 mod simulation;
+mod stalls;
 
 use std::cell::Cell;
 

@@ -1,20 +1,25 @@
 //! Three initiators write, abort, reset, log in again and preempt each other, while the medium and the meta servers
-//! respond in any order. No write may land after its initiator, or another one, was told that it cannot.
+//! respond in any order. After an initiator was told that a write cannot land any more, no command for its blocks may
+//! start before it has.
 
 use super::cluster::{INITIATORS, SECRET, Volume, target};
 use super::initiator::{GOOD, Initiator, blocks_cdb};
 use super::{MUTANT, Rng, run, settle};
+use crate::limits::SET_ASIDE_AFTER;
 use crate::server::Units;
+use levee_export::Kind;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 const MUTANTS: &[&str] = &[
     "a change of reservations does not wait for writes",
+    "a command continues without its lock",
     "a login does not wait for the old session",
     "a reset does not wait for other sessions",
     "an abort does not wait for its command",
     "an aborted command starts",
     "an older session of a name goes on writing",
+    "commands pass a write that is set aside",
     "compare and write is not exclusive",
     "reservations change before earlier targets are fenced",
 ];
@@ -49,19 +54,22 @@ struct World {
     abandoned: Vec<Initiator>,
     stamps: u32,
     forbidden: BTreeSet<u32>,
+    /// The stamps of the writes that have reached the medium.
+    submitted: BTreeSet<u32>,
     counted: BTreeSet<u8>,
 }
 
 impl World {
     async fn new(seed: u64) -> World {
         let ((units, volume), mut hosts) = (target(), Vec::new());
+        volume.is_fencing.set(true);
         for name in INITIATORS {
             let initiator = Initiator::log_in(&units, name, 0).await;
             hosts.push(Host { initiator, is_logged_in: true, writes: vec![], earlier: vec![], promises: vec![] });
         }
         volume.is_manual.set(true);
-        let (abandoned, forbidden, counted) = Default::default();
-        World { rng: Rng(seed), units, volume, hosts, abandoned, stamps: 0, forbidden, counted }
+        let (abandoned, forbidden, submitted, counted) = Default::default();
+        World { rng: Rng(seed), units, volume, hosts, abandoned, stamps: 0, forbidden, submitted, counted }
     }
 
     fn stamps_of(&self, host: usize) -> Vec<u32> {
@@ -117,19 +125,27 @@ impl World {
         host.promises = vec![(tag, Promise::Always(if is_by_name { Vec::new() } else { own }))];
     }
 
-    fn respond(&mut self) -> Result<(), String> {
+    fn respond(&mut self) {
         let commands = self.volume.commands.borrow().len();
         if commands == 0 || self.rng.below(4) == 0 {
-            self.volume.commits.take().into_iter().for_each(|done| done.send(()).unwrap());
-            return Ok(());
+            return self.volume.commits.take().into_iter().for_each(|done| done.send(()).unwrap());
         }
-        let index = self.rng.below(commands);
-        let is_stamped = self.volume.commands.borrow()[index].0.offset == 0;
-        let data = self.volume.end_command(index);
-        match data.first_chunk().map(|bytes| u32::from_le_bytes(*bytes)) {
-            Some(stamp) if is_stamped && self.forbidden.contains(&stamp) => Err(format!("write {stamp} landed late")),
-            _ => Ok(()),
+        self.volume.end_command(self.rng.below(commands));
+    }
+
+    /// Checks the writes that have reached the medium since the last promises were collected.
+    fn check_submitted(&mut self) -> Result<(), String> {
+        let commands = self.volume.commands.borrow();
+        let stamped = commands.iter().filter(|(command, _)| command.kind == Kind::Write && command.offset == 0);
+        let mut late = None;
+        for stamp in stamped.map(|(command, _)| u32::from_le_bytes(*command.data.first_chunk().unwrap())) {
+            late = late.or(self.forbidden.get(&stamp).copied());
+            if let Some(late) = late.filter(|_| !self.submitted.contains(&stamp)) {
+                return Err(format!("write {stamp} has started although write {late} may still land"));
+            }
+            self.submitted.insert(stamp);
         }
+        Ok(())
     }
 
     fn collect(&mut self) -> Result<(), String> {
@@ -164,9 +180,11 @@ fn simulate(seed: u64) -> Result<usize, String> {
         for _ in 0..150 {
             match world.rng.below(6) {
                 index @ 0..3 if world.hosts[index].is_logged_in => world.act(index).await,
-                _ => world.respond()?,
+                _ if world.rng.below(4) == 0 => super::clock::jump(SET_ASIDE_AFTER * 2 / 3).await,
+                _ => world.respond(),
             }
             settle().await;
+            world.check_submitted()?;
             world.collect()?;
         }
         world.volume.end_all().await;

@@ -2,31 +2,35 @@
 //!
 //! Invariants:
 //! - Aborts, unit attentions and reservations are checked when a command starts, with its lock held. Reservations
-//!   change under the lock of the whole unit. So no write of a preempted initiator lands after the preemption.
+//!   change under the lock of the whole unit. So no write of a preempted initiator is seen to land after the
+//!   preemption: it has ended, or is set aside (see `medium`).
 //! - The table in memory is the one that the meta servers have. While that is in doubt, no command starts.
-//! - A login that replaces a session, and a reset, complete only when the affected commands have ended or cannot start.
+//! - A login that replaces a session, and a reset, complete only when the affected commands have ended, are set
+//!   aside, or cannot start.
 //! - What is said about reservations is confirmed, like a read: this target may have been replaced.
 
+mod denial;
+mod medium;
 mod order;
 pub mod reservations;
 mod session;
 
+pub use denial::Denial;
 pub use order::{Lock, Permit};
 pub use session::{Session, Task};
 
 use crate::cluster::{Claim, Medium, Tenure};
-use crate::limits::{CHANGE_TIME, MAX_ABANDONED_READS, MAX_PATHS};
+use crate::limits::{CHANGE_TIME, MAX_PATHS};
 use levee_export::limits::SECTOR;
 use levee_export::{Command, Kind, Outcome};
 use levee_proto::api::{InitiatorAccess, Reservations};
-use nix::errno::Errno;
-use order::Order;
+use medium::{Executor, Progress, result_of};
 use reservations::{Action, Attention, Nexus, Refusal, admits_registrants, allows};
 use std::cell::{Cell, Ref, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
-use tokio::sync::oneshot::error::RecvError;
-use tokio::task::spawn_local;
+use tokio::sync::Mutex;
+use tokio::sync::oneshot::Receiver;
 use tokio::time::timeout;
 
 /// What reservations have to allow for a command.
@@ -41,26 +45,12 @@ pub enum Needs {
     Write,
 }
 
-/// Why a command was not carried out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Denial {
-    Aborted,
-    Attention(Attention),
-    Refused(Refusal),
-    /// The cluster cannot be reached.
-    Busy,
-    /// The data is on no replica.
-    Failed,
-    /// This target no longer has the volume. The command may or may not have taken effect.
-    Lost,
-}
-
 pub struct Unit {
     /// The name of its target.
     pub name: String,
     pub medium: Rc<dyn Medium>,
     pub tenure: Rc<dyn Tenure>,
-    order: Order,
+    executor: Executor,
     table: RefCell<Reservations>,
     /// Who holds a reservation of SCSI-2. It ends with a reset, or with its sessions.
     reserved_by: RefCell<Option<Nexus>>,
@@ -68,27 +58,24 @@ pub struct Unit {
     sessions: RefCell<Vec<Rc<Session>>>,
     /// The size that sessions know of.
     size: Cell<u64>,
-    /// Earlier targets are known to be fenced.
-    is_settled: Cell<bool>,
+    /// A flush that shows that earlier targets are fenced; `None` once it has. It is the first command, so that it
+    /// does not queue behind the writes that a preemption is to stop.
+    settling: Mutex<Option<Receiver<Outcome>>>,
     is_closed: Cell<bool>,
-    /// Each holds a clone until it ends.
-    abandoned_reads: Rc<()>,
-}
-
-fn result_of(response: Result<Outcome, RecvError>) -> Result<Vec<u8>, Denial> {
-    match response {
-        Ok(Ok(data)) => Ok(data),
-        Ok(Err(Errno::ESHUTDOWN)) | Err(_) => Err(Denial::Lost),
-        Ok(Err(_)) => Err(Denial::Failed),
-    }
 }
 
 /// Sessions.
 impl Unit {
     pub fn new(name: String, Claim { medium, tenure, reservations }: Claim) -> Unit {
-        let (order, reserved_by, sessions, is_settled, is_closed, abandoned_reads) = Default::default();
+        let (reserved_by, sessions, is_closed) = Default::default();
         let (table, size) = (RefCell::new(reservations), Cell::new(medium.size()));
-        Unit { name, medium, tenure, order, table, reserved_by, sessions, size, is_settled, is_closed, abandoned_reads }
+        let settling = Mutex::new(Some(medium.submit(Command::new(Kind::Flush, 0, 0))));
+        let executor = Executor::new(medium.clone());
+        Unit { name, medium, tenure, executor, table, reserved_by, sessions, size, settling, is_closed }
+    }
+
+    pub fn progress(&self) -> &Progress {
+        &self.executor.progress
     }
 
     /// The sessions that have not ended.
@@ -156,9 +143,8 @@ impl Unit {
     /// Aborts the commands of all sessions, and waits for those that have started.
     pub async fn abort_all(&self) -> Permit<'_> {
         self.sessions().iter().for_each(|session| session.abort_all());
-        self.order
-            .acquire(if mutant!("a reset does not wait for other sessions") { Lock::NO_BLOCKS } else { Lock::Unit })
-            .await
+        let lock = if mutant!("a reset does not wait for other sessions") { Lock::NO_BLOCKS } else { Lock::Unit };
+        self.executor.order.acquire(lock, false).await
     }
 
     /// Persistent reservations survive this.
@@ -177,7 +163,12 @@ impl Unit {
         if (needs == Needs::Write || lock == Lock::Unit) && !session.is_sole_writer.get() && !task.is_given_up() {
             self.become_sole_writer(session).await;
         }
-        let permit = self.order.acquire(lock).await;
+        let permit = tokio::select! {
+            biased;
+            permit = self.executor.order.acquire(lock, needs == Needs::Write) => permit,
+            () = task.aborted() => return Err(Denial::Aborted),
+        };
+        task.place.set(permit.number);
         if !task.start() {
             return Err(Denial::Aborted);
         }
@@ -213,25 +204,12 @@ impl Unit {
     }
 
     /// The caller holds a permit.
-    pub async fn execute(&self, command: Command) -> Result<Vec<u8>, Denial> {
-        result_of(self.medium.submit(command).await)
+    pub async fn execute(&self, task: &Task, command: Command) -> Result<Vec<u8>, Denial> {
+        self.executor.execute(task, command).await
     }
 
-    /// A read can wait for the meta servers while other commands work. It cannot land late, so an abort leaves it
-    /// behind: a reset that waited for it would hold up all initiators.
     pub async fn read(&self, task: &Task, range: Range<u64>) -> Result<Vec<u8>, Denial> {
-        let mut response = self.medium.submit(Command::new(Kind::Read, range.start, range.end - range.start));
-        tokio::select! {
-            biased;
-            outcome = &mut response => return result_of(outcome),
-            () = task.aborted() => {}
-        }
-        if Rc::strong_count(&self.abandoned_reads) > MAX_ABANDONED_READS {
-            return result_of(response.await);
-        }
-        let counted = self.abandoned_reads.clone();
-        spawn_local(async move { drop((response.await, counted)) });
-        Err(Denial::Aborted)
+        self.execute(task, Command::new(Kind::Read, range.start, range.end - range.start)).await
     }
 
     /// Succeeds if no later target had changed the reservations when it was called. Such a target fences all chunks
@@ -277,10 +255,15 @@ impl Unit {
 
     async fn prepare_change(&self) -> Result<(), Denial> {
         // An earlier target would go on with the old table until its gateway is fenced.
-        if !self.is_settled.get() && !mutant!("reservations change before earlier targets are fenced") {
-            self.execute(Command::new(Kind::Flush, 0, 0)).await?;
-            self.is_settled.set(true);
+        let mut settling = self.settling.lock().await;
+        if let Some(flush) =
+            settling.as_mut().filter(|_| !mutant!("reservations change before earlier targets are fenced"))
+        {
+            let flushed = result_of(flush.await);
+            *settling = flushed.is_err().then(|| self.medium.submit(Command::new(Kind::Flush, 0, 0)));
+            flushed?;
         }
+        drop(settling);
         self.tenure.confirm().await.map_err(|_| Denial::Busy)
     }
 

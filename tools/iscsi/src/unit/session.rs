@@ -1,6 +1,4 @@
 //! One login to a unit, and its commands.
-//!
-//! A write that has started is never cancelled, because it could still land. Whoever aborts it waits for it.
 
 use super::reservations::{Attention, Nexus};
 use levee_proto::api::InitiatorAccess;
@@ -86,6 +84,10 @@ pub struct Task {
     aborts_before: u64,
     is_aborted: Cell<bool>,
     has_started: Cell<bool>,
+    /// The number of its permit.
+    pub(super) place: Cell<u64>,
+    /// It has lost that permit, and may take no further step.
+    pub(super) is_set_aside: Cell<bool>,
 }
 
 impl Task {
@@ -95,6 +97,8 @@ impl Task {
             session,
             is_aborted: Cell::new(false),
             has_started: Cell::new(false),
+            place: Cell::new(0),
+            is_set_aside: Cell::new(false),
         }
     }
 
@@ -109,7 +113,8 @@ impl Task {
     }
 
     fn is_void(&self) -> bool {
-        self.is_given_up() || self.aborts_before != self.session.aborts.get()
+        (self.is_given_up() || self.aborts_before != self.session.aborts.get())
+            && (self.has_started.get() || !mutant!("an aborted command starts"))
     }
 
     pub(super) async fn aborted(&self) {
@@ -120,7 +125,7 @@ impl Task {
 
     /// False if it was aborted.
     pub(super) fn start(&self) -> bool {
-        if self.is_void() && !mutant!("an aborted command starts") {
+        if self.is_void() {
             return false;
         }
         assert!(!self.has_started.replace(true), "a command starts once");

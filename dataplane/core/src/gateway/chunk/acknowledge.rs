@@ -38,6 +38,7 @@ impl Chunk {
             }
         }
         let away: Slots = state.present().map(|(slot, _)| slot).filter(|slot| !live.contains(*slot)).collect();
+        op.is_traceless.set(away.is_empty());
         live.iter().for_each(|slot| state.owe(slot, op));
         away.iter().for_each(|slot| state[slot].miss(op.blocks(), op.version));
         live
@@ -52,13 +53,17 @@ impl Chunk {
         }
         let lacks = |op: &&Rc<WriteOp>| !op.acked.get().contains(slot) && !op.is_owed_by(slot);
         let lacking: Vec<_> = state.open.iter().filter(lacks).cloned().collect();
-        lacking.iter().for_each(|op| state.owe(slot, op));
+        for op in &lacking {
+            op.is_traceless.set(false);
+            state.owe(slot, op);
+        }
         lacking
     }
 
     /// A member has a write durably. Returns whether with this one enough have.
     pub fn acknowledge(&self, op: &WriteOp, slot: Slot, min_copies: usize) -> bool {
         let mut state = self.state_mut();
+        op.is_traceless.set(false);
         if !op.is_owed_by(slot) {
             return false;
         }
@@ -100,6 +105,25 @@ impl Chunk {
             state.forgive(slot, op);
         }
         self.changed.notify();
+    }
+
+    /// Forgets a write if every member has refused every request for it. Returns whether it did.
+    pub fn withdraw(&self, op: &WriteOp) -> bool {
+        {
+            let mut state = self.state_mut();
+            let members: Slots = state.present().map(|(slot, _)| slot).collect();
+            let is_refused = op.is_traceless.get() && op.in_flight.get() == 0 && op.owed_by.get() == members;
+            if !(is_refused || crate::mutant!("a write that a copy holds is withdrawn")) || op.count > u64::BITS {
+                return false;
+            }
+            op.answered.set(true);
+            op.owed_by.get().iter().for_each(|slot| state.forgive(slot, op));
+        }
+        if !crate::mutant!("a withdrawn write hides the parent") {
+            self.presence.undo_write(op.block, op.newly_present.get());
+        }
+        self.changed.notify();
+        true
     }
 
     /// The seqs of the writes that are not acknowledged, in order, and the seq of the next one.

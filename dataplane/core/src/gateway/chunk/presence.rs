@@ -20,9 +20,18 @@ impl Presence {
         Presence { listed: RefCell::new(Some(BlockSet::default())), ..Presence::default() }
     }
 
-    /// These blocks are being written. They are held by the writer.
-    pub fn write(&self, blocks: Range<u32>) {
-        self.written.borrow_mut().insert_range(blocks);
+    /// These blocks are being written. They are held by the writer. Returns which of the first 64 are new, as bits.
+    pub fn write(&self, blocks: Range<u32>) -> u64 {
+        let written = &mut *self.written.borrow_mut();
+        let new = blocks.clone().zip(0..u64::BITS).map(|(block, bit)| u64::from(!written.contains(block)) << bit).sum();
+        written.insert_range(blocks);
+        new
+    }
+
+    /// Undoes [`Presence::write`] for a write of up to 64 blocks that has reached no member.
+    pub fn undo_write(&self, first: u32, new: u64) {
+        let written = &mut *self.written.borrow_mut();
+        (0..u64::BITS).filter(|bit| new >> bit & 1 == 1).for_each(|bit| written.remove(first + bit));
     }
 
     /// Whether the chunk is known to have all of these blocks.

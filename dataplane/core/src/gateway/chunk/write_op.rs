@@ -89,6 +89,12 @@ pub struct WriteOp {
     pub waiter: Cell<Option<Waiter>>,
     /// A full disk refused it, and it is not answered.
     pub is_starved: Cell<bool>,
+    /// Requests without a response.
+    pub in_flight: Cell<u32>,
+    /// No member is known or suspected to have it, and none is noted to miss it.
+    pub(super) is_traceless: Cell<bool>,
+    /// The first 64 of its blocks, as bits, that it has added to the chunk's presence.
+    pub newly_present: Cell<u64>,
     /// The guest may be told that it is durable.
     pub(super) answered: Cell<bool>,
 }
@@ -109,6 +115,9 @@ impl WriteOp {
             owed_by: Cell::default(),
             waiter: Cell::new(waiter),
             is_starved: Cell::new(false),
+            in_flight: Cell::new(0),
+            is_traceless: Cell::new(false),
+            newly_present: Cell::new(0),
             answered: Cell::new(false),
         }
     }
@@ -129,6 +138,14 @@ impl WriteOp {
 
     pub fn is_answered(&self) -> bool {
         self.answered.get()
+    }
+
+    /// Whether its caller no longer waits for it.
+    pub fn is_abandoned(&self) -> bool {
+        let waiter = self.waiter.take();
+        let is_abandoned = matches!(&waiter, Some(Waiter { caller: Caller::Task(task), .. }) if task.is_closed());
+        self.waiter.set(waiter);
+        is_abandoned
     }
 
     pub fn is_owed_by(&self, slot: Slot) -> bool {

@@ -7,6 +7,7 @@ mod confirm_reads;
 mod copies;
 mod fast_path;
 mod for_clones;
+mod full;
 mod layered;
 mod lost;
 mod merge;
@@ -31,10 +32,12 @@ use crate::ports::{Runtime, Spares};
 use crate::sync::Event;
 use confirm_epoch::Confirmations;
 use confirm_reads::ReadConfirmer;
+pub use full::NoSpace;
 pub use lost::Retried;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 /// Reads blocks, for guests and for upkeep, and notes what cannot be read.
 pub struct Reader<R: Runtime, C: Cluster> {
@@ -77,12 +80,15 @@ pub struct Writer<R: Runtime, C: Cluster> {
     /// Groups of chunks that are being allocated, by the first of each.
     allocating: RefCell<BTreeMap<u32, Event>>,
     spare_ops: Spares<WriteOp>,
+    /// When a write last failed for lack of space.
+    ran_out_at: Cell<Option<Duration>>,
 }
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
     pub fn new(reader: Rc<Reader<R, C>>, snapshots: Rc<Snapshots<R, C>>) -> Rc<Writer<R, C>> {
         Rc::new(Writer {
             spare_ops: Spares::default(),
+            ran_out_at: Cell::default(),
             volume: reader.volume.clone(),
             peers: reader.peers.clone(),
             ancestors: reader.ancestors.clone(),

@@ -72,11 +72,10 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         waiter: Waiter,
         bypassed: Slots,
     ) {
-        if self.reader.is_layered(chunk) {
-            chunk.presence.write(blocks.clone());
-        }
+        let newly_present = if self.reader.is_layered(chunk) { chunk.presence.write(blocks.clone()) } else { 0 };
         let (seq, version) = (chunk.next_seq(self.volume.epoch()), self.volume.versions.head());
         let op = self.spare_ops.make(WriteOp::new(seq, version, blocks, payload, Some(waiter)));
+        op.newly_present.set(newly_present);
         for slot in chunk.begin(&op, bypassed, self.volume.min_copies()).iter() {
             self.send(chunk, &op, slot);
         }
@@ -104,6 +103,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             crate::reached!("open write sent again");
             if crate::mutant!("retry reads the guest's pages again") && op.kind == BlockKind::Data {
                 let changed = Bytes::from(vec![0x5a; op.data.len()]);
+                op.in_flight.update(|count| count + 1);
                 self.peers.write(chunk, slot, &op, changed.clone(), Crcs::of(&changed), self.clone());
                 continue;
             }
@@ -112,6 +112,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     }
 
     fn send(self: &Rc<Self>, chunk: &Rc<Chunk>, op: &Rc<WriteOp>, slot: Slot) {
+        op.in_flight.update(|count| count + 1);
         self.peers.write(chunk, slot, op, op.data.clone(), op.crcs.clone(), self.clone());
     }
 
@@ -128,12 +129,15 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
 
     /// The write is durable: the guest is told, unless the answer is held back.
     pub fn answer(&self, op: &WriteOp, decided_by: Option<RoundTrip>) {
-        if op.is_starved.replace(false) {
-            let waiting = &self.volume.counters.without_space;
-            waiting.set(waiting.get() - 1);
-        }
+        self.end_starvation(op);
         if let Some(waiter) = op.waiter.take() {
             self.snapshots.hold.answer(op.version, Waiter { decided_by, ..waiter });
+        }
+    }
+
+    pub(super) fn end_starvation(&self, op: &WriteOp) {
+        if op.is_starved.replace(false) {
+            self.volume.counters.without_space.update(|waiting| waiting - 1);
         }
     }
 
@@ -154,7 +158,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             if op.is_answered() {
                 chunk.give_up(&op, slot);
                 session.changed.notify();
-            } else {
+            } else if !this.withdraw(&chunk, &op) {
                 this.send(&chunk, &op, slot);
             }
         });
@@ -165,6 +169,7 @@ impl<R: Runtime, C: Cluster> WriteAnswers for Writer<R, C> {
     fn take(self: Rc<Self>, write: SentWrite, answer: Answer) {
         let outcome = self.peers.written(&write, answer);
         let SentWrite { chunk, slot, op, session, .. } = write;
+        op.in_flight.update(|count| count - 1);
         match outcome {
             Ok(trip) => self.acknowledge(&chunk, &op, slot, trip),
             Err(PeerError::Refused(..)) => self.send_later(&chunk, &op, slot, &session),

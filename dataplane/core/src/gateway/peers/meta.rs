@@ -4,6 +4,7 @@ use super::Peers;
 use crate::gateway::cluster::{Accomplished, Cluster, NotDone};
 use crate::ports::Runtime;
 use levee_proto::api::{ChangedPack, ChangedReplicas, ChunkInfo, PackStep, ParentInfo, ReplicaChange, VolumeVersions};
+use std::cell::Cell;
 use std::fmt::Display;
 use std::time::Duration;
 use tracing::{debug, warn};
@@ -19,7 +20,13 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         indexes: Vec<u32>,
         check: impl Fn(&[ChunkInfo]) -> Result<(), E>,
     ) -> Option<Vec<ChunkInfo>> {
-        let ask = || self.cluster.allocate(indexes.clone());
+        let (was_full, waiting) = (Cell::new(false), &self.volume.counters.without_chunks);
+        let note = |is_full: bool| waiting.update(|n| n + u64::from(is_full) - u64::from(was_full.replace(is_full)));
+        let ask = async || {
+            let response = self.cluster.allocate(indexes.clone()).await;
+            note(matches!(response, Err(NotDone::Full(_))));
+            response
+        };
         self.insist("writes wait for new chunks", RETRY, ask, |chunks| check(chunks)).await
     }
 
@@ -59,7 +66,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
             // It was flattened; whoever did it holds everything.
             Ok(None) => debug!(%volume, "the meta server knows of no ancestors"),
             Err(NotDone::Fenced(why)) => self.depose(why),
-            Err(NotDone::Retry(why)) => debug!(%volume, "the ancestors were not found: {why}"),
+            Err(NotDone::Retry(why) | NotDone::Full(why)) => debug!(%volume, "the ancestors were not found: {why}"),
         }
         parent
     }
@@ -79,7 +86,7 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
                     Ok(()) => return Some(answer),
                     Err(e) => format!("its answer is refused: {e}"),
                 },
-                Err(NotDone::Retry(why)) => why,
+                Err(NotDone::Retry(why) | NotDone::Full(why)) => why,
                 Err(NotDone::Fenced(why)) => {
                     self.depose(&why);
                     return None;

@@ -93,6 +93,8 @@ pub struct Counters {
     pub bad_blocks: Cell<u64>,
     /// Writes that wait for space right now.
     pub without_space: Cell<u64>,
+    /// Allocations that wait for room right now.
+    pub without_chunks: Cell<u64>,
     pub committed_packs: Cell<u64>,
     pub degraded_reads: Cell<u64>,
     /// Packs that are kept on SSDs right now.

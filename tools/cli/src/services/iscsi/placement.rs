@@ -49,11 +49,21 @@ impl Cluster for Placer {
             if self.watcher.latest().served.contains_key(&volume.id) && !self.watcher.is_node_down() {
                 return Ok(None);
             }
+            if self.is_cut_off() {
+                return Ok(self.last_known(volume).await);
+            }
             let turn = timeout(FOLLOW_PATIENCE, self.lookups.lock()).await?;
-            let found = self.look_up(&volume.name).await?;
+            let found = self.look_up(&volume.name).await;
             drop(turn);
-            Ok(self.elsewhere(&found).await)
+            Ok(match found {
+                Ok(found) => self.elsewhere(&found).await,
+                Err(_) => self.last_known(volume).await,
+            })
         })
+    }
+
+    fn substitute(&self, volume: VolumeId) -> Answer<'_, Option<String>> {
+        Box::pin(async move { Ok(self.other_target(&self.watcher.latest(), volume).await) })
     }
 
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement> {
@@ -80,11 +90,23 @@ impl Placer {
         Ok(answer.inspect_err(|_| self.watcher.meta.forget_server()).context("the meta servers do not respond")??)
     }
 
+    /// Without the meta servers, this target can claim nothing. So it names the one that had the volume.
+    async fn last_known(&self, volume: &ExportedVolume) -> Option<String> {
+        let snapshot = self.watcher.latest();
+        let holder = volume.node.as_ref().and_then(|node| snapshot.portal_of(node));
+        match holder.filter(|portal| !portal.silent && self.watcher.may_redirect_to(portal)) {
+            Some(portal) if responds(&portal.address).await => Some(portal.address.clone()),
+            _ => None,
+        }
+    }
+
     /// The target that has the volume if it responds, or else another one if this node takes no volumes.
     async fn elsewhere(&self, volume: &VolumeInfo) -> Option<String> {
         let (snapshot, node) = (self.watcher.latest(), &self.watcher.node);
         let holder = holder(volume).filter(|holder| holder.home.is_none());
-        let portal = holder.and_then(|holder| snapshot.portal_of(&holder.node_name)).filter(|portal| !portal.down);
+        let portal = holder.and_then(|holder| snapshot.portal_of(&holder.node_name));
+        // The kernel of a frozen target still accepts connections.
+        let portal = portal.filter(|portal| !portal.down && !portal.silent);
         if let Some(portal) = portal.filter(|portal| self.watcher.may_redirect_to(portal))
             && responds(&portal.address).await
         {
@@ -93,7 +115,7 @@ impl Placer {
         // Other targets would send the login back to a holder.
         let is_holder = portal.is_some_and(|portal| portal.node == *node);
         snapshot.portal_of(node).filter(|own| !own.takes_volumes && !is_holder)?;
-        self.substitute(&snapshot, volume.id).await
+        self.other_target(&snapshot, volume.id).await
     }
 
     /// The inner error may pass in a moment.
@@ -130,7 +152,7 @@ impl Placer {
     }
 
     /// Volumes begin at different targets, which spreads them.
-    async fn substitute(&self, snapshot: &Snapshot, volume: VolumeId) -> Option<String> {
+    async fn other_target(&self, snapshot: &Snapshot, volume: VolumeId) -> Option<String> {
         let mut others: Vec<_> =
             snapshot.portals.iter().filter(|it| it.takes_volumes && self.watcher.may_redirect_to(it)).collect();
         let first = volume.0.checked_rem(others.len() as u64)?;

@@ -1,0 +1,58 @@
+//! Writes that fail instead of waiting for space.
+
+use crate::cases::{N1, N2, N3, content, get, healthy, pass, put, scenario};
+use crate::changes::fill;
+use crate::snapshots::snapshot_of;
+use crate::world::{TestGateway, VOLUME, World};
+use levee_core::gateway::{NoSpace, Trace};
+use levee_core::sync::timeout;
+use levee_proto::BLOCK_SIZE;
+use std::pin::pin;
+use std::time::Duration;
+
+async fn try_put(gateway: &TestGateway, block: u64, value: u64) -> Result<(), NoSpace> {
+    let trace = Trace::default();
+    let write = pin!(gateway.write_traced(block * BLOCK_SIZE as u64, content(value).into(), None, &trace));
+    gateway.unless_full(write).await.map(Result::unwrap)
+}
+
+async fn clone_of_filled(world: &World) -> TestGateway {
+    let (parent, _) = world.attach();
+    fill(world, &parent, 8).await;
+    let view = snapshot_of(world, VOLUME, &parent).await;
+    let (clone, _) = world.attach_volume(world.clone_volume(VOLUME, &view));
+    put(world, &clone, 0, 200).await;
+    pass(world, 100).await;
+    clone
+}
+
+#[test]
+fn a_write_that_all_copies_refuse_fails_and_leaves_no_trace() {
+    scenario(2, |world| async move {
+        let clone = clone_of_filled(&world).await;
+        for node in [N1, N2, N3] {
+            world.fill_disk(node, 0).await;
+        }
+        assert_eq!(try_put(&clone, 1, 201).await, Err(NoSpace));
+        assert_eq!(try_put(&clone, 0, 300).await, Ok(()), "an overwrite needs no space");
+        assert_eq!([get(&world, &clone, 0).await, get(&world, &clone, 1).await], [300, 101]);
+    });
+}
+
+#[test]
+fn a_failed_write_that_a_copy_holds_keeps_its_place() {
+    scenario(2, |world| async move {
+        let (gateway, _) = world.attach();
+        fill(&world, &gateway, 8).await;
+        pass(&world, 100).await;
+        for node in [N2, N3] {
+            world.fill_disk(node, 0).await;
+        }
+        assert_eq!(try_put(&gateway, 100, 7).await, Err(NoSpace));
+        let read = gateway.read(100 * BLOCK_SIZE as u64, BLOCK_SIZE);
+        assert!(timeout(world.rt(), Duration::from_secs(5), read).await.is_none(), "a takeover could reveal it");
+        gateway.discard(0, 8 * BLOCK_SIZE as u64).await.unwrap();
+        assert_eq!(get(&world, &gateway, 100).await, 7);
+        healthy(&world, &gateway).await;
+    });
+}
