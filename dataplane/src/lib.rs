@@ -53,6 +53,8 @@ pub fn grow(args: &GrowArgs) -> Result<()> {
 /// Runs the daemon until it is told to stop.
 pub fn run(mut args: RunArgs) -> Result<()> {
     allocator::use_mimalloc();
+    // Before the first thread, which the log starts.
+    RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| levee_log::Writer).init();
     abort_on_panic();
@@ -63,8 +65,6 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     if args.check_config {
         return Ok(());
     }
-    // Before the first thread, which `place_arenas` starts.
-    RdmaOptions { memory: args.rdma_memory, traffic_class: args.rdma_traffic_class }.install();
     levee_buffer::create_arenas(args.data.len());
     pinning::place_arenas(&cpus)?;
     // Held to the end: whoever takes it next knows that this process is dead.

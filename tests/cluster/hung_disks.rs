@@ -24,7 +24,7 @@ fn cluster_with(path: &Path) -> (Cluster, Guest) {
     let is_device = directory == "/dev";
     let cluster = Cluster::start(&["--disk-size", "1G", "--allow-format", if is_device { path } else { directory }]);
     let disks = cluster.ok(&["disk", "list"]);
-    let old = disks.as_array().unwrap().iter().find(|disk| disk["node"] == "node-1").unwrap()["id"].to_string();
+    let old = disks.as_array().unwrap().iter().find(|disk| disk["node_name"] == "node-1").unwrap()["id"].to_string();
     let size: &[&str] = if is_device { &[] } else { &["--size", "768M"] };
     cluster.ok(&[&["disk", "add", "node-1", path, "--format"], size].concat());
     cluster.ok(&["disk", "drain", &old, "--wait"]);

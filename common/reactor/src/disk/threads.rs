@@ -92,7 +92,7 @@ impl Threads {
         }
         let ((sender, requests), results, file) = (mpsc::sync_channel(1), self.results, file.as_raw_fd());
         std::thread::Builder::new()
-            .name("disk".into())
+            .name("disk-io".into())
             .stack_size(STACK)
             .spawn(move || serve(&requests, file, results))?;
         Ok(Thread(sender))
