@@ -3,7 +3,8 @@
 .PHONY: bench-suite bench-migrate bench-containers bench-export bench-rdma bench-guest bench-compare \
 	bench-repair bench-failover bench-many bench-moves bench-snapshots bench-upkeep bench-qos bench-security \
 	bench-backup bench-idle bench-index bench-api bench-memory bench-instructions bench-start bench-erasure \
-	bench-packs bench-pebibyte bench-replication bench-hostile bench-iscsi bench-host bench-fio bench-xts bench-aged
+	bench-packs bench-pebibyte bench-replication bench-hostile bench-iscsi bench-host bench-fio bench-xts bench-aged \
+	bench-hung
 
 USUAL_SYSTEMS := raw,raw-dsync,raw-3,raw-log,qsd,qsd-null,levee
 
@@ -115,6 +116,9 @@ bench-index: build ## Measure the memory of a daemon with 200 GiB of random 4 Ki
 
 bench-aged: build ## Measure what requests cost on full and on large disks (root, 12 GiB of memory); PARTS=full selects one
 	@PARTS=$(PARTS) perf/scripts/bench-aged
+
+bench-hung: build deps ## Measure the pauses of guests while one of four disks hangs for five minutes (root); PARTS=file selects one kind
+	@PARTS=$(PARTS) perf/scripts/bench-hung
 
 bench-start: build deps ## Measure how soon a daemon with eight slow disks of 20 TB serves after a start (root, nbdkit)
 	@perf/scripts/bench-start
