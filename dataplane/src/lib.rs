@@ -59,6 +59,7 @@ pub fn run(mut args: RunArgs) -> Result<()> {
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| levee_log::Writer).init();
     abort_on_panic();
     raise_file_limit();
+    levee_reactor::prepare_isolation();
     make_absolute(&mut args)?;
     let cpus = pinning::assign(&args.cpus, args.data.len())?;
     control::check_options(&args)?;

@@ -65,7 +65,28 @@ fn a_daemon_stops_and_starts_again_while_its_writes_hang() {
         cluster.ok(&["down", "node-1"].into_iter().chain(how).collect::<Vec<_>>());
         cluster.up();
         guest.check(0, 2 * LEN);
-        assert!(log(&cluster).contains("writes of the previous daemon that hang"));
+        assert!(log(&cluster).contains("continuing without it"));
         guest.close();
     }
+}
+
+#[test]
+fn a_format_that_hangs_keeps_no_other_disk_from_the_next_daemon() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut device) = device(directory.path()) else { return };
+    let mounted = device.mount().unwrap();
+    let cluster = Cluster::start(&["--nodes", "1", "--allow-format", mounted.to_str().unwrap()]);
+    cluster.create("v", &["--size", "64M", "--copies", "1"]);
+    let mut guest = Guest::connect(&cluster.attach("v", "node-1"));
+    guest.write(0, MIB);
+    let (_hang, path) = (device.hang().unwrap(), mounted.join("disk"));
+    let add = ["disk", "add", "node-1", path.to_str().unwrap(), "--format", "--size", "512M"];
+    let mut adding = cluster.command(&add).spawn().unwrap();
+    cluster.until("the format has begun", |_| path.exists().then_some(()));
+    assert!(adding.try_wait().unwrap().is_none());
+    cluster.kill("node-1");
+    cluster.up();
+    guest.check(0, MIB);
+    assert!(!adding.wait().unwrap().success());
+    guest.close();
 }

@@ -19,6 +19,7 @@ mod deadlines;
 mod disk;
 mod driver;
 mod expected;
+mod isolated;
 mod remote;
 mod ring;
 mod run;
@@ -29,6 +30,7 @@ mod turn;
 
 pub use disk::{DiskFile, DiskQueue};
 pub use expected::ExpectedResponse;
+pub use isolated::{isolated, prepare_isolation};
 pub use remote::promptly;
 pub use ring::Ring;
 pub use run::run;

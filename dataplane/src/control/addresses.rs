@@ -20,6 +20,8 @@ pub fn wait_until_free(address: SocketAddr) -> Result<()> {
         }
         if !std::mem::replace(&mut has_warned, true) {
             warn!("{address} is still in use: waiting for it");
+            // The rings last as long as a thread that hangs on a disk. A connection ends their wait for one.
+            drop(std::net::TcpStream::connect_timeout(&address, PORT_RETRY));
         }
         std::thread::sleep(PORT_RETRY);
     }

@@ -6,7 +6,7 @@
 //! Only if there is none, the configuration is wrong. A disk that hangs counts as missing, too.
 
 use super::lock::LOCK_PATIENCE;
-use super::owned::{OwnedDisk, Unusable};
+use super::owned::{OwnedDisk, Unusable, until_responsive};
 use super::{Disk, DiskState, KnownDisk, KnownDisks, class_of, partition};
 use crate::args::DiskArg;
 use anyhow::{Context, Result, anyhow, bail};
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 /// For all disks together. It is longer than the wait for a lock, and than a hard disk takes to spin up.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long the next path waits for the lookup of this one.
+/// How long the next path waits for this one to respond.
 const LOCATE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Somewhere to look, and what was there.
@@ -85,6 +85,7 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
     for (arg, named) in places {
         let (path, seen, (sender, steps)) = (arg.path.clone(), seen.clone(), mpsc::channel());
         let open = move || {
+            until_responsive(&path);
             let is_new = |target| seen.lock().unwrap_or_else(PoisonError::into_inner).insert(target);
             let is_new = target_of(&path).is_none_or(is_new);
             if sender.send(Step::Located { is_new }).is_ok() && is_new {
@@ -210,6 +211,7 @@ impl Look {
 impl Disk {
     /// Opens a disk that the daemon has not had before.
     pub fn take(arg: &DiskArg) -> Result<Disk> {
+        until_responsive(&arg.path);
         let found = Found::at(&arg.path).map_err(|unusable| unusable.why)?;
         Ok(Disk { added: true, ..Disk::found(arg, found, &KnownDisks::default()) })
     }

@@ -158,6 +158,19 @@ impl OwnedDisk {
     }
 }
 
+/// Waits until the disk at `path` responds, with whatever result. The thread that may hang meanwhile holds nothing
+/// else, and the caller can be killed.
+pub(super) fn until_responsive(path: &Path) {
+    let path = path.to_owned();
+    let probe = move || -> Result<()> {
+        check_kind(&path)?;
+        let file = File::open(&path)?;
+        drop(block_on(store::read_superblock(&PlainDisk::of(&file)?)));
+        Ok(file.sync_data()?)
+    };
+    drop(levee_reactor::isolated(probe).recv());
+}
+
 fn unusable(path: &Path) -> String {
     format!("disk {} cannot be used", path.display())
 }

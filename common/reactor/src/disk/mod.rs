@@ -178,32 +178,12 @@ impl DiskQueue {
             if let (Route::Ring, Some(Request::Transfer(transfer))) = (route, &pending.request) {
                 pending.is_nowait = state.routes.supports_nowait();
                 self.ring.start(pending.number, transfer.entry(self.file.file(), pending.is_nowait));
-            } else if !self.start_in_thread(state, key) {
-                return;
+            } else {
+                let thread = pending.thread.insert(state.threads.take(self.file.file()));
+                thread.start(pending.number, pending.request.take().expect("it has not been started"));
             }
             state.waiting.pop_front();
         }
-    }
-
-    /// Returns false if the request has to wait, because the process can start no more threads.
-    fn start_in_thread(&self, state: &mut State, key: usize) -> bool {
-        let is_alone = state.requests.len() == state.waiting.len();
-        let pending = &mut state.requests[key];
-        match state.threads.take(self.file.file()) {
-            Ok(thread) => {
-                thread.start(pending.number, pending.request.take().expect("it has not been started"));
-                pending.thread = Some(thread);
-            }
-            Err(error) if is_alone => {
-                pending.request = None;
-                state.threads.fail(pending.number, &error);
-            }
-            Err(_) => {
-                state.routes.end(Route::Thread, pending.len);
-                return false;
-            }
-        }
-        true
     }
 }
 

@@ -53,7 +53,8 @@ impl Registration {
     /// The position of the open disk that `path` leads to, under any name.
     async fn position_of_file(&self, path: &str) -> Option<usize> {
         let path = PathBuf::from(path);
-        let file = tokio::task::spawn_blocking(|| std::fs::metadata(path)).await.ok()?.ok()?;
+        let file = levee_reactor::isolated(|| std::fs::metadata(path));
+        let file = tokio::task::spawn_blocking(move || file.recv()).await.ok()?.ok()?.ok()?;
         self.disks.borrow().position_of_lock(&disks::lock::name_of(&file))
     }
 
@@ -203,7 +204,7 @@ impl Registration {
         });
         let class = ask.class;
         let take = move || -> anyhow::Result<Disk> {
-            format.as_ref().map(disks::make_disk).transpose()?;
+            levee_reactor::isolated(move || format.as_ref().map(disks::make_disk).transpose()).recv()??;
             Disk::take(&DiskArg { path, class })
         };
         let taken = tokio::task::spawn_blocking(take).await;

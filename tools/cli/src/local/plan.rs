@@ -219,7 +219,10 @@ async fn is_running(pid_file: &PidFile) -> anyhow::Result<bool> {
 }
 
 fn bind(place: &Place, port: u16) -> std::io::Result<TcpListener> {
-    let bind = || TcpListener::bind((place.host, port));
+    let address = std::net::SocketAddr::from((place.host, port));
+    // A killed daemon with a thread that hangs on a disk keeps its listeners until somebody connects.
+    let wake = |_: &_| drop(std::net::TcpStream::connect_timeout(&address, std::time::Duration::from_millis(20)));
+    let bind = || TcpListener::bind(address).inspect_err(wake);
     match place.namespace_file() {
         Some(namespace) => spawn::within(&namespace, bind),
         None => bind(),
