@@ -62,7 +62,11 @@ impl State {
 
     pub(crate) fn group_info(&self, id: Uuid, now_ms: u64) -> ReplicationGroup {
         let group = &self.tables.replication.groups[&id];
-        let current_ms = group.delivered.and_then(|point| group.point(point)).map(|point| point.current_ms);
+        // During a full copy, a standby shares no point with the primary, but can still be promoted to its own.
+        let is_usable =
+            |point: &&Point| point.term == group.term && !point.is_doubtful && self.is_complete(group, point);
+        let own = group.points.iter().rfind(is_usable).filter(|_| group.role == SiteRole::Standby && group.is_dirty);
+        let current_ms = group.delivered.and_then(|point| group.point(point)).or(own).map(|point| point.current_ms);
         let lag_ms = current_ms.map(|at| now_ms.saturating_sub(at));
         let limit_ms = (group.settings.interval_seconds * 3000).max(MIN_LAG_WARNING_MS);
         let is_stuck = group.problem.is_some() || group.session.is_none();

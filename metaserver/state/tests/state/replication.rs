@@ -247,3 +247,12 @@ fn only_a_primary_gives_up_its_points_and_only_those_that_the_leader_has_seen() 
     assert!(group.points.is_empty() && group.delivered.is_none());
     deliver(&mut site);
 }
+
+#[test]
+fn a_standby_shows_the_age_of_its_point_during_a_full_copy() {
+    let mut site = Site::standby();
+    let GroupProgress { volumes, settings, .. } = site.step(ReplicatorStep::Look).unwrap();
+    let offer = Offer { point: uuid(8), term: 1, is_final: false, base: None, volumes, in_base: vec![], settings };
+    site.step(ReplicatorStep::Begin { offer }).unwrap();
+    assert_eq!(site.state.replication_groups(5000)[0].lag_ms, Some(5000));
+}
