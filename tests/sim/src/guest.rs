@@ -368,7 +368,11 @@ impl Guest {
             Kind::Write => {
                 let mut data = vec![0; len as usize];
                 fill(&mut data, start / SECTOR as u64, op.stamp);
-                gateway.write(start, Bytes::from(data)).await
+                // The writes of iSCSI targets skip the fast path, so that they can be withdrawn.
+                match self.0.world.setup().confirms_reads {
+                    true => gateway.write_traced(start, Bytes::from(data), None, &Default::default()).await,
+                    false => gateway.write(start, Bytes::from(data)).await,
+                }
             }
             Kind::Zero => gateway.write_zeroes(start, len).await,
             Kind::Discard => gateway.discard(start, len).await,

@@ -5,7 +5,7 @@ use crate::changes::fill;
 use crate::snapshots::snapshot_of;
 use crate::world::{TestGateway, VOLUME, World};
 use levee_core::gateway::{NoSpace, Trace};
-use levee_core::sync::timeout;
+use levee_core::sync::{join_all, timeout};
 use levee_proto::BLOCK_SIZE;
 use std::pin::pin;
 use std::time::Duration;
@@ -54,5 +54,22 @@ fn a_failed_write_that_a_copy_holds_keeps_its_place() {
         gateway.discard(0, 8 * BLOCK_SIZE as u64).await.unwrap();
         assert_eq!(get(&world, &gateway, 100).await, 7);
         healthy(&world, &gateway).await;
+    });
+}
+
+#[test]
+fn overwrites_succeed_after_thousands_of_writes_have_failed() {
+    scenario(2, |world| async move {
+        let (gateway, _) = world.attach();
+        fill(&world, &gateway, 8).await;
+        pass(&world, 100).await;
+        for node in [N2, N3] {
+            world.fill_disk(node, 0).await;
+        }
+        for batch in 1..=15 {
+            let results = join_all((0..256).map(|n| try_put(&gateway, batch * 1024 + n, 7))).await;
+            assert!(results.iter().all(Result::is_err));
+        }
+        assert!(join_all((0..8).map(|block| try_put(&gateway, block, 9))).await.iter().all(Result::is_ok));
     });
 }

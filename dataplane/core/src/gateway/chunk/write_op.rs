@@ -92,7 +92,7 @@ pub struct WriteOp {
     /// Requests without a response.
     pub in_flight: Cell<u32>,
     /// No member is known or suspected to have it, and none is noted to miss it.
-    pub(super) is_traceless: Cell<bool>,
+    pub is_traceless: Cell<bool>,
     /// The first 64 of its blocks, as bits, that it has added to the chunk's presence.
     pub newly_present: Cell<u64>,
     /// The guest may be told that it is durable.

@@ -15,8 +15,11 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The same within that time after another write has failed, so that a host's queue drains, and its reads get through.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
-/// While so many sent writes wait for space, further ones fail at once. This bounds their memory.
-const MAX_STARVED: u64 = 1024;
+/// Each failed write that one member has accepted stays in memory. While so many wait for space, writes are tried
+/// one at a time, so that those that need none still succeed. At the maximum, all fail.
+const MANY_STARVED: u64 = 1024;
+const MAX_STARVED: u64 = 4 * MANY_STARVED;
+const TURN_POLL: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoSpace;
@@ -25,7 +28,15 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
     /// See [`crate::gateway::Gateway::unless_full`].
     pub async fn unless_full<T>(&self, mut write: Pin<&mut impl Future<Output = T>>) -> Result<T, NoSpace> {
         let (rt, counters) = (&self.volume.rt, &self.volume.counters);
-        let mut since = rt.recently();
+        let (mut since, last_failure) = (rt.recently(), self.ran_out_at.get());
+        let mut turn = None;
+        while counters.without_space.get() >= MANY_STARVED && turn.is_none() {
+            if self.ran_out_at.get() != last_failure {
+                return Err(NoSpace);
+            }
+            rt.sleep(TURN_POLL).await;
+            turn = self.trial.try_begin();
+        }
         while counters.without_space.get() < MAX_STARVED {
             if let Some(done) = timeout(rt, SHORT_TIMEOUT, write.as_mut()).await {
                 return Ok(done);

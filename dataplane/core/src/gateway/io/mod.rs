@@ -23,6 +23,7 @@ mod zero;
 use super::chunk::{Chunk, WriteOp};
 use super::clones::Ancestors;
 use super::cluster::Cluster;
+use super::exclusive::Exclusive;
 use super::extents::{BLOCK, blocks_of, is_aligned, parts_of, trim_to};
 use super::packs::Packs;
 use super::peers::Peers;
@@ -82,6 +83,7 @@ pub struct Writer<R: Runtime, C: Cluster> {
     spare_ops: Spares<WriteOp>,
     /// When a write last failed for lack of space.
     ran_out_at: Cell<Option<Duration>>,
+    trial: Exclusive,
 }
 
 impl<R: Runtime, C: Cluster> Writer<R, C> {
@@ -89,6 +91,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         Rc::new(Writer {
             spare_ops: Spares::default(),
             ran_out_at: Cell::default(),
+            trial: Exclusive::default(),
             volume: reader.volume.clone(),
             peers: reader.peers.clone(),
             ancestors: reader.ancestors.clone(),

@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Before a write is sent again to a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
+/// The same for one that nobody waits for, and that cannot be withdrawn. There may be thousands.
+const ABANDONED_RETRY: Duration = Duration::from_secs(2);
 /// How long writes to a new chunk wait for a replica on a disk that does not show that it works.
 const CREATION_GRACE: Duration = Duration::from_millis(100);
 
@@ -150,7 +152,8 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
             count(&self.volume.counters.without_space, 1);
         }
         self.volume.rt.spawn(async move {
-            this.volume.rt.sleep(FULL_RETRY).await;
+            let is_left = op.is_abandoned() && !op.is_traceless.get();
+            this.volume.rt.sleep(if is_left { ABANDONED_RETRY } else { FULL_RETRY }).await;
             // The member may have been lost, or have left the chunk.
             if !session.is_live(generation) || !op.is_owed_by(slot) {
                 return;
