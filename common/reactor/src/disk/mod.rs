@@ -193,9 +193,10 @@ impl Scheduler for DiskQueue {
         let pending = &mut state.requests[key];
         let route = if pending.request.is_some() { Route::Ring } else { Route::Thread };
         state.routes.end(route, pending.len);
-        // With `RWF_NOWAIT`, a transfer may also end early. Repeating all of it does no harm.
-        let is_refused = std::mem::take(&mut pending.is_nowait)
-            && ([-libc::EAGAIN, -libc::EOPNOTSUPP].contains(&result) || (0..pending.len as i32).contains(&result));
+        // A thread repeats a transfer that ends early, and finds out whether that was the end of the disk.
+        let is_short = route == Route::Ring && (0..pending.len as i32).contains(&result);
+        let would_block = std::mem::take(&mut pending.is_nowait) && [libc::EAGAIN, libc::EOPNOTSUPP].contains(&-result);
+        let is_refused = is_short || would_block;
         if is_refused {
             match -result {
                 libc::EOPNOTSUPP => state.routes.give_up_nowait(),

@@ -2,6 +2,7 @@
 
 use io_uring::{opcode, squeue, types};
 use nix::errno::Errno;
+use std::borrow::Cow;
 use std::fs::File;
 use std::os::fd::AsRawFd;
 
@@ -49,21 +50,31 @@ impl Transfer {
         }
     }
 
-    /// Blocks. Returns what the io_uring would: a length, or a negative error number.
+    /// Blocks. Returns a negative error number, or a length that is short only at the end of the disk.
     pub fn run(&self, file: &File) -> i32 {
-        let (fd, pos) = (file.as_raw_fd(), self.pos as libc::off_t);
-        loop {
-            // SAFETY: the ring holds the memory until it has this result.
-            let done = unsafe {
-                match self.data {
-                    Data::Into(target) => libc::pread(fd, target.cast(), self.len, pos),
-                    Data::From { vectors, count, .. } => libc::pwritev2(fd, vectors, count as i32, pos, self.flags()),
-                }
-            };
-            match Errno::result(done) {
-                Ok(len) => return len as i32,
+        let mut done = 0;
+        // A call that fails halfway returns what it has transferred. Only the next one tells why.
+        while done < self.len {
+            match Errno::result(self.run_from(file, done)) {
+                Ok(0) => break,
+                Ok(len) => done += len as usize,
                 Err(Errno::EINTR) => {}
                 Err(error) => return -(error as i32),
+            }
+        }
+        done as i32
+    }
+
+    fn run_from(&self, file: &File, done: usize) -> isize {
+        let (fd, pos) = (file.as_raw_fd(), (self.pos + done as u64) as libc::off_t);
+        // SAFETY: the ring holds the memory until it has the result, and `done` is less than its length.
+        unsafe {
+            match self.data {
+                Data::Into(target) => libc::pread(fd, target.add(done).cast(), self.len - done, pos),
+                Data::From { vectors, count, .. } => {
+                    let rest = skip(std::slice::from_raw_parts(vectors, count as usize), done);
+                    libc::pwritev2(fd, rest.as_ptr(), rest.len() as i32, pos, self.flags())
+                }
             }
         }
     }
@@ -74,6 +85,19 @@ impl Transfer {
             _ => 0,
         }
     }
+}
+
+/// The vectors without their first `len` bytes.
+fn skip(vectors: &[libc::iovec], mut len: usize) -> Cow<'_, [libc::iovec]> {
+    if len == 0 {
+        return Cow::Borrowed(vectors);
+    }
+    let shorten = |vector: &libc::iovec| {
+        let skipped = len.min(vector.iov_len);
+        len -= skipped;
+        libc::iovec { iov_base: vector.iov_base.wrapping_byte_add(skipped), iov_len: vector.iov_len - skipped }
+    };
+    vectors.iter().map(shorten).filter(|vector| vector.iov_len > 0).collect()
 }
 
 pub(super) enum Request {
@@ -91,5 +115,20 @@ impl Request {
                 0
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_continued_write_begins_at_the_first_byte_that_was_not_written() {
+        let vector = |(base, iov_len)| libc::iovec { iov_base: std::ptr::without_provenance_mut(base), iov_len };
+        let vectors = [(100, 10), (200, 20), (300, 30)].map(vector);
+        let rest = |len| skip(&vectors, len).iter().map(|it| (it.iov_base.addr(), it.iov_len)).collect::<Vec<_>>();
+        assert_eq!(rest(0), [(100, 10), (200, 20), (300, 30)]);
+        assert_eq!(rest(10), [(200, 20), (300, 30)]);
+        assert_eq!(rest(15), [(205, 15), (300, 30)]);
     }
 }

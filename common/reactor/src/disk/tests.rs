@@ -200,6 +200,27 @@ fn brief_waits_of_an_idle_executor_end_before_the_reactor_is_due() {
     });
 }
 
+/// A process's memory serves as a disk with a bad sector: a mapped page behind the end of its file cannot be accessed.
+#[test]
+fn a_transfer_that_fails_halfway_reports_its_error_and_not_the_end_of_the_disk() {
+    let backing = tempfile::tempfile().unwrap();
+    backing.set_len(PAGE as u64).unwrap();
+    let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, std::os::fd::AsRawFd::as_raw_fd(&backing));
+    // SAFETY: a new mapping, which only the kernel accesses.
+    let address = unsafe { libc::mmap(std::ptr::null_mut(), 2 * PAGE, access, libc::MAP_SHARED, fd, 0) };
+    assert_ne!(address, libc::MAP_FAILED);
+    let (pos, memory) = (address as u64, File::options().read(true).write(true).open("/proc/self/mem").unwrap());
+    on(DiskFile::new(memory).unwrap(), move |_, disk| async move {
+        let pieces = vec![vec![1; PAGE / 2].into(), vec![2; PAGE].into(), vec![3; PAGE / 2].into()];
+        let written = disk.write(pos, Rc::new(pieces), false).await;
+        assert_eq!(written.unwrap_err().raw_os_error(), Some(libc::EIO));
+        let read = disk.read(pos, Buffer::concat(&[vec![0; 2 * PAGE]])).await;
+        assert_eq!(read.err().unwrap().raw_os_error(), Some(libc::EIO));
+        let first = disk.read(pos, Buffer::concat(&[vec![0; PAGE]])).await.unwrap();
+        assert_eq!(first[..], [[1; PAGE / 2], [2; PAGE / 2]].concat());
+    });
+}
+
 #[test]
 fn a_disk_whose_threads_all_hang_delays_no_other() {
     static HANG: RwLock<()> = RwLock::new(());
