@@ -1,12 +1,12 @@
 //! Writes that fail instead of waiting for space.
 
 use crate::cases::{N1, N2, N3, content, get, healthy, pass, put, scenario};
-use crate::changes::fill;
+use crate::changes::{fill, until};
 use crate::snapshots::snapshot_of;
 use crate::world::{TestGateway, VOLUME, World};
 use levee_core::gateway::{NoSpace, Trace};
 use levee_core::sync::{join_all, timeout};
-use levee_proto::BLOCK_SIZE;
+use levee_proto::{BLOCK_SIZE, VolumeId};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -16,26 +16,35 @@ async fn try_put(gateway: &TestGateway, block: u64, value: u64) -> Result<(), No
     gateway.unless_full(write).await.map(Result::unwrap)
 }
 
-async fn clone_of_filled(world: &World) -> TestGateway {
+async fn clone_of_filled(world: &World) -> (VolumeId, TestGateway) {
     let (parent, _) = world.attach();
     fill(world, &parent, 8).await;
     let view = snapshot_of(world, VOLUME, &parent).await;
-    let (clone, _) = world.attach_volume(world.clone_volume(VOLUME, &view));
+    let id = world.clone_volume(VOLUME, &view);
+    let (clone, _) = world.attach_volume(id);
     put(world, &clone, 0, 200).await;
+    for block in 100..164 {
+        put(world, &clone, block, 1).await;
+    }
     pass(world, 100).await;
-    clone
+    (id, clone)
 }
 
 #[test]
 fn a_write_that_all_copies_refuse_fails_and_leaves_no_trace() {
     scenario(2, |world| async move {
-        let clone = clone_of_filled(&world).await;
+        let (id, clone) = clone_of_filled(&world).await;
         for node in [N1, N2, N3] {
             world.fill_disk(node, 0).await;
         }
         assert_eq!(try_put(&clone, 1, 201).await, Err(NoSpace));
         assert_eq!(try_put(&clone, 0, 300).await, Ok(()), "an overwrite needs no space");
         assert_eq!([get(&world, &clone, 0).await, get(&world, &clone, 1).await], [300, 101]);
+
+        clone.discard(100 * BLOCK_SIZE as u64, 64 * BLOCK_SIZE as u64).await.unwrap();
+        clone.set_versions(world.flatten(id)).unwrap();
+        until(&world, "flattening", || !world.versions(id).flatten).await;
+        assert_eq!(get(&world, &clone, 1).await, 101, "flattening has copied the parent's block");
     });
 }
 
