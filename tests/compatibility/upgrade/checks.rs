@@ -16,7 +16,7 @@ pub fn attached_volumes(cluster: &Cluster, contents: &Contents) {
         let mut guest = Guest::connect(&cluster.attach(name, node));
         assert_equal(name, model, |offset, len| guest.read(offset, len));
         guest.close();
-        cluster.ok(&["volume", "detach", name]);
+        cluster.ok(&["volume", "detach", name, "--force", "--yes"]);
     }
 }
 
@@ -94,7 +94,8 @@ pub fn write(cluster: &Cluster, disks: &[Disk]) {
         guest.discard(3 * block, block);
         model.write_all_at(&[0; BLOCK], 3 * block).unwrap();
         guest.close();
-        cluster.ok(&["volume", "detach", &volume.name]);
+        // The node may not have reported yet that the guest has left.
+        cluster.ok(&["volume", "detach", &volume.name, "--force", "--yes"]);
     });
 }
 
