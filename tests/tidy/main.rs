@@ -239,6 +239,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("common/erasure/src/kernel/x86.rs", "vector instructions"),
     ("common/reactor/src/ring.rs", "buffers that the kernel writes to"),
     ("common/reactor/src/disk/request.rs", "buffers that the kernel reads and writes"),
+    ("common/reactor/src/disk/tests.rs", "a mapping that stands in for a disk with a bad sector"),
     ("common/reactor/src/disk/threads.rs", "descriptors that a thread has only by number"),
     ("common/reactor/src/isolated.rs", "a descriptor table for each thread"),
     ("common/reactor/src/driver.rs", "an eventfd is handed to glommio"),
