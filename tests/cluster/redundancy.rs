@@ -41,7 +41,10 @@ fn a_detached_volume_catches_up_before_all_is_well() {
     cluster.kill_all();
     cluster.up();
     until_well(&cluster);
-    assert!(disk_of(&cluster, "node-3")["used"].as_u64().unwrap() >= LEN);
+    // The report of node-3 may lag. With the other nodes gone, it can only show what the disk had by now.
+    cluster.kill("node-1");
+    cluster.kill("node-2");
+    cluster.until("the third copy", |c| (disk_of(c, "node-3")["used"].as_u64().unwrap() >= LEN).then_some(()));
 }
 
 #[test]
