@@ -30,6 +30,16 @@ async fn clone_of_filled(world: &World) -> (VolumeId, TestGateway) {
     (id, clone)
 }
 
+async fn with_two_full_disks(world: &World) -> TestGateway {
+    let (gateway, _) = world.attach();
+    fill(world, &gateway, 8).await;
+    pass(world, 100).await;
+    for node in [N2, N3] {
+        world.fill_disk(node, 0).await;
+    }
+    gateway
+}
+
 #[test]
 fn a_write_that_all_copies_refuse_fails_and_leaves_no_trace() {
     scenario(2, |world| async move {
@@ -51,12 +61,7 @@ fn a_write_that_all_copies_refuse_fails_and_leaves_no_trace() {
 #[test]
 fn a_failed_write_that_a_copy_holds_keeps_its_place() {
     scenario(2, |world| async move {
-        let (gateway, _) = world.attach();
-        fill(&world, &gateway, 8).await;
-        pass(&world, 100).await;
-        for node in [N2, N3] {
-            world.fill_disk(node, 0).await;
-        }
+        let gateway = with_two_full_disks(&world).await;
         assert_eq!(try_put(&gateway, 100, 7).await, Err(NoSpace));
         let read = gateway.read(100 * BLOCK_SIZE as u64, BLOCK_SIZE);
         assert!(timeout(world.rt(), Duration::from_secs(5), read).await.is_none(), "a takeover could reveal it");
@@ -69,12 +74,7 @@ fn a_failed_write_that_a_copy_holds_keeps_its_place() {
 #[test]
 fn overwrites_succeed_after_thousands_of_writes_have_failed() {
     scenario(2, |world| async move {
-        let (gateway, _) = world.attach();
-        fill(&world, &gateway, 8).await;
-        pass(&world, 100).await;
-        for node in [N2, N3] {
-            world.fill_disk(node, 0).await;
-        }
+        let gateway = with_two_full_disks(&world).await;
         for batch in 1..=15 {
             let results = join_all((0..256).map(|n| try_put(&gateway, batch * 1024 + n, 7))).await;
             assert!(results.iter().all(Result::is_err));
