@@ -438,6 +438,17 @@ fn a_member_that_was_away_while_others_pruned_is_neither_copied_to_nor_takes_any
         assert_eq!([world.used_blocks(N1), world.used_blocks(N3)], [51, 101]);
         let report = within(&world, "a verification", gateway.verify(LONG, |_| {})).await.unwrap();
         assert_eq!(report.mismatches, [], "they differ in nothing that matters");
+        world.rule(|_, _, r| match r {
+            Request::Prune { replicas, .. } if !replicas.is_empty() => Fate::Hold,
+            Request::Scan { .. } | Request::List { .. } => Fate::Slow(100),
+            _ => Fate::Deliver,
+        });
+        let verifying = gateway.clone();
+        world.rt().spawn(async move { drop(verifying.verify(LONG, |_| {}).await) });
+        pass(&world, 50).await;
+        let is_written = put_later(&world, &gateway, 60, crate::cases::content(4));
+        pass(&world, 120).await;
+        assert!(!is_written.get(), "it could reach one of them between the pages of their lists");
         world.no_rule();
         until(&world, "pruning", || world.used_blocks(N3) == 51).await;
         assert_heals(&world, &gateway).await;

@@ -97,16 +97,16 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
     }
 
     async fn verify_chunk(&self, chunk: &Rc<Chunk>, end: Duration, report: &mut VerifyReport) -> Result<(), Stopped> {
-        let (members, scans) = loop {
+        let (members, scans, held) = loop {
             let held = self.quiesce(chunk, end).await?;
             let members = chunk.members();
             if held.is_none() {
                 let busy = || Err("it could not be compared: writes wait for copies".to_string());
-                break (members.clone(), members.iter().map(|_| busy()).collect());
+                break (members.clone(), members.iter().map(|_| busy()).collect(), None);
             }
             let scans = join_all(members.iter().map(|(slot, _)| self.scan(chunk, *slot))).await;
             if scans.iter().all(Result::is_ok) || self.volume.rt.now() >= end {
-                break (members, scans);
+                break (members, scans, held);
             }
             // A copy was lost meanwhile, or had been and nobody had noticed yet: guests go on.
             drop(held);
@@ -116,7 +116,6 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
         let has_agreed = |s: &Result<Scanned, String>| s.as_ref().is_ok_and(|s| Some(s.digest) == agreed);
         let model = scans.iter().position(has_agreed).map(|at| members[at].0);
         for ((slot, place), scan) in members.iter().zip(&scans) {
-            self.reader.note_bad_blocks(chunk, *slot, scan.as_ref().map_or(&[], |s| &s.bad)).await;
             let problem = match scan {
                 Err(why) => why.clone(),
                 Ok(s) if !s.bad.is_empty() => {
@@ -129,6 +128,10 @@ impl<R: Runtime, C: Cluster> Verify<R, C> {
             };
             let (chunk_index, node, disk) = (chunk.index, place.node, place.disk);
             note(report, VerifyMismatch { chunk_index, node, disk, problem });
+        }
+        drop(held);
+        for ((slot, _), scan) in members.iter().zip(&scans) {
+            self.reader.note_bad_blocks(chunk, *slot, scan.as_ref().map_or(&[], |s| &s.bad)).await;
         }
         report.blocks += scans.iter().flatten().map(|s| u64::from(s.blocks)).max().unwrap_or(0);
         Ok(())
