@@ -41,10 +41,9 @@ struct Link {
     silent_ticks: u32,
 }
 
-fn backlog<T>(limits: &ClientLimits) -> Backlog<T> {
-    let (ServerLimits { max_requests, max_bytes, .. }, mut backlog) = (ServerLimits::default(), Backlog::default());
-    backlog.grant(Credits::new(max_requests.min(limits.max_in_flight), max_bytes));
-    backlog
+fn credits(limits: &ClientLimits) -> Credits {
+    let ServerLimits { max_requests, max_bytes, .. } = ServerLimits::default();
+    Credits::new(max_requests.min(limits.max_in_flight), max_bytes)
 }
 
 fn down(core: u16, reason: &str) -> LinkError {
@@ -53,7 +52,12 @@ fn down(core: u16, reason: &str) -> LinkError {
 
 impl Calls {
     pub(super) fn new(outbox: Rc<Outbox>, limits: ClientLimits) -> Calls {
-        let links = outbox.cores().map(|_| Link { backlog: backlog(&limits), ..Link::default() }.into()).collect();
+        let link = |_| {
+            let mut link = Link::default();
+            link.backlog.grant(credits(&limits));
+            link.into()
+        };
+        let links = outbox.cores().map(link).collect();
         Calls { outbox, limits, links, failed: Later::default(), called: Signal::default() }
     }
 
@@ -104,8 +108,8 @@ impl Calls {
     /// Fails all calls to a core, in their order, on a later turn.
     pub(super) fn fail_all(&self, to: u16, reason: &str) {
         let (link, error) = (&mut *self.links[usize::from(to)].borrow_mut(), down(to, reason));
-        let waiting =
-            std::mem::replace(&mut link.backlog, backlog(&self.limits)).reset().map(|(_, _, pending)| pending);
+        let waiting = link.backlog.reset().map(|(_, _, pending)| pending);
+        link.backlog.grant(credits(&self.limits));
         for pending in link.table.drain().into_iter().chain(waiting) {
             self.failed.push((pending.done, error.clone()));
         }

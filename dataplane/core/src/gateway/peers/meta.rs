@@ -13,6 +13,24 @@ use tracing::{debug, warn};
 const RETRY_CHANGE: Duration = Duration::from_millis(100);
 const RETRY: Duration = Duration::from_millis(250);
 
+/// One part of a count, until it is dropped.
+struct Counted<'a> {
+    count: &'a Cell<u64>,
+    is_in: Cell<bool>,
+}
+
+impl Counted<'_> {
+    fn set(&self, is_in: bool) {
+        self.count.update(|count| count + u64::from(is_in) - u64::from(self.is_in.replace(is_in)));
+    }
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.set(false);
+    }
+}
+
 impl<R: Runtime, C: Cluster> Peers<R, C> {
     /// Asks for chunks at these positions. `None`: the gateway stopped.
     pub async fn allocate<E: Display>(
@@ -20,11 +38,10 @@ impl<R: Runtime, C: Cluster> Peers<R, C> {
         indexes: Vec<u32>,
         check: impl Fn(&[ChunkInfo]) -> Result<(), E>,
     ) -> Option<Vec<ChunkInfo>> {
-        let (was_full, waiting) = (Cell::new(false), &self.volume.counters.without_chunks);
-        let note = |is_full: bool| waiting.update(|n| n + u64::from(is_full) - u64::from(was_full.replace(is_full)));
+        let starved = Counted { count: &self.volume.counters.without_chunks, is_in: Cell::new(false) };
         let ask = async || {
             let response = self.cluster.allocate(indexes.clone()).await;
-            note(matches!(response, Err(NotDone::Full(_))));
+            starved.set(matches!(response, Err(NotDone::Full(_))));
             response
         };
         self.insist("writes wait for new chunks", RETRY, ask, |chunks| check(chunks)).await
