@@ -148,3 +148,23 @@ fn a_detached_volume_is_packed_without_a_command() {
     cluster.until("the note", |c| c.run(&["doctor"]).stdout.contains("4 packs of 1 unserved volume").then_some(()));
     with_guest(&cluster, "vol", "node-2", |guest| guest.check(0, LEN));
 }
+
+#[test]
+fn a_clone_reads_its_packed_parent_without_a_meta_server() {
+    let cluster = start("4");
+    let mut guest = Guest::connect(&cluster.attach("vol", "node-1"));
+    guest.write(0, LEN);
+    cluster.ok(&["snapshot", "create", "vol@base"]);
+    cluster.create("clone", &["--from", "vol@base"]);
+    let mut clone = Guest::connect(&cluster.attach("clone", "node-2"));
+    cluster.ok(&["volume", "cold", "vol", "--code", "2+2"]);
+    cluster.ok(&["volume", "pack", "vol", "--wait"]);
+    cluster.until("the old copies are deleted", |cluster| {
+        let disks = cluster.ok(&["disk", "list"]);
+        let placed: u64 = disks.as_array()?.iter().filter_map(|disk| disk["replicas"].as_u64()).sum();
+        // Four chunks with four fragments and three copies each.
+        (placed == 4 * 7).then_some(())
+    });
+    cluster.kill("meta-1");
+    clone.check(0, LEN);
+}

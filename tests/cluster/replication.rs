@@ -10,6 +10,7 @@ fn a_switch_to_the_second_site_keeps_every_write() {
     with_sites(|sites| {
         Campaign::begin(sites, 1).unwrap().switch().unwrap();
         sites[0].sync().unwrap();
+        assert!(sites[0].act("show", &["--usage"]).unwrap()["recovery_point_bytes"].is_u64());
         let has_socket = sites.each_ref().map(|site| site.cluster.dir().join("run/plain.sock").exists());
         assert_eq!(has_socket, [true, false], "a guest finds the primary, and not the standby");
     });

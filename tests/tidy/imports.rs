@@ -14,6 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[(
     "dataplane/core/src/gateway",
     &[
         "mod.rs",
+        "opened.rs",
         "report.rs",
         "findings.rs",
         "upkeep",

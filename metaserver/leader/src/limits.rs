@@ -107,3 +107,5 @@ pub const META_BACKUP_OVERDUE_S: u64 = 26 * 3600;
 pub const EXPIRY_NOTICE_MS: u64 = 14 * 86_400_000;
 /// Expiring tokens that are reported at a time, and as many certificates.
 pub const MAX_EXPIRING: usize = 10;
+/// The time that the nodes of clones have to hear where an ancestor's chunk has gone, before its old places go.
+pub const RELOCATION_NOTICE: Duration = Duration::from_secs(2);

@@ -21,6 +21,7 @@ use crate::placement::disk_service::{SetDisk, SetDiskWeight};
 use crate::placement::leaving::{RemoveDisk, RemoveNode};
 use crate::placement::local_copies::MoveToGateway;
 use crate::placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+use crate::placement::relocations::ExpireRelocations;
 use crate::placement::respread::Respread;
 use crate::placement::salvage::{EndSalvage, Salvage};
 use crate::projects::manage::{DeleteProject, SetQuotas};
@@ -232,6 +233,7 @@ commands! {
     RecordCaExpiry(RecordCaExpiry),
     ReportSiteCertificate(ReportSiteCertificate),
     GiveUpPoints(GiveUpPoints),
+    ExpireRelocations(ExpireRelocations),
     ;
     CancelRebalance,
     ConfirmNodes,

@@ -76,6 +76,7 @@ pub use placement::disk_service::{SetDisk, SetDiskWeight};
 pub use placement::leaving::{RemoveDisk, RemoveNode};
 pub use placement::local_copies::MoveToGateway;
 pub use placement::moves::{CancelRebalance, SkipMoves, StartRebalance};
+pub use placement::relocations::ExpireRelocations;
 pub use placement::respread::Respread;
 pub use placement::salvage::{EndSalvage, Salvage};
 pub use placement::spread::Spread;

@@ -190,3 +190,8 @@ pub const MAX_INITIATOR_WEIGHT: usize = 1024;
 
 /// Every volume is scrubbed once in this time.
 pub const SCRUB_PERIOD_MS: u64 = 7 * 86_400_000;
+
+/// Relocations that are pending. Beyond it the oldest expire, and clones that have missed them ask for the map.
+pub const MAX_RELOCATIONS: u64 = 1024;
+/// An undelivered recovery point is replaced at three intervals and this age, unless the standby has begun with it.
+pub const MIN_STALE_POINT_MS: u64 = 60_000;

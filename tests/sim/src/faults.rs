@@ -88,6 +88,7 @@ async fn one(world: &World, fault: Fault) {
         Fault::Unattended => crate::failover::strike(world).await,
         Fault::Migration => crate::migration::strike(world, unsettle).await,
         Fault::Fill => crate::ballast::strike(world),
+        Fault::Outage => crate::outages::strike(world).await,
         Fault::Pack => crate::packs::strike(world).await,
         Fault::Users => crate::users::strike(world, unsettle).await,
         Fault::Storage => crate::storage::strike(world, unsettle).await,
@@ -227,7 +228,7 @@ fn lose_node(world: &World, node: &Rc<Node>) {
 }
 
 /// Does something later.
-fn after(world: &World, time: Duration, what: impl FnOnce() + 'static) {
+pub fn after(world: &World, time: Duration, what: impl FnOnce() + 'static) {
     let rt = world.rt().clone();
     world.rt().spawn(async move {
         rt.sleep(time).await;

@@ -79,13 +79,14 @@ impl Cluster for Links {
     fn change_pack(&self, step: PackStep) -> impl Future<Output = Result<ChangedPack, NotDone>> + 'static {
         let this = self.clone();
         async move {
+            this.world.meta().is_committing().set(matches!(step, PackStep::Commit { .. }));
             let request = ChangePack { epoch: this.epoch, step };
             let (name, alive, full) = (this.volume.clone(), this.world.meta().alive(), Default::default());
             let changed = this.ask(Placing { name, request, alive, full, space: None }).await;
             if this.world.meta().withholds_pack_responses() {
                 return Err(not_done(MetaError::Unreachable));
             }
-            changed.map_err(not_done)
+            changed.inspect(|_| this.world.meta().is_committing().set(false)).map_err(not_done)
         }
     }
 

@@ -7,69 +7,28 @@
 
 use crate::confirmed::Confirmed;
 use crate::device::Device;
+use crate::requests::{Kind, Op};
+use crate::setup::Fault;
 use crate::snapshots::Snapshots;
 use crate::world::World;
 use levee_buffer::Bytes;
 use levee_core::gateway::Failure;
 use levee_core::ports::Runtime;
 use levee_core::reached;
-use levee_core::sync::{Event, Listener, Sender, oneshot};
-use levee_proto::{BLOCK_SIZE, Epoch, Version, VolumeId};
+use levee_core::sync::{Event, Listener, Sender, oneshot, timeout};
+use levee_proto::{Epoch, Version, VolumeId};
 use levee_testing::{Begun, Registers, SECTOR, TestRng, ZERO, fill, stamp_of};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-const BLOCK: u64 = BLOCK_SIZE as u64;
-/// Blocks that most requests are about, at the start of the first two chunks: few, so that requests collide.
-const HOT: u64 = 5;
-/// Where the second chunk begins.
-const SECOND_CHUNK: u64 = 1 << 20;
-/// Where the second group of chunks begins.
-const SECOND_GROUP: u64 = 1 << 28;
-/// Blocks of the first chunk that are now and then written or read many at a time.
-const WIDE: Range<u64> = 16..120;
 /// One request in so many goes to a gateway that was replaced.
 const GHOST: u64 = 12;
-/// One discard in so many is about all that is written of a chunk: it is given back then.
-const EMPTYING: u64 = 4;
 /// Mean pause within a burst.
 const BURST_US: u64 = 300;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Read,
-    Write,
-    Zero,
-    Discard,
-}
-
-#[derive(Clone, Debug)]
-struct Op {
-    kind: Kind,
-    /// Bytes, whole sectors.
-    range: Range<u64>,
-    stamp: u64,
-}
-
-impl Op {
-    /// What it changes, sectors.
-    fn sectors(&self) -> Range<u64> {
-        let size = SECTOR as u64;
-        match self.kind {
-            // Only whole blocks are discarded.
-            Kind::Discard => {
-                let (first, last) = (self.range.start.div_ceil(BLOCK), self.range.end / BLOCK);
-                first * BLOCK / size..last.max(first) * BLOCK / size
-            }
-            _ => self.range.start / size..self.range.end / size,
-        }
-    }
-}
 
 struct Outstanding {
     op: Op,
@@ -254,7 +213,7 @@ impl Guest {
             if self.0.stopping.get() {
                 break;
             }
-            let op = self.some_op();
+            let op = Op::draw(&mut self.0.rng.borrow_mut(), self.0.size);
             let ghost = self.some_ghost();
             if let Some(ghost) = ghost {
                 // Nobody waits for it.
@@ -283,22 +242,6 @@ impl Guest {
         there.then(|| ghosts[rng.index(ghosts.len())].clone())
     }
 
-    fn some_op(&self) -> Op {
-        let rng = &mut *self.0.rng.borrow_mut();
-        let kind = match rng.below(20) {
-            0..7 => Kind::Read,
-            7..17 => Kind::Write,
-            17 | 18 => Kind::Zero,
-            _ => Kind::Discard,
-        };
-        let range = match kind {
-            Kind::Discard if rng.one_in(EMPTYING) => all_of_a_chunk(rng, self.0.size),
-            _ => some_range(rng, self.0.size),
-        };
-        let stamp = if kind == Kind::Write { rng.next_u64() | 1 } else { ZERO };
-        Op { kind, range, stamp }
-    }
-
     /// Makes the request in the device's process.
     fn send(&self, device: &Rc<Device>, id: Option<u64>, op: &Op) {
         let (guest, target, op, sent) = (self.clone(), device.clone(), op.clone(), self.0.world.rt().now());
@@ -313,7 +256,10 @@ impl Guest {
             let begun = guest.begin(&target, &op);
             let is_checked = guest.0.world.setup().confirms_reads && matches!(op.kind, Kind::Read | Kind::Write);
             let forbidden = if is_checked { guest.0.confirmed.forbids(op.sectors(), target.epoch) } else { None };
-            if until(cancelled, pin!(guest.make(&target, &op, begun))).await == Some(true) {
+            let outcome = until(cancelled, pin!(guest.make_or_give_up(&target, &op, begun))).await;
+            if outcome == Some(None) {
+                guest.0.outstanding.borrow_mut().retain(|other, _| Some(*other) != id);
+            } else if outcome == Some(Some(true)) {
                 if let Some(why) = forbidden {
                     let (name, epoch) = (&guest.0.name, target.epoch);
                     guest.0.world.fail("confirmed", &format!("{name}: {op:x?} completed at epoch {epoch}, but {why}"));
@@ -344,6 +290,17 @@ impl Guest {
             self.0.snapshots.write(&op.sectors(), device.epoch, op.stamp);
         }
         begun
+    }
+
+    /// `None`: the write was given up, as an iSCSI target does on full disks. It may take effect, or never will.
+    async fn make_or_give_up(&self, device: &Device, op: &Op, begun: Begun) -> Option<bool> {
+        let (setup, attempt) = (self.0.world.setup(), pin!(self.make(device, op, begun)));
+        if op.kind != Kind::Write || !setup.confirms_reads || !setup.has(Fault::Fill) {
+            return Some(attempt.await);
+        }
+        // Few runs last as long as a target waits, so most writes are given up sooner.
+        let patience = Duration::from_millis(20 << (op.stamp % 11));
+        timeout(&device.process.rt, patience, device.gateway.unless_full(attempt)).await?.ok()
     }
 
     /// Makes one attempt at a request; whether it was answered.
@@ -452,43 +409,4 @@ async fn until<T>(end: Listener, mut work: Pin<&mut impl Future<Output = T>>) ->
         done => done.map(Some),
     })
     .await
-}
-
-fn some_chunk(rng: &mut TestRng, size: u64) -> u64 {
-    match rng.below(16) {
-        0 if size > SECOND_GROUP => SECOND_GROUP,
-        n => n % 2 * SECOND_CHUNK,
-    }
-}
-
-fn all_of_a_chunk(rng: &mut TestRng, size: u64) -> Range<u64> {
-    let base = some_chunk(rng, size);
-    base..base + SECOND_CHUNK
-}
-
-/// Mostly one block; sometimes some sectors, sometimes many blocks.
-fn some_range(rng: &mut TestRng, size: u64) -> Range<u64> {
-    let base = some_chunk(rng, size);
-    let hot = HOT * BLOCK;
-    match rng.below(60) {
-        0 => {
-            let (a, b) = (rng.between(WIDE.start, WIDE.end - 1), rng.between(WIDE.start, WIDE.end - 1));
-            a.min(b) * BLOCK..(a.max(b) + 1) * BLOCK
-        }
-        // Across two chunks.
-        1 => SECOND_CHUNK - rng.between(1, 8) * SECTOR as u64..SECOND_CHUNK + rng.between(1, 8) * SECTOR as u64,
-        2..14 => {
-            let at = rng.below(hot / SECTOR as u64) * SECTOR as u64;
-            let len = (rng.between(1, 20) * SECTOR as u64).min(hot - at);
-            base + at..base + at + len
-        }
-        14..20 => {
-            let (a, b) = (rng.below(HOT), rng.below(HOT));
-            base + a.min(b) * BLOCK..base + (a.max(b) + 1) * BLOCK
-        }
-        _ => {
-            let at = base + rng.below(HOT) * BLOCK;
-            at..at + BLOCK
-        }
-    }
 }

@@ -52,6 +52,8 @@ struct Inner {
     has_lost_packs: Cell<bool>,
     /// Until when responses about packs are lost.
     withheld_until: Cell<Duration>,
+    /// A gateway waits for the outcome of a pack's commit.
+    is_committing: Cell<bool>,
     /// The nodes that a leader takes for usable, in runs that have one.
     alive: RefCell<Option<BTreeSet<NodeId>>>,
 }
@@ -73,6 +75,7 @@ impl Meta {
             alive: RefCell::default(),
             has_lost_packs: Cell::new(false),
             withheld_until: Cell::default(),
+            is_committing: Cell::new(false),
         }))
     }
 
@@ -121,6 +124,14 @@ impl Meta {
 
     pub fn withholds_pack_responses(&self) -> bool {
         self.world().rt().now() < self.0.withheld_until.get()
+    }
+
+    pub fn is_committing(&self) -> &Cell<bool> {
+        &self.0.is_committing
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.0.up.get()
     }
 
     pub fn set_up(&self, up: bool) {

@@ -37,7 +37,7 @@ pub async fn keep_packing(world: &World) {
 }
 
 /// A refusal is no failure: disks may be out of service.
-fn pack(world: &World, guest: &Guest) {
+pub fn pack(world: &World, guest: &Guest) {
     let Some(mut code) = world.setup().cold else { return };
     if world.one_in(8) && code.data > 2 {
         code.data -= 1;

@@ -4,6 +4,7 @@
 use crate::ballast;
 use crate::check;
 use crate::faults;
+use crate::outages;
 use crate::packs;
 use crate::setup::Setup;
 use crate::storage;
@@ -89,6 +90,7 @@ fn written(world: &World) -> u64 {
 async fn story(world: &World) {
     world.log(|| format!("{:?}", world.setup()));
     storage::start(world);
+    world.rt().spawn(outages::expire_relocations(world.clone()));
     let nodes = world.nodes();
     nodes.iter().for_each(|n| world.start(n));
     world.guests().iter().for_each(|guest| faults::attach(world, guest.name()));

@@ -81,6 +81,8 @@ pub enum Fault {
     Storage,
     /// Something happens at a critical moment of a pack.
     Pack,
+    /// A disk hangs, a daemon is frozen, a node is cut off in one direction, or the meta servers are down, for long.
+    Outage,
 }
 
 /// A kind of stress without faults: see `trials.rs`.
@@ -89,6 +91,7 @@ pub enum Trial {
     Saturation,
     Pauses,
     FullDisks,
+    Outages,
 }
 
 const ALL: [Fault; 21] = [
@@ -315,10 +318,15 @@ fn some_window(seed: u64) -> u64 {
     if rng.one_in(2) { rng.spread(8 << 10, 256 << 10) } else { 8 << 20 }
 }
 
-/// In a tenth of the runs. Drawn apart.
+/// In three of ten runs. Drawn apart.
 fn some_trial(seed: u64) -> Option<Trial> {
-    let trials = [Trial::Saturation, Trial::Pauses, Trial::FullDisks];
-    trials.get(TestRng::new(seed ^ 0x7a1a_1500).index(30)).copied()
+    match TestRng::new(seed ^ 0x7a1a_1500).index(30) {
+        0 => Some(Trial::Saturation),
+        1 => Some(Trial::Pauses),
+        2 => Some(Trial::FullDisks),
+        3..9 => Some(Trial::Outages),
+        _ => None,
+    }
 }
 
 /// One node's, all, or so many that fewer than two copies of a chunk may be quick. Drawn apart as well.
@@ -428,6 +436,9 @@ fn late_faults(seed: u64) -> Vec<(Fault, u64)> {
     }
     if rng.one_in(12) {
         faults.push((Fault::Rollbacks, rng.spread(2, 8)));
+    }
+    if rng.one_in(5) {
+        faults.push((Fault::Outage, rng.spread(2, 8)));
     }
     faults
 }

@@ -20,20 +20,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// Where the trials write: in the first chunk, apart from what guests use.
-const BASE: u64 = 4 << 20;
-const BLOCKS: u64 = 64;
+pub const BASE: u64 = 4 << 20;
+pub const BLOCKS: u64 = 64;
 /// After a pause has ended, new writes have to reach all copies again within this time.
 const REDUNDANCY_BOUND: Duration = Duration::from_secs(4);
 /// Within this time, the deletion of all snapshots has to end every stall and free their space.
-const SPACE_BOUND: Duration = Duration::from_secs(60);
+pub const SPACE_BOUND: Duration = Duration::from_secs(60);
 
-type Verdict = Result<(), String>;
+pub type Verdict = Result<(), String>;
 
 /// A load on the first volume, and what its blocks must hold.
-struct Load {
-    world: World,
-    guest: Guest,
-    stamps: RefCell<Vec<u8>>,
+pub struct Load {
+    pub world: World,
+    pub guest: Guest,
+    pub stamps: RefCell<Vec<u8>>,
 }
 
 pub async fn run(world: &World, trial: Trial) {
@@ -47,6 +47,7 @@ pub async fn run(world: &World, trial: Trial) {
             Trial::Saturation => load.saturate().await?,
             Trial::Pauses => load.pause_regularly().await?,
             Trial::FullDisks => load.fill_with_snapshots().await?,
+            Trial::Outages => load.stand_by().await?,
         }
         load.check_and_discard().await
     };
@@ -60,7 +61,7 @@ impl Load {
         self.guest.device().map(|device| device.gateway.report()).unwrap_or_default()
     }
 
-    fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.guest.device().is_some_and(|device| device.is_whole())
     }
 
@@ -71,7 +72,7 @@ impl Load {
     }
 
     /// Returns when the write is acknowledged, by whichever gateway.
-    async fn write(&self, blocks: Range<u64>) {
+    pub async fn write(&self, blocks: Range<u64>) {
         let stamp = self.world.below(255) as u8 + 1;
         let data = Bytes::from(vec![stamp; (blocks.end - blocks.start) as usize * BLOCK_SIZE]);
         loop {
@@ -84,7 +85,7 @@ impl Load {
         }
     }
 
-    async fn until(&self, what: &str, bound: Duration, is_so: impl Fn() -> bool) -> Verdict {
+    pub async fn until(&self, what: &str, bound: Duration, is_so: impl Fn() -> bool) -> Verdict {
         let wait = async {
             while !is_so() {
                 self.world.rt().sleep(Duration::from_millis(50)).await;

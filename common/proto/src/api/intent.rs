@@ -1,6 +1,6 @@
 //! What a node is to do, told to its daemon.
 
-use super::{DiskState, ReplicaRef, StandbyIntent, StateMark, Tenure};
+use super::{ChunkInfo, DiskState, ReplicaRef, StandbyIntent, StateMark, Tenure};
 use crate::ids::*;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +35,8 @@ pub struct Intent {
     /// goes. One that is not named any more stays.
     #[serde(default)]
     pub moves: Vec<MoveReplica>,
+    #[serde(default, skip_serializing_if = "Relocated::is_empty")]
+    pub relocated: Relocated,
     /// Volumes that were given new epochs, and how often; any other is in its first era.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub eras: Vec<VolumeEra>,
@@ -63,6 +65,39 @@ impl Intent {
         }
         moves
     }
+}
+
+/// The chunks that have moved, of the ancestors of the volumes that a node serves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Relocated {
+    /// The number of the last one that is no longer listed. A gateway that has missed it has to ask for the maps.
+    pub expired: u64,
+    /// Oldest first.
+    pub chunks: Vec<RelocatedChunk>,
+}
+
+impl Relocated {
+    pub fn is_empty(&self) -> bool {
+        self.last() == 0
+    }
+
+    /// The highest number, listed or not.
+    pub fn last(&self) -> u64 {
+        self.chunks.last().map_or(0, |chunk| chunk.number).max(self.expired)
+    }
+}
+
+/// A chunk that was packed or freed, or that a replica or fragment has left.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RelocatedChunk {
+    /// Larger for later ones.
+    pub number: u64,
+    pub volume: VolumeId,
+    pub index: u32,
+    /// The chunk that was at this index.
+    pub before: ChunkId,
+    /// Absent: it held no data, and was freed.
+    pub now: Option<ChunkInfo>,
 }
 
 /// A replica that is to be put elsewhere.

@@ -25,6 +25,9 @@ pub struct VolumeUsage {
     pub on_disks: u64,
     /// Of each snapshot that is kept, oldest first.
     pub snapshots: Vec<SnapshotUsage>,
+    /// The part of `stored` that only the recovery points of replication need. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery_points: Option<u64>,
 }
 
 /// What only one snapshot needs.

@@ -353,6 +353,9 @@ pub struct VolumeVersions {
     pub view: View,
     /// Those of the snapshots that are to be kept, oldest first: pending and deleted but still needed ones as well.
     pub snapshots: Vec<View>,
+    /// The versions of those that belong to recovery points of replication.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub points: Vec<Version>,
     /// The highest version that is known to be sealed; 0: none.
     pub sealed: Version,
     /// The highest version that a snapshot which is not complete freezes: to be sealed, and reported ([`Sealed`]).

@@ -2,9 +2,12 @@
 
 use crate::gateway::{self, Cluster, Gateway};
 use crate::ports::Runtime;
-use levee_proto::api::{AttachIntent, DiskState, Moves, OpenVolume, OpenedVolume, PeerInfo, StandbyIntent, VolumeEra};
+use levee_proto::api::{
+    AttachIntent, DiskState, Moves, OpenVolume, OpenedVolume, PeerInfo, Relocated, StandbyIntent, VolumeEra,
+};
 use levee_proto::{DiskId, Epoch, NodeId, VolumeId};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use uuid::Uuid;
 
 /// Something that the daemon has to do.
@@ -106,13 +109,14 @@ impl Open {
     }
 }
 
-/// Replicas that have to be moved, of all volumes.
+/// Replicas that have to be moved, of all volumes, and those of ancestors that have moved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leaving {
     /// All that are on these disks.
     pub disks: BTreeMap<DiskId, DiskState>,
     /// Single ones.
     pub replicas: BTreeMap<VolumeId, Moves>,
+    pub relocated: Arc<Relocated>,
 }
 
 impl Leaving {
@@ -120,5 +124,6 @@ impl Leaving {
     pub fn tell<R: Runtime, C: Cluster>(&self, volume: VolumeId, gateway: &Gateway<R, C>) {
         gateway.evacuate(self.disks.clone());
         gateway.move_replicas(self.replicas.get(&volume).cloned().unwrap_or_default());
+        gateway.relocate(&self.relocated);
     }
 }

@@ -90,7 +90,7 @@ impl Controller {
             peers,
             peers_mark: intent.peers_mark,
             eras: intent.eras,
-            leaving: Leaving { disks, replicas },
+            leaving: Leaving { disks, replicas, relocated: intent.relocated.into() },
             deletes: intent.deletes.into_iter().collect(),
             background_rate: intent.background_rate,
         };

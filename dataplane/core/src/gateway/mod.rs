@@ -26,6 +26,7 @@ mod exclusive;
 mod extents;
 mod findings;
 mod io;
+mod opened;
 mod packs;
 mod peers;
 mod report;
@@ -37,6 +38,7 @@ mod volume;
 pub use chunk::{Completed, RoundTrip};
 pub use cluster::{Accomplished, Answer, Cluster, Done, LinkDown, NotDone};
 pub use io::NoSpace;
+pub use opened::check;
 pub use report::GatewayReport;
 pub use snapshots::NotCounted;
 pub use upkeep::Scrubbed;
@@ -49,12 +51,11 @@ use clones::Ancestors;
 use io::{Reader, Writer};
 use levee_buffer::Bytes;
 use levee_proto::api::{
-    ChunkLoad, DataMap, DiskState, Findings, Moves, OpenedVolume, VerifyEvent, VerifyReport, VolumeUsage,
+    ChunkLoad, DataMap, DiskState, Findings, Moves, OpenedVolume, Relocated, VerifyEvent, VerifyReport, VolumeUsage,
     VolumeVersions,
 };
-use levee_proto::wire::Crcs;
-use levee_proto::wire::{MAX_BLOCKS, Reply};
-use levee_proto::{BLOCK_SIZE, DiskId, NodeId, Version, View};
+use levee_proto::wire::{Crcs, Reply};
+use levee_proto::{DiskId, NodeId, Version, View};
 use levee_xts::{ReadData, Units};
 use packs::Packs;
 use peers::{PeerEvent, Peers};
@@ -62,10 +63,11 @@ use snapshots::Snapshots;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use takeover::Takeover;
 use upkeep::{Parts, Upkeep};
-use volume::{Volume, check_size, check_versions};
+use volume::Volume;
 
 /// How long a gateway that closes waits for the slowest copy. After that, the leader has the volume checked.
 const CLOSE_WAIT: Duration = Duration::from_millis(200);
@@ -76,6 +78,7 @@ pub struct Gateway<R: Runtime, C: Cluster>(Rc<Inner<R, C>>);
 struct Inner<R: Runtime, C: Cluster> {
     volume: Rc<Volume<R>>,
     peers: Rc<Peers<R, C>>,
+    ancestors: Rc<Ancestors<R, C>>,
     snapshots: Rc<Snapshots<R, C>>,
     reader: Rc<Reader<R, C>>,
     writer: Rc<Writer<R, C>>,
@@ -372,6 +375,11 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.0.volume.move_replicas(replicas);
     }
 
+    /// Chunks of ancestors have moved.
+    pub fn relocate(&self, all: &Arc<Relocated>) {
+        self.0.ancestors.relocate(all);
+    }
+
     /// Bytes per second that background work of this volume may move; none: no limit.
     pub fn set_background_rate(&self, rate: Option<u64>) {
         self.0.volume.pace.set_rate(rate);
@@ -465,32 +473,12 @@ impl<R: Runtime, C: Cluster> Inner<R, C> {
             volume: volume.clone(),
             peers: peers.clone(),
             packs,
-            ancestors,
+            ancestors: ancestors.clone(),
             snapshots: snapshots.clone(),
             reader: reader.clone(),
             writer: writer.clone(),
             takeover: takeover.clone(),
         });
-        Inner { volume, peers, snapshots, reader, writer, takeover, upkeep }
+        Inner { volume, peers, ancestors, snapshots, reader, writer, takeover, upkeep }
     }
-}
-
-/// Whether an opened volume, as the meta server described it, can be served at all.
-pub fn check(volume: &OpenedVolume) -> Result<(), Invalid> {
-    check_size(volume.size)?;
-    Invalid::unless(!volume.more, "its map is not complete: what is missing would read as zeros")?;
-    // An extent fits one request.
-    let is_usable = volume.geometry.is_valid() && volume.geometry.stripe_unit <= MAX_BLOCKS * BLOCK_SIZE as u32;
-    Invalid::unless(is_usable, "its geometry is unusable")?;
-    let has_copies = (1..=5).contains(&volume.copies) && (1..=volume.copies).contains(&volume.min_copies);
-    Invalid::unless(has_copies, "its copies are out of range")?;
-    volume::check_copies(volume, &volume.versions)?;
-    // One more while a copy is moved; several more only while the number of copies changes.
-    let fits = volume.chunks.iter().all(|chunk| chunk.replicas.len() <= usize::from(volume.copies) + 1);
-    Invalid::unless(fits || volume.versions.domains.is_some(), "a chunk has a wrong number of copies")?;
-    let is_snapshot = volume.parent.is_some() && volume.chunks.is_empty();
-    Invalid::unless(!volume.read_only || is_snapshot, "it is read-only, but not a snapshot alone")?;
-    check_versions(&volume.versions)?;
-    clones::check_ancestors(volume)?;
-    check_chunks(volume, volume.size, &volume.chunks)
 }

@@ -28,6 +28,7 @@ mod overload;
 mod pack_repair;
 mod packs;
 mod readers;
+mod relocations;
 mod replica;
 mod restore;
 mod salvage;

@@ -2,7 +2,7 @@
 
 use crate::cases::{N1, N2, N3, content, get, healthy, pass, put, scenario};
 use crate::changes::{fill, until};
-use crate::snapshots::snapshot_of;
+use crate::snapshots::{snapshot, snapshot_of};
 use crate::world::{TestGateway, VOLUME, World};
 use levee_core::gateway::{NoSpace, Trace};
 use levee_core::sync::{join_all, timeout};
@@ -80,5 +80,29 @@ fn overwrites_succeed_after_thousands_of_writes_have_failed() {
             assert!(results.iter().all(Result::is_err));
         }
         assert!(join_all((0..8).map(|block| try_put(&gateway, block, 9))).await.iter().all(Result::is_ok));
+    });
+}
+
+#[test]
+fn the_space_of_recovery_points_includes_what_they_share() {
+    crate::packs::scenario(|world, gateway| async move {
+        let overwrite = async |blocks: std::ops::Range<u64>| {
+            for block in blocks {
+                put(&world, &gateway, block, 7).await;
+            }
+        };
+        overwrite(0..8).await;
+        snapshot(&world, &gateway).await;
+        // The points hold six blocks that this snapshot of a user lacks.
+        overwrite(0..6).await;
+        let first = snapshot(&world, &gateway).await.version;
+        overwrite(0..1).await;
+        let second = snapshot(&world, &gateway).await.version;
+        overwrite(0..4).await;
+        overwrite(7..8).await;
+        assert_eq!(gateway.usage(|_, _| {}).await.unwrap().recovery_points, None);
+        gateway.set_versions(world.change_versions(VOLUME, |versions| versions.points = vec![first, second])).unwrap();
+        // Block 0 of each, and blocks 1 to 3 of both.
+        assert_eq!(gateway.usage(|_, _| {}).await.unwrap().recovery_points, Some(5 * 4096));
     });
 }

@@ -12,6 +12,7 @@ mod lost_disks;
 pub(crate) mod needs;
 mod optional_moves;
 pub(crate) mod packs;
+mod relocations;
 pub(crate) mod replicators;
 mod respread;
 pub(crate) mod salvages;
@@ -45,6 +46,7 @@ pub struct Leader {
     jobs: abandoned_jobs::Jobs,
     schedules: schedules::Schedules,
     trash: trash::Trash,
+    relocations: relocations::Relocations,
 }
 
 /// The clocks at a tick.
@@ -87,6 +89,7 @@ impl Leader {
         self.jobs.tend(&view, &mut commands);
         self.schedules.run(&view, &mut commands);
         features::tend(&view, &mut commands);
+        self.relocations.tend(state, now, &mut commands);
         replicators::tend(&view, &mut commands);
         self.passes.tend(&view, &mut commands);
         let is_repairing = self.passes.is_repairing(&view);

@@ -60,6 +60,7 @@ impl State {
                 .collect(),
             background_rate: self.tables.background_rate,
             moves: self.move_intents(node),
+            relocated: self.relocated_for(node),
             eras: self.eras(),
             // How much of the log it comes of, whoever applies the log knows.
             state: StateMark { generation: self.generation(), applied: 0 },
@@ -120,9 +121,11 @@ impl State {
         let disks =
             node.disks.iter().filter_map(|id| self.tables.disks.get(id)).filter(|d| d.deletes.len() > d.retired.len());
         let (dead, working): (Vec<&Disk>, Vec<&Disk>) = disks.partition(|d| d.death.is_some());
-        let mut page: Vec<ReplicaRef> = working.iter().flat_map(|d| d.due_deletes()).take(MAX_DELETES).collect();
+        let kept = self.kept_for_clones();
+        let is_due = |replica: &ReplicaRef| !kept.contains(&replica.replica);
+        let mut page: Vec<_> = working.iter().flat_map(|d| d.due_deletes()).filter(is_due).take(MAX_DELETES).collect();
         let share = (MAX_DELETES - page.len()) / dead.len().max(1);
-        page.extend(dead.iter().flat_map(|d| d.due_deletes().take(share)));
+        page.extend(dead.iter().flat_map(|d| d.due_deletes().filter(is_due).take(share)));
         page
     }
 }

@@ -131,8 +131,11 @@ pub const UNKNOWN_VOLUMES: u32 = 14;
 /// From this one on the expiry of CAs and site certificates is recorded, and expired tokens are kept for a while.
 pub const EXPIRIES: u32 = 14;
 
-/// From this one on a primary gives up its recovery points when its disks are full.
+/// From this one on a primary gives up or replaces recovery points, and its gateways count their space.
 pub const GIVEN_UP_POINTS: u32 = 14;
+
+/// From this one on the nodes of clones are told where the chunks of ancestors have gone.
+pub const RELOCATIONS: u32 = 14;
 
 /// That of logs and snapshots which name none.
 pub const FIRST_LEVEL: u32 = 1;

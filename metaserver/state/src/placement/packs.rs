@@ -18,6 +18,7 @@ use crate::machine::{
     Change, Chunk, PACKS, Placing, Reservation, SHARDS, State, Volume, conflict, fragment_places, invalid,
 };
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
+use crate::placement::relocations::Left;
 use levee_proto::api::{
     ChangePack, ChangedPack, DiskClass, DiskState, EventKind, FEATURE_PACK_1, FragmentInfo, PackCode, PackInfo,
     PackStep, Problem, ReplicaPlace, Severity,
@@ -240,7 +241,8 @@ impl State {
             (cold.class, cold.problem) = (class, None);
             volume.chunks.insert(reserved.index, successor)
         });
-        self.release(old.iter());
+        let left = |old: Chunk| Left { index: reserved.index, chunk: old.id, places: old.places().collect() };
+        self.vacate(id, old.into_iter().map(left).collect());
         Ok(())
     }
 
@@ -289,7 +291,8 @@ impl State {
             self.retire(pack, old.place(), (id, reserved.index), Some(old.number), keeps_old);
             self.doubt_replacements(id, std::iter::once(old.place()));
         }
-        self.delete_replicas(old.map(|old| (pack, old.place())).into_iter().collect());
+        let places = old.map(|old| (pack, old.place())).into_iter().collect();
+        self.vacate(id, vec![Left { index: reserved.index, chunk: reserved.pack.successor(), places }]);
         Ok(())
     }
 

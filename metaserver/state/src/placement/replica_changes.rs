@@ -20,6 +20,7 @@ use crate::error::ErrorKind::Misplaced;
 use crate::limits::{MAX_CHANGES, MAX_COPIES};
 use crate::machine::{Change, Chunk, OVERCOMMIT, Placing, SPREAD, State, invalid, not_found};
 use crate::placement::choose_disks::{MAKE_ROOM, Room, Scope, Taken};
+use crate::placement::relocations::Left;
 use levee_proto::api::{ChangeReplicas, ChangedReplicas, DiskState, Problem, ReplicaChange, ReplicaPlace};
 use levee_proto::{ConfigNo, DiskId, NodeId, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,9 +119,12 @@ impl State {
     /// Chunks that hold no data any more, as their gateway says, cease to be.
     fn free_chunks(&mut self, id: VolumeId, indexes: &[u32]) {
         let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        let freed: Vec<Chunk> = indexes.iter().filter_map(|index| volume.chunks.remove(index)).collect();
-        let gone = freed.iter().flat_map(|c| c.replicas.iter().map(|place| (c.id, *place))).collect();
-        self.delete_replicas(gone);
+        let free = |&index: &u32| {
+            let chunk = volume.chunks.remove(&index)?;
+            Some(Left { index, chunk: chunk.id, places: chunk.places().collect() })
+        };
+        let freed = indexes.iter().filter_map(free).collect();
+        self.vacate(id, freed);
     }
 
     fn plan(&self, id: VolumeId, change: &ReplicaChange, room: &mut Room<'_>) -> Result<Plan, Error> {
@@ -208,14 +212,15 @@ impl State {
             let Some(chunk) = volume.chunks.get_mut(&plan.index) else { continue };
             chunk.config = plan.config;
             chunk.replicas = plan.keep;
-            gone.extend(plan.leave.into_iter().map(|place| (chunk.id, place)));
+            let places = plan.leave.into_iter().map(|place| (chunk.id, place)).collect();
+            gone.push(Left { index: plan.index, chunk: chunk.id, places });
             for (node, disk) in plan.join {
                 joined.push((disk, chunk.id));
                 chunk.replicas.push(ReplicaPlace { replica: tables.last.next_replica(), node, disk });
             }
         }
         joined.into_iter().for_each(|(disk, chunk)| self.count_copy(disk, chunk));
-        self.delete_replicas(gone);
+        self.vacate(id, gone);
     }
 }
 

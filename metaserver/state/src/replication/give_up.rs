@@ -1,9 +1,10 @@
 //! A primary gives up its recovery points when their space is needed. The next transfer is then a full copy, during
-//! which the standby keeps its own newest point.
+//! which the standby keeps its own newest point. A point that has not been delivered for long is replaced.
 
+use crate::limits::MIN_STALE_POINT_MS;
 use crate::machine::{Change, GIVEN_UP_POINTS, State};
 use levee_proto::VolumeId;
-use levee_proto::api::{Problem, Severity, SiteRole};
+use levee_proto::api::{Problem, Severity, SiteRole, SiteState};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -45,6 +46,22 @@ impl Change for GiveUpPoints {
 }
 
 impl State {
+    /// Drops the old points of which the standby has nothing. They may be unable to complete, and a new one has their
+    /// writes too. Snapshots of users stay, since the standby is to get them.
+    pub(super) fn drop_stale_points(&mut self, id: Uuid, peer: &SiteState) {
+        let group = self.replicated(id);
+        if self.level() < GIVEN_UP_POINTS || group.role != SiteRole::Primary || peer.role != SiteRole::Standby {
+            return;
+        }
+        let max_age_ms = MIN_STALE_POINT_MS.max(3000 * group.settings.interval_seconds);
+        self.keep_points(id, |state, _, point| {
+            let snapshot = |key: &Uuid| state.point_snapshot(state.replicated(id), point, *key);
+            let is_hidden = point.versions.keys().filter_map(snapshot).all(|snapshot| snapshot.is_point);
+            let is_wanted = peer.points.contains(&point.id) || peer.receiving == Some(point.id);
+            is_wanted || !is_hidden || state.clock_ms().saturating_sub(point.current_ms) <= max_age_ms
+        });
+    }
+
     /// The points that could be given up. In other roles they hold data that the volumes lack, or decide a switch.
     pub fn held_points(&self) -> impl Iterator<Item = HeldPoints> + '_ {
         let groups = self.tables.replication.groups.iter().filter(|_| self.level() >= GIVEN_UP_POINTS);

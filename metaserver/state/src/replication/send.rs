@@ -30,6 +30,7 @@ impl State {
             let shared = group.points.iter().rfind(|point| peer.points.contains(&point.id) && !point.is_doubtful);
             let shared = shared.filter(|point| peer.role == SiteRole::Standby && self.is_complete(group, point));
             self.set_delivered(id, shared.map(|point| point.id));
+            self.drop_stale_points(id, peer);
         }
         Ok(())
     }

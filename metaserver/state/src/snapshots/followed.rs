@@ -3,7 +3,7 @@
 //! Each change moves the number that is part of the node's intent, so that the gateway asks for the whole, which is
 //! small. What it has done it reports under its epoch: a deposed one changes nothing any more.
 
-use crate::machine::{HISTORIES, STORAGE_CHANGES, Stage, State, Volume};
+use crate::machine::{GIVEN_UP_POINTS, HISTORIES, STORAGE_CHANGES, Stage, State, Volume};
 use crate::snapshots::hidden::empty_ranges;
 use levee_proto::VolumeId;
 use levee_proto::api::{AttachmentId, NodeDomains, Problem, VolumeVersions};
@@ -12,6 +12,7 @@ impl State {
     pub(crate) fn versions(&self, id: VolumeId) -> VolumeVersions {
         let volume = &self.tables.volumes[&id];
         let history = volume.history();
+        let points = history.snapshots.iter().filter(|(_, snapshot)| snapshot.is_point);
         VolumeVersions {
             number: history.number,
             epoch: volume.epoch,
@@ -19,6 +20,7 @@ impl State {
             view: volume.view(),
             // A backup's is written until all of it is there.
             snapshots: history.snapshots.range(..volume.version).map(|(version, s)| s.view(*version)).collect(),
+            points: points.filter(|_| self.level() >= GIVEN_UP_POINTS).map(|(version, _)| *version).collect(),
             sealed: history.sealed,
             pending: history.pending(),
             size: volume.size,

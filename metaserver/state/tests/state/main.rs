@@ -42,6 +42,7 @@ mod readers;
 mod rebalance;
 mod recovery;
 mod released_log;
+mod relocations;
 mod repair;
 mod replication;
 mod restores;

@@ -256,3 +256,20 @@ fn a_standby_shows_the_age_of_its_point_during_a_full_copy() {
     site.step(ReplicatorStep::Begin { offer }).unwrap();
     assert_eq!(site.state.replication_groups(5000)[0].lag_ms, Some(5000));
 }
+
+#[test]
+fn an_old_point_is_replaced_unless_the_standby_has_begun_with_it() {
+    for (age_ms, has_begun, is_kept) in [(1_000, false, true), (3_600_000, true, true), (3_600_000, false, false)] {
+        let mut site = Site::primary();
+        let base = site.take_point().id;
+        site.step(ReplicatorStep::Delivered { point: base, sent_bytes: 0 }).unwrap();
+        let next = site.take_point().id;
+        site.state.set_clock(site.state.clock_ms() + age_ms);
+        let own = site.step(ReplicatorStep::Claim { node: "n1".into() }).unwrap().state;
+        let (points, receiving) = (vec![base], has_begun.then_some(next));
+        let peer = SiteState { role: SiteRole::Standby, is_origin: false, points, receiving, ..own };
+        let group = site.step(ReplicatorStep::Heard { peer }).unwrap();
+        assert_eq!((group.delivered, group.point(next).is_some()), (Some(base), is_kept), "{age_ms} {has_begun}");
+        assert_eq!(site.step(ReplicatorStep::Take).is_ok(), !is_kept);
+    }
+}

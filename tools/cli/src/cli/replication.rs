@@ -34,7 +34,13 @@ Examples:
     #[command(visible_alias = "ls")]
     List(Listing),
     /// Show a group
-    Show(Group),
+    Show {
+        #[command(flatten)]
+        group: Group,
+        /// Also count the space that only its recovery points take
+        #[arg(long)]
+        usage: bool,
+    },
     /// Change the peers or the settings of a group
     Set {
         #[command(flatten)]

@@ -117,6 +117,8 @@ pub fn lines(found: &Found) -> Vec<String> {
         show_size(*shared)
     )];
     lines.push(format!("Stored      {} in its own chunks, {} on disks", show_size(*stored), show_size(*on_disks)));
+    let points = |size| format!("Points      {} of it only for the recovery points of replication", show_size(size));
+    lines.extend(usage.recovery_points.map(points));
     lines
 }
 

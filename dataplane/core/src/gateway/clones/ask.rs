@@ -184,7 +184,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
     pub(super) fn shared_chunk(&self, layer: &Layer, index: u32) -> Option<Rc<SharedChunk>> {
         let layers = self.layers();
         let now = layers.iter().find(|l| l.volume == layer.volume && l.view == layer.view);
-        now.unwrap_or(layer).chunk(index).cloned()
+        now.unwrap_or(layer).chunk(index)
     }
 
     fn put<Q: Question>(&self, question: &Q, replica: Rc<SharedReplica>) -> Open {

@@ -104,15 +104,17 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
 }
 
 /// The one of the first `usable` ancestors that decides about all the blocks, if that is known without a request.
-fn only_source<'a>(layers: &'a [Layer], usable: usize, extent: &Extent) -> Option<(&'a Layer, &'a SharedChunk)> {
+fn only_source<'a>(layers: &'a [Layer], usable: usize, extent: &Extent) -> Option<(&'a Layer, Rc<SharedChunk>)> {
     for (position, layer) in layers[..usable].iter().enumerate() {
         let Some(chunk) = layer.chunk(extent.chunk_index) else { continue };
         if position + 1 == layers.len() {
             return Some((layer, chunk));
         }
-        let presence = chunk.presence.borrow();
-        let presence = presence.as_ref()?;
-        let present = blocks_of(extent).filter(|block| presence.contains(*block)).count();
+        let present = {
+            let presence = chunk.presence.borrow();
+            let presence = presence.as_ref()?;
+            blocks_of(extent).filter(|block| presence.contains(*block)).count()
+        };
         if present > 0 && !crate::mutant!("the fast path skips nearer ancestors") {
             return (present == blocks_of(extent).len()).then_some((layer, chunk));
         }

@@ -5,9 +5,9 @@ use crate::gateway::chunk::Pack;
 use crate::gateway::volume::{Invalid, check_packs};
 use crate::shared::Source;
 use levee_buffer::List;
-use levee_proto::api::{ChunkInfo, OpenedVolume, ParentInfo, ReplicaPlace};
+use levee_proto::api::{ChunkInfo, OpenedVolume, ParentInfo, RelocatedChunk, ReplicaPlace};
 use levee_proto::units::BLOCK_SIZE;
-use levee_proto::{ChunkId, DiskId, NodeId, ReplicaId, Version, View, VolumeId};
+use levee_proto::{ChunkId, ConfigNo, DiskId, NodeId, ReplicaId, Version, View, VolumeId};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -26,7 +26,7 @@ pub struct Layer {
     /// Bytes: beyond, it and all before it read as zeros.
     pub size: u64,
     /// By index.
-    chunks: BTreeMap<u32, Rc<SharedChunk>>,
+    chunks: RefCell<BTreeMap<u32, Rc<SharedChunk>>>,
     /// While it is being restored: how many chunks it may have, and where all of them are read.
     whole: Option<(u32, Rc<SharedChunk>)>,
 }
@@ -34,6 +34,7 @@ pub struct Layer {
 /// A chunk of an ancestor.
 pub struct SharedChunk {
     pub id: ChunkId,
+    age: Age,
     replicas: Vec<Rc<SharedReplica>>,
     /// Which of these is asked first.
     first: Cell<usize>,
@@ -41,6 +42,13 @@ pub struct SharedChunk {
     pub presence: RefCell<Option<Arc<BlockSet>>>,
     /// Has the blocks of which the replicas have no entry.
     pub pack: Option<Pack>,
+}
+
+/// Larger for a later description of the same chunk: its config number, and the newest of its fragments.
+type Age = (ConfigNo, Option<ReplicaId>);
+
+fn age_of(chunk: &ChunkInfo) -> Age {
+    (chunk.config, chunk.pack.iter().flat_map(|pack| &pack.fragments).map(|fragment| fragment.replica).max())
 }
 
 /// One that can be asked.
@@ -68,15 +76,10 @@ pub fn layers(parent: Option<&ParentInfo>, reader: VolumeId, known: &[Layer]) ->
     let layer = |(i, p): (usize, &ParentInfo)| {
         let old = known.get(i).filter(|l| l.volume == p.volume && l.view == p.view);
         let chunk = |c: &ChunkInfo| {
-            let before = old.and_then(|l| l.chunks.get(&c.index)).filter(|s| s.id == c.chunk);
-            let presence = before.and_then(|s| s.presence.borrow().clone());
-            let replicas = replicas(p, c);
-            // Clones of one parent begin with different copies of it.
-            let first = Cell::new((reader.0 as usize + c.chunk.0 as usize) % replicas.len().max(1));
-            let pack = c.pack.as_deref().map(Pack::of_ancestor);
-            (c.index, Rc::new(SharedChunk { id: c.chunk, replicas, first, presence: RefCell::new(presence), pack }))
+            let before = old.and_then(|l| l.chunks.borrow().get(&c.index).cloned());
+            (c.index, SharedChunk::new(c, replicas(p, c), reader, before.as_deref()))
         };
-        let chunks = p.chunks.iter().map(chunk).collect();
+        let chunks = RefCell::new(p.chunks.iter().map(chunk).collect());
         Layer { volume: p.volume, view: p.view.clone(), size: p.size, chunks, whole: at_gateway(p) }
     };
     chain(parent).take(MAX_ANCESTORS).enumerate().map(layer).collect()
@@ -94,27 +97,25 @@ fn at_gateway(of: &ParentInfo) -> Option<(u32, Rc<SharedChunk>)> {
     };
     let gateway = of.restoring?.gateway;
     let replicas = gateway.map(|node| Rc::new(replica(node))).into_iter().collect();
-    let chunk =
-        SharedChunk { id: ChunkId(0), replicas, first: Cell::default(), presence: RefCell::default(), pack: None };
+    let (first, presence) = Default::default();
+    let chunk = SharedChunk { id: ChunkId(0), age: (ConfigNo::FIRST, None), replicas, first, presence, pack: None };
     Some((of.geometry.chunk_count(of.size), Rc::new(chunk)))
 }
 
 /// Where a chunk of an ancestor can be read: its own replicas, and those of its mirrors.
 fn replicas(of: &ParentInfo, chunk: &ChunkInfo) -> Vec<Rc<SharedReplica>> {
-    let all = |volume: VolumeId, view: &View, chunk: &ChunkInfo, kind| {
-        let (id, view) = (chunk.chunk, view.clone());
-        let replica = move |place: &ReplicaPlace| {
-            Rc::new(SharedReplica { place: *place, volume, chunk: id, view: view.clone(), kind })
-        };
-        chunk.replicas.iter().map(replica).collect::<Vec<_>>()
-    };
-    let mut replicas = all(of.volume, &of.view, chunk, Kind::Own);
+    let mut replicas = replicas_of(of.volume, &of.view, chunk, Kind::Own);
     for mirror in of.mirrors.iter().take(MAX_MIRRORS).filter(|m| m.view.is_valid()) {
         if let Ok(at) = mirror.chunks.binary_search_by_key(&chunk.index, |c| c.index) {
-            replicas.extend(all(mirror.volume, &mirror.view, &mirror.chunks[at], Kind::Mirror));
+            replicas.extend(replicas_of(mirror.volume, &mirror.view, &mirror.chunks[at], Kind::Mirror));
         }
     }
     replicas
+}
+
+fn replicas_of(volume: VolumeId, view: &View, chunk: &ChunkInfo, kind: Kind) -> Vec<Rc<SharedReplica>> {
+    let replica = |&place| Rc::new(SharedReplica { place, volume, chunk: chunk.chunk, view: view.clone(), kind });
+    chunk.replicas.iter().map(replica).collect()
 }
 
 /// The ancestors in a description, the nearest first.
@@ -141,17 +142,34 @@ pub fn check_ancestors(volume: &OpenedVolume) -> Result<(), Invalid> {
 
 impl Layer {
     /// The chunk at this position; none: it has nothing there.
-    pub fn chunk(&self, index: u32) -> Option<&Rc<SharedChunk>> {
+    pub fn chunk(&self, index: u32) -> Option<Rc<SharedChunk>> {
         match &self.whole {
-            Some((count, chunk)) => Some(chunk).filter(|_| index < *count),
-            None => self.chunks.get(&index),
+            Some((count, chunk)) => (index < *count).then(|| chunk.clone()),
+            None => self.chunks.borrow().get(&index).cloned(),
+        }
+    }
+
+    /// Takes over a chunk's new places, unless later ones are known.
+    pub fn relocate(&self, to: &RelocatedChunk, reader: VolumeId) {
+        let chunks = &mut *self.chunks.borrow_mut();
+        // The snapshot has nothing in a chunk that is newer than the map.
+        let Some(known) = chunks.get(&to.index) else { return };
+        match &to.now {
+            Some(now) if now.index == to.index && (now.chunk, age_of(now)) > (known.id, known.age) => {
+                crate::reached!("ancestor's chunk was relocated");
+                let mut replicas = replicas_of(self.volume, &self.view, now, Kind::Own);
+                replicas.extend(known.replicas.iter().filter(|replica| replica.kind == Kind::Mirror).cloned());
+                chunks.insert(to.index, SharedChunk::new(now, replicas, reader, Some(known)));
+            }
+            None if known.id == to.before => drop(chunks.remove(&to.index)),
+            _ => {}
         }
     }
 
     /// Where it may have anything.
-    pub fn indexes(&self) -> impl Iterator<Item = u32> + '_ {
+    pub fn indexes(&self) -> Vec<u32> {
         let all = self.whole.as_ref().map_or(0, |(count, _)| *count);
-        self.chunks.keys().copied().chain(0..all)
+        self.chunks.borrow().keys().copied().chain(0..all).collect()
     }
 
     /// Whether its copies do not hold everything.
@@ -168,6 +186,15 @@ impl Layer {
 }
 
 impl SharedChunk {
+    fn new(info: &ChunkInfo, replicas: Vec<Rc<SharedReplica>>, reader: VolumeId, before: Option<&Self>) -> Rc<Self> {
+        let before = before.filter(|before| before.id == info.chunk);
+        let presence = RefCell::new(before.and_then(|before| before.presence.borrow().clone()));
+        // Clones of one parent begin with different copies of it.
+        let first = Cell::new((reader.0 as usize).wrapping_add(info.chunk.0 as usize) % replicas.len().max(1));
+        let pack = info.pack.as_deref().map(Pack::of_ancestor);
+        Rc::new(SharedChunk { id: info.chunk, age: age_of(info), replicas, first, presence, pack })
+    }
+
     /// Its replicas, in the order in which they are to be asked: one on the reader's node is near.
     pub fn in_order(&self, node: NodeId) -> List<Rc<SharedReplica>> {
         let mut all: List<_> = self.replicas.iter().cloned().collect();

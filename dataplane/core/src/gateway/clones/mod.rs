@@ -3,7 +3,7 @@
 //!
 //! Each ancestor is a snapshot, and what a snapshot shows never changes. So it is read without epoch or fence, from
 //! whichever sealed replica answers, and what is learned about which blocks an ancestor has stays true. Only where its
-//! replicas are changes: when none of those known answers, the meta server is asked again.
+//! replicas are changes: the node's intent says so, and when none of those known responds, the meta server is asked.
 
 mod ask;
 mod backup;
@@ -14,6 +14,7 @@ mod layers;
 mod packed;
 mod pending;
 mod read;
+mod relocated;
 mod remembered;
 mod replicas;
 mod scatter;
@@ -30,10 +31,11 @@ use super::peers::Peers;
 use super::volume::Volume;
 use crate::ports::Runtime;
 use layers::{Layer, check_complete, layers};
-use levee_proto::api::ParentInfo;
+use levee_proto::api::{ParentInfo, Relocated};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 use tracing::warn;
 
@@ -54,6 +56,9 @@ pub struct Ancestors<R: Runtime, C: Cluster> {
     /// When it was asked last.
     asked: Cell<Duration>,
     pending: pending::Pending,
+    relocated: RefCell<Option<Arc<Relocated>>>,
+    /// A relocation was missed, and the maps are being fetched.
+    is_outdated: Cell<bool>,
 }
 
 impl<R: Runtime, C: Cluster> Ancestors<R, C> {
@@ -61,8 +66,8 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let layers = layers(volume.opened.parent.as_ref(), volume.id(), &[]);
         let layers = RefCell::new(Rc::new(layers));
         let backup = RefCell::new(volume.opened.restore.as_deref().map(Backup::new));
-        let (asking, asked, pending) = Default::default();
-        Rc::new(Ancestors { volume, peers, packs, layers, backup, asking, asked, pending })
+        let (asking, asked, pending, relocated, is_outdated) = Default::default();
+        Rc::new(Ancestors { volume, peers, packs, layers, backup, asking, asked, pending, relocated, is_outdated })
     }
 
     /// Whether the volume has none, and no backup: it holds all that it shows.
@@ -142,6 +147,7 @@ impl<R: Runtime, C: Cluster> Ancestors<R, C> {
         let is_same = |(a, b): (&Layer, &Layer)| a.volume == b.volume && a.view == b.view;
         if found.len() == known.len() && found.iter().zip(known.iter()).all(is_same) {
             self.layers.replace(Rc::new(found));
+            self.relocate_again();
         } else if !known.is_empty() {
             warn!(%volume, "the meta server names other ancestors than at the open: not followed");
         }

@@ -57,6 +57,7 @@ impl<R: Runtime, C: Cluster> Writer<R, C> {
         if !op.is_abandoned() || !chunk.withdraw(op) {
             return false;
         }
+        crate::reached!("refused write withdrawn");
         self.end_starvation(op);
         op.waiter.take();
         self.volume.changed.notify();

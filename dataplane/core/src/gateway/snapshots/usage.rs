@@ -68,11 +68,31 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             let mut views = live_views(&told);
             views.rotate_right(1);
             let count = self.count(&views, &mut tell).await?;
+            let recovery_points = self.count_points(&views, &count, &told, &mut tell).await?;
             if self.volume.versions.told().number == told.number {
-                return Ok(self.in_bytes(&count, &told));
+                return Ok(VolumeUsage { recovery_points, ..self.in_bytes(&count, &told) });
             }
         }
         Err(NotCounted("its snapshots kept changing: try again".into()))
+    }
+
+    /// Bytes that only recovery points read. Two of them share most blocks, so each is counted without the later ones.
+    async fn count_points(
+        &self,
+        views: &[View],
+        of_all: &Count,
+        told: &VolumeVersions,
+        tell: &mut impl FnMut(u64, u64),
+    ) -> Result<Option<u64>, NotCounted> {
+        let (mut views, mut blocks) = (views.to_vec(), None);
+        while let Some(at) = views.iter().rposition(|view| told.points.contains(&view.version)) {
+            blocks = Some(match blocks {
+                None => of_all.alone[at],
+                Some(later) => later + self.count(&views, tell).await?.alone[at],
+            });
+            views.remove(at);
+        }
+        Ok(blocks.map(|blocks| blocks * BLOCK_SIZE as u64))
     }
 
     fn in_bytes(&self, count: &Count, told: &VolumeVersions) -> VolumeUsage {
@@ -88,6 +108,7 @@ impl<R: Runtime, C: Cluster> Snapshots<R, C> {
             stored,
             on_disks: bytes(count.coded) + bytes(count.replicated) * u64::from(self.volume.copies()),
             snapshots: told.snapshots.iter().enumerate().map(snapshot).collect(),
+            recovery_points: None,
         }
     }
 

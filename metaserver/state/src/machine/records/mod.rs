@@ -15,6 +15,7 @@ pub(super) mod projects;
 pub(super) mod qos;
 pub(super) mod rebalance;
 pub(super) mod recovery;
+pub(super) mod relocations;
 pub(super) mod replication;
 pub(super) mod schedules;
 pub(super) mod security;
@@ -25,4 +26,6 @@ pub use {
     chunk_map::*, doubts::*, encryption::*, events::*, history::*, iscsi::*, keys::*, nodes::*, packs::*, qos::*,
     schedules::*, volumes::*,
 };
-pub(crate) use {maintenance::*, projects::*, rebalance::*, recovery::*, replication::*, security::*, tables::*};
+pub(crate) use {
+    maintenance::*, projects::*, rebalance::*, recovery::*, relocations::*, replication::*, security::*, tables::*,
+};

@@ -13,6 +13,7 @@ use crate::machine::records::projects::Projects;
 use crate::machine::records::qos::QosTables;
 use crate::machine::records::rebalance::Rebalance;
 use crate::machine::records::recovery::Recovery;
+use crate::machine::records::relocations::Relocations;
 use crate::machine::records::replication::Replication;
 use crate::machine::records::schedules::Schedules;
 use crate::machine::records::security::{Expiries, Security};
@@ -107,6 +108,8 @@ pub(crate) struct Tables {
     pub replication: Replication,
     #[serde(default, skip_serializing_if = "Table::is_empty")]
     pub doubts: Table<VolumeId, Doubt>,
+    #[serde(default, skip_serializing_if = "Relocations::is_unused")]
+    pub relocations: Relocations,
 }
 
 /// The largest id of each kind that was ever given out.

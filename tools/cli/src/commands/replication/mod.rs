@@ -49,10 +49,7 @@ pub async fn run(command: &Replication, global: &Global, out: &Output) -> Result
 async fn run_on_group(command: &Replication, meta: &MetaClient, out: &Output) -> Result<()> {
     match command {
         Replication::List(how) => shown(how, async || show::list(&meta.replication_groups().await?, how, out)).await,
-        Replication::Show(group) => {
-            let group = meta.replication_group(&group.name).await?;
-            out.result(&group, || show::describe(&group))
-        }
+        Replication::Show { group, usage } => show::one(meta, &group.name, *usage, out).await,
         Replication::Delete { group, delete_volumes } => delete(meta, &group.name, *delete_volumes, out).await,
         Replication::Sync(args) => {
             let group = sync(meta, &args.group.name, args.timeout, out).await?;

@@ -2,10 +2,12 @@
 
 use crate::cli::Listing;
 use crate::client::{ClientError, MetaClient};
+use crate::commands::usage::{self, IfDetached};
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_proto::api::{ProblemKind, ReplicationGroup};
 use levee_proto::units::{show_size, show_time};
+use serde::Serialize;
 
 /// Groups that `levee status` names.
 const MAX_SHOWN: usize = 10;
@@ -40,6 +42,29 @@ pub fn list(groups: &[ReplicationGroup], how: &Listing, out: &Output) -> anyhow:
         ]
     };
     out.list(how, groups, &COLUMNS, row, "No replication groups. `levee replication create` creates one.")
+}
+
+#[derive(Serialize)]
+struct Shown {
+    #[serde(flatten)]
+    group: ReplicationGroup,
+    /// What only its recovery points take, in each copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery_point_bytes: Option<u64>,
+}
+
+pub async fn one(meta: &MetaClient, name: &str, with_usage: bool, out: &Output) -> anyhow::Result<()> {
+    let group = meta.replication_group(name).await?;
+    let mut bytes = with_usage.then_some(0);
+    for name in group.volumes.iter().filter(|_| with_usage) {
+        let otherwise = IfDetached::Suggest("levee volume show");
+        let used = usage::measure(meta, &meta.volume(name).await?, otherwise, out).await;
+        let used = used.map_err(|why| anyhow::anyhow!("the space of volume '{name}' cannot be counted: {why}"))?;
+        bytes = bytes.map(|sum: u64| sum.saturating_add(used.recovery_points.unwrap_or(0)));
+    }
+    let line = bytes.map(|bytes| format!("Points      take {} in each copy\n", show_size(bytes))).unwrap_or_default();
+    let shown = Shown { group, recovery_point_bytes: bytes };
+    out.result(&shown, || describe(&shown.group) + &line)
 }
 
 pub fn describe(group: &ReplicationGroup) -> String {
