@@ -4,7 +4,7 @@
 	cinder-faults export-faults faults-short images-short backup-short nbd-short map-short failover-short \
 	migrate-short libvirt-short containers-short proxmox-test ansible-test terraform-test csi-short csi-page \
 	cinder-short fuzz-short fuzz-ports dashboard-test guest-short guest-uefi guest-rdma walk guide-test \
-	postgresql-faults rocksdb-faults iscsi-faults
+	postgresql-faults rocksdb-faults iscsi-faults multipath-faults
 
 kill: build ## Like `faults`, but daemons are only killed or halted
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) --kinds kill,all-killed,meta,two --dir $(TARGET)/kill \
@@ -56,6 +56,9 @@ rocksdb-faults: build deps ## Kill the host of a RocksDB with synchronous writes
 
 iscsi-faults: build deps ## Kill targets and nodes ROUNDS times (50) under an iSCSI guest: no pause over 10 s (root)
 	ROUNDS=$(or $(ROUNDS),50) MAX_PAUSE_S=10 tests/e2e/run --only iscsi-kills
+
+multipath-faults: build deps ## Cut off, freeze and kill the target of a multipath guest ROUNDS times (10): no pause over 30 s (root)
+	ROUNDS=$(or $(ROUNDS),10) MAX_PAUSE_S=30 tests/e2e/run --only iscsi-multipath
 
 faults-short: e2e-faults
 images-short: e2e-images

@@ -1,5 +1,6 @@
 """Guests that execute shell commands from their console."""
 
+import json
 import os
 import re
 import subprocess
@@ -16,6 +17,12 @@ TIMEOUT_S = 600
 # Ends a guest that has outlived its test.
 LIFETIME_S = 4 * 3600
 STATUS = re.compile(r"^@status (\d+)\n", re.MULTILINE)
+INITIATOR = "iqn.2026-01.com.example:guest"
+NETWORK = ("-netdev", "user,id=net,ipv6=off", "-device", "virtio-net-pci,netdev=net,romfile=")
+# More requests than fio has in flight, so some of them began after the kill.
+RESUMED_REQUESTS = 64
+# Enough to write and verify the area of the small requests.
+PASS_REQUESTS = 2500
 
 
 def prepare():
@@ -62,9 +69,18 @@ class Guest:
         self.start(command)
         return self.result()
 
-    def kernel_errors(self):
+    def kernel_errors(self, device="sd"):
         """Linux reports a failed request as `I/O error, dev sda`, or with another kind of error."""
-        return re.findall(r".*(?:error, dev sd|OCFS2: ERROR|Call Trace).*", self.run("dmesg"))
+        return re.findall(rf".*(?:error, dev {device}|OCFS2: ERROR|Call Trace).*", self.run("dmesg"))
+
+    def stop_fio(self):
+        """Returns the longest latency in seconds."""
+        output = self.run("stop_fio")
+        jobs = json.loads(output[output.index("{") :])["jobs"]
+        for job in jobs:
+            assert job["error"] == 0 and job["read"]["io_bytes"] > 0, job["jobname"]
+        print(f"fio verified {sum(job['read']['io_bytes'] for job in jobs) >> 20} MiB")
+        return max(job[direction]["lat_ns"]["max"] for job in jobs for direction in ("read", "write")) / 1e9
 
     def print_logs(self):
         if self.process.poll() is None and not self.pending:

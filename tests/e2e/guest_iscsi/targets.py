@@ -1,10 +1,5 @@
-"""A cluster with an iSCSI target on each node, and a floating address in front of them.
+"""A cluster with an iSCSI target on each node, and a floating address in front of them."""
 
-Guests must reach the portals that redirects name, so those cannot be loopback addresses. Everything runs in a network
-namespace whose only interface, lo, has the portals' addresses. QEMU's user-mode network connects guests to it.
-"""
-
-import ctypes
 import os
 import select
 import signal
@@ -17,29 +12,11 @@ import pytest
 from framework.paths import BIN
 from framework.sites import wait_until
 from guest_iscsi import guests
+from guest_iscsi.network import FLOATING_HOST, HOSTS, own_network
 
 PORT = 3260
-HOSTS = {f"node-{number}": f"192.0.2.{number}" for number in (1, 2, 3)}
-FLOATING_HOST = "192.0.2.100"
 FLOATING_PORTAL = f"{FLOATING_HOST}:{PORT}"
 VOLUME = "disk"
-CLONE_NEWNET = 0x40000000
-
-
-@contextmanager
-def own_network():
-    """Moves this thread, and the threads and processes that it starts, into a new network namespace."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    with open("/proc/thread-self/ns/net") as original:
-        if libc.unshare(CLONE_NEWNET) != 0:
-            pytest.skip(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
-        try:
-            subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-            for host in *HOSTS.values(), FLOATING_HOST:
-                subprocess.run(["ip", "address", "add", f"{host}/32", "dev", "lo"], check=True)
-            yield
-        finally:
-            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
 
 
 class FloatingAddress:
@@ -90,14 +67,14 @@ class FloatingAddress:
 
 
 class Targets:
-    def __init__(self, cluster):
-        self.levee, self.directory = cluster.levee, cluster.directory
+    def __init__(self, cluster, network):
+        self.levee, self.directory, self.network = cluster.levee, cluster.directory, network
         self.processes, self.daemons = {}, {}
 
     def start_target(self, node):
         environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-        command = [BIN / "levee", "--dir", self.directory, "target", "--node", node]
-        command += ["--listen", f"{HOSTS[node]}:{PORT}"]
+        command = ["ip", "netns", "exec", self.network.namespace(node), BIN / "levee", "--dir", self.directory]
+        command += ["target", "--node", node, "--listen", f"{HOSTS[node]}:{PORT}"]
         with open(self.directory / "log" / f"target-{node}.log", "a") as log:
             streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": log}
             self.processes[node] = subprocess.Popen(command, env=environment, **streams)
@@ -108,6 +85,12 @@ class Targets:
         process = self.processes.pop(node)
         process.kill()
         process.wait()
+
+    @contextmanager
+    def frozen(self, node):
+        self.processes[node].send_signal(signal.SIGSTOP)
+        yield
+        self.processes[node].send_signal(signal.SIGCONT)
 
     def start_daemons(self):
         self.daemons = {node["name"]: node["pid"] for node in self.levee("up", "--detach")["nodes"]}
@@ -161,9 +144,9 @@ def running(cluster, size):
         pytest.skip("this needs root")
     guests.prepare()
     with ExitStack() as stack:
-        stack.enter_context(own_network())
-        started = cluster("--nodes", str(len(HOSTS)), "--disk-size", "4G")
-        targets = Targets(started)
+        network = stack.enter_context(own_network())
+        started = cluster("--nodes", str(len(HOSTS)), "--disk-size", "4G", "--network", network.option)
+        targets = Targets(started, network)
         stack.callback(targets.close)
         stack.callback(FloatingAddress().close)
         try:

@@ -4,22 +4,17 @@ ROUNDS is the number of kills. MAX_PAUSE_S limits the latency of every request; 
 """
 
 import itertools
-import json
 import os
 import time
 
 import pytest
 from guest_iscsi import guests
-from guest_iscsi.targets import FLOATING_PORTAL, HOSTS, PORT, VOLUME, Targets, running
+from guest_iscsi.guests import INITIATOR, NETWORK, PASS_REQUESTS, RESUMED_REQUESTS
+from guest_iscsi.network import HOSTS
+from guest_iscsi.targets import FLOATING_PORTAL, PORT, VOLUME, Targets, running
 
-INITIATOR = "iqn.2026-01.com.example:guest"
-NETWORK = ("-netdev", "user,id=net,ipv6=off", "-device", "virtio-net-pci,netdev=net,romfile=")
 MIB = 1 << 20
 KEY = "0x1e7ee"
-# More requests than fio has in flight, so some of them began after the kill.
-RESUMED_REQUESTS = 64
-# Enough to write and verify the area of the small requests.
-PASS_REQUESTS = 2500
 
 
 def restart_target(targets, node):
@@ -84,16 +79,6 @@ def survive(targets, guest, fault):
     guest.run(f"await_requests {PASS_REQUESTS}")
 
 
-def stop_fio(guest):
-    """Returns the longest latency in seconds."""
-    output = guest.run("stop_fio")
-    jobs = json.loads(output[output.index("{") :])["jobs"]
-    for job in jobs:
-        assert job["error"] == 0 and job["read"]["io_bytes"] > 0, job["jobname"]
-    print(f"fio verified {sum(job['read']['io_bytes'] for job in jobs) // MIB} MiB")
-    return max(job[direction]["lat_ns"]["max"] for job in jobs for direction in ("read", "write")) / 1e9
-
-
 @pytest.mark.root
 @pytest.mark.guest
 @pytest.mark.slow
@@ -106,11 +91,11 @@ def test_iscsi_kills(cluster):
         check_with_digests(targets, guest, login["target"])
         guest.run(f"log_in {login['target']} {FLOATING_PORTAL} None")
         reservations = reserve(guest)
-        guest.run(f"start_fio; await_requests {PASS_REQUESTS}")
+        guest.run(f"start_fio sda; await_requests {PASS_REQUESTS}")
         for fault in itertools.islice(itertools.cycle(FAULTS), rounds):
             survive(targets, guest, fault)
             assert guest.run("reservations") == reservations
-        pause_s = stop_fio(guest)
+        pause_s = guest.stop_fio()
         print(f"{rounds} kills: the longest pause was {pause_s:.1f} s")
         assert not guest.kernel_errors()
         assert pause_s <= float(os.environ.get("MAX_PAUSE_S") or "inf")

@@ -11,15 +11,32 @@ start_initiator() {
 node.session.auth.authmethod = CHAP
 node.session.auth.username = $1
 node.session.auth.password = $2
-node.session.timeo.replacement_timeout = $TIMEOUT_S
-node.session.initial_login_retry_max = 40
-node.conn[0].timeo.noop_out_timeout = $TIMEOUT_S
-node.conn[0].timeo.logout_timeout = $TIMEOUT_S
-discovery.sendtargets.timeo.active_timeout = $TIMEOUT_S
 EOF
     iscsid --foreground >/tmp/iscsid.log 2>&1 &
     await grep -q ISCSIADM /proc/net/unix
 }
+
+# multipathd learns of disks from udev. The only setting that is about timeouts is the one that the manual advises.
+start_multipath() {
+    mkdir -p /etc/udev/rules.d /etc/multipath
+    echo 'KERNEL=="sd[a-z]", IMPORT{program}="/sbin/scsi_id --export --whitelisted -d $devnode"' \
+        >/etc/udev/rules.d/60-disks.rules
+    cat >/etc/multipath.conf <<EOF
+defaults {
+    find_multipaths no
+    no_path_retry queue
+}
+blacklist_exceptions {
+    property ID_SERIAL
+}
+EOF
+    ln -s udevadm /sbin/systemd-udevd
+    systemd-udevd >/tmp/udevd.log 2>&1 &
+    await test -e /run/udev/control
+    DM_DISABLE_UDEV=1 multipathd -d >/tmp/multipathd.log 2>&1 &
+}
+
+has_paths() { [ "$(multipathd show paths raw format '%m %t %T' | grep -v orphan | grep -c ' active ready')" = "$1" ]; }
 
 # log_in TARGET PORTAL HEADER_DIGEST
 log_in() {
@@ -47,11 +64,14 @@ check_discard() {
 # The target learns of a new size with a delay.
 has_size() { iscsiadm --mode session --rescan >/dev/null && [ "$(blockdev --getsize64 $DISK)" = "$1" ]; }
 
+# start_fio DEVICE
+#
 # Each job alternates between writing and verifying its area. With --time_based or mixed block sizes, fio would not
 # compare sequence numbers, and would accept the data of the previous pass in place of a lost write.
 start_fio() {
+    ln -s "/sys/block/$1/stat" /tmp/stat
     {
-        fio --output-format=json --output=/tmp/fio.json --filename=$DISK --direct=1 --ioengine=libaio --thread \
+        fio --output-format=json --output=/tmp/fio.json --filename="/dev/$1" --direct=1 --ioengine=libaio --thread \
             --rw=randwrite --verify=crc32c --verify_fatal=1 --verify_state_save=0 --loops=1000000 --exitall_on_error \
             --name=small --bs=4k --iodepth=16 --size=4M \
             --name=large --bs=512k --iodepth=2 --size=2M --offset=4M --rate=4M &
@@ -62,7 +82,7 @@ start_fio() {
 }
 
 completed_requests() {
-    read -r reads _ _ _ writes _ </sys/block/sda/stat
+    read -r reads _ _ _ writes _ </tmp/stat
     completed=$((reads + writes))
 }
 

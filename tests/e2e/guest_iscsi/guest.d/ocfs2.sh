@@ -11,9 +11,6 @@ join_cluster() {
     o2cb add-cluster levee
     for number in 1 2; do o2cb add-node --ip 10.1.0.$number levee guest-$number; done
     o2cb register-cluster levee
-    # A heartbeat takes 2 s.
-    echo $((TIMEOUT_S / 2)) >/sys/kernel/config/cluster/levee/heartbeat/dead_threshold
-    echo $((TIMEOUT_S * 1000)) >/sys/kernel/config/cluster/levee/idle_timeout_ms
 }
 
 # Both guests write to one directory, so that its lock moves between them. A checksum is recorded after its fsync.

@@ -1,17 +1,12 @@
 # Runs in the guest: executes each line from the console, with the functions of /functions.sh, and prints its status.
 
 DISK=/dev/sda
-# Of every timeout in the guest. A starved host must not look like a failure.
-TIMEOUT_S=600
 # Exit statuses of sg_persist.
 UNIT_ATTENTION=6 BUSY=26
 
 await() { until "$@"; do sleep 0.1; done; }
 
-await_disk() {
-    await test -b $DISK
-    echo $TIMEOUT_S >/sys/block/sda/device/timeout
-}
+await_disk() { await test -b $DISK; }
 
 # network ADDRESS/PREFIX
 network() {

@@ -1,0 +1,79 @@
+"""A private network in which each daemon has a namespace, so that a node can be cut off from the others.
+
+Guests must reach the portals that redirects name, so those cannot be loopback addresses. The test itself moves into a
+namespace with the bridge, to which QEMU's user-mode network connects guests.
+"""
+
+import ctypes
+import os
+import subprocess
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+SUBNET = "192.0.2"
+HOSTS = {f"node-{number}": f"{SUBNET}.{number}" for number in (1, 2, 3)}
+# `levee up --network` expects these addresses.
+DAEMONS = HOSTS | {"meta-1": f"{SUBNET}.201"}
+FLOATING_HOST = f"{SUBNET}.100"
+CLONE_NEWNET = 0x40000000
+
+
+def ip(*arguments):
+    subprocess.run(["ip", *arguments], check=True)
+
+
+class Network:
+    def __init__(self):
+        # The fault runner removes namespaces with such names once their process is gone.
+        self.prefix = f"lvf{os.getpid()}"
+        self.option = f"{self.prefix}={SUBNET}"
+
+    def namespace(self, daemon):
+        return f"{self.prefix}-{daemon}"
+
+    def add(self, daemon):
+        namespace = self.namespace(daemon)
+        ip("link", "add", daemon, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+        ip("link", "set", daemon, "master", "bridge", "up")
+        ip("-n", namespace, "address", "add", f"{DAEMONS[daemon]}/24", "dev", "eth0")
+        for link in "lo", "eth0":
+            ip("-n", namespace, "link", "set", "dev", link, "up")
+
+    @contextmanager
+    def cut_off(self, node):
+        """Drops all packets between the node and the other daemons. Guests still reach it."""
+
+        def rules(action):
+            for other in DAEMONS.keys() - {node}:
+                for sender, receiver in (node, other), (other, node):
+                    # A route that fails would tell the sender at once, which a dead switch does not.
+                    entry = ["lladdr", "02:00:00:00:00:01"] if action == "replace" else []
+                    ip("-n", self.namespace(sender), "neighbour", action, DAEMONS[receiver], *entry, "dev", "eth0")
+
+        rules("replace")
+        try:
+            yield
+        finally:
+            rules("delete")
+
+
+@contextmanager
+def own_network():
+    """Moves this thread, and the threads and processes that it starts, into the namespace of a new `Network`."""
+    libc, network = ctypes.CDLL(None, use_errno=True), Network()
+    with open("/proc/thread-self/ns/net") as original, ExitStack() as stack:
+        if libc.unshare(CLONE_NEWNET) != 0:
+            pytest.skip(f"cannot create a network namespace: {os.strerror(ctypes.get_errno())}")
+        try:
+            ip("link", "set", "dev", "lo", "up")
+            ip("link", "add", "name", "bridge", "up", "type", "bridge")
+            for host in f"{SUBNET}.254", FLOATING_HOST:
+                ip("address", "add", f"{host}/24", "dev", "bridge")
+            for daemon in DAEMONS:
+                ip("netns", "add", network.namespace(daemon))
+                stack.callback(ip, "netns", "delete", network.namespace(daemon))
+                network.add(daemon)
+            yield network
+        finally:
+            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
