@@ -252,7 +252,7 @@ const UNSAFE_FILES: &[(&str, &str)] = &[
     ("tools/export/src/buffers.rs", "returns the C allocator's free memory"),
     ("tools/export/src/inline.rs", "descriptors in tokio's event loop"),
     ("tests/harness/src/load/driver.rs", "buffers handed to the user-space block driver"),
-    ("tests/harness/src/sites/mod.rs", "a child asks to be killed with its parent"),
+    ("tests/harness/src/service.rs", "a child asks to be killed with its parent"),
     ("tests/harness/tests/backend/channel.rs", "descriptors received over a socket"),
     ("rdma/src/options.rs", "a setting of the C allocator"),
     ("rdma/src/recv.rs", "receiving into uninitialised memory"),

@@ -364,7 +364,9 @@ impl Cluster {
             .with_context(|| format!("cannot run {}", self.levee.display()))?;
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
-            bail!("`{shown}` failed ({}): {}", output.status, said.trim());
+            // A check that has found something prints the details as its result.
+            let result = serde_json::from_slice::<Value>(&output.stdout).map(|it| format!(" {it}")).unwrap_or_default();
+            bail!("`{shown}` failed ({}): {}{result}", output.status, said.trim());
         }
         if output.stdout.is_empty() {
             return Ok(Value::Null);

@@ -20,6 +20,7 @@ pub mod network;
 pub mod options;
 pub mod process;
 pub mod rng;
+pub mod service;
 pub mod sites;
 pub mod spread;
 pub mod torture;

@@ -73,14 +73,23 @@ impl Network {
         self.members.iter().map(|member| member.daemon.as_str()).filter(move |name| *name != daemon)
     }
 
+    pub fn address_of(&self, daemon: &str) -> Option<String> {
+        self.members.iter().find(|member| member.daemon == daemon).map(|member| self.address(member.host))
+    }
+
+    /// A `levee` that runs in a daemon's namespace.
+    pub fn enter(&self, daemon: &str, levee: &Path, folder: &Path) -> Command {
+        let mut command = crate::command::careful(Path::new("ip"), folder);
+        command.args(["netns", "exec", &self.namespace(daemon)]).arg(levee);
+        command
+    }
+
     /// From now on `to` hears nothing of `from`.
     pub fn cut(&self, from: &str, to: &str) -> Result<CutLink> {
-        let Some(sender) = self.members.iter().find(|member| member.daemon == from) else {
-            bail!("{from} is not part of the network")
-        };
+        let address = self.address_of(from).with_context(|| format!("{from} is not part of the network"))?;
         let number = self.next_priority.fetch_add(1, Ordering::Relaxed);
         let cut = CutLink { namespace: self.namespace(to), priority: 1 + number % (LOCAL_PRIORITY - 1) };
-        let (priority, address) = (cut.priority.to_string(), self.address(sender.host));
+        let priority = cut.priority.to_string();
         ip(&["-n", &cut.namespace, "rule", "add", "pref", &priority, "from", &address, "blackhole"])?;
         Ok(cut)
     }

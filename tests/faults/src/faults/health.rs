@@ -38,13 +38,14 @@ pub fn wait_until_up(cluster: &Cluster, node: &str, limit: Duration) -> Result<(
 pub fn wait_until_whole(
     cluster: &Cluster,
     loads: &Loads,
+    volumes: &[String],
     limit: Duration,
     mut mend: impl FnMut() -> Result<Option<String>>,
 ) -> Result<Duration> {
     let begun = Instant::now();
     loop {
         let unmended = mend()?;
-        let Some(missing) = unmended.or_else(|| missing(cluster, &loads.names())) else { return Ok(begun.elapsed()) };
+        let Some(missing) = unmended.or_else(|| missing(cluster, volumes)) else { return Ok(begun.elapsed()) };
         if begun.elapsed() > limit {
             bail!("the cluster was not whole {} s after the last fault was undone: {missing}", limit.as_secs())
         }

@@ -38,18 +38,37 @@ pub enum Kind {
     SecondDaemon,
     /// Two of the other selected kinds, at overlapping times
     Two,
+    /// An outage: a disk hangs
+    DiskHang,
+    /// An outage: a storage daemon, an iSCSI target or a replicator is frozen
+    Freeze,
+    /// An outage: a node hears nobody, or nobody hears it
+    OneWay,
+    /// An outage: all meta servers are killed, frozen or cut off
+    MetaOutage,
+    /// An outage: the second site cannot be reached
+    SiteOutage,
 }
 
 impl Kind {
     /// Whether its faults need disks that can be made to fail.
     pub fn is_of_disks(self) -> bool {
         let of_disks = [Kind::DiskError, Kind::DiskStall, Kind::DiskSlow, Kind::Corrupt, Kind::BadSectors];
-        of_disks.contains(&self)
+        of_disks.contains(&self) || self == Kind::DiskHang
+    }
+
+    /// Whether it lasts long, and the run needs iSCSI targets and a second site for it.
+    pub fn is_outage(self) -> bool {
+        matches!(self, Kind::DiskHang | Kind::Freeze | Kind::OneWay | Kind::MetaOutage | Kind::SiteOutage)
     }
 
     /// Whether a fault of this kind can be one of two. Rot and bad sectors are not: with another copy gone they may be
-    /// a loss. Nor is what may only be done to a daemon that is surely down, or surely up.
+    /// a loss. Nor is what may only be done to a daemon that is surely down, or surely up, nor an outage of
+    /// something that the other fault may wait for.
     pub fn pairs(self) -> bool {
+        if self.is_outage() {
+            return self == Kind::SiteOutage;
+        }
         let of_copies = matches!(self, Kind::Corrupt | Kind::BadSectors);
         !of_copies && !matches!(self, Kind::Two | Kind::AllKilled | Kind::DiskNames | Kind::SecondDaemon)
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use levee_harness::torture::{Report, Window, millis};
 use serde::Serialize;
 
+use super::bystanders::Pauses;
 use super::cold::PackCounts;
 use super::inject::Done;
 use super::kind::Kind;
@@ -32,6 +33,7 @@ pub struct Round {
     pub restarted: Vec<String>,
     /// Written by the saturating load, in rounds that have one.
     pub streamed_bytes: u64,
+    pub pauses: Pauses,
 }
 
 /// What the guest of one volume saw in a round.
@@ -75,6 +77,7 @@ impl Round {
             whole_ms: None,
             restarted: Vec::new(),
             streamed_bytes: 0,
+            pauses: Pauses::default(),
         }
     }
 
@@ -183,6 +186,13 @@ impl FaultReport {
             let name = "longest stall, the gateway dead, beyond the time it was left down";
             lines.push(judge(name, stall, restart + ASKED_BEYOND_RESTART_MS));
         }
+        let outages = || self.rounds.iter().filter(|round| round.kind.is_outage()).map(|round| round.pauses);
+        let pauses = [
+            ("the bystander", largest(outages().map(|pauses| pauses.bystander_ms))),
+            ("the iSCSI initiator", largest(outages().filter_map(|pauses| pauses.iscsi_ms))),
+        ];
+        let line = |(who, ms): (&str, Option<f64>)| Some(format!("longest pause of {who} in an outage: {:.0} ms", ms?));
+        lines.extend(pauses.into_iter().filter_map(line));
         lines
     }
 

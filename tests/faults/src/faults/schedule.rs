@@ -31,6 +31,9 @@ const FULL_MS: (u64, u64) = (500, 3000);
 const ROTTEN_BLOCKS: u64 = 16;
 /// Most sectors that go bad in one round: far fewer than a disk is declared dead for.
 const BAD_SECTORS: u64 = 8;
+/// How long outages last, in milliseconds. A long one has its disk declared dead.
+const OUTAGE_MS: (u64, u64) = (12_000, 20_000);
+const LONG_OUTAGE_MS: (u64, u64) = (33_000, 45_000);
 /// Latest start of the second of two faults, milliseconds after the first.
 const SECOND_MS: u64 = 1500;
 
@@ -106,6 +109,41 @@ pub enum Fault {
         down: bool,
         choice: u64,
     },
+    Outage {
+        outage: Outage,
+        time: Duration,
+    },
+}
+
+/// What fails for long. The daemon and the links of the last node are spared, since it serves the bystander.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outage {
+    HungDisk {
+        node: usize,
+    },
+    FrozenNode {
+        node: usize,
+    },
+    /// The one that serves the initiator.
+    FrozenTarget,
+    FrozenReplicator {
+        of_standby: bool,
+    },
+    OneWay {
+        node: usize,
+        is_deaf: bool,
+    },
+    Meta(MetaOutage),
+    SecondSite,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MetaOutage {
+    Killed,
+    Frozen,
+    CutOff,
 }
 
 /// How a disk fails.
@@ -143,6 +181,11 @@ impl Fault {
             Fault::DiskError { .. } | Fault::DiskStall { .. } | Fault::DiskSlow { .. } => Some(Need::Disks),
             Fault::Corrupt { .. } | Fault::BadSectors { .. } => Some(Need::Disks),
             Fault::Full { .. } | Fault::SwapDisks { .. } | Fault::SecondDaemon { .. } => None,
+            Fault::Outage { outage, .. } => match outage {
+                Outage::HungDisk { .. } => Some(Need::Disks),
+                Outage::OneWay { .. } | Outage::Meta(MetaOutage::CutOff) => Some(Need::Networks),
+                _ => None,
+            },
         }
     }
 }
@@ -157,6 +200,13 @@ pub struct Plan {
     pub faults: Vec<(Duration, Fault)>,
     /// Wait until the cluster is whole, and check everything.
     pub settle: bool,
+}
+
+impl Plan {
+    /// Whether the bystanders need nothing that fails, provided that the cluster is whole before.
+    pub fn spares_bystanders(&self) -> bool {
+        self.kind.is_outage() || self.kind == Kind::Full
+    }
 }
 
 pub struct Schedule {
@@ -219,6 +269,26 @@ impl Schedule {
             Kind::DiskNames => Fault::SwapDisks { node: self.index() },
             Kind::SecondDaemon => Fault::SecondDaemon { node: self.index() },
             Kind::Meta => self.meta_fault(),
+            Kind::DiskHang | Kind::Freeze | Kind::OneWay | Kind::MetaOutage | Kind::SiteOutage => {
+                let range = if self.rng.chance(LONG_PERCENT) { LONG_OUTAGE_MS } else { OUTAGE_MS };
+                Fault::Outage { outage: self.outage(kind), time: self.milliseconds(range) }
+            }
+        }
+    }
+
+    fn outage(&mut self, kind: Kind) -> Outage {
+        let (node, coin) = (self.rng.below(self.nodes as u64 - 1) as usize, self.rng.chance(50));
+        match kind {
+            Kind::DiskHang => Outage::HungDisk { node: self.index() },
+            Kind::Freeze => {
+                let replicator = Outage::FrozenReplicator { of_standby: coin };
+                *self.rng.pick(&[Outage::FrozenNode { node }, Outage::FrozenTarget, replicator])
+            }
+            Kind::OneWay => Outage::OneWay { node, is_deaf: coin },
+            Kind::MetaOutage => {
+                Outage::Meta(*self.rng.pick(&[MetaOutage::Killed, MetaOutage::Frozen, MetaOutage::CutOff]))
+            }
+            _ => Outage::SecondSite,
         }
     }
 
@@ -281,6 +351,7 @@ impl Schedule {
 mod tests {
     use super::super::kind;
     use super::*;
+    use clap::ValueEnum;
 
     #[test]
     fn a_seed_repeats_its_rounds() {
@@ -293,22 +364,20 @@ mod tests {
 
     /// What `make faults-short` does in its few rounds.
     #[test]
-    fn the_short_run_has_the_kinds_that_it_is_for() {
+    fn the_short_runs_have_the_kinds_that_they_are_for() {
         let script = include_str!("../../../e2e/faults/faults-short");
-        let line = script.lines().find(|line| line.contains("levee-faults") && line.contains("faults-short"));
-        let number = |option: &str| -> u64 {
-            let words: Vec<&str> = line.expect("there is a short run").split_whitespace().collect();
-            let at = words.iter().position(|word| *word == option).expect(option);
-            words[at + 1].parse().expect(option)
-        };
-        let has = |seed: u64| {
-            let mut schedule = Schedule::new(seed, &kind::all(), 3);
-            let rounds: BTreeSet<Kind> = (0..number("--rounds")).map(|_| schedule.next_round().kind).collect();
-            let kinds = [Kind::Kill, Kind::AllKilled, Kind::Cut, Kind::Corrupt, Kind::BadSectors, Kind::DiskSlow];
-            kinds.iter().chain(&[Kind::SecondDaemon, Kind::DiskNames]).all(|kind| rounds.contains(kind))
-        };
-        let seed = number("--seed");
-        assert!(has(seed), "seed {seed} has not; {:?} has", (0..1_000_000).find(|seed| has(*seed)));
+        let runs: Vec<Vec<&str>> =
+            script.lines().filter(|line| line.starts_with("faults ")).map(|line| line.split(' ').collect()).collect();
+        assert_eq!(runs.len(), 2);
+        for run in runs {
+            let (rounds, seed): (usize, u64) = (run[1].parse().unwrap(), run[2].parse().unwrap());
+            let kinds: BTreeSet<Kind> = run[3].split(',').map(|name| Kind::from_str(name, false).unwrap()).collect();
+            let has_all = |seed: &u64| {
+                let mut schedule = Schedule::new(*seed, &kinds, 3);
+                (0..rounds).map(|_| schedule.next_round().kind).collect::<BTreeSet<_>>() == kinds
+            };
+            assert!(has_all(&seed), "seed {seed} has not; {:?} has", (0..1_000_000).find(has_all));
+        }
     }
 
     #[test]

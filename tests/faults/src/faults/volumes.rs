@@ -139,16 +139,15 @@ impl Loads {
 
 /// Attaches the volumes once more and reads back what the loads left.
 pub fn read_back_again(options: &FaultOptions, cluster: &Cluster) -> Result<Vec<Report>> {
-    let mut reports = Vec::new();
-    for index in 0..options.volumes {
-        let name = name_of(index);
-        let state = state_file(&options.place.dir, &name);
-        ensure!(state.exists(), "the load on volume {name} left no expected content");
-        let attached = cluster.attach(&name)?;
-        let read_back = torture::Options { time: Duration::ZERO, ..torture_options(options, index, &attached) };
-        reports.push(torture::run(&read_back, &Control::default())?);
-    }
-    Ok(reports)
+    (0..options.volumes).map(|index| read_back_at(options, cluster, index)).collect()
+}
+
+pub fn read_back_at(options: &FaultOptions, cluster: &Cluster, index: usize) -> Result<Report> {
+    let name = name_of(index);
+    ensure!(state_file(&options.place.dir, &name).exists(), "the load on volume {name} left no expected content");
+    let attached = cluster.attach(&name)?;
+    let read_back = torture::Options { time: Duration::ZERO, ..torture_options(options, index, &attached) };
+    torture::run(&read_back, &Control::default())
 }
 
 pub fn name_of(index: usize) -> String {

@@ -5,19 +5,15 @@ pub mod history;
 pub mod moves;
 pub mod proxy;
 
-use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::command::{built, levee};
+use crate::service::Service;
 use proxy::Proxy;
 
 /// The replication group of all campaigns.
@@ -36,26 +32,30 @@ pub struct Site {
     pub cluster: Cluster,
     /// The other site reaches this one through it.
     pub proxy: Proxy,
+    listener: Listener,
+    replicator: Option<Service>,
+}
+
+/// The port and the certificates of a cluster's replicator.
+pub struct Listener {
     port: u16,
     certificates: PathBuf,
-    replicator: Option<Process>,
 }
 
-/// A child that is killed when this is dropped, or when the thread that started it ends.
-struct Process(Child);
-
-impl Process {
-    fn start(command: &mut Command) -> Result<Process> {
-        // SAFETY: prctl(2) is async-signal-safe, and the closure allocates nothing.
-        unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };
-        Ok(Process(command.spawn().context("cannot start levee")?))
+impl Listener {
+    /// Also returns the proxy through which the other site reaches it.
+    pub fn prepare(cluster: &Cluster, name: &str, authority: &Path) -> Result<(Listener, Proxy)> {
+        cluster.levee(&["replication", "certificates", &authority.to_string_lossy(), name, "127.0.0.1"])?;
+        let port = cluster.meta_ports()?[0] + REPLICATOR_PORT;
+        Ok((Listener { port, certificates: authority.join(name) }, Proxy::start(port, DELAY)?))
     }
-}
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
+    pub fn start(&self, cluster: &Cluster, proxy: &Proxy) -> Result<Service> {
+        let dir = cluster.dir();
+        let mut command = levee(built(), dir);
+        command.arg("--dir").arg(dir).args(["replicator", "--node", NODE]);
+        command.args(["--listen", &format!("127.0.0.1:{}", self.port), "--advertise", &proxy.address.to_string()]);
+        Service::start(command.arg("--tls-certificates").arg(&self.certificates), &dir.join("log/replicator.log"))
     }
 }
 
@@ -64,10 +64,8 @@ impl Drop for Process {
 pub fn join(first: Cluster, second: Cluster) -> Result<[Site; 2]> {
     let authority = second.dir().join("pki");
     let site = |name: &'static str, cluster: Cluster| -> Result<Site> {
-        cluster.levee(&["replication", "certificates", &authority.to_string_lossy(), name, "127.0.0.1"])?;
-        let port = cluster.meta_ports()?[0] + REPLICATOR_PORT;
-        let (proxy, certificates) = (Proxy::start(port, DELAY)?, authority.join(name));
-        let mut site = Site { name, cluster, proxy, port, certificates, replicator: None };
+        let (listener, proxy) = Listener::prepare(&cluster, name, &authority)?;
+        let mut site = Site { name, cluster, proxy, listener, replicator: None };
         site.restart_replicator()?;
         Ok(site)
     };
@@ -91,17 +89,7 @@ impl Site {
     /// Kills the replicator if it runs, and starts it.
     pub fn restart_replicator(&mut self) -> Result<()> {
         self.replicator = None;
-        let dir = self.cluster.dir();
-        let mut command = levee(built(), dir);
-        command.arg("--dir").arg(dir).args(["replicator", "--node", NODE]);
-        command.args(["--listen", &format!("127.0.0.1:{}", self.port), "--advertise", &self.proxy.address.to_string()]);
-        command.arg("--tls-certificates").arg(&self.certificates).stdin(Stdio::null()).stdout(Stdio::piped());
-        let log = dir.join("log/replicator.log");
-        let mut process = Process::start(command.stderr(File::options().create(true).append(true).open(&log)?))?;
-        let output = process.0.stdout.take().context("the replicator has no output")?;
-        let has_started = BufReader::new(output).read_line(&mut String::new())? > 0;
-        ensure!(has_started, "the replicator did not start: {}", std::fs::read_to_string(log)?);
-        self.replicator = Some(process);
+        self.replicator = Some(self.listener.start(&self.cluster, &self.proxy)?);
         Ok(())
     }
 

@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use super::history::{History, SIZE};
 use super::proxy::Proxy;
-use super::{DELAY, NODE, Process, Site, wait_until};
+use super::{DELAY, NODE, Site, wait_until};
 use crate::command::{built, levee};
+use crate::service::Process;
 
 const VOLUME: &str = "moved";
 /// The guest falls behind at times, and must still reach 1,000.

@@ -51,7 +51,8 @@ impl Injector<'_> {
         let label = match time.as_millis() {
             0..1000 => "disk: stalls 100 ms",
             1000..5000 => "disk: stalls 2 s",
-            _ => "disk: stalls 10 s",
+            5000..=10_000 => "disk: stalls 10 s",
+            _ => "disk: hangs",
         };
         Ok(self.disk_done(label, node, time, struck))
     }

@@ -2,6 +2,7 @@
 
 mod disks;
 mod names;
+mod outages;
 
 pub use names::SWAPPED;
 
@@ -17,6 +18,7 @@ use levee_harness::process::Daemon;
 use super::disk::FaultDisk;
 use super::health;
 use super::schedule::{Cut, Fault, Who};
+use super::services::Services;
 
 /// How often a fault that lasts looks whether the run is interrupted.
 const GLANCE: Duration = Duration::from_millis(20);
@@ -27,6 +29,8 @@ pub struct Injector<'c> {
     pub network: Option<&'c Network>,
     /// By node; empty where disks cannot be made to fail.
     pub disks: &'c [FaultDisk],
+    /// In runs with outages.
+    pub services: Option<&'c Services>,
     pub nodes: usize,
     pub metas: usize,
     /// Of each node, bytes.
@@ -92,6 +96,7 @@ impl Injector<'_> {
             Fault::SecondDaemon { node } => self.second_daemon(*node),
             Fault::Corrupt { node, blocks, down, choice } => self.corrupt(*node, *blocks, *down, *choice),
             Fault::BadSectors { node, blocks, down, choice } => self.spoil_sectors(*node, *blocks, *down, *choice),
+            Fault::Outage { outage, time } => self.outage(*outage, *time),
         }
     }
 
@@ -132,7 +137,7 @@ impl Injector<'_> {
     }
 
     fn cut(&self, cut: Cut, time: Duration, leader: Option<&str>) -> Result<Done> {
-        let network = self.network.context("the daemons have no network that could be cut")?;
+        let network = self.network()?;
         let (label, ends, directions) = match cut {
             Cut::Isolate(who) => {
                 let name = self.name(who, leader);
@@ -149,10 +154,20 @@ impl Injector<'_> {
                 ("cut one way", vec![a.clone(), b.clone()], vec![(a, b)])
             }
         };
+        self.cut_links(&directions, time)?;
+        Ok(Done::new(label, ends, format!("for {} ms", time.as_millis())))
+    }
+
+    /// Each direction is from one daemon to another.
+    fn cut_links(&self, directions: &[(String, String)], time: Duration) -> Result<()> {
+        let network = self.network()?;
         let cuts = directions.iter().map(|(from, to)| network.cut(from, to)).collect::<Result<Vec<_>>>()?;
         last(time);
-        cuts.iter().try_for_each(|cut| network.mend(cut))?;
-        Ok(Done::new(label, ends, format!("for {} ms", time.as_millis())))
+        cuts.iter().try_for_each(|cut| network.mend(cut))
+    }
+
+    fn network(&self) -> Result<&Network> {
+        self.network.context("the daemons have no network that could be cut")
     }
 
     /// Name of the daemon meant, whether it runs or not.
