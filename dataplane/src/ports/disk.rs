@@ -6,6 +6,7 @@ use levee_buffer::{Buffer, Bytes};
 use levee_core::ports::{Disk, allocate_by_writing};
 use levee_proto::BLOCK_SIZE;
 use levee_reactor::{DiskFile, DiskQueue, turn};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::Range;
@@ -43,6 +44,8 @@ impl DirectDisk {
             // Older kernels refuse direct I/O on tmpfs.
             let flags = if is_mapped { 0 } else { libc::O_DIRECT };
             let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(&path)?;
+            // A read that updates the access time waits for the journal. Only the file's owner may turn that off.
+            _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::from_bits_retain(flags) | OFlag::O_NOATIME));
             lock::join(&file)?;
             let memory = is_mapped.then(|| MemoryDisk::map(&file)).transpose()?;
             let is_sparse = file.metadata()?.is_file() && !is_mapped;

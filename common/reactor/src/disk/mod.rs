@@ -77,7 +77,7 @@ struct Pending {
     number: usize,
     class: Class,
     len: usize,
-    /// Of a write: the timer tick in which it was started.
+    /// The timer tick in which a write was started; zero for other requests.
     tick: Duration,
     is_nowait: bool,
     /// `None`: a thread has it.
@@ -207,7 +207,9 @@ impl Scheduler for DiskQueue {
             // A call may have been served from the file system's cache.
             if pending.len > 0 {
                 state.routes.responded(now);
-                state.routes.wrote(pending.tick);
+            }
+            if !pending.tick.is_zero() {
+                state.routes.wrote(pending.tick, now);
             }
             if let Some(thread) = state.requests.remove(key).thread {
                 state.threads.give_back(thread, now);

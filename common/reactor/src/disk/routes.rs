@@ -3,7 +3,7 @@
 //! The kernel starts a request of the io_uring in the submitting thread, so only requests that cannot block go there.
 //! A block device honours `RWF_NOWAIT`. ext4 and XFS honour it for their locks, but wait for room in the device's
 //! queue. A write on ext4 also waits for the journal if it changes the file's time, which the first one of each timer
-//! tick does; that is risked only right after a completion. Other file systems may wait for anything.
+//! tick does; that is risked only right after another write. Other file systems may wait for anything.
 
 use super::device::{Backing, DeviceQueue};
 use std::time::Duration;
@@ -18,8 +18,8 @@ pub(super) const MAX_THREADS: usize = 32;
 const MAX_PROBES: usize = 4;
 /// After this time without a completion, the device may hang, and other programs may have filled its queue.
 const RESPONSIVE: Duration = Duration::from_millis(100);
-/// Within this time of a completion, the journal can hardly be stuck yet.
-const BUSY: Duration = Duration::from_micros(500);
+/// Within this time of a completed write, the journal can hardly be stuck yet.
+const BUSY: Duration = Duration::from_millis(2);
 /// Larger writes to a file may be the first to their blocks, and then need the journal too.
 const MAX_FILE_WRITE: usize = 192 << 10;
 /// The kernel may split a request into pieces of this size.
@@ -52,16 +52,16 @@ pub(super) struct Routes {
     supports_nowait: bool,
     in_ring: usize,
     in_threads: usize,
-    /// When the last request completed.
-    responded_at: Option<Duration>,
+    responsive_until: Duration,
+    busy_until: Duration,
     /// The timer tick in which the last completed write began.
     written_in: Option<Duration>,
 }
 
 impl Routes {
     pub fn new(backing: Backing) -> Routes {
-        let (in_ring, in_threads, responded_at, written_in) = Default::default();
-        Routes { backing, supports_nowait: true, in_ring, in_threads, responded_at, written_in }
+        let (in_ring, in_threads, responsive_until, busy_until, written_in) = Default::default();
+        Routes { backing, supports_nowait: true, in_ring, in_threads, responsive_until, busy_until, written_in }
     }
 
     /// Counts the request as outstanding. `None`: it has to wait until another one of this queue completes.
@@ -86,11 +86,12 @@ impl Routes {
     /// The device has completed a request.
     #[inline]
     pub fn responded(&mut self, now: Duration) {
-        self.responded_at = Some(now);
+        self.responsive_until = now + RESPONSIVE;
     }
 
     /// A write that began in this timer tick has completed.
-    pub fn wrote(&mut self, tick: Duration) {
+    pub fn wrote(&mut self, tick: Duration, now: Duration) {
+        self.busy_until = now + BUSY;
         self.written_in = self.written_in.max(Some(tick));
     }
 
@@ -116,12 +117,11 @@ impl Routes {
             (Backing::LocalFile(_), false) | (Backing::OtherFile, _) => return thread(MAX_THREADS),
         };
         let has_room = self.in_ring < MAX_IN_RING && queue.has_room(pieces(len));
-        let has_responded = |within| self.responded_at.is_some_and(|at| now.exact < at + within);
         let needs_journal = self.written_in != Some(now.tick) || len > MAX_FILE_WRITE;
         match class {
-            Class::Write if has_room && (!needs_journal || has_responded(BUSY)) => Some(Route::Ring),
+            Class::Write if has_room && (!needs_journal || now.exact < self.busy_until) => Some(Route::Ring),
             Class::Write | Class::Blocking => thread(MAX_THREADS),
-            Class::Read if !has_responded(RESPONSIVE) => thread(MAX_PROBES),
+            Class::Read if now.exact >= self.responsive_until => thread(MAX_PROBES),
             Class::Read if has_room => Some(Route::Ring),
             Class::Read if self.in_ring > 0 => None,
             Class::Read => thread(MAX_PROBES),
@@ -156,7 +156,7 @@ mod tests {
 
     fn file_on(queue: &Arc<DeviceQueue>) -> Routes {
         let mut routes = Routes::new(Backing::LocalFile(queue.clone()));
-        routes.responded(NOW.exact - BUSY);
+        routes.responded(NOW.exact);
         routes
     }
 
@@ -199,15 +199,15 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_needs_the_journal_goes_to_a_thread_unless_the_device_has_just_responded() {
+    fn a_write_that_needs_the_journal_goes_to_a_thread_unless_another_has_just_completed() {
         let mut routes = file_on(&Arc::new(DeviceQueue::new(64)));
         assert_eq!(routes.begin(Class::Write, 4096, NOW), Some(Route::Thread));
-        routes.wrote(NOW.tick);
+        routes.wrote(NOW.tick, NOW.exact - BUSY);
         assert_eq!(routes.begin(Class::Write, 4096, NOW), Some(Route::Ring));
         assert_eq!(routes.begin(Class::Write, 1 << 20, NOW), Some(Route::Thread));
         let next = Time { tick: NOW.tick + Duration::from_millis(4), ..NOW };
         assert_eq!(routes.begin(Class::Write, 4096, next), Some(Route::Thread));
-        routes.responded(next.exact);
+        routes.wrote(NOW.tick, next.exact);
         assert_eq!(routes.begin(Class::Write, 1 << 20, next), Some(Route::Ring));
     }
 

@@ -181,6 +181,22 @@ fn a_disk_that_is_added_or_taken_back_late_is_not_given_up_for_what_it_is_doing(
     });
 }
 
+/// Updating it would wait for the file system's journal, in the core's thread.
+#[test]
+fn a_read_leaves_the_access_time_alone() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("disk");
+    format(&path);
+    let core = crate::executor::spawn("test", move || async move {
+        let disk = DirectDisk::open(&path).await.unwrap();
+        let long_ago = std::fs::FileTimes::new().set_accessed(std::time::UNIX_EPOCH);
+        std::fs::File::open(&path).unwrap().set_times(long_ago).unwrap();
+        levee_core::ports::Disk::read(&disk, 0, 4096).await.unwrap();
+        assert_eq!(path.metadata().unwrap().accessed().unwrap(), std::time::UNIX_EPOCH);
+    });
+    core.unwrap().join().unwrap();
+}
+
 /// A write of a killed process may end after its descriptors are closed, and with it the open file: until then the disk
 /// is not another's.
 #[test]
