@@ -166,5 +166,6 @@ fn a_clone_reads_its_packed_parent_without_a_meta_server() {
         (placed == 4 * 7).then_some(())
     });
     cluster.kill("meta-1");
+    // Its first reads: nothing is in the daemon's cache.
     clone.check(0, LEN);
 }

@@ -87,7 +87,7 @@ impl Relocated {
     }
 }
 
-/// A chunk that was packed or freed, or that a replica or fragment has left.
+/// A chunk that was packed or freed, or whose replicas or fragments have changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RelocatedChunk {
     /// Larger for later ones.

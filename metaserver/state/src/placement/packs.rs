@@ -242,7 +242,7 @@ impl State {
             volume.chunks.insert(reserved.index, successor)
         });
         let left = |old: Chunk| Left { index: reserved.index, chunk: old.id, places: old.places().collect() };
-        self.vacate(id, old.into_iter().map(left).collect());
+        self.relocate(id, old.into_iter().map(left).collect());
         Ok(())
     }
 
@@ -292,7 +292,7 @@ impl State {
             self.doubt_replacements(id, std::iter::once(old.place()));
         }
         let places = old.map(|old| (pack, old.place())).into_iter().collect();
-        self.vacate(id, vec![Left { index: reserved.index, chunk: reserved.pack.successor(), places }]);
+        self.relocate(id, vec![Left { index: reserved.index, chunk: reserved.pack.successor(), places }]);
         Ok(())
     }
 

@@ -1,8 +1,8 @@
 //! Tells the gateways of clones where a chunk of an ancestor has gone, so that their reads need no meta server.
 //!
-//! When a chunk is packed, freed, or loses a replica or fragment, the nodes of its clones find its new places in their
-//! intents. The old ones are not deleted before the leader expires the relocation, which it does after a few seconds.
-//! So if the meta servers fail before a node has heard of it, the old places are still there.
+//! When a chunk is packed or freed, or its replicas or fragments change, the nodes of its clones find its new places in
+//! their intents. The old ones are not deleted before the leader expires the relocation, which it does after a few
+//! seconds. So if the meta servers fail before a node has heard of it, the old places are still there.
 //!
 //! Only progress depends on this. A gateway notices that it has missed a relocation, and asks for the whole map.
 
@@ -32,7 +32,7 @@ impl Change for ExpireRelocations {
     }
 }
 
-/// What a chunk has lost.
+/// What has left a chunk that has changed, if anything.
 pub(crate) struct Left {
     pub index: u32,
     pub chunk: ChunkId,
@@ -45,9 +45,8 @@ impl State {
         self.tables.relocations.pending.back().map(|relocation| relocation.number)
     }
 
-    /// Deletes what has left the chunks of a volume that still exists.
-    pub(crate) fn vacate(&mut self, volume: VolumeId, mut left: Vec<Left>) {
-        left.retain(|left| !left.places.is_empty());
+    /// Announces changes of the chunks of a volume that still exists, and deletes what has left them.
+    pub(crate) fn relocate(&mut self, volume: VolumeId, left: Vec<Left>) {
         let readers = if left.is_empty() { Vec::new() } else { self.nodes_with_clones(volume) };
         for Left { index, chunk, places } in left.iter().filter(|_| !readers.is_empty()) {
             let (relocations, old) = (&mut self.tables.relocations, places.iter().map(|(_, at)| at.replica).collect());

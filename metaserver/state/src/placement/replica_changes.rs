@@ -124,7 +124,7 @@ impl State {
             Some(Left { index, chunk: chunk.id, places: chunk.places().collect() })
         };
         let freed = indexes.iter().filter_map(free).collect();
-        self.vacate(id, freed);
+        self.relocate(id, freed);
     }
 
     fn plan(&self, id: VolumeId, change: &ReplicaChange, room: &mut Room<'_>) -> Result<Plan, Error> {
@@ -220,7 +220,7 @@ impl State {
             }
         }
         joined.into_iter().for_each(|(disk, chunk)| self.count_copy(disk, chunk));
-        self.vacate(id, gone);
+        self.relocate(id, gone);
     }
 }
 

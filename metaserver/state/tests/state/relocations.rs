@@ -48,15 +48,17 @@ fn old_places_stay_until_their_relocation_expires() {
 }
 
 #[test]
-fn a_freed_chunk_is_announced_too() {
+fn a_freed_chunk_and_a_new_copy_are_announced_too() {
     let mut state = with_clone();
     let (old, epoch) = (chunk(&state, "v", 0), volume(&state, "v").epoch);
     let remove: Vec<_> = old.replicas.iter().map(|place| place.replica).collect();
-    let changes = vec![ReplicaChange { index: 0, config: old.config, remove, add: 0 }];
+    let add = ReplicaChange { index: 1, config: old.config, remove: vec![], add: 1 };
+    let changes = vec![ReplicaChange { index: 0, config: old.config, remove, add: 0 }, add];
     let (request, alive) = (ChangeReplicas { epoch, changes }, everyone(&state));
     let free = levee_meta_state::Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None };
     state.apply(&free).unwrap();
-    assert_eq!((told(&state, 5), due(&state)), (vec![None], BTreeSet::new()));
+    let copies: Vec<_> = told(&state, 5).into_iter().map(|now| now.map(|now| now.replicas.len())).collect();
+    assert_eq!((copies, due(&state)), (vec![Some(4), None], BTreeSet::new()));
 }
 
 #[test]

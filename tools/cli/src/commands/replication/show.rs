@@ -8,6 +8,7 @@ use crate::table::Columns;
 use levee_proto::api::{ProblemKind, ReplicationGroup};
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// Groups that `levee status` names.
 const MAX_SHOWN: usize = 10;
@@ -48,23 +49,48 @@ pub fn list(groups: &[ReplicationGroup], how: &Listing, out: &Output) -> anyhow:
 struct Shown {
     #[serde(flatten)]
     group: ReplicationGroup,
-    /// What only its recovery points take, in each copy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    recovery_point_bytes: Option<u64>,
+    #[serde(flatten)]
+    points: Option<Points>,
+}
+
+#[derive(Default, Serialize)]
+struct Points {
+    /// What only the recovery points take in each copy, of the volumes that could be counted.
+    recovery_point_bytes: u64,
+    /// Why the others could not, by name.
+    usage_unknown: BTreeMap<String, String>,
+}
+
+impl Points {
+    async fn count(meta: &MetaClient, group: &ReplicationGroup, out: &Output) -> anyhow::Result<Points> {
+        let (mut points, otherwise) = (Points::default(), IfDetached::Suggest("levee volume show"));
+        for name in &group.volumes {
+            match usage::measure(meta, &meta.volume(name).await?, otherwise, out).await {
+                Ok(used) => {
+                    let bytes = used.recovery_points.unwrap_or(0);
+                    points.recovery_point_bytes = points.recovery_point_bytes.saturating_add(bytes);
+                }
+                Err(why) => drop(points.usage_unknown.insert(name.clone(), why)),
+            }
+        }
+        Ok(points)
+    }
+
+    fn lines(&self) -> String {
+        let unknown = self.usage_unknown.iter().map(|(name, why)| format!("Not counted {name}: {why}\n"));
+        format!(
+            "Points      take {} in each copy\n{}",
+            show_size(self.recovery_point_bytes),
+            String::from_iter(unknown)
+        )
+    }
 }
 
 pub async fn one(meta: &MetaClient, name: &str, with_usage: bool, out: &Output) -> anyhow::Result<()> {
     let group = meta.replication_group(name).await?;
-    let mut bytes = with_usage.then_some(0);
-    for name in group.volumes.iter().filter(|_| with_usage) {
-        let otherwise = IfDetached::Suggest("levee volume show");
-        let used = usage::measure(meta, &meta.volume(name).await?, otherwise, out).await;
-        let used = used.map_err(|why| anyhow::anyhow!("the space of volume '{name}' cannot be counted: {why}"))?;
-        bytes = bytes.map(|sum: u64| sum.saturating_add(used.recovery_points.unwrap_or(0)));
-    }
-    let line = bytes.map(|bytes| format!("Points      take {} in each copy\n", show_size(bytes))).unwrap_or_default();
-    let shown = Shown { group, recovery_point_bytes: bytes };
-    out.result(&shown, || describe(&shown.group) + &line)
+    let points = if with_usage { Some(Points::count(meta, &group, out).await?) } else { None };
+    let shown = Shown { group, points };
+    out.result(&shown, || describe(&shown.group) + &shown.points.as_ref().map(Points::lines).unwrap_or_default())
 }
 
 pub fn describe(group: &ReplicationGroup) -> String {
