@@ -5,7 +5,7 @@ use crate::clock;
 use crate::keys::ProjectKeys;
 use crate::raft::Barrier;
 use crate::raft::Proposer;
-use crate::raft::{Contact, Directory, Network, Raft, Replicated};
+use crate::raft::{Contact, Directory, LogStore, Network, Raft, Replicated};
 use crate::traffic::counts::Requests;
 use crate::traffic::rates::Limiter;
 use levee_client::DaemonHttp;
@@ -59,14 +59,20 @@ pub struct App {
 
 pub type RaftWatch = watch::Receiver<RaftMetrics<u64, openraft::BasicNode>>;
 
+/// This member's part in the consensus.
+pub struct Consensus {
+    pub raft: Raft,
+    pub replicated: Replicated,
+    pub log: LogStore,
+}
+
 impl App {
     pub fn new(
         url: String,
         network: Network,
         contact: Contact,
         args: &Args,
-        raft: Raft,
-        replicated: Replicated,
+        Consensus { raft, replicated, log }: Consensus,
         stopping: watch::Receiver<bool>,
     ) -> App {
         let (own, policy) = (network.directory.own, args.policy());
@@ -74,7 +80,7 @@ impl App {
             id: own.id,
             url,
             proposer: Proposer::start(raft.clone(), replicated.clone(), own.level),
-            barrier: Barrier::start(raft.clone(), network.clone(), replicated.clone()),
+            barrier: Barrier::start(raft.clone(), network.clone(), replicated.clone(), &log),
             http: network.http.clone(),
             network,
             contact,

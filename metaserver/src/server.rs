@@ -1,7 +1,7 @@
 //! Starts a member, and stops it.
 
 use crate::api;
-use crate::app::{App, RaftWatch};
+use crate::app::{App, Consensus, RaftWatch};
 use crate::args::Args;
 use crate::clock;
 use crate::identity;
@@ -62,7 +62,8 @@ async fn run_member(args: Args) -> anyhow::Result<()> {
 
     let (stop, stopping) = watch::channel(false);
     let (contact, fatal) = (Contact::default(), watch::Sender::new(None));
-    let app = Arc::new(App::new(own_url.clone(), network, contact.clone(), &args, raft.clone(), replicated, stopping));
+    let consensus = Consensus { raft: raft.clone(), replicated, log: log.clone() };
+    let app = Arc::new(App::new(own_url.clone(), network, contact.clone(), &args, consensus, stopping));
     tokio::spawn(raft::elect(raft.clone(), app.network.clone(), log.clone(), contact.clone()));
     tokio::spawn(members::watch_removal(app.clone(), cluster, contact.clone(), fatal.clone()));
     start_group(&app, &args, peers);

@@ -4,7 +4,7 @@
 //! that it still is the leader; and from another member's once that has applied what the leader's log held
 //! then (the read index). One confirmation serves all reads that wait when it starts.
 
-use super::{Network, Raft, Replicated};
+use super::{LogId, LogStore, Network, Raft, Replicated};
 use crate::error::unavailable;
 use crate::limits::{COMMIT_WAIT, LEADER_RETRY, LEADER_WAIT, MAX_QUEUE};
 use levee_proto::api::Problem;
@@ -20,9 +20,9 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    pub fn start(raft: Raft, network: Network, replicated: Replicated) -> Barrier {
+    pub fn start(raft: Raft, network: Network, replicated: Replicated, log: &LogStore) -> Barrier {
         let (queue, waiting) = mpsc::channel(MAX_QUEUE);
-        let confirmer = Arc::new(Confirmer { raft, network, replicated });
+        let confirmer = Arc::new(Confirmer { raft, network, replicated, last_at_start: log.last() });
         tokio::spawn(confirm(confirmer, waiting));
         Barrier { queue }
     }
@@ -52,6 +52,8 @@ struct Confirmer {
     raft: Raft,
     network: Network,
     replicated: Replicated,
+    /// The newest entry of the log when this member started.
+    last_at_start: Option<LogId>,
 }
 
 impl Confirmer {
@@ -75,9 +77,11 @@ impl Confirmer {
         }
     }
 
+    /// A leader that restarts keeps its term and appends no entry, so openraft takes its snapshot for all that is
+    /// committed. Reads therefore also wait for the log that it started with. In a later term, that log sorts first.
     async fn as_leader(&self) -> Result<Option<u64>, Problem> {
         match self.raft.ensure_linearizable().await {
-            Ok(index) => Ok(Some(index.map_or(0, |id| id.index))),
+            Ok(read) => Ok(Some(read.max(self.last_at_start).map_or(0, |id| id.index))),
             Err(error) => {
                 tracing::debug!("a read could not be confirmed: {error}");
                 Err(unavailable("the meta servers are choosing a leader, or too few of them answer"))

@@ -91,6 +91,32 @@ async fn a_group_that_was_killed_comes_back_whole() {
     assert_eq!(page.items.len(), 25);
 }
 
+/// A leader that restarts before anybody else is elected keeps its term, and does not know yet what is committed.
+#[tokio::test]
+async fn the_first_read_after_all_members_restart_is_not_stale() {
+    let mut group = Group::start(3, &["--snapshot-every", "10"]).await;
+    let request = node(1, 11);
+    let c = group.client(0);
+    patiently("registering", async || c.post::<Registered>("/v1/nodes", &request).await.ok()).await;
+    for round in 1..=3 {
+        // A snapshot has the first entry of the term, and the log has newer volumes.
+        for i in 0..13 {
+            c.create_in_the_end(&format!("v{round}-{i}"), 1).await;
+        }
+        let first = leader(&c).await;
+        group.members.iter_mut().for_each(Member::kill);
+        group.members[first].start();
+        let back = group.client(first);
+        // Its replication has failed and backs off, so the followers first hear the heartbeat of a read.
+        let starts = || group.members[first].log().matches(" serves ").count();
+        patiently("starting", async || (starts() > round).then_some(())).await;
+        (0..3).filter(|i| *i != first).for_each(|i| group.members[i].start());
+        let page = patiently("listing", async || back.get::<Page<VolumeInfo>>("/v1/volumes").await.ok()).await;
+        assert_eq!(page.items.len(), 13 * round);
+        assert!(group.ready().await);
+    }
+}
+
 #[tokio::test]
 async fn without_a_majority_nothing_is_promised() {
     let mut group = Group::start(3, &[]).await;
