@@ -159,6 +159,18 @@ fn is_possible(world: &World, old: &State) -> bool {
             being_deleted(world, &now).is_subset(&known(world, old))
         }
         && is_history_certain(world, &now, old)
+        && !(may_damage(world) && is_deleting_a_pack_of(world, &now, old))
+}
+
+fn may_damage(world: &World) -> bool {
+    world.setup().faults.iter().any(|(fault, _)| matches!(fault, Fault::Corruption | Fault::BadSectors))
+}
+
+/// Such a pack may return with a fragment missing. Damage to another fragment is then more than its parity covers.
+fn is_deleting_a_pack_of(world: &World, now: &State, old: &State) -> bool {
+    let deleted = being_deleted(world, now);
+    let chunks = old.volume_ids().filter_map(|id| old.volume(id)).flat_map(|volume| volume.chunks.values());
+    chunks.filter_map(|chunk| chunk.pack.as_ref()).any(|pack| deleted.contains(&pack.id))
 }
 
 /// Whether a pack was committed, or a fragment moved, since the old state.

@@ -214,6 +214,8 @@ impl World {
             }
         }
         rt.kill();
+        // Or a write that is still in flight would land at the first crash, on newer data.
+        disk.kill();
     }
 
     fn describe(&self, disk: &SimDisk) -> RegisterDisk {
