@@ -169,6 +169,10 @@ impl Cluster {
         self.ok(&["down", name, "--kill"]);
     }
 
+    pub fn daemon(&self, name: &str) -> levee_harness::process::Daemon {
+        self.daemons.daemons().unwrap().into_iter().find(|daemon| daemon.name == name).unwrap()
+    }
+
     /// Kills all daemons at once, as a power failure would end them.
     pub fn kill_all(&self) {
         let daemons = self.daemons.daemons().unwrap();

@@ -5,6 +5,8 @@ use levee_frontend::{Operation, Shape};
 use levee_harness::guest::Guest;
 use levee_harness::hanging::HangingDevice;
 use std::path::Path;
+use std::thread::sleep;
+use std::time::Duration;
 
 const MIB: u64 = 1 << 20;
 const BLOCK: u64 = 4096;
@@ -68,6 +70,25 @@ fn a_daemon_stops_and_starts_again_while_its_writes_hang() {
         assert!(log(&cluster).contains("continuing without it"));
         guest.close();
     }
+}
+
+#[test]
+fn a_daemon_that_was_frozen_keeps_its_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(device) = device(directory.path()) else { return };
+    let (cluster, mut guest) = cluster_with(device.path());
+    let daemon = cluster.daemon("node-1");
+    // The write is outstanding from before the freeze until the daemon has checked its disks again.
+    let hang = device.hang().unwrap();
+    guest.write(0, BLOCK);
+    daemon.halt().unwrap();
+    sleep(Duration::from_secs(31));
+    daemon.resume().unwrap();
+    sleep(Duration::from_secs(2));
+    drop(hang);
+    guest.check(0, LEN);
+    assert!(!log(&cluster).contains("out of service"));
+    guest.close();
 }
 
 #[test]

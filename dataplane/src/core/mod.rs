@@ -7,7 +7,7 @@ mod command;
 pub use command::{Command, CoreReport, Examine, Reply};
 
 use crate::backups::Backups;
-use crate::disks::{PROBE_EVERY, ShardOptions, Shards, add_holdings};
+use crate::disks::{CHECK_INTERVAL, PROBE_EVERY, ShardOptions, Shards, add_holdings};
 use crate::error::{Error, ErrorKind};
 use crate::link_test;
 use crate::links::{Calling, Links, VolumeLinks};
@@ -28,11 +28,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tracing::{debug, warn};
-
-/// How often the disks are looked at.
-const LOOK: Duration = Duration::from_secs(1);
 
 /// What a core is started with.
 pub struct CoreConfig {
@@ -320,7 +317,7 @@ impl Core {
     async fn watch(self: Rc<Self>) {
         let (mut probed, mut sampled) = (Instant::now(), Instant::now());
         loop {
-            levee_reactor::sleep(LOOK).await;
+            levee_reactor::sleep(CHECK_INTERVAL).await;
             self.shards.sample(sampled.elapsed());
             sampled = Instant::now();
             self.volumes.borrow().values().for_each(Volume::sample);

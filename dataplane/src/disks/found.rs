@@ -7,6 +7,7 @@
 
 use super::lock::LOCK_PATIENCE;
 use super::owned::{OwnedDisk, Unusable, until_responsive};
+use super::timeout;
 use super::{Disk, DiskState, KnownDisk, KnownDisks, class_of, partition};
 use crate::args::DiskArg;
 use anyhow::{Context, Result, anyhow, bail};
@@ -15,7 +16,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tracing::{error, warn};
 use uuid::Uuid;
 
@@ -80,7 +81,7 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
     let is_new = |k: &&KnownDisk| !named.iter().any(|n| n.path == k.path);
     let added = known.added().filter(is_new).map(|k| DiskArg { path: k.path.clone(), class: Some(k.class) });
     let places = named.iter().cloned().map(|arg| (arg, true)).chain(added.map(|arg| (arg, false)));
-    let (deadline, mut opening) = (Instant::now() + OPEN_TIMEOUT, vec![]);
+    let (mut remaining, mut opening) = (OPEN_TIMEOUT, vec![]);
     let seen = Arc::new(Mutex::new(BTreeSet::new()));
     for (arg, named) in places {
         let (path, seen, (sender, steps)) = (arg.path.clone(), seen.clone(), mpsc::channel());
@@ -94,13 +95,17 @@ fn look(named: &[DiskArg], known: &KnownDisks) -> Result<Vec<Look>> {
         };
         std::thread::Builder::new().name("disk".into()).spawn(open).context("cannot start a thread")?;
         // Of two paths to one disk, the first counts.
-        match steps.recv_timeout(LOCATE_TIMEOUT) {
+        let located = steps.recv_timeout(LOCATE_TIMEOUT);
+        if located.is_err() {
+            remaining = remaining.saturating_sub(LOCATE_TIMEOUT);
+        }
+        match located {
             Ok(Step::Located { is_new: false }) => warn_of_second_path(&arg.path),
             _ => opening.push((arg, named, steps)),
         }
     }
     let finish = |(arg, named, steps): (DiskArg, bool, mpsc::Receiver<Step>)| {
-        let found = wait_for(&arg.path, &steps, deadline, known).transpose()?;
+        let found = wait_for(&arg.path, &steps, &mut remaining, known).transpose()?;
         Some(found.map(|found| Look { arg, named, found }))
     };
     opening.into_iter().filter_map(finish).collect()
@@ -120,24 +125,24 @@ fn warn_of_second_path(path: &Path) {
 fn wait_for(
     path: &Path,
     steps: &mpsc::Receiver<Step>,
-    deadline: Instant,
+    remaining: &mut Duration,
     known: &KnownDisks,
 ) -> Result<Option<Result<Found>>> {
     let (show, was_here) = (path.display(), known.all().any(|disk| disk.path == path));
     let found = loop {
-        match steps.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            Ok(Step::Located { is_new: true }) => {}
-            Ok(Step::Located { is_new: false }) => {
+        match timeout::receive(steps, remaining) {
+            Some(Step::Located { is_new: true }) => {}
+            Some(Step::Located { is_new: false }) => {
                 warn_of_second_path(path);
                 return Ok(None);
             }
-            Ok(Step::Opened(Ok(found))) => break Ok(*found),
-            Ok(Step::Opened(Err(Unusable { may_hang: true, .. }))) if was_here => {
+            Some(Step::Opened(Ok(found))) => break Ok(*found),
+            Some(Step::Opened(Err(Unusable { may_hang: true, .. }))) if was_here => {
                 break Err(anyhow!("{show} is still locked, probably by writes of the previous daemon that hang"));
             }
-            Ok(Step::Opened(Err(Unusable { is_intact: true, why, .. }))) => bail!(why),
-            Ok(Step::Opened(Err(unusable))) => break Err(unusable.why),
-            Err(_) => break Err(anyhow!("{show} has not responded for {} seconds", OPEN_TIMEOUT.as_secs())),
+            Some(Step::Opened(Err(Unusable { is_intact: true, why, .. }))) => bail!(why),
+            Some(Step::Opened(Err(unusable))) => break Err(unusable.why),
+            None => break Err(anyhow!("{show} has not responded for {} seconds", OPEN_TIMEOUT.as_secs())),
         }
     };
     Ok(Some(found))

@@ -15,6 +15,7 @@ mod owned;
 pub mod partition;
 mod shards;
 mod signature;
+mod timeout;
 mod watched;
 #[cfg(test)]
 mod watched_tests;
@@ -28,6 +29,7 @@ pub use known::{KnownDisk, KnownDisks};
 pub use lock::lock_dir;
 pub use owned::OwnedDisk;
 pub use shards::{Allowance, DaemonDisk, DiskShare, PROBE_EVERY, ShardOptions, ShardReport, Shards};
+pub use timeout::CHECK_INTERVAL;
 
 use levee_core::store::Superblock;
 use levee_proto::api::DiskClass;

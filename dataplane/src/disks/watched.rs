@@ -6,6 +6,7 @@
 //! cannot be taken back. They are run to their end, and until the last one has ended nobody may open the same place
 //! again: a late write would land in the successor's log.
 
+use super::timeout::frozen_time;
 use levee_buffer::{Bytes, Callback};
 use levee_core::load::Totals;
 use levee_core::ports::{Disk, Runtime, is_no_space};
@@ -33,6 +34,8 @@ pub struct Watch(Rc<State>);
 struct State {
     failed: RefCell<Option<Rc<str>>>,
     operations: RefCell<Slots>,
+    /// When the timeouts of the operations were last checked.
+    checked: Cell<Duration>,
     read_errors: Cell<u32>,
     is_discarding: Cell<bool>,
     /// Blocks that could not be read, and when last.
@@ -202,6 +205,16 @@ impl<D: Disk, R: Runtime> Watched<D, R> {
     /// Age of the oldest operation that has not ended.
     pub fn oldest(&self) -> Duration {
         self.watch.oldest(self.rt.now())
+    }
+
+    /// Whether an operation has exceeded `timeout`. The caller checks this once per `CHECK_INTERVAL`.
+    pub fn has_stalled(&self, timeout: Duration) -> bool {
+        let (state, now) = (&self.watch.0, self.rt.now());
+        let frozen = frozen_time(now.saturating_sub(state.checked.replace(now)));
+        for operation in state.operations.borrow_mut().all.iter_mut().flatten() {
+            operation.since = now.min(operation.since + frozen);
+        }
+        self.oldest() >= timeout
     }
 
     /// Finds out whether the disk still answers, and reaches to `pos`. A file that was cut short would grow again with

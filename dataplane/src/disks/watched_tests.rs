@@ -1,3 +1,4 @@
+use super::timeout::CHECK_INTERVAL;
 use super::watched::{BAD_PLACES_PERIOD, MAX_BAD_PLACES, Watched};
 use levee_buffer::{Buffer, Bytes};
 use levee_core::load::Totals;
@@ -141,6 +142,25 @@ fn an_operation_that_does_not_complete_is_let_go_and_remembered() {
     let why = rt.block_on(disk.write(0, block())).unwrap_err().to_string();
     assert!(why.contains("it hangs"), "{why}");
     assert!(disk.watch().is_busy(), "the write may still land");
+}
+
+#[test]
+fn time_in_which_the_daemon_is_frozen_does_not_count_against_an_operation() {
+    let rt = TestRuntime::new(1);
+    let (mem, disk) = watched(&rt);
+    let timeout = 30 * CHECK_INTERVAL;
+    mem.set_pace(&rt, 100 * timeout, 100 * timeout);
+    let checks = rt.block_on(async {
+        assert!(disk.start_read(0, BLOCK_SIZE, drop).is_ok());
+        rt.sleep(2 * timeout).await;
+        let mut checks = 0;
+        while !disk.has_stalled(timeout) {
+            rt.sleep(CHECK_INTERVAL).await;
+            checks += 1;
+        }
+        checks
+    });
+    assert!((28..=30).contains(&checks), "{checks}");
 }
 
 #[test]

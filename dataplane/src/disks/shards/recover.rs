@@ -1,13 +1,13 @@
 //! Opening a disk and recovering a shard on it.
 
 use super::allowance::Allowance;
+use crate::disks::timeout::{CHECK_INTERVAL, expire};
 use crate::disks::watched::Watched;
 use crate::error::{Error, ErrorKind};
 use crate::ports::{DirectDisk, GlommioRuntime};
 use futures_lite::future::or;
 use levee_core::ports::Disk as _;
 use levee_core::store::{self, FormatError, RecoveryReport, Shard, Superblock};
-use levee_core::sync::timeout;
 use levee_proto::BLOCK_SIZE;
 use std::path::Path;
 use std::time::Duration;
@@ -32,8 +32,11 @@ pub fn stalled(timeout: Duration) -> String {
 
 /// Opens the disk, if it is at this path: names of devices shift.
 async fn open(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
-    let opened = timeout(&GlommioRuntime, STALLED, open_and_identify(path, superblock)).await;
-    opened.unwrap_or_else(|| Err(Error::new(ErrorKind::Disk, stalled(STALLED))))
+    let time_out = async {
+        expire(STALLED).await;
+        Err(Error::new(ErrorKind::Disk, stalled(STALLED)))
+    };
+    or(open_and_identify(path, superblock), time_out).await
 }
 
 async fn open_and_identify(path: &Path, superblock: &Superblock) -> Result<DirectDisk, Error> {
@@ -75,8 +78,8 @@ pub async fn recover(
 /// Watches a shard while it is being recovered or closed.
 pub async fn fail_if_stalled<T>(disk: &DaemonDisk, timeout: Duration) -> T {
     loop {
-        levee_reactor::sleep(timeout.saturating_sub(disk.oldest())).await;
-        if disk.oldest() >= timeout {
+        levee_reactor::sleep(CHECK_INTERVAL.min(timeout.saturating_sub(disk.oldest()))).await;
+        if disk.has_stalled(timeout) {
             disk.watch().fail(&stalled(timeout));
             return std::future::pending().await;
         }

@@ -116,7 +116,7 @@ impl Slot {
         let standing = &mut *self.standing.borrow_mut();
         let (shard, disk) = standing.shard.as_ref().filter(|_| standing.out.is_none())?;
         let watch = disk.watch();
-        let is_stalled = disk.oldest() > STALLED;
+        let is_stalled = disk.has_stalled(STALLED);
         if is_stalled {
             self.fail_stalled(watch);
         }
