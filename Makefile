@@ -118,7 +118,7 @@ model: build ## Explore every execution of the protocol within larger bounds tha
 
 mutants: $(if $(BUILT),,unit-build levee-sim) ## Switch every rule off in turn: the simulator, the model or a test has to notice
 	$(TARGET)/debug/levee-model mutants
-	$(SIM) mutants $$(tools/dev/unit paths | grep -E '/(levee_core|replication)-' | tac)
+	$(SIM) mutants $$(tools/dev/unit paths | grep -E '/(levee_core|replication|state)-' | tac)
 
 faults: build deps ## Do N rounds of faults to a cluster under verified load; SEED repeats them, KINDS chooses
 	$(BIN)/levee-faults --rounds $(N) --seed $(SEED) $(if $(KINDS),--kinds $(KINDS)) --nodes 5 --cores 2 --dir $(TARGET)/faults \

@@ -73,7 +73,7 @@ enum Command {
         /// Only those whose names contain this
         #[arg(long, default_value = "")]
         only: String,
-        /// Executables of the core's own tests, built in the same way: what is left has to be found by them
+        /// Test programs of the core and the state machine, built in the same way: they have to find what is left
         tests: Vec<PathBuf>,
     },
 }

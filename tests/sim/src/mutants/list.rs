@@ -173,7 +173,7 @@ pub const MUTANTS: &[&str] = &[
     "write below the fence accepted",
 ];
 
-/// Those that random faults seldom bring about, and the core's test that finds them.
+/// Those that random faults seldom bring about, and the test that finds them.
 pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     (
         "a newcomer trusts old writes",
@@ -310,6 +310,7 @@ pub const FOUND_BY_TEST: &[(&str, &str)] = &[
     ("lost entries are taken for absent", "store::tests::pages::a_page_that_is_lost_flags_its_replica"),
     ("moved before it is fenced", "groups::a_volume_has_not_moved_while_the_gateway_before_may_still_answer"),
     ("newcomers alone decide", "changes::an_unfilled_newcomer_does_not_speak_for_what_was_before"),
+    ("old places are deleted at once", "relocations::old_places_stay_until_their_relocation_expires"),
     ("one holder is enough to adopt", "cases::fewer_nodes_than_copies_wanted_do_not_keep_an_open_waiting"),
     ("reads are not confirmed", "confirmed::concurrent_reads_share_a_probe_and_need_no_meta_server"),
     ("read before adopted", "replica::guests_read_only_what_was_adopted"),

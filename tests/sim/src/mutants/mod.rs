@@ -61,8 +61,8 @@ const TEST_LIMIT: &str = "300";
 const CAMPAIGNS: [&str; 4] = ["crashes_of", "five_nodes", "whatever_happens", "campaign"];
 
 /// Has each found: by the test that is known to, or by seeds, all for a few of them, those that are left
-/// for twice as many. Those that are left then have to be found by any of `tests`: executables of the core's own tests,
-/// which tell single executions step by step in a simulated cluster. Whether all were found.
+/// for twice as many. Those that are left then have to be found by any of `tests`: the test programs of the core and of
+/// the state machine. Whether all were found.
 pub fn hunt_all(plan: Plan, only: &str, tests: &[PathBuf]) -> Result<bool> {
     ensure!(probe::MUTABLE, "this build has no mutants: make mutants builds one that has");
     ensure!(std::env::var_os(VARIABLE).is_none(), "unset {VARIABLE}: each failure is repeated without any mutant");
