@@ -154,13 +154,14 @@ pub fn run(options: &FaultOptions) -> Result<FaultReport> {
     disk::tidy_up_below(&folder)?;
     forget_earlier_run(options)?;
     let network = network_if_possible(options);
+    let disk_size = (options.disk_size() / options.disks_per_node() as u64).next_multiple_of(1 << 20);
     let shape = Shape {
         metas: options.metas,
         cores: options.cores,
         disks_per_node: options.disks_per_node(),
         network: network.as_ref().map(Network::argument).or(options.address.map(|address| address.to_string())),
         repair_after: Some(options.repair_after),
-        ..Shape::new(options.place.base_port, options.nodes, options.disk_size() / options.disks_per_node() as u64)
+        ..Shape::new(options.place.base_port, options.nodes, disk_size)
     };
     let cluster = Cluster::create_shaped(&folder, &shape)?;
     let disks = disks_if_possible(options, &cluster)?;
