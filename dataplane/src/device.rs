@@ -143,6 +143,12 @@ impl<R: Runtime, C: Cluster> BlockDevice for VolumeDevice<R, C> {
         self.clock.recently()
     }
 
+    fn prefetch(&self, offsets: impl Iterator<Item = u64> + Clone) {
+        if let Some(gateway) = self.gateway.get() {
+            gateway.prefetch(offsets);
+        }
+    }
+
     fn start_read(&self, offset: u64, len: usize, queue: &CompletionQueue<Self>, tag: usize) -> Option<usize> {
         let gateway = self.gateway.get().filter(|_| self.admission.is_free())?;
         gateway.start_read(offset, len, queue, tag).then(|| self.stats.start(self.clock.recently()))

@@ -227,6 +227,7 @@ const IMPURE_BUT_FINE: &[(&str, &str)] = &[
 
 /// Files that may contain `unsafe`, and what for.
 const UNSAFE_FILES: &[(&str, &str)] = &[
+    ("common/buffer/src/prefetch.rs", "the prefetch instruction"),
     ("common/checksum/src/lib.rs", "a copy from memory that another process may change"),
     ("common/checksum/src/x86.rs", "vector instructions"),
     ("common/xts/src/lib.rs", "copies from and to memory that another process may change"),

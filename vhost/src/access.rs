@@ -64,19 +64,6 @@ pub(crate) fn write(mem: &GuestRegions, addr: GuestAddress, source: &[u8]) -> Op
     Some(())
 }
 
-/// Starts to load the source of a later copy into the processor's cache.
-#[inline]
-pub(crate) fn prefetch(source: &[u8]) {
-    #[cfg(target_arch = "x86_64")]
-    for line in source.chunks(64) {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: every x86-64 processor has the instruction, and it has no visible effect.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(line.as_ptr().cast()) };
-    }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = source;
-}
-
 /// Copies a block, and returns the checksum of the copy.
 #[inline]
 pub(crate) fn read_block(mem: &GuestRegions, addr: GuestAddress, target: &mut [u8; BLOCK_SIZE]) -> Option<u32> {

@@ -110,7 +110,7 @@ pub(crate) fn scatter(mem: &GuestRegions, data: &[Segment], read: &ReadData) -> 
     for (nth, part) in read.0.iter().enumerate() {
         // Blocks from the clones' cache are scattered, so the processor cannot predict the next one.
         if let Some(next) = read.0.get(nth + 1).filter(|next| next.bytes.len() == BLOCK_SIZE) {
-            access::prefetch(&next.bytes);
+            levee_buffer::prefetch(&next.bytes[..]);
         }
         match &part.units {
             None => cursor.write(&part.bytes)?,

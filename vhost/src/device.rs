@@ -108,6 +108,9 @@ pub trait BlockDevice: 'static {
         self.now()
     }
 
+    /// A hint that reads or writes at these offsets follow.
+    fn prefetch(&self, _offsets: impl Iterator<Item = u64> + Clone) {}
+
     /// Offers a read to the fast path, which needs no future. A disk that accepts it returns a token for
     /// [`BlockDevice::release`], and completes `tag` in `queue`. If it declines, or the completion has no result,
     /// [`BlockDevice::read`] is called.

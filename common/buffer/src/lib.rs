@@ -11,6 +11,7 @@ mod buffer;
 mod callback;
 mod list;
 mod pool;
+mod prefetch;
 mod shared;
 pub mod spare;
 
@@ -18,4 +19,5 @@ pub use arena::{PAGE, arena, create_arenas, is_in_arena, prefault_arena, use_are
 pub use buffer::Buffer;
 pub use callback::Callback;
 pub use list::List;
+pub use prefetch::prefetch;
 pub use shared::Bytes;

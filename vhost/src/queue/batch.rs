@@ -24,6 +24,13 @@ impl<D: BlockDevice> Queue<D> {
     pub(super) fn start_all(self: &Rc<Self>, batch: &mut Batch, seen: Duration) {
         self.share.charge(batch.cost());
         let (mem, arrival) = (self.ring.memory.memory(), Arrival { seen, taken: self.device.now() });
+        if batch.taken.len() > 1 {
+            let requests = batch.taken.iter().filter_map(|taken| taken.request.as_ref().ok());
+            self.device.prefetch(requests.filter_map(|request| match request.piece.operation {
+                Operation::Read { offset, .. } | Operation::Write { offset, .. } => Some(offset),
+                _ => None,
+            }));
+        }
         for Taken { head, request } in batch.drain() {
             match request {
                 Ok(request) if self.read_only && request.is_change() => {

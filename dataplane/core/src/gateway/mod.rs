@@ -235,6 +235,13 @@ impl<R: Runtime, C: Cluster> Gateway<R, C> {
         self.read_traced(offset, len, &Trace::default()).await.map(|data| vec![data.into_plain()])
     }
 
+    /// A hint that requests at these offsets follow.
+    #[inline]
+    pub fn prefetch(&self, offsets: impl Iterator<Item = u64> + Clone) {
+        let volume = &self.0.volume;
+        volume.chunks.prefetch(offsets.map(|offset| volume.opened.geometry.locate(offset, 1).chunk_index));
+    }
+
     /// Starts a read on the fast path, and returns whether that was possible. If not, or if its completion has no
     /// result, the caller uses [`Gateway::read_traced`].
     pub fn start_read(&self, offset: u64, len: usize, queue: &Completions<Completed>, tag: usize) -> bool {

@@ -11,18 +11,18 @@ use super::image::{Image, Summary};
 use super::limits::PAGE_SLOTS;
 use super::packed::Packed;
 use super::page::Page;
+use super::page_sets::{PAGES, PageSet, PageSets};
 use super::settled_page::{Change, SettledPage};
 use super::slot::{Ledger, Place, Slot, is_data};
+use levee_buffer::prefetch;
 use levee_proto::wire::Digest;
 use levee_proto::{BLOCKS_PER_CHUNK, Seq, Version, View};
 use std::cell::Cell;
 use std::ops::Range;
 
-/// Pages of a replica.
-const PAGES: usize = BLOCKS_PER_CHUNK as usize / PAGE_SLOTS;
-
 pub struct Chains {
     pages: Vec<Page>,
+    sets: PageSets,
     counts: Counts,
     digest: Digest,
     /// `None`: to be found by looking, as the entry that had it is gone.
@@ -39,7 +39,8 @@ pub enum Listed<'a> {
 impl Default for Chains {
     fn default() -> Chains {
         let max_seq = Cell::new(Some(Seq::ZERO));
-        Chains { pages: Vec::new(), counts: Counts::default(), digest: Digest::default(), max_seq }
+        let (pages, sets, counts, digest) = Default::default();
+        Chains { pages, sets, counts, digest, max_seq }
     }
 }
 
@@ -121,6 +122,13 @@ impl Chains {
         })
     }
 
+    /// Loads what a [list](Chains::list) needs of settled pages into the processor's cache.
+    pub fn prefetch_list(&self) {
+        let settled = self.pages.iter().filter_map(Page::settled);
+        settled.clone().for_each(prefetch);
+        settled.for_each(|page| prefetch(page.changes()));
+    }
+
     /// Goes through the blocks of a range that have entries, with those, the newest first, until `each` says that it is
     /// enough. `with_older`: blocks that have only one may be left out.
     pub fn walk(&self, blocks: Range<u32>, with_older: bool, mut each: impl FnMut(u32, &[(u32, Slot)]) -> bool) {
@@ -139,7 +147,7 @@ impl Chains {
     /// The pages from that of a block on, each with its first block.
     fn pages_from(&self, block: u32) -> impl Iterator<Item = (u32, &Page)> + '_ {
         let (from, _) = locate(block);
-        self.pages.iter().enumerate().skip(from).map(|(number, page)| ((number * PAGE_SLOTS) as u32, page))
+        self.pages.iter().enumerate().skip(from).map(|(number, page)| (first_of(number), page))
     }
 
     /// Replaces the entry of a block at a version; `new` is of that version, or absent.
@@ -161,14 +169,15 @@ impl Chains {
 
     /// Makes a change to a page, and keeps all counts right but those of its entries.
     #[cold]
-    fn change<T>(&mut self, page: usize, change: impl FnOnce(&mut Page) -> T) -> T {
-        if self.pages.len() <= page {
-            self.pages.resize_with(if page == 0 { 1 } else { PAGES }, Page::default);
+    fn change<T>(&mut self, number: usize, change: impl FnOnce(&mut Page) -> T) -> T {
+        if self.pages.len() <= number {
+            self.pages.resize_with(if number == 0 { 1 } else { PAGES }, Page::default);
         }
-        let page = &mut self.pages[page];
+        let page = &mut self.pages[number];
         self.counts -= counts(page);
         let result = change(page);
         self.counts += counts(page);
+        self.sets.update(number, page);
         result
     }
 
@@ -184,12 +193,9 @@ impl Chains {
         self.pages.get(locate(first).0)?.settled()
     }
 
-    fn change_all(&mut self, is_affected: impl Fn(&Page) -> bool, change: impl Fn(&mut Page)) {
-        for page in self.pages.iter_mut().filter(|page| is_affected(page)) {
-            self.counts -= counts(page);
-            change(page);
-            self.counts += counts(page);
-        }
+    fn change_all(&mut self, set: PageSet, change: impl Fn(&mut Page)) {
+        set.filter_map(|number| self.pages[number].settled()).for_each(prefetch);
+        set.for_each(|number| self.change(number, &change));
     }
 
     /// One entry became another: keeps digest, counts and ledger right.
@@ -209,12 +215,12 @@ impl Chains {
 
     /// Packs the pages that were not written since this was last tried.
     pub fn settle(&mut self) {
-        self.change_all(Page::is_open, Page::settle);
+        self.change_all(self.sets.open, Page::settle);
     }
 
     /// Packs all pages.
     pub fn pack(&mut self) {
-        self.change_all(Page::is_open, Page::pack);
+        self.change_all(self.sets.open, Page::pack);
     }
 
     /// Leaves to the log what it has.
@@ -224,7 +230,7 @@ impl Chains {
                 page.evict();
             }
         };
-        self.change_all(|page| page.image().is_some() && !page.is_stored(), evict);
+        self.change_all(self.sets.cached, evict);
     }
 
     /// The same for the page that begins with a block.
@@ -236,20 +242,17 @@ impl Chains {
 
     /// Whether entries of these blocks are in the log alone.
     pub fn are_stored(&self, blocks: Range<u32>) -> bool {
-        self.counts.stored_pages > 0 && self.stored(blocks).next().is_some()
+        self.sets.stored.within(blocks).next().is_some()
     }
 
     /// Pages of a range whose entries are in the log alone: their first blocks, and where they are.
     pub fn stored(&self, blocks: Range<u32>) -> impl Iterator<Item = (u32, &Image)> + '_ {
-        let pages = self.pages_from(blocks.start).take_while(move |(first, _)| *first < blocks.end);
-        pages.filter(|(_, page)| page.is_stored()).filter_map(|(first, page)| Some((first, page.image()?)))
+        self.sets.stored.within(blocks).filter_map(|number| Some((first_of(number), self.pages[number].image()?)))
     }
 
     /// The first blocks of the settled pages that the log does not have yet.
     pub fn unstored(&self) -> impl Iterator<Item = u32> + '_ {
-        self.pages_from(0)
-            .filter(|(_, page)| page.settled().is_some_and(SettledPage::is_unstored))
-            .map(|(first, _)| first)
+        self.sets.unstored.map(first_of)
     }
 
     /// Prepares the page that begins with a block for the log, if it is one of these.
@@ -377,7 +380,7 @@ impl Chains {
 
     /// The same. What refers to data and is in the log alone is told when it has been read.
     pub fn declare_anew(&mut self, ledger: &mut impl Ledger) {
-        self.change_all(Page::is_stored, |page| {
+        self.change_all(self.sets.stored, |page| {
             if let Page::Settled(page) = page {
                 page.image.iter_mut().for_each(|image| image.counted = false);
             }
@@ -395,6 +398,10 @@ impl Chains {
 /// The page of a block, and where in it the block is.
 fn locate(block: u32) -> (usize, u32) {
     (block as usize / PAGE_SLOTS, block % PAGE_SLOTS as u32)
+}
+
+fn first_of(page: usize) -> u32 {
+    (page * PAGE_SLOTS) as u32
 }
 
 fn entries(first: u32, page: &Page) -> Vec<(u32, Slot)> {

@@ -158,6 +158,9 @@ proptest! {
             map.retain(|_, slot| *slot != Slot::ABSENT);
             let all: Vec<_> = map.iter().map(|((block, _), slot)| (*block, *slot)).collect();
             prop_assert_eq!(c.all().collect::<Vec<_>>(), all);
+            let mut sets = PageSets::default();
+            c.pages.iter().enumerate().for_each(|(number, page)| sets.update(number, page));
+            prop_assert_eq!(&c.sets, &sets);
             prop_assert_eq!(c.newest_version(), map.values().map(|s| s.version).max());
             prop_assert_eq!(c.max_seq(), map.values().map(|s| s.seq()).max().unwrap_or_default());
             let mut digest = Digest::default();

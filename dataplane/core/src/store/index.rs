@@ -56,7 +56,7 @@ impl Index {
     }
 
     pub fn get(&self, chunk: ChunkId) -> Option<&Replica> {
-        self.replicas.get(&chunk)
+        self.replicas.get(&chunk).inspect(|replica| levee_buffer::prefetch(*replica))
     }
 
     pub fn replicas(&self) -> impl Iterator<Item = &Replica> + '_ {

@@ -6,6 +6,7 @@ use super::limits::*;
 use super::state::State;
 use crate::ports::{Disk, Runtime, is_no_space};
 use crate::sync::Event;
+use levee_buffer::Bytes;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io;
@@ -42,6 +43,15 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
             inner.tasks.set(inner.tasks.get() - 1);
             inner.checkpoints.notify();
         });
+    }
+
+    /// Reads from the disk, without a task if it supports that.
+    #[inline]
+    pub fn read_then(self: &Rc<Self>, pos: u64, len: usize, finish: impl FnOnce(io::Result<Bytes>) + 'static) {
+        if let Err(finish) = self.disk.start_read(pos, len, finish) {
+            let inner = self.clone();
+            self.rt.spawn(async move { finish(inner.disk.read(pos, len).await.map(Into::into)) });
+        }
     }
 
     /// The background task has processed so many blocks: requests that waited for that may go on.

@@ -11,7 +11,7 @@ use super::index::Index;
 use super::inner::Inner;
 use super::layout::{BATCH_HEADER_LEN, BatchHeader, BatchId, SegmentHeader, SegmentUse};
 use super::limits::*;
-use super::prefetch::prefetch;
+use super::prefetch;
 use super::queue::Batch;
 use super::record::Record;
 use super::state::{OpenSegment, State};
@@ -76,12 +76,18 @@ pub async fn run<D: Disk, R: Runtime>(inner: Rc<Inner<D, R>>) {
 
 /// Reads the entries that a batch changes while it is being written, if only the log has them.
 fn read_ahead<D: Disk, R: Runtime>(inner: &Rc<Inner<D, R>>, batch: &Batch) {
-    let stored = stored_for(&inner.state.borrow().index, batch);
-    if !stored.is_empty() {
+    let stored = {
+        let index = &inner.state.borrow().index;
+        if index.stored_pages() == 0 {
+            return;
+        }
+        prefetch::pages(index, &batch.items);
+        stored_for(index, batch)
+    };
+    for page in stored {
         crate::reached!("entries read from the log");
-        let inner = inner.clone();
-        // What could not be read is tried again, and told then.
-        inner.clone().spawn(async move { _ = inner.read_pages(&stored).await });
+        // `bring_back` repeats a read that fails, and handles the error.
+        inner.start_page(page, move |inner, entries| _ = entries.map(|it| inner.take_pages(&[page], [Some(it)])));
     }
 }
 
@@ -242,7 +248,7 @@ fn finish<D: Disk, R: Runtime>(inner: &Inner<D, R>, batch: &Batch, open: OpenSeg
         let s = &mut *inner.state.borrow_mut();
         let data_at = open.offset + len - batch.data_len() as u32;
         let mut location = inner.geometry.location(open.segment, data_at);
-        prefetch(&s.index, &batch.items);
+        prefetch::entries(&s.index, &batch.items);
         for item in &batch.items {
             s.index.apply(&item.record, s.next_record, location, &mut s.segments);
             if let Record::Relocate { to, .. } = item.record {

@@ -53,6 +53,7 @@ mod open_page;
 mod pacing;
 mod packed;
 mod page;
+mod page_sets;
 mod pages;
 mod pieces;
 mod prefetch;

@@ -16,7 +16,7 @@
 use super::limits::{BLOCK, PAGE_SLOTS};
 use super::seek_table::{FIRST, Last, Point, SeekTable};
 use super::slot::{Place, Slot};
-use levee_buffer::{Buffer, List, spare};
+use levee_buffer::{Buffer, List, prefetch, spare};
 use levee_proto::wire::BlockKind;
 use levee_proto::{Seq, Version, View};
 use std::cmp::Reverse;
@@ -24,6 +24,11 @@ use std::ops::Range;
 
 /// Memory of a page that is still kept for another one, bytes.
 const LARGEST_KEPT: usize = 16 << 10;
+
+/// Bytes of a page that was written in large pieces at one version.
+const MAX_PREFETCH: usize = 1280;
+/// Bytes of the runs between two points of a seek table, if each has one block.
+const GROUP_PREFETCH: usize = 192;
 
 const SKIPS: u64 = 1;
 const OTHER_VERSION: u64 = 2;
@@ -141,6 +146,14 @@ impl Packed {
         &self.bytes[..self.len]
     }
 
+    /// Loads the seek table into the processor's cache, or the runs if they are too few to have one. Otherwise each
+    /// step of a lookup would wait for its own miss.
+    #[inline]
+    pub fn prefetch(&self) {
+        let first = if self.bytes.len() > self.len { &self.bytes[self.len..] } else { self.bytes() };
+        prefetch(&first[..first.len().min(MAX_PREFETCH)]);
+    }
+
     #[inline]
     fn table(&self) -> Option<SeekTable<'_>> {
         SeekTable::decode(&self.bytes[self.len..]).map(|(table, _)| table)
@@ -158,7 +171,9 @@ impl Packed {
 
     /// The entry of a block at a version.
     pub fn get(&self, block: u32, version: Version) -> Slot {
-        let mut runs = self.runs_from(self.table().unwrap_or_default().before(block, version));
+        let start = self.table().unwrap_or_default().before(block, version);
+        self.bytes.get(start.0..start.0 + GROUP_PREFETCH).inspect(|group| prefetch(*group));
+        let mut runs = self.runs_from(start);
         let run = runs.find(|run| run.end() > order(block, version));
         run.filter(|run| run.version() == version && run.block <= block).map_or(Slot::ABSENT, |run| run.slot(block))
     }

@@ -29,10 +29,14 @@ impl Page {
         }
     }
 
-    /// The newest entry of a block, if the page is open.
+    /// Loads what a lookup of a block needs first into the processor's cache.
     #[inline]
-    pub fn open_head(&self, block: u32) -> Option<&Slot> {
-        if let Page::Open(page) = self { Some(page.head(block)) } else { None }
+    pub fn prefetch_entry(&self, block: u32) {
+        match self {
+            Page::Empty => {}
+            Page::Open(page) => levee_buffer::prefetch(page.head(block)),
+            Page::Settled(page) => page.prefetch(),
+        }
     }
 
     /// Tells for each block of a range, in order, the entry that a view reads.

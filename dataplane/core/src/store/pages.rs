@@ -21,6 +21,7 @@ use crate::sync::{collect_all, timeout};
 use levee_buffer::List;
 use levee_proto::ChunkId;
 use levee_proto::wire::Crcs;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// Reads the entries of a page. `None`: they are not there, or not what they were.
@@ -85,6 +86,16 @@ impl<D: Disk, R: Runtime> Inner<D, R> {
         let read: List<_> = collect_all(pages.iter().map(|page| read(&self.disk, &self.geometry, &page.image))).await;
         drop(pins);
         self.take_pages(pages, read)
+    }
+
+    /// Makes one attempt to read the entries of a page, without a task.
+    pub fn start_page(self: &Rc<Self>, page: StoredPage, done: impl FnOnce(Rc<Self>, Option<Packed>) + 'static) {
+        let (Image { at, len, crc, .. }, inner) = (page.image, self.clone());
+        let pin = self.state.borrow().segments.pin(self.geometry.segment_of(at));
+        self.read_then(self.geometry.block_pos(at), page.image.block_count() as usize * BLOCK, move |blocks| {
+            drop(pin);
+            done(inner, blocks.ok().and_then(|blocks| Packed::from_blocks(&blocks, len as usize, crc)));
+        });
     }
 
     /// Takes in what was read of pages. `None`: that one is lost.

@@ -148,6 +148,9 @@ pub fn encode_part(
         Listed::Entry(b, s) => after.is_none() || *b > block || s.version < version,
         Listed::Image(first, ..) => after != Some(end_of(*first)),
     };
+    if after.is_none() {
+        r.chains.prefetch_list();
+    }
     let mut all = r.chains.list(block, version).filter(behind).peekable();
     let at = out.len();
     out.extend_from_slice(raw_replica(r, 0, 0).as_bytes());

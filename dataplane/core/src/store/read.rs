@@ -5,7 +5,6 @@ use super::error::StoreError;
 use super::image::StoredPage;
 use super::layout::ShardGeometry;
 use super::limits::*;
-use super::packed::Packed;
 use super::page::span;
 use super::replica::Replica;
 use super::segments::Pin;
@@ -111,21 +110,14 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// Reads the page that a read lacks, and then the data. A task deals with anything unusual.
     #[inline(never)]
     fn start_page(self, page: StoredPage, read: Read, done: impl FnOnce(&Self, Fetched) + 'static) {
-        let (g, image, shard) = (&self.inner().geometry, page.image, self.clone());
-        let (pos, len) = (g.block_pos(image.at), image.block_count() as usize * BLOCK);
-        let pin = self.inner().state.borrow().segments.pin(g.segment_of(image.at));
-        let finish = move |blocks: io::Result<Bytes>| {
-            drop(pin);
-            let Some(entries) = blocks.ok().and_then(|it| Packed::from_blocks(&it, image.len as usize, image.crc))
-            else {
-                return shard.read_in_task(read, done);
-            };
+        self.0.start_page(page, move |inner, entries| {
+            let shard = Shard(inner);
+            let Some(entries) = entries else { return shard.read_in_task(read, done) };
             shard.inner().state.borrow_mut().index.note_read_miss(&page);
             let is_loaded = shard.inner().take_pages(&[page], [Some(entries)]).is_ok()
-                && shard.inner().state.borrow().index.stored(read.chunk, read.blocks.clone()).is_empty();
+                && !shard.inner().state.borrow().index.are_stored(read.chunk, read.blocks.clone());
             if is_loaded { shard.start_data(read, done) } else { shard.read_in_task(read, done) }
-        };
-        self.read_then(pos, len, finish);
+        });
     }
 
     /// The entries must be in memory.
@@ -156,15 +148,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
                 shard.in_task(retry, done);
             }
         };
-        self.read_then(pos, len, finish);
-    }
-
-    #[inline]
-    fn read_then(self, pos: u64, len: usize, finish: impl FnOnce(io::Result<Bytes>) + 'static) {
-        if let Err(finish) = self.inner().disk.start_read(pos, len, finish) {
-            let rt = self.inner().rt.clone();
-            rt.spawn(async move { finish(self.inner().disk.read(pos, len).await.map(Into::into)) });
-        }
+        self.0.read_then(pos, len, finish);
     }
 
     #[inline(never)]

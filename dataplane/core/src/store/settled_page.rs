@@ -50,6 +50,13 @@ impl SettledPage {
         &self.changes
     }
 
+    /// Loads what any lookup needs into the processor's cache.
+    #[inline]
+    pub fn prefetch(&self) {
+        levee_buffer::prefetch(self.changes());
+        self.packed.iter().for_each(Packed::prefetch);
+    }
+
     fn find_change(&self, block: u32, version: Version) -> Option<usize> {
         self.changes.iter().position(|(at, slot)| *at == block && slot.version == version)
     }
@@ -68,6 +75,7 @@ impl SettledPage {
     /// Tells for each block of a range, in order, the entry that a view reads.
     #[inline]
     pub fn visible(&self, blocks: Range<u32>, view: &View, mut each: impl FnMut(u32, Slot)) {
+        self.prefetch();
         self.packed().visible(blocks, view, |block, slot| each(block, self.with_changes(block, view, slot)));
     }
 

@@ -61,7 +61,7 @@ pub struct ReplicaBytes {
 /// Requests are enqueued when the function is called, in the order of the calls; the returned
 /// [`Ticket`] completes when the request is durable and visible. Fences, epochs and the checksums
 /// of incoming data are the caller's to check.
-pub struct Shard<D: Disk, R: Runtime>(Rc<Inner<D, R>>);
+pub struct Shard<D: Disk, R: Runtime>(pub(super) Rc<Inner<D, R>>);
 
 impl<D: Disk, R: Runtime> Clone for Shard<D, R> {
     fn clone(&self) -> Self {
@@ -162,7 +162,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// whether they have some: so it may be until they are [in memory](Shard::load).
     pub fn must_load(&self, chunk: ChunkId, blocks: Range<u32>) -> bool {
         let s = self.0.state.borrow();
-        !s.index.stored(chunk, blocks.clone()).is_empty() && !s.has_room_for(blocks.len() as u32, false)
+        !s.has_room_for(blocks.len() as u32, false) && s.index.are_stored(chunk, blocks)
     }
 
     /// At most `max` entries that are not absent and have a larger seq than `above`, by block, of each the newest

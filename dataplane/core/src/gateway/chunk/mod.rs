@@ -174,6 +174,13 @@ impl Chunk {
         self.state.borrow_mut()
     }
 
+    /// Loads what a request needs besides the chunk itself into the processor's cache.
+    #[inline]
+    fn prefetch_parts(&self) {
+        levee_buffer::prefetch(&self.state.0.borrow().members[..]);
+        levee_buffer::prefetch(&*self.locks);
+    }
+
     /// Has the census examine it again.
     pub fn note_change(&self) {
         self.changes.insert(self.index);

@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 const MAX_AUDITED: usize = 256;
+/// So many chunks stay in the processor's cache under load.
+const MAX_CACHED: usize = 64;
 
 #[derive(Default)]
 pub struct ChunkTable {
@@ -111,6 +113,17 @@ impl ChunkTable {
 
     pub fn get(&self, index: u32) -> Option<Rc<Chunk>> {
         self.by_index.borrow().get(index as usize).cloned().flatten()
+    }
+
+    /// Loads the chunks of a batch of requests into the processor's cache, so that their misses overlap.
+    #[inline]
+    pub fn prefetch(&self, indexes: impl Iterator<Item = u32> + Clone) {
+        let all = self.by_index.borrow();
+        if all.len() > MAX_CACHED {
+            let chunks = indexes.filter_map(|index| all.get(index as usize)?.as_deref());
+            chunks.clone().for_each(levee_buffer::prefetch);
+            chunks.for_each(Chunk::prefetch_parts);
+        }
     }
 
     /// The order of requests at a position, whether a chunk is there or not.

@@ -34,8 +34,13 @@ impl Index {
         if self.counts.stored_pages == 0 {
             return List::new();
         }
-        let pages = self.replicas.get(&chunk).into_iter().flat_map(|r| r.chains.stored(blocks.clone()));
-        pages.map(|(first, image)| StoredPage { chunk, first, image: *image }).collect()
+        let Some(r) = self.replicas.get(&chunk) else { return List::new() };
+        r.chains.stored(blocks).map(|(first, image)| StoredPage { chunk, first, image: *image }).collect()
+    }
+
+    /// Whether there are any.
+    pub fn are_stored(&self, chunk: ChunkId, blocks: Range<u32>) -> bool {
+        self.replicas.get(&chunk).is_some_and(|r| r.chains.are_stored(blocks))
     }
 
     /// Those whose entries a record changes, or looks at to see whether it does.
