@@ -12,7 +12,7 @@ fn path(name: &str) -> String {
 }
 
 /// Compares with a golden file; with `LEVEE_BLESS=1` it writes the file instead, for `git diff` to show the change.
-fn compare(name: &str, found: &str) {
+pub fn compare(name: &str, found: &str) {
     let path = path(name);
     if std::env::var_os("LEVEE_BLESS").is_some() {
         std::fs::write(&path, found).expect("a writable source tree");

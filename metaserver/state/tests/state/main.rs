@@ -1,5 +1,6 @@
 //! The state machine: rules, refusals, and random sequences of commands.
 
+mod admission;
 mod callers;
 mod capacity;
 mod century;
