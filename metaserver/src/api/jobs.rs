@@ -2,11 +2,11 @@
 
 use super::call::Call;
 use super::extract::{Answer, Body, Path, Query};
-use super::volumes::{change, check_not_image, look_at};
+use super::volumes::{admit, change, look_at};
 use crate::clock::now_ms;
 use crate::error::Error;
 use crate::limits::JOB_HOLD;
-use levee_meta_state::{EndJob, OnVolume, STREAMS};
+use levee_meta_state::{EndJob, OnVolume, Operation, STREAMS};
 use levee_proto::api::*;
 use serde::Deserialize;
 use std::time::Duration;
@@ -29,8 +29,8 @@ pub async fn begin(
         call.barrier.pass().await?;
         let volume = look_at(&call, &name)?;
         check_free(&volume, &request)?;
-        if request.kind == JobKind::Import && volume.job.is_none() {
-            check_not_image(&call, &name)?;
+        if request.kind == JobKind::Import {
+            admit(&call, &name, Operation::Import)?;
         }
     }
     change(&call, OnVolume { name, request }).await

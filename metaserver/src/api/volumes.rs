@@ -13,7 +13,7 @@ use crate::limits::{MAX_SERVED, REPORT_LOOK, VERDICT_WAIT};
 use axum::http::StatusCode;
 use levee_meta_state::{
     Attach, AttachTemporarily, Change, Command, DeleteVolume, Detach, DetachOwned, EndJob, Flatten, OWNERS, OnVolume,
-    RecoverEpochs, State, TrashVolume,
+    Operation, RecoverEpochs, State, TrashVolume,
 };
 use levee_proto::NodeId;
 use levee_proto::api::*;
@@ -179,7 +179,6 @@ impl Purging {
 #[utoipa::path(delete, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "delete_volume",
     params(("name" = String, Path, description = "The volume"), Purging), responses((status = 204)))]
 pub async fn delete(call: Call, Path(name): Path<String>, Query(how): Query<Purging>) -> Result<StatusCode, Error> {
-    check_not_image(&call, &name)?;
     match how.uses_trash(&call).await? {
         true => call.propose(TrashVolume { name }).await?,
         false => call.propose(DeleteVolume { name }).await?,
@@ -209,9 +208,10 @@ pub async fn attach(
     }
     if !call.origin.is_repeated() {
         call.barrier.pass().await?;
-        check_filled(&call, &name, job)?;
-        if job.is_none() {
-            check_not_image(&call, &name)?;
+        // The command that fills a volume may attach it.
+        let current = call.replicated.read(|state| state.volume_named(&name).ok()?.job);
+        if current.is_none_or(|current| Some(current.id) != job) {
+            admit(&call, &name, Operation::Attach)?;
         }
         if job.is_none() && temporary.is_none() {
             claims::seize(&call, &name, node.as_deref()).await?;
@@ -242,25 +242,9 @@ async fn take_over(call: &Call, name: &str, job: Option<Uuid>) -> Result<(), Err
     Ok(())
 }
 
-/// What is filled only in part is attached for the command alone that fills it.
-fn check_filled(call: &Call, name: &str, job: Option<Uuid>) -> Result<(), Problem> {
-    call.replicated.read(|state| match state.volume_named(name) {
-        Ok(volume) if volume.job.as_ref().is_none_or(|there| Some(there.id) != job) => state.check_filled(volume.id),
-        // The command itself says what is wrong.
-        _ => Ok(()),
-    })
-}
-
-/// Refuses to change an image as if it were a volume.
-pub(super) fn check_not_image(call: &Call, name: &str) -> Result<(), Problem> {
-    if call.origin.is_repeated() || call.replicated.read(|state| state.image_named(name).is_err()) {
-        return Ok(());
-    }
-    let ways = format!(
-        "clone it with `levee volume create NAME --from {name}`, attach {name}@{IMAGE_SNAPSHOT} to read it, or delete \
-         it with `levee image delete {name}`"
-    );
-    Err(Problem::new(ProblemKind::Conflict, format!("'{name}' is an image, which is read-only: {ways}")))
+/// A repeated request gets its first response, whatever has become of the volume.
+pub(super) fn admit(call: &Call, name: &str, operation: Operation) -> Result<(), Problem> {
+    if call.origin.is_repeated() { Ok(()) } else { call.replicated.read(|state| state.admit_request(name, operation)) }
 }
 
 fn serves_more(state: &State, node: NodeId) -> bool {
@@ -306,7 +290,7 @@ pub async fn detach(
         }
         let is_up = |node| call.observed(|observed, now| observed.node_state(node, now) == NodeState::Up);
         check_unused(&volume, is_up)?;
-        call.replicated.read(|state| state.check_not_migrating(volume.id, "detached"))?;
+        call.replicated.read(|state| state.admit(volume.id, Operation::Detach))?;
     }
     match forced.owner {
         Some(owner) => change(&call, DetachOwned { name, owner }).await,
@@ -381,7 +365,7 @@ pub async fn resize(
     Path(name): Path<String>,
     Body(request): Body<ResizeVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    check_not_image(&call, &name)?;
+    admit(&call, &name, Operation::Resize)?;
     let volume = call.replicated.read(|state| state.volume_named(&name));
     if let Some(volume) = volume.ok().filter(|volume| request.size > volume.size) {
         call.check_room_in(volume.class, || format!("volume '{}' cannot grow", shown_name(&name)))?;

@@ -1,7 +1,7 @@
 //! What users and targets are told about volumes that are served over iSCSI.
 
 use crate::machine::records::volumes::Volume;
-use crate::machine::refusals::{conflict, not_found};
+use crate::machine::refusals::not_found;
 use crate::machine::state::State;
 use levee_proto::api::{
     ExportedVolume, InitiatorInfo, IscsiInfo, IscsiLogin, MAX_LISTED_PORTALS, Problem, ServedVolume, target_name,
@@ -64,17 +64,6 @@ impl State {
     pub fn served_by_target(&self, node: NodeId) -> Vec<ServedVolume> {
         let served = |id| Some(ServedVolume { id, tenure: self.volume(id)?.target_attachment()?.tenure() });
         self.attached_volumes(node).filter_map(served).collect()
-    }
-
-    /// Initiators count as the volume's user even while no target has it. They log in again by themselves, with their
-    /// caches and their reservations.
-    pub fn check_no_initiators(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let Some(volume) = self.volume(id).filter(|volume| volume.has_initiators()) else { return Ok(()) };
-        Err(conflict(format!(
-            "volume '{0}' is used over iSCSI, so it cannot be {what}: stop its initiators, and remove them with \
-             `levee volume disallow {0} --all`",
-            volume.name
-        )))
     }
 
     fn target_name(&self, id: VolumeId) -> String {

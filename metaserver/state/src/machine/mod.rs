@@ -2,6 +2,7 @@
 //!
 //! Nothing in here knows a single command. Subjects (`placement`, `snapshots`, `volumes`, `cluster`) stand above.
 
+mod admission;
 mod answers;
 mod change;
 mod cold_infos;
@@ -31,7 +32,9 @@ mod volume_infos;
 mod volume_keys;
 mod volume_users;
 
-pub use {answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*};
+pub use {
+    admission::*, answers::*, change::*, level::*, qos_infos::*, records::*, state::*, state_file::*, volume_keys::*,
+};
 pub(crate) use {
     failover_policy::*, index::*, labels::*, plain_text::*, quotas::*, refusals::*, replicated_volumes::*,
     shard_counts::*, snapshot_infos::*, tallies::*, volume_users::*,

@@ -49,20 +49,6 @@ impl State {
         self.replication_of(id).is_some_and(|group| group.role.sends() && group.session.is_some())
     }
 
-    /// `what` is a participle, such as "deleted".
-    pub(crate) fn check_not_replicated(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let Some(ReplicatedGroup { name: group, role, .. }) = self.replication_of(id) else { return Ok(()) };
-        let name = &self.tables.volumes[&id].name;
-        let remove = match role {
-            SiteRole::Primary => format!("run `levee replication remove {group} {name}`"),
-            _ => "remove it from the group at the primary site".into(),
-        };
-        Err(conflict(format!(
-            "volume '{name}' belongs to replication group '{group}', so it cannot be {what}: {remove}, or run `levee \
-             replication delete {group}`"
-        )))
-    }
-
     /// Until a site that has rejoined has caught up, a forced promotion returns to its unshipped snapshots.
     pub(crate) fn check_not_in_point(
         &self,
@@ -76,34 +62,6 @@ impl State {
             return Ok(());
         }
         Err(conflict(format!("snapshot {name} is needed until replication group '{}' has caught up", group.name)))
-    }
-
-    /// Refuses a new user, or a change of the data, at a site that is not the primary.
-    pub(crate) fn check_primary(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let Some(ReplicatedGroup { name: group, role, .. }) = self.replication_of(id) else { return Ok(()) };
-        let why = match role {
-            SiteRole::Primary => return Ok(()),
-            SiteRole::Standby if mutant!("a standby is attached") => return Ok(()),
-            SiteRole::Standby => format!(
-                "it is a standby; use `levee replication test {group}` for a copy, or `levee replication promote \
-                 {group}`"
-            ),
-            SiteRole::Demoted => format!(
-                "this site was demoted; promote the other site, or undo that with `levee replication promote {group} \
-                 --force`"
-            ),
-            SiteRole::Superseded => format!("the other site was promoted; see `levee replication show {group}`"),
-        };
-        let name = &self.tables.volumes[&id].name;
-        Err(conflict(format!("volume '{name}' of replication group '{group}' cannot be {what}: {why}")))
-    }
-
-    /// The same, but the guests of a superseded site continue.
-    pub(crate) fn check_may_continue(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let volume = &self.tables.volumes[&id];
-        let has_guest = volume.user().is_some() && volume.temporary_use().is_none();
-        let is_superseded = self.replication_of(id).is_some_and(|group| group.role == SiteRole::Superseded);
-        if has_guest && is_superseded { Ok(()) } else { self.check_primary(id, what) }
     }
 
     /// Stops the groups whose snapshots may no longer read as they did: those of `changed` and its clones, or all.

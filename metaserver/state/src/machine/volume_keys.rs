@@ -3,9 +3,10 @@
 //! Invariants: a clone of an encrypted volume is encrypted, and a data key that is not deleted belongs to a project
 //! that has the key which wraps it.
 
+use crate::machine::admission::Operation;
 use crate::machine::records::encryption::{ProjectKey, VolumeKey};
 use crate::machine::records::volumes::Volume;
-use crate::machine::refusals::{conflict, no_volume, not_found};
+use crate::machine::refusals::{no_volume, not_found};
 use crate::machine::state::State;
 use levee_proto::api::{Encryption, KeyInfo, OpenedEncryption, Problem};
 use levee_proto::{Epoch, VolumeId};
@@ -92,16 +93,8 @@ impl State {
         if volume.holder(epoch)?.repair && !volume.history().flatten {
             return Ok(Vec::new());
         }
-        self.check_decryptable(id)?;
+        self.admit(id, Operation::Read)?;
         Ok(self.key_chain(id).map(|(_, key)| key).collect())
-    }
-
-    pub(crate) fn check_decryptable(&self, id: VolumeId) -> Result<(), Problem> {
-        if self.encryption(id) != Some(Encryption::KeyDeleted) {
-            return Ok(());
-        }
-        let name = &self.tables.volumes[&id].name;
-        Err(conflict(format!("volume '{name}' cannot be read, because its key was deleted: delete the volume")))
     }
 
     /// Whether the invariants of this module hold for a volume.

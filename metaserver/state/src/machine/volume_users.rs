@@ -113,24 +113,6 @@ impl State {
         self.tables.volumes.get(&id).is_some_and(|v| v.attachment.is_some())
     }
 
-    /// For a change that the volume's users must not see.
-    pub(crate) fn check_unused(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        self.check_no_initiators(id, what)?;
-        self.check_detached(id, what)
-    }
-
-    pub(crate) fn check_detached(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let volume = &self.tables.volumes[&id];
-        match volume.user() {
-            None => Ok(()),
-            Some(user) => Err(conflict(format!(
-                "volume '{}' is attached to node '{}': it can be {what} when it is detached",
-                volume.name,
-                self.node_name(user.node)
-            ))),
-        }
-    }
-
     /// Whether the node may serve volumes that are not on it yet.
     pub fn takes_volumes(&self, id: NodeId) -> bool {
         self.tables.nodes.get(&id).is_some_and(|node| node.drain.is_none() && !node.removed)
@@ -187,22 +169,6 @@ impl State {
             format!("volume '{name}' is blocked: the recovered meta servers do not know whether its import finished"),
             format!("if it did, run `levee volume accept-loss {name}`; otherwise import again"),
         ))
-    }
-
-    /// Refuses what makes no sense for a volume that is only filled in part.
-    pub fn check_filled(&self, id: VolumeId) -> Result<(), Problem> {
-        if let Some((why, advice)) = self.explain_doubtful_import(id) {
-            return Err(conflict(format!("{why}; {advice}")));
-        }
-        match self.tables.jobs.get(&id) {
-            Some(VolumeJob { kind: JobKind::Import, by, .. }) => Err(conflict(format!(
-                "volume '{0}' is incomplete: an import by {by} has not finished. If that command is gone, import \
-                 again, or run {1}",
-                self.tables.volumes[&id].name,
-                self.tables.volumes[&id].how_to_delete()
-            ))),
-            _ => Ok(()),
-        }
     }
 
     /// The volume holds what it should: an image is made of it.

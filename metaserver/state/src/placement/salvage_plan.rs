@@ -1,6 +1,6 @@
 //! What a [salvage](super::salvage) would give up, which volumes it would change, and when it is refused.
 
-use crate::machine::{Chunk, Decider, State, Volume, conflict};
+use crate::machine::{Chunk, Decider, Operation, State, Volume, conflict};
 use levee_proto::api::{DiskState, PackInfo, Problem, ReplicaPlace, SalvagePlan};
 use levee_proto::{DiskId, NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -91,8 +91,7 @@ impl State {
             if is_internal || !self.with_ancestors(*id).any(|(ancestor, _)| salvaged.contains(&ancestor)) {
                 continue;
             }
-            let checked = self.check_unused(*id, "salvaged").and_then(|()| volume.check_unprotected("salvaged"));
-            checked.map_err(|problem| match volume.name == name {
+            self.admit(*id, Operation::Salvage).map_err(|problem| match volume.name == name {
                 true => problem,
                 false => {
                     conflict(format!("salvaging '{name}' would also change '{}'; {}", volume.name, problem.detail))

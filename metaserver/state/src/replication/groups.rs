@@ -2,8 +2,8 @@
 
 use crate::limits::VOLUME_WEIGHT;
 use crate::machine::{
-    Answer, Change, REPLICATION, ReplicatedGroup, ReplicatedMember, State, Thing, conflict, exists, no_space,
-    not_found, validate_name, volume_thing,
+    Answer, Change, Operation, REPLICATION, ReplicatedGroup, ReplicatedMember, State, Thing, conflict, exists,
+    no_space, not_found, validate_name, volume_thing,
 };
 use crate::replication::validate::{validate_count, validate_names, validate_peers, validate_settings};
 use levee_proto::VolumeId;
@@ -137,7 +137,10 @@ impl Change for OnGroup<DeleteGroup> {
                     was.name
                 )));
             }
-            group.volumes().into_iter().try_for_each(|volume| state.check_deletable(volume))?;
+            group
+                .volumes()
+                .into_iter()
+                .try_for_each(|volume| state.check_deletable(volume, Operation::DeleteWithGroup))?;
         } else if group.role == SiteRole::Standby && group.suspended.is_some() && !group.points.is_empty() {
             return Err(conflict(format!(
                 "the volumes of suspended group '{0}' may hold half a transfer: choose their content first, with \
@@ -250,14 +253,7 @@ impl State {
     fn replicable(&self, names: &[String]) -> Result<Vec<VolumeId>, Problem> {
         let check = |name: &String| {
             let id = self.user_volume_id(name)?;
-            self.check_not_replicated(id, "added to a group")?;
-            self.check_filled(id)?;
-            self.check_decryptable(id)?;
-            match &self.tables.volumes[&id] {
-                volume if volume.is_image() => Err(conflict(format!("'{name}' is an image: replicate a clone of it"))),
-                volume if volume.history().flatten => Err(conflict(format!("volume '{name}' is being flattened"))),
-                _ => Ok(id),
-            }
+            self.admit(id, Operation::Replicate).map(|()| id)
         };
         names.iter().map(check).collect()
     }

@@ -1,7 +1,8 @@
 //! The steps of a standby.
 
 use crate::machine::{
-    OnVolume, Point, ReplicatedGroup, ReplicatedMember, State, Transfer, conflict, exists, invalid, not_found,
+    OnVolume, Operation, Point, ReplicatedGroup, ReplicatedMember, State, Transfer, conflict, exists, invalid,
+    not_found,
 };
 use crate::replication::validate::validate_count;
 use levee_probe::mutant;
@@ -35,7 +36,7 @@ impl State {
         self.drop_broken_points(id);
         for volume in self.replicated(id).volumes() {
             // A volume without its key cannot be attached, and `Begin` says so.
-            if self.check_decryptable(volume).is_ok() {
+            if self.admit(volume, Operation::Receive).is_ok() {
                 self.attach_for_session(id, volume);
             }
         }
@@ -50,7 +51,7 @@ impl State {
     ) -> Result<(), Problem> {
         let group = self.replicated(id);
         if let Some(&ReplicatedMember { volume, .. }) = group.members.get(&offered.key) {
-            self.check_decryptable(volume)?;
+            self.admit(volume, Operation::Receive)?;
             self.set_size(volume, offered.size.max(self.tables.volumes[&volume].size))?;
             // A new gateway has the new size from the start.
             self.attach_for_session(id, volume);
@@ -128,7 +129,7 @@ impl State {
         }
         self.check_version_is_known()?;
         self.check_standby_has_data(id)?;
-        group.volumes().into_iter().try_for_each(|volume| self.check_decryptable(volume))
+        group.volumes().into_iter().try_for_each(|volume| self.admit(volume, Operation::Receive))
     }
 
     /// A standby that has lost chunks must not count as up to date.

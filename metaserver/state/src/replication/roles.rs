@@ -1,6 +1,6 @@
 //! The operator's changes of role. Each can be repeated.
 
-use crate::machine::{Answer, Change, REPLICATION, State, Thing, conflict};
+use crate::machine::{Answer, Change, Operation, REPLICATION, State, Thing, conflict};
 use crate::replication::groups::{OnGroup, members_changed};
 use crate::replication::points::Planned;
 use levee_probe::mutant;
@@ -24,8 +24,7 @@ impl Change for OnGroup<Demote> {
         }
         if group.role == SiteRole::Primary {
             for volume in group.volumes().into_iter().filter(|_| !mutant!("attached volumes are demoted")) {
-                state.check_unused(volume, "demoted")?;
-                state.check_filled(volume)?;
+                state.admit(volume, Operation::Demote)?;
             }
             let planned = state.plan_snapshots(id, None)?;
             state.set_role(id, SiteRole::Demoted);
@@ -108,7 +107,7 @@ impl Change for OnGroup<Rejoin> {
             };
         }
         for volume in group.volumes().into_iter().filter(|_| !was_standby) {
-            state.check_unused(volume, "made a standby")?;
+            state.admit(volume, Operation::Rejoin)?;
         }
         state.check_settled(id)?;
         let (unshipped, planned) = state.plan_unshipped(id)?;

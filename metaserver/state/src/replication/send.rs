@@ -1,7 +1,7 @@
 //! The steps of a site that sends, and those that both sites take when a point has arrived.
 
 use crate::limits::MAX_VOLUMES;
-use crate::machine::{Parent, State, conflict, no_space, not_found};
+use crate::machine::{Operation, Parent, State, conflict, no_space, not_found};
 use levee_probe::mutant;
 use levee_proto::api::{Problem, ReplicationSettings, SESSION_LEASE_MS, SiteRole, SiteState, SnapshotName};
 use uuid::Uuid;
@@ -63,7 +63,7 @@ impl State {
             return Err(conflict("snapshots of the group's volumes are just being taken"));
         }
         // Half an import must not replace the standby's last good point.
-        group.volumes().into_iter().try_for_each(|volume| self.check_filled(volume))?;
+        group.volumes().into_iter().try_for_each(|volume| self.admit(volume, Operation::TakePoint))?;
         let planned = self.plan_snapshots(id, None)?;
         self.drop_broken_points(id);
         if mutant!("the base is dropped too early") {
@@ -86,7 +86,7 @@ impl State {
             let volume = &self.tables.volumes[&of.volume];
             let snapshot = &volume.history().snapshots[version];
             let name = SnapshotName { volume: volume.name.clone(), snapshot: snapshot.name.clone() };
-            self.check_decryptable(of.volume)?;
+            self.admit(of.volume, Operation::Read)?;
             if snapshot
                 .reader
                 .is_some_and(|reader| self.tables.volumes[&reader].temporary_use().is_none_or(|used| used.owner != id))

@@ -1,6 +1,6 @@
 //! Going back to a snapshot.
 
-use crate::machine::{Change, Snapshot, State, Volume, conflict};
+use crate::machine::{Change, Operation, Snapshot, State, Volume, conflict};
 use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
 use levee_proto::view::View;
@@ -20,9 +20,8 @@ impl Change for Rollback {
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Rollback(name) = self;
-        let id = state.volume_to_roll_back(name)?;
-        state.check_unused(id, "rolled back")?;
-        let (view, size) = state.plan_rollback(id, name)?;
+        let id = state.user_volume_id(&name.volume)?;
+        let (view, size) = state.plan_rollback(id, name, State::admit)?;
         let count = state.tables.volumes[&id].geometry.chunk_count(size);
         state.drop_attachment(id);
         state.tell(EventKind::Volume, &name.volume, format!("was rolled back to {name}"));
@@ -42,35 +41,28 @@ impl Change for Rollback {
 impl State {
     /// Fails as a rollback would, once the volume's user has detached it.
     pub fn check_rollback(&self, name: &SnapshotName) -> Result<(), Problem> {
-        let id = self.volume_to_roll_back(name)?;
-        self.check_not_migrating(id, "rolled back")?;
-        if let Some(job) = self.job(id) {
+        let id = self.user_volume_id(&name.volume)?;
+        // A transfer does not detach on request, as a guest's host does.
+        if let Some(job) = self.job(id).filter(|_| self.tables.volumes[&id].user().is_some()) {
             return Err(conflict(format!("volume '{}' is in use by {}", name.volume, job.by)));
         }
-        self.plan_rollback(id, name).map(drop)
-    }
-
-    fn volume_to_roll_back(&self, name: &SnapshotName) -> Result<VolumeId, Problem> {
-        let id = self.user_volume_id(&name.volume)?;
-        self.check_primary(id, "rolled back")?;
-        self.check_version_is_known()?;
-        self.tables.volumes[&id].check_unprotected("rolled back")?;
-        Ok(id)
+        self.plan_rollback(id, name, State::admit_once_detached).map(drop)
     }
 
     /// The view and the size of the volume after the rollback.
-    fn plan_rollback(&self, id: VolumeId, name: &SnapshotName) -> Result<(View, u64), Problem> {
+    fn plan_rollback(
+        &self,
+        id: VolumeId,
+        name: &SnapshotName,
+        admit: fn(&State, VolumeId, Operation) -> Result<(), Problem>,
+    ) -> Result<(View, u64), Problem> {
+        self.check_version_is_known()?;
+        admit(self, id, Operation::RollBack)?;
         let (version, snapshot) = self.snapshot(id, name)?;
         self.check_usable(name, snapshot)?;
         let (volume, size) = (&self.tables.volumes[&id], snapshot.size);
-        if volume.history().flatten {
-            return Err(conflict(format!(
-                "volume '{}' is being flattened: roll it back when that is done",
-                name.volume
-            )));
-        }
         if size < volume.size {
-            self.check_not_replicated(id, "rolled back to a smaller size")?;
+            admit(self, id, Operation::RollBackSmaller)?;
         }
         let view = self.view_after_rollback(volume, name, snapshot.view(version))?;
         self.check_beyond(id, name, volume.geometry.chunk_count(size))?;

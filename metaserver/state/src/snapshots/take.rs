@@ -2,8 +2,8 @@
 
 use crate::limits::MAX_SNAPSHOTS;
 use crate::machine::{
-    Answer, Change, Claim, Growth, LABEL_WEIGHT, Parent, STREAMS, State, TENANTS, Thing, clones, conflict, exists,
-    invalid, validate_labels, validate_name,
+    Answer, Change, Claim, Growth, LABEL_WEIGHT, Operation, Parent, STREAMS, State, TENANTS, Thing, clones, conflict,
+    exists, invalid, validate_labels, validate_name,
 };
 use levee_proto::api::*;
 use levee_proto::{Version, VolumeId};
@@ -64,13 +64,14 @@ impl Change for BeginSnapshots {
         let mut planned = Vec::with_capacity(request.snapshots.len());
         for wanted in &request.snapshots {
             let id = state.user_volume_id(&wanted.volume)?;
-            if state.is_standby(id) {
-                state.check_primary(id, "snapshotted")?;
-            }
+            let operation = match (&request.image, request.content) {
+                (Some(_), _) => Operation::MakeImage,
+                (None, Some(_)) => Operation::EndStream,
+                (None, None) => Operation::Snapshot,
+            };
+            state.admit(id, operation)?;
             if request.content.is_some() {
                 state.check_stream_complete(id)?;
-            } else if request.image.is_none() {
-                state.check_filled(id)?;
             }
             planned.push((id, state.check_snapshot(id, wanted)?, &wanted.snapshot));
             state.check_groups(id, request)?;
@@ -140,12 +141,6 @@ impl State {
                 _ => format!("there is a snapshot {wanted} already"),
             };
             return Err(exists(why));
-        }
-        if history.flatten {
-            return Err(conflict(format!(
-                "volume '{}' is being flattened: take the snapshot when that is done",
-                volume.name
-            )));
         }
         if history.snapshots.len() >= MAX_SNAPSHOTS {
             return Err(conflict(format!(

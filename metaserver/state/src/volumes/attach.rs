@@ -1,6 +1,6 @@
 //! Attaching volumes to nodes, and detaching them.
 
-use crate::machine::{Change, State, in_point};
+use crate::machine::{Change, Operation, State, in_point};
 use levee_proto::api::{EventKind, Problem, SnapshotName, TemporaryUse, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -39,17 +39,14 @@ impl Change for Attach {
 impl Attach {
     /// Gives a temporary attachment to the user, on the requested node: see [`crate::volumes::temporary`].
     fn take_over(&self, state: &mut State, id: VolumeId, temporary: TemporaryUse) -> Result<VolumeInfo, Problem> {
-        state.check_primary(id, "attached")?;
-        state.check_no_initiators(id, "attached")?;
         if state.reads_point(id) {
             return Err(in_point(&self.name));
         }
-        state.check_decryptable(id)?;
-        state.check_filled(id)?;
+        state.admit(id, Operation::TakeOver)?;
         let wanted = self.node.as_deref().map(|node| state.node_id(node)).transpose()?;
         let current = state.tables.volumes[&id].user().map(|user| user.node);
         if temporary.movable && wanted.is_some() && wanted != current {
-            state.check_not_migrating(id, "moved")?;
+            state.admit(id, Operation::Move)?;
             if let Some(node) = state.free_node(&self.name, None, self.node.as_deref(), &self.alive)? {
                 state.set_attachment(id, node, false);
                 state.tell(EventKind::Volume, &self.name, format!("was attached to node '{}'", state.node_name(node)));
@@ -57,7 +54,7 @@ impl Attach {
         } else {
             state.free_node(&self.name, Some(id), self.node.as_deref(), &self.alive)?;
             if let Some(node) = current.filter(|_| state.tables.volumes[&id].has_private_socket()) {
-                state.check_not_migrating(id, "attached")?;
+                state.admit(id, Operation::Move)?;
                 state.set_attachment(id, node, false);
             }
         }
@@ -75,11 +72,7 @@ impl Attach {
             return state.attach_snapshot(&snapshot, node, alive);
         }
         let id = state.user_volume_id(name)?;
-        state.check_decryptable(id)?;
-        if uses_socket {
-            state.check_may_continue(id, "attached")?;
-            state.check_no_initiators(id, "attached")?;
-        }
+        state.admit(id, if uses_socket { Operation::Attach } else { Operation::Read })?;
         if let Some(node) = state.free_node(name, Some(id), node, alive)? {
             state.set_attachment(id, node, false);
             state.tell(EventKind::Volume, name, format!("was attached to node '{}'", state.node_name(node)));

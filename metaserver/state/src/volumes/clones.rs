@@ -6,8 +6,9 @@
 
 use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, LABEL_WEIGHT, MOBILITY, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS, Thing, Volume, exists,
-    invalid, no_space, snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
+    Answer, Change, LABEL_WEIGHT, MOBILITY, Operation, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS, Thing,
+    Volume, exists, invalid, no_space, snapshot_thing, validate_failover, validate_full_name, validate_labels,
+    validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::{RestoreReports, validate_source};
@@ -199,7 +200,7 @@ impl State {
         let ((copies, min_copies), class) =
             (copies_of_new(storage, copies, min_copies), storage.class_or(volume.class));
         self.check_copies(&name, copies, class)?;
-        self.check_decryptable(id)?;
+        self.admit(id, Operation::Clone)?;
         let key = self.new_key(&name, request.options.encrypt || volume.key.is_some())?;
         let qos = self.qos_of_new(&name, &request.options, Some(volume))?;
         let geometry = volume.geometry;

@@ -2,7 +2,7 @@
 
 use crate::limits::{MAX_FAMILY_PER_COMMAND, MAX_REFUSALS, VOLUME_WEIGHT};
 use crate::machine::{
-    Answer, Change, State, TENANTS, Thing, Volume, conflict, hidden_name, invalid, named, volume_thing,
+    Answer, Change, Operation, State, TENANTS, Thing, Volume, conflict, hidden_name, invalid, named, volume_thing,
 };
 use crate::volumes::clones::validate_family;
 use levee_proto::VolumeId;
@@ -107,22 +107,12 @@ impl State {
     /// The volume of that name, if it may be deleted.
     pub(crate) fn deletable(&self, name: &str) -> Result<VolumeId, Problem> {
         let id = self.user_volume_id(name)?;
-        self.check_not_replicated(id, "deleted")?;
-        self.check_deletable(id).map(|()| id)
+        self.check_deletable(id, Operation::Delete).map(|()| id)
     }
 
-    /// The same checks, apart from replication.
-    pub(crate) fn check_deletable(&self, id: VolumeId) -> Result<(), Problem> {
+    pub(crate) fn check_deletable(&self, id: VolumeId, operation: Operation) -> Result<(), Problem> {
+        self.admit(id, operation)?;
         let (volume, name) = (&self.tables.volumes[&id], &self.tables.volumes[&id].name);
-        volume.check_unprotected("deleted")?;
-        self.check_no_initiators(id, "deleted")?;
-        let is_received = volume.is_receiving();
-        if let Some(user) = volume.user().filter(|_| !is_received) {
-            return Err(conflict(format!(
-                "volume '{name}' is attached to node '{}': detach it first",
-                self.node_name(user.node)
-            )));
-        }
         let kept = || volume.history().snapshots.values().filter(|s| s.state != SnapshotState::Deleting && !s.is_point);
         if let (Some(which), Some(last)) = (named(kept()), kept().next_back()) {
             return Err(conflict(format!(

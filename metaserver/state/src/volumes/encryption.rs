@@ -4,7 +4,7 @@
 //! or twice can never overwrite a key that is in use.
 
 use crate::limits::{MAX_WRAPPED_KEY, MAX_WRAPS};
-use crate::machine::{Change, ProjectKey, ProviderKey, State, TENANTS, Volume, VolumeKey};
+use crate::machine::{Change, Operation, ProjectKey, ProviderKey, State, TENANTS, Volume, VolumeKey};
 use crate::machine::{conflict, exists, invalid, validate_name};
 use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, owner_of};
@@ -154,18 +154,10 @@ impl State {
                 "deleting the key of project '{project}' destroys the data of {volumes}: confirm it with destroy_data"
             )));
         }
-        lost.iter().try_for_each(|id| self.check_unused(*id, "destroyed with its key"))?;
-        let is_protected = |v: &&Volume| v.protected || v.history().snapshots.values().any(|s| s.protected);
-        if let Some(kept) = lost.iter().map(|id| &self.tables.volumes[id]).find(is_protected) {
-            let name = &kept.name;
-            return Err(conflict(format!("volume '{name}' or one of its snapshots is protected: remove that first")));
-        }
-        // Such work cannot end without the key, and would keep the volume from being repaired or drained.
-        if let Some(busy) = lost.iter().map(|id| &self.tables.volumes[id]).find(|volume| volume.history().flatten) {
-            return Err(conflict(format!(
-                "volume '{}' is being flattened, mirrored or restored: wait for that, or purge it or its clones",
-                busy.name
-            )));
+        lost.iter().try_for_each(|id| self.admit(*id, Operation::DeleteKey))?;
+        let has_protected = |v: &&Volume| v.history().snapshots.values().any(|s| s.protected);
+        if let Some(kept) = lost.iter().map(|id| &self.tables.volumes[id]).find(has_protected) {
+            return Err(conflict(format!("a snapshot of volume '{}' is protected: remove that first", kept.name)));
         }
         for id in lost {
             // A gateway that has flattened it has keys, and has to give them up.

@@ -9,7 +9,7 @@
 //! and is waited for like one that is away.
 
 use crate::limits::MAX_ERAS;
-use crate::machine::{Change, State, conflict};
+use crate::machine::{Change, Operation, State, conflict};
 use levee_proto::api::{EventKind, Problem, VolumeEra, VolumeInfo};
 use levee_proto::{Era, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ impl Change for RecoverEpochs {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let name = &self.name;
         let id = state.user_volume_id(name)?;
-        state.check_detached(id, "given new epochs")?;
+        state.admit(id, Operation::ResetEpochs)?;
         let Some(era) = state.era(id).next() else {
             return Err(conflict(format!("volume '{name}' has used up its eras: copy it to a new volume")));
         };

@@ -1,6 +1,6 @@
 //! Making clones independent of their parents.
 
-use crate::machine::{Change, OnVolume, State, conflict, named};
+use crate::machine::{Change, OnVolume, Operation, State, conflict, named};
 use levee_proto::api::{Flattened, Problem, VolumeInfo, VolumeVersions};
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ impl Change for Flatten {
         if volume.parent.is_none() {
             return Err(conflict(format!("volume '{name}' needs no flattening: it depends on no other volume")));
         }
-        state.check_not_replicated(id, "flattened")?;
+        state.admit(id, Operation::Flatten)?;
         if volume.history().snapshots.values().any(|snapshot| snapshot.is_point) {
             return Err(conflict(format!(
                 "`levee replication test` has cloned volume '{name}': flatten the clones first, or purge them"
@@ -39,7 +39,6 @@ impl Change for Flatten {
         }
         if !volume.history().flatten {
             state.check_stored(volume.owner())?;
-            state.check_decryptable(id)?;
             if volume.key.is_some() && volume.user().is_none() {
                 // A gateway that repairs it has no keys. The next one gets them.
                 state.drop_attachment(id);

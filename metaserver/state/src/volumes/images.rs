@@ -1,6 +1,6 @@
 //! Images: volumes that are kept for one snapshot, from which others continue.
 
-use crate::machine::{Answer, Change, IMAGES, Snapshot, State, Thing, conflict, not_found, volume_thing};
+use crate::machine::{Answer, Change, IMAGES, Operation, Snapshot, State, Thing, conflict, not_found, volume_thing};
 use crate::snapshots::delete::DeleteSnapshot;
 use levee_proto::VolumeId;
 use levee_proto::api::{
@@ -47,11 +47,7 @@ impl Change for DeleteImage {
             let name = shown_name(name);
             return Err(not_found(format!("volume '{name}' is not an image: `levee image list` shows them")));
         }
-        volume.check_unprotected("deleted")?;
-        if let Some(user) = volume.user() {
-            let node = state.node_name(user.node);
-            return Err(conflict(format!("image '{name}' is attached to node '{node}': detach it first")));
-        }
+        state.admit(id, Operation::DeleteImage)?;
         let is_other = |s: &&Snapshot| s.state != SnapshotState::Deleting && s.name != IMAGE_SNAPSHOT;
         if let Some(other) = volume.history().snapshots.values().find(is_other) {
             let other = &other.name;

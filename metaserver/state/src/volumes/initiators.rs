@@ -5,7 +5,7 @@
 //! The record belongs to the volume alone: snapshots, clones and standbys inherit neither access nor reservations.
 
 use crate::limits::MAX_INITIATOR_WEIGHT;
-use crate::machine::{Change, ISCSI, IscsiAccess, OnVolume, State, conflict, invalid, no_volume};
+use crate::machine::{Change, ISCSI, IscsiAccess, OnVolume, Operation, State, conflict, invalid, no_volume};
 use levee_probe::mutant;
 use levee_proto::VolumeId;
 use levee_proto::api::{
@@ -50,8 +50,7 @@ impl Change for OnVolume<Allow> {
         let found = access.initiators.binary_search_by(|one| one.name.cmp(initiator));
         if let Err(place) = found {
             check_room(name, &access)?;
-            state.check_primary(id, "given to another initiator")?;
-            state.check_exportable(id)?;
+            state.admit(id, Operation::AllowInitiator)?;
             let new = InitiatorAccess { name: initiator.clone(), secret: random.clone(), by_name: false };
             access.initiators.insert(place, new);
         }
@@ -171,18 +170,6 @@ impl State {
         volume.iscsi = (access.shared || !access.initiators.is_empty()).then(|| Box::new(access));
         self.index.note_history(id, volume);
         self.volume_info(id)
-    }
-
-    /// Refuses a volume that something other than a target is using or filling.
-    pub(super) fn check_exportable(&self, id: VolumeId) -> Result<(), Problem> {
-        const WHAT: &str = "served over iSCSI";
-        self.check_may_continue(id, WHAT)?;
-        self.check_not_migrating(id, WHAT)?;
-        self.check_filled(id)?;
-        let volume = &self.tables.volumes[&id];
-        // A command that only needs the gateway, such as a backup, goes on with the target's.
-        let gives_way = volume.target_attachment().is_some() || volume.temporary_use().is_some_and(|it| it.movable);
-        if gives_way { Ok(()) } else { self.check_detached(id, WHAT) }
     }
 
     /// The state may be outdated. A host that was fenced in the lost part must not return with its old caches.

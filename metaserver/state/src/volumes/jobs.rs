@@ -3,7 +3,7 @@
 //! A mark on the volume that its command sets before it begins and takes away when it is done. What a command that died
 //! has left keeps it: an import for ever, the others until the leader has cleaned up behind them.
 
-use crate::machine::{CONDITIONS, Change, OnVolume, STREAMS, State, conflict, invalid, not_found};
+use crate::machine::{CONDITIONS, Change, OnVolume, Operation, STREAMS, State, VolumeCondition, invalid, not_found};
 use crate::volumes::attach::Detach;
 use crate::volumes::delete::DeleteVolume;
 use levee_proto::VolumeId;
@@ -36,23 +36,16 @@ impl Change for OnVolume<BeginJob> {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let OnVolume { name, request } = self;
         let id = state.user_volume_id(name)?;
-        if request.kind != JobKind::Import {
-            state.check_filled(id)?;
-        } else {
-            state.check_primary(id, "overwritten")?;
-            state.check_no_initiators(id, "overwritten")?;
-        }
-        let volume = &state.tables.volumes[&id];
+        let (volume, is_import) = (&state.tables.volumes[&id], request.kind == JobKind::Import);
+        state.admit(id, if is_import { Operation::Import } else { Operation::Export })?;
         let holds_data = !volume.chunks.is_empty() || volume.parent.is_some();
         // An import that has begun may go on, or start over: what the volume held before is lost already.
-        if request.kind == JobKind::Import && holds_data && state.check_filled(id).is_ok() {
-            volume.check_unprotected("overwritten")?;
+        if is_import && holds_data && !state.is_in(id, VolumeCondition::Importing) {
+            state.admit(id, Operation::Overwrite)?;
         }
-        if let (Some(user), None) = (volume.user(), state.tables.jobs.get(&id)) {
-            return Err(conflict(format!(
-                "volume '{name}' is attached to node '{0}': `levee volume detach {name}` first",
-                state.node_name(user.node)
-            )));
+        // Otherwise the attachment is that of the earlier job.
+        if state.job(id).is_none() {
+            state.admit(id, Operation::BeginJob)?;
         }
         let BeginJob { id: job, kind, by, stream } = request.clone();
         let stream = stream.map(|stream| progress(name, state.job(id), job, stream)).transpose()?;

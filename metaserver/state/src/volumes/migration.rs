@@ -4,7 +4,9 @@
 //! pending: the target's first write ends it, and after that the source cannot claim the volume back.
 
 use crate::limits::MAX_SOCKET_PATH;
-use crate::machine::{Change, MOBILITY, Migration, OnVolume, Party, State, WRITERS, conflict, invalid, over};
+use crate::machine::{
+    Change, MOBILITY, Migration, OnVolume, Operation, Party, State, WRITERS, conflict, invalid, over,
+};
 use levee_proto::api::{
     Claim, ClaimVolume, Claimed, EndMigration, EventKind, MigrationSide, Problem, StandbyIntent, VolumeInfo,
 };
@@ -39,14 +41,7 @@ impl Change for BeginMigration {
         if volume.migration.as_ref().is_some_and(|pending| pending.target.node == node) {
             return state.volume_info(id);
         }
-        state.check_not_migrating(id, "migrated elsewhere")?;
-        state.check_may_continue(id, "migrated")?;
-        if volume.has_initiators() {
-            return Err(conflict(format!(
-                "volume '{name}' is used over iSCSI: to move it, drain its node and restart the target there"
-            )));
-        }
-        state.check_filled(id)?;
+        state.admit(id, Operation::Migrate)?;
         let source = match volume.user().filter(|user| user.home.is_none() && !volume.has_private_socket()) {
             Some(user) if user.node != node => Party { node: user.node, tenure: user.tenure() },
             Some(_) => return Err(conflict(format!("volume '{name}' is on node '{to}' already: name another node"))),
@@ -184,16 +179,6 @@ impl State {
         let name = self.tables.volumes[&id].name.clone();
         self.tell(EventKind::Volume, &name, format!("{what} node '{}'", self.node_name(party.node)));
         Ok(())
-    }
-
-    /// `what` is a participle, such as "resized".
-    pub fn check_not_migrating(&self, id: VolumeId, what: &str) -> Result<(), Problem> {
-        let Some(pending) = self.migration(id) else { return Ok(()) };
-        let (name, node) = (&self.tables.volumes[&id].name, self.node_name(pending.target.node));
-        Err(conflict(format!(
-            "volume '{name}' cannot be {what} while it is migrated to node '{node}': wait, or run `levee volume \
-             migrate {name} --cancel`"
-        )))
     }
 
     /// How many volumes the node serves, or may take over at any moment.

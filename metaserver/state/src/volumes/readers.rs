@@ -6,7 +6,7 @@
 //! clone like others. The snapshot is not deleted under it: that is refused until it is detached.
 
 use crate::limits::MAX_VOLUMES;
-use crate::machine::{DEEP_READERS, Parent, State, Volume, check_not_point, conflict, no_space};
+use crate::machine::{DEEP_READERS, Operation, Parent, State, Volume, check_not_point, conflict, no_space};
 use levee_proto::api::{EventKind, Problem, SnapshotName, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use std::collections::BTreeSet;
@@ -56,7 +56,7 @@ impl State {
         let (version, snapshot) = self.snapshot(id, name)?;
         check_not_point(name, snapshot)?;
         self.check_usable(name, snapshot)?;
-        self.check_decryptable(id)?;
+        self.admit(id, Operation::Read)?;
         if let Some(node) = self.free_node(&name.to_string(), snapshot.reader, node, alive)? {
             let reader = self.create_reader(name, Parent { volume: id, version })?;
             self.set_attachment(reader, node, false);

@@ -6,7 +6,9 @@
 //! All attachments of one user form a *tenure*. A user may follow the volume only while its tenure lasts: after that,
 //! its caches and its unfinished writes are older than what the next user has written.
 
-use crate::machine::{Answer, Change, MOBILITY, State, Thing, VolumeAttachment, WRITERS, conflict, volume_thing};
+use crate::machine::{
+    Answer, Change, MOBILITY, Operation, State, Thing, VolumeAttachment, WRITERS, conflict, volume_thing,
+};
 use levee_proto::api::{AttachmentId, EventKind, Problem, Severity, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -52,18 +54,14 @@ impl Change for Reassign {
         let volume = state.tables.volumes.get(&id).ok_or_else(outdated)?;
         let old = volume.user().filter(|user| (user.id, user.tenure()) == (attachment, tenure));
         let old = old.ok_or_else(outdated)?.clone();
-        // Only the death of the source ends a migration here.
-        if why != Reassignment::Seize || volume.is_borrowed() {
-            state.check_not_migrating(id, "moved")?;
-        }
-        match why {
-            Reassignment::Seize | Reassignment::Keep => state.check_primary(id, "attached")?,
-            Reassignment::Resume => state.check_may_continue(id, "resumed")?,
-            Reassignment::Failover | Reassignment::Failback => {}
-        }
-        if !matches!(why, Reassignment::Failover | Reassignment::Failback) {
-            state.check_no_initiators(id, "attached")?;
-        }
+        let operations: &[Operation] = match why {
+            Reassignment::Failover | Reassignment::Failback => &[Operation::Move],
+            Reassignment::Resume => &[Operation::Resume],
+            // The source of a pending migration has died, which ends it.
+            Reassignment::Seize => &[Operation::Seize],
+            Reassignment::Keep => &[Operation::Move, Operation::Seize],
+        };
+        operations.iter().try_for_each(|operation| state.admit(id, *operation))?;
         let is_allowed = match why {
             Reassignment::Failover => state.failover_of(volume).is_some_and(|policy| state.may_take_over(to, policy)),
             Reassignment::Failback => old.home == Some(to) && state.node(to).is_some_and(|node| !node.removed),

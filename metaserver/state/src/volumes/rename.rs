@@ -6,9 +6,9 @@
 
 use crate::limits::{MAX_FORMER_NAMES, MAX_SHORT_SCHEDULE};
 use crate::machine::{
-    Answer, BACKUP_STATUS, Change, LONG_SCHEDULES, OnSnapshot, OnVolume, Parent, Scheduled, Snapshot, State, TENANTS,
-    Thing, Volume, check_not_point, conflict, exists, invalid, snapshot_thing, validate_full_name, validate_name,
-    volume_thing,
+    Answer, BACKUP_STATUS, Change, LONG_SCHEDULES, OnSnapshot, OnVolume, Operation, Parent, Scheduled, Snapshot, State,
+    TENANTS, Thing, Volume, check_not_point, conflict, exists, invalid, snapshot_thing, validate_full_name,
+    validate_name, volume_thing,
 };
 use levee_proto::VolumeId;
 use levee_proto::api::*;
@@ -27,12 +27,7 @@ impl Change for OnVolume<Rename> {
         let id = state.user_volume_id(old)?;
         let volume = &state.tables.volumes[&id];
         let new = state.free_name(volume, &self.request.name)?;
-        state.check_not_replicated(id, "renamed")?;
-        state.check_detached(id, "renamed")?;
-        state.check_filled(id)?;
-        if let Some(VolumeJob { by, .. }) = state.job(id) {
-            return Err(conflict(format!("volume '{old}' is in use by {by}: rename it when that has finished")));
-        }
+        state.admit(id, Operation::Rename)?;
         volume.history().snapshots.values().try_for_each(|snapshot| state.check_idle(old, snapshot))?;
         let room = if state.level() >= LONG_SCHEDULES { MAX_SCHEDULE_VOLUMES } else { MAX_SHORT_SCHEDULE };
         let lists = state.schedules().map(|scheduled| renamed_in(&scheduled.schedule, old, &new, room));

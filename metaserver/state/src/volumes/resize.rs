@@ -3,7 +3,7 @@
 //! What a volume gains reads as zeros. It can lose only what surely was never written, for a volume that grows again
 //! would bring it back: groups of chunks of which none is allocated, of a volume that has no parent.
 
-use crate::machine::{Change, OnVolume, State, Volume, conflict, invalid, promised};
+use crate::machine::{Change, OnVolume, Operation, State, Volume, conflict, invalid, promised};
 use crate::volumes::create::validate_size;
 use levee_proto::VolumeId;
 use levee_proto::api::{EventKind, Problem, ResizeVolume, VolumeInfo};
@@ -27,8 +27,7 @@ impl Change for OnVolume<ResizeVolume> {
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let OnVolume { name, request } = self;
         let id = state.user_volume_id(name)?;
-        state.check_not_migrating(id, "resized")?;
-        state.check_may_continue(id, "resized")?;
+        state.admit(id, Operation::Resize)?;
         let volume = &state.tables.volumes[&id];
         if request.size < volume.size {
             if !request.allow_shrink {
@@ -37,9 +36,7 @@ impl Change for OnVolume<ResizeVolume> {
                     volume.size, request.size
                 )));
             }
-            volume.check_unprotected("made smaller")?;
-            state.check_not_replicated(id, "made smaller")?;
-            state.check_unused(id, "made smaller")?;
+            state.admit(id, Operation::Shrink)?;
             check_shrink(volume, request.size)?;
         }
         state.set_size(id, request.size)?;

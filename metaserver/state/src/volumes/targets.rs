@@ -5,8 +5,8 @@
 
 use crate::limits::MAX_INITIATOR_WEIGHT;
 use crate::machine::{
-    Change, ISCSI, IscsiAccess, OnNode, OnVolume, State, conflict, fenced, invalid, not_enabled_yet, not_found,
-    validate_name,
+    Change, ISCSI, IscsiAccess, OnNode, OnVolume, Operation, State, conflict, fenced, invalid, not_enabled_yet,
+    not_found, validate_name,
 };
 use core::net::SocketAddr;
 use levee_probe::mutant;
@@ -85,8 +85,7 @@ impl State {
                 false => conflict("iSCSI needs Levee 0.3.0 on every node: `levee version` shows the older ones"),
             });
         }
-        self.check_exportable(id)?;
-        self.check_decryptable(id)?;
+        self.admit(id, Operation::Serve)?;
         if self.takes_volumes(node) {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 //! Such an attachment has an owner, and only that owner's release ends it. A user who attaches the volume takes the
 //! attachment over, so the release then changes nothing. Ownership ends with the tenure.
 
-use crate::machine::{Change, OWNERS, State};
+use crate::machine::{Change, OWNERS, Operation, State};
 use crate::volumes::attach::{Attach, Detach};
 use levee_proto::api::{Problem, TemporaryUse, VolumeInfo};
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ impl Change for DetachOwned {
         if volume.attachment_owner() != Some(self.owner) {
             return Ok(volume);
         }
-        state.check_not_migrating(volume.id, "detached")?;
+        state.admit(volume.id, Operation::Detach)?;
         Detach { name: self.name.clone() }.apply(state)
     }
 }

@@ -4,7 +4,7 @@ use crate::common::*;
 use crate::recovery::{World, recovered};
 use levee_meta_state::{
     AcceptLoss, BeginSnapshots, CleanUpJob, Command, ConditionChange, DeleteVolume, Detach, EndJob, Note, OnVolume,
-    State, TrashVolume,
+    Operation, State, TrashVolume,
 };
 use levee_proto::api::*;
 
@@ -188,16 +188,16 @@ fn an_import_that_may_have_ended_in_a_lost_state_waits_for_an_operator() {
     let id = create(&mut backup, "v", GIB, 3).unwrap().id;
     begin(&mut backup, "v", 1, JobKind::Import).unwrap();
     let mut state = recovered(&backup, &World::default());
-    assert!(state.check_filled(id).unwrap_err().detail.contains("accept-loss v"));
+    assert!(state.admit(id, Operation::Export).unwrap_err().detail.contains("accept-loss v"));
     let (mut deleted, mut resumed) = (state.clone(), state.clone());
 
     state.apply(&AcceptLoss { name: "v".into() }).unwrap();
-    state.check_filled(id).unwrap();
+    state.admit(id, Operation::Export).unwrap();
 
     deleted.apply(&TrashVolume { name: "v".into() }).unwrap();
     assert_eq!(deleted.trash().len(), 1);
 
     begin(&mut resumed, "v", 1, JobKind::Import).unwrap();
     resumed.apply(&AcceptLoss { name: "v".into() }).unwrap();
-    assert!(resumed.check_filled(id).unwrap_err().detail.contains("is incomplete"));
+    assert!(resumed.admit(id, Operation::Export).unwrap_err().detail.contains("is incomplete"));
 }

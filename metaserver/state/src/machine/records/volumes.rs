@@ -317,17 +317,6 @@ impl Volume {
         self.history().deleted || self.history().mirror.is_some() || self.trashed.is_some()
     }
 
-    /// Refuses to destroy data of a protected volume. `what` is a participle, such as "deleted".
-    pub(crate) fn check_unprotected(&self, what: &str) -> Result<(), Problem> {
-        if !self.protected {
-            return Ok(());
-        }
-        Err(conflict(format!(
-            "volume '{0}' is protected, so it cannot be {what}: run `levee volume unprotect {0}` first",
-            self.name
-        )))
-    }
-
     /// What it may come to take of the disks, bytes; see [`crate::placement::capacity`].
     pub(crate) fn promised(&self) -> u128 {
         if self.is_hidden() || self.read_only { 0 } else { promised(self.size, self.copies) }
