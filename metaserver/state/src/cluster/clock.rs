@@ -102,9 +102,7 @@ impl State {
         let free = minutes.map(|minute| stamped(schedule, minute * 60_000)).filter(|name| !used.contains(name));
         let renames: Vec<_> = future.zip(free).collect();
         for (version, name) in &renames {
-            if let Some(snapshot) = self.snapshot_mut(Parent { volume, version: *version }) {
-                snapshot.name.clone_from(name);
-            }
+            self.update_snapshot(Parent { volume, version: *version }, |snapshot| snapshot.name.clone_from(name));
         }
         renames.len() as u64
     }
@@ -129,12 +127,8 @@ impl State {
     fn rewind_trash(&mut self) {
         let now_ms = self.clock_ms();
         let future: Vec<_> = self.index.trash.iter().rev().take_while(|(ms, _)| *ms > now_ms).copied().collect();
-        for (since_ms, id) in future {
-            if let Some(trashed) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.trashed.as_mut()) {
-                trashed.since_ms = now_ms;
-                self.index.trash.remove(&(since_ms, id));
-                self.index.trash.insert((now_ms, id));
-            }
+        for (_, id) in future {
+            self.update_volume(id, |volume| volume.trashed.as_mut().map(|trashed| trashed.since_ms = now_ms));
         }
     }
 

@@ -227,16 +227,14 @@ impl State {
     }
 
     fn put_chunk(&mut self, id: VolumeId, index: u32, new: Chunk) {
-        let tables = &mut self.tables;
-        let Some(volume) = tables.volumes.get_mut(&id) else { return };
-        let members = new.replicas.len();
-        let mut disks: Vec<_> = new.places().map(|(_, place)| place.disk).collect();
-        if new.pack.is_some() {
-            volume.cold.get_or_insert_default();
-        }
+        let (members, chunk) = (new.replicas.len(), new.id);
         let places: Vec<_> = new.places().collect();
-        tables.recovery.forget_lost(id, new.id);
-        let old = volume.chunks.insert(index, new);
+        let mut disks: Vec<_> = places.iter().map(|(_, place)| place.disk).collect();
+        if new.pack.is_some() {
+            self.update_volume(id, |volume| _ = volume.cold.get_or_insert_default());
+        }
+        let Some(old) = self.tables.volumes.chunks_mut(id).map(|chunks| chunks.insert(index, new)) else { return };
+        self.tables.recovery.forget_lost(id, chunk);
         for (chunk, place) in places {
             self.tables.recovery.held.insert(place.replica);
             self.count_copy(place.disk, chunk);

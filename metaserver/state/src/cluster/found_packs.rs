@@ -112,8 +112,8 @@ impl State {
 
     /// The fragment replaces those of its number, and on its disk, unless they were reported too.
     fn adopt_fragment(&mut self, id: VolumeId, index: u32, new: FragmentInfo) {
-        let (recovery, volume) = (&mut self.tables.recovery, self.tables.volumes.get_mut(&id));
-        let Some(pack) = volume.and_then(|volume| volume.chunks.get_mut(&index)?.pack.as_deref_mut()) else { return };
+        let (recovery, chunks) = (&mut self.tables.recovery, self.tables.volumes.chunks_mut(id));
+        let Some(pack) = chunks.and_then(|chunks| chunks.get_mut(&index)?.pack.as_deref_mut()) else { return };
         let conflicts = |other: &FragmentInfo| other.number == new.number || other.disk == new.disk;
         if pack.fragments.contains(&new) {
             return;

@@ -178,8 +178,7 @@ impl State {
         // Other ones than a generation had that began with the same state a while ago: also those that nobody reports.
         let by_time = self.tables.recovery.generation / RECOVERY_EPOCH_MS % RECOVERY_EPOCHS;
         let leap = u32::try_from(RECOVERY_EPOCHS + by_time * OPENS_IN_EPOCH_MS).expect("few");
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        volume.epoch = Epoch(volume.epoch.0.saturating_add(leap).min(Epoch::MAX.0));
+        self.update_volume(id, |volume| volume.epoch = Epoch(volume.epoch.0.saturating_add(leap).min(Epoch::MAX.0)));
         self.reattach(id);
     }
 

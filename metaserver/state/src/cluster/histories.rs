@@ -47,12 +47,11 @@ impl State {
     }
 
     fn apply_head(&mut self, HeldHistory { volume: id, head, .. }: &HeldHistory) {
-        let Some(volume) = self.tables.volumes.get_mut(id) else { return };
+        let Some(volume) = self.volume(*id) else { return };
         let is_rollback = head.last_hidden() > volume.view().last_hidden();
         if self.tables.recovery.waiting && head.version > volume.version && head.version < Version::MAX {
-            volume.version = head.version;
-            volume.history_mut().hidden = head.hidden.to_vec();
             let name = volume.name.clone();
+            self.update_volume(*id, |volume| volume.set_view(head));
             self.prune_due(*id);
             if is_rollback {
                 let text = "was rolled back before the meta servers were lost: the rollback is restored from its disks";
@@ -66,11 +65,10 @@ impl State {
 
     /// The snapshot's data may be pruned, so nothing may read it.
     fn repeat_deletion(&mut self, parent: Parent) {
-        let Some(snapshot) = self.snapshot_mut(parent) else { return };
-        let (reader, has_clones) = (snapshot.reader.take(), snapshot.children > 0);
-        let is_news = std::mem::replace(&mut snapshot.state, SnapshotState::Deleting) != SnapshotState::Deleting;
-        snapshot.protected = false;
-        let name = snapshot.name.clone();
+        let Some(snapshot) = self.snapshot_at(parent) else { return };
+        let (name, reader, has_clones) = (snapshot.name.clone(), snapshot.reader, snapshot.children > 0);
+        let is_news = snapshot.state != SnapshotState::Deleting;
+        self.update_snapshot(parent, |it| (it.reader, it.state, it.protected) = (None, SnapshotState::Deleting, false));
         if let Some(reader) = reader {
             self.remove_volume(reader);
         }
@@ -114,9 +112,10 @@ impl State {
     /// `written`: the highest version on disks, if that may be above the volume's.
     pub(super) fn leap_version(&mut self, id: VolumeId, written: Option<Version>) {
         let by_time = (self.generation() / RECOVERY_VERSION_MS).min(MAX_VERSION_BY_TIME) as u32;
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        let highest = written.map_or(volume.version, |version| volume.version.max(version));
-        volume.version = Version(highest.0.saturating_add(RECOVERY_VERSIONS).clamp(by_time, Version::MAX.0 - 1));
+        self.update_volume(id, |volume| {
+            let highest = written.map_or(volume.version, |version| volume.version.max(version));
+            volume.version = Version(highest.0.saturating_add(RECOVERY_VERSIONS).clamp(by_time, Version::MAX.0 - 1));
+        });
         if written.is_some() {
             self.prune_due(id);
         }

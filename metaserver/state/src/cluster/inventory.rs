@@ -140,19 +140,19 @@ impl State {
     /// gateway can have set is left behind by another era, as `recover-epochs` does it.
     pub(super) fn raise_fence(&mut self, held: &HeldFence) {
         let (era, is_collecting) = (self.era(held.volume), self.is_collecting());
-        let Some(volume) = self.tables.volumes.get_mut(&held.volume) else { return };
+        let Some(epoch) = self.volume(held.volume).map(|volume| volume.epoch) else { return };
         if is_collecting {
             let highest = self.tables.recovery.fenced.entry(held.volume).or_default();
             *highest = held.epoch.max(*highest);
         }
         let fence = Fence::new(held.era, held.epoch);
-        if fence <= Fence::new(era, volume.epoch) {
+        if fence <= Fence::new(era, epoch) {
             return;
         }
-        let is_spent = held.epoch.0 > volume.epoch.0.saturating_add(MAX_OPENS_LOST);
+        let is_spent = held.epoch.0 > epoch.0.saturating_add(MAX_OPENS_LOST);
         let needed = if is_spent { held.era.next() } else { Some(held.era) };
         if !is_spent {
-            volume.epoch = volume.epoch.max(held.epoch);
+            self.update_volume(held.volume, |volume| volume.epoch = epoch.max(held.epoch));
         }
         // One more era is one more entry, as many as there may be.
         let has_room = self.tables.eras.len() < MAX_ERAS || self.tables.eras.contains_key(&held.volume);
@@ -229,7 +229,7 @@ impl State {
     /// Everything that was written is at this version or below, and the head sees it.
     fn raise_version(&mut self, id: VolumeId, version: Version) {
         let will_leap = self.level() >= HISTORIES && self.tables.recovery.waiting;
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        let Some(volume) = self.volume(id) else { return };
         if volume.version >= version || volume.read_only {
             return;
         }
@@ -238,7 +238,7 @@ impl State {
             *written = version.max(*written);
             return;
         }
-        volume.version = version;
+        self.update_volume(id, |volume| volume.version = version);
         self.prune_due(id);
         if self.tables.volumes[&id].attachment.as_ref().is_some_and(|a| a.opened_by.is_some()) {
             self.reattach(id);
@@ -326,9 +326,8 @@ impl State {
     }
 
     fn put_set(&mut self, id: VolumeId, index: u32, new: Chunk) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         let places = new.replicas.clone();
-        let Some(old) = volume.chunks.insert(index, new) else { return };
+        let Some(old) = self.tables.volumes.chunks_mut(id).and_then(|chunks| chunks.insert(index, new)) else { return };
         for place in &old.replicas {
             self.uncount_copy(place.disk, old.id);
             if !places.contains(place) {

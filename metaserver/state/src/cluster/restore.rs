@@ -2,7 +2,6 @@
 //! snapshot, so this is not a logged command.
 
 use crate::machine::{Frozen, State};
-use levee_proto::VolumeId;
 
 impl State {
     /// Forgets the directories of the lost members, and restarts the retention period of the trash.
@@ -12,11 +11,8 @@ impl State {
         self.tables.members.clear();
         self.tables.recovery.from_backup = true;
         // A volume may have been undeleted since the backup, and would otherwise be purged at once.
-        let trash: Vec<VolumeId> = self.index.trash.iter().map(|(_, id)| *id).collect();
-        for id in trash {
-            if let Some(trashed) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.trashed.as_mut()) {
-                trashed.since_ms = trashed.since_ms.max(now_ms);
-            }
+        for (_, id) in self.index.trash.iter().take_while(|(ms, _)| *ms < now_ms).copied().collect::<Vec<_>>() {
+            self.update_volume(id, |volume| volume.trashed.as_mut().map(|trashed| trashed.since_ms = now_ms));
         }
         self.freeze()
     }

@@ -38,10 +38,7 @@ impl Change for AdoptUnknown {
         let (id, name) = (self.id, &self.request.name);
         let found = state.checked_reports(id)?;
         let volume = state.volume_to_adopt(&state.describe_unknown(id, &found), &self.request)?;
-        state.index.provisioned += volume.promised();
-        state.index.volume_by_name.insert(name.clone(), id);
-        state.tables.volumes.insert(id, volume);
-        state.recount(id);
+        state.insert_volume(id, volume);
         let text = format!("was adopted from the copies of the unknown volume {id}");
         state.note(EventKind::Volume, Severity::Warning, name, text);
         state.adopt_versions(id, &found);
@@ -253,13 +250,11 @@ impl State {
 
     /// Restores the head's view, and moves the version and the epoch beyond all that the disks have seen.
     fn adopt_versions(&mut self, id: VolumeId, found: &FoundVolume) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         if let Some(history) = found.history.as_ref().filter(|history| history.head.version < Version::MAX) {
-            volume.version = history.head.version;
-            volume.history_mut().hidden = history.head.hidden.to_vec();
+            self.update_volume(id, |volume| volume.set_view(&history.head));
         }
         let adopted = found.replicas.values().filter_map(|held| Some(held.position?.adopted)).max();
-        volume.epoch = adopted.unwrap_or_default().min(Epoch::MAX);
+        self.update_volume(id, |volume| volume.epoch = adopted.unwrap_or_default().min(Epoch::MAX));
         self.leap_version(id, found.replicas.values().map(|held| held.version).max());
         found.fence.iter().for_each(|fence| self.raise_fence(fence));
         self.leap_epoch(id);

@@ -14,6 +14,7 @@ use levee_proto::api::{EventKind, HoldReason, ReplicaPlace};
 use levee_proto::units::counted;
 use levee_proto::{ConfigNo, VolumeId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Remedy {
@@ -100,18 +101,20 @@ impl State {
     }
 
     fn apply_remedies(&mut self, id: VolumeId, remedies: &[(u32, Remedy)]) {
-        let Some(volume) = self.tables.volumes.get_mut(&id).filter(|_| !remedies.is_empty()) else { return };
-        let (recovery, mut gone) = (&mut self.tables.recovery, vec![]);
+        let Some(volume) = self.volume(id).filter(|_| !remedies.is_empty()) else { return };
+        let (name, is_open) = (volume.name.clone(), volume.attachment.as_ref().is_some_and(|a| a.opened_by.is_some()));
+        let (copies, mut gone) = (volume.min_copies..=volume.copies, vec![]);
+        let (recovery, Some(chunks)) = (&mut self.tables.recovery, self.tables.volumes.chunks_mut(id)) else { return };
         for (index, remedy) in remedies {
-            let Some(mut chunk) = volume.chunks.remove(index) else { continue };
+            let Some(mut chunk) = chunks.remove(index) else { continue };
             if *remedy == Remedy::Restart {
                 // Members that are known to be missing are the first to leave.
                 let is_missing = |place: &ReplicaPlace| {
                     recovery.covered.contains(&place.disk) && !recovery.held.contains(&place.replica)
                 };
-                let surplus = restart(&mut chunk, volume, is_missing);
+                let surplus = restart(&mut chunk, &copies, is_missing);
                 gone.extend(surplus.into_iter().map(|place| (chunk.id, place)));
-                volume.chunks.insert(*index, chunk);
+                chunks.insert(*index, chunk);
                 continue;
             }
             gone.extend(chunk.places());
@@ -119,7 +122,6 @@ impl State {
                 recovery.dropped.insert(chunk.id, chunk.config);
             }
         }
-        let (name, is_open) = (volume.name.clone(), volume.attachment.as_ref().is_some_and(|a| a.opened_by.is_some()));
         self.forget_placed(gone.into_iter());
         // Clones cannot read a restarted chunk before its own volume has had a takeover.
         self.prune_due(id);
@@ -132,11 +134,15 @@ impl State {
 }
 
 /// Makes the members a first set, which has at most `copies` of them on distinct nodes. Returns the others.
-fn restart(chunk: &mut Chunk, volume: &Volume, is_missing: impl Fn(&ReplicaPlace) -> bool) -> Vec<ReplicaPlace> {
+fn restart(
+    chunk: &mut Chunk,
+    copies: &RangeInclusive<u8>,
+    is_missing: impl Fn(&ReplicaPlace) -> bool,
+) -> Vec<ReplicaPlace> {
     let (mut surplus, mut nodes) = (chunk.replicas.clone(), BTreeSet::new());
     surplus.sort_by_key(is_missing);
-    surplus.retain(|place| nodes.len() == usize::from(volume.copies) || !nodes.insert(place.node));
-    if nodes.len() < usize::from(volume.min_copies) {
+    surplus.retain(|place| nodes.len() == usize::from(*copies.end()) || !nodes.insert(place.node));
+    if nodes.len() < usize::from(*copies.start()) {
         return vec![];
     }
     chunk.replicas.retain(|place| !surplus.contains(place));

@@ -73,11 +73,11 @@ impl State {
     /// A volume without a scrub position gets one whose pass began `age_ms` ago.
     pub(crate) fn begin_doubt(&mut self, id: VolumeId, age_ms: u64) {
         let (now_ms, is_recorded) = (self.clock_ms(), self.records_findings());
-        let Some(volume) = self.tables.volumes.get_mut(&id).filter(|it| is_recorded && !it.read_only) else { return };
+        let Some(volume) = self.volume(id).filter(|it| is_recorded && !it.read_only) else { return };
+        let gateway = volume.attachment.as_ref().filter(|it| it.opened_by.is_some()).map(|it| it.node);
         let start =
             ScrubPosition { advanced_ms: now_ms, passed_ms: now_ms.saturating_sub(age_ms), ..Default::default() };
-        volume.scrub.get_or_insert(Box::new(start));
-        let gateway = volume.attachment.as_ref().filter(|it| it.opened_by.is_some()).map(|it| it.node);
+        self.update_volume(id, |volume| _ = volume.scrub.get_or_insert(Box::new(start)));
         let known = self.tables.doubts.remove(&id).unwrap_or_default();
         self.tables.doubts.insert(id, Doubt { gateway, is_final: false, recheck: false, ..known });
     }

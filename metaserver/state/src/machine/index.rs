@@ -54,70 +54,47 @@ impl Index {
         let mut index = Index {
             node_by_name: tables.nodes.iter().map(|(id, n)| (n.name.clone(), *id)).collect(),
             disk_by_uuid: tables.disks.iter().map(|(id, d)| (d.uuid, *id)).collect(),
-            volume_by_name: tables.volumes.iter().map(|(id, v)| (v.name.clone(), *id)).collect(),
-            attached: BTreeMap::new(),
-            repairs: BTreeSet::new(),
-            migrating: tables.volumes.iter().filter(|(_, v)| v.migration.is_some()).map(|(id, _)| *id).collect(),
-            failed_over: BTreeSet::new(),
             evacuate: tables.disks.iter().filter_map(|(id, d)| Some((*id, leaving(d)?))).collect(),
             retiring: tables.disks.iter().filter(|(_, d)| !d.retired.is_empty()).map(|(id, _)| *id).collect(),
-            snapshotted: BTreeSet::new(),
-            chores: BTreeSet::new(),
-            backups: BTreeSet::new(),
-            changing: BTreeSet::new(),
-            iscsi: BTreeSet::new(),
-            trash: tables.volumes.iter().filter_map(|(id, v)| Some((v.trashed.as_ref()?.since_ms, *id))).collect(),
             tallies: Tallies::of(tables),
             shards: ShardCounts::of(tables),
-            provisioned: tables.volumes.values().map(Volume::promised).sum(),
             keys: tables.keys.by_age.iter().map(|(n, r)| ((r.key.clone(), r.part), *n)).collect(),
+            ..Index::default()
         };
-        for (id, volume) in tables.volumes.iter() {
-            if let Some(attachment) = &volume.attachment {
-                index.attach(attachment.node, *id, attachment.repair);
-                index.note_home(*id, attachment.home);
-            }
-            index.note_history(*id, volume);
-        }
+        tables.volumes.iter().for_each(|(id, volume)| index.set_listed(*id, volume, true));
         index
     }
 
-    pub fn attach(&mut self, node: NodeId, volume: VolumeId, repair: bool) {
-        self.attached.entry(node).or_default().insert(volume);
-        if repair {
-            self.repairs.insert(volume);
+    /// Adds or removes all entries that follow from a volume's record.
+    pub(super) fn set_listed(&mut self, id: VolumeId, volume: &Volume, is_listed: bool) {
+        let (history, attachment) = (volume.history(), volume.attachment.as_ref());
+        let sets = [
+            (&mut self.repairs, attachment.is_some_and(|attachment| attachment.repair)),
+            (&mut self.failed_over, attachment.is_some_and(|attachment| attachment.home.is_some())),
+            (&mut self.migrating, volume.migration.is_some()),
+            (&mut self.snapshotted, !history.snapshots.is_empty()),
+            (&mut self.chores, history.has_chores()),
+            (&mut self.backups, history.restore.is_some()),
+            (&mut self.changing, volume.storage_change.is_some()),
+            (&mut self.iscsi, volume.iscsi.is_some()),
+        ];
+        sets.into_iter().filter(|(_, is_member)| *is_member).for_each(|(set, _)| note(set, id, is_listed));
+        if let Some(trashed) = &volume.trashed {
+            note(&mut self.trash, (trashed.since_ms, id), is_listed);
         }
-    }
-
-    pub fn note_home(&mut self, id: VolumeId, home: Option<NodeId>) {
-        note(&mut self.failed_over, id, home.is_some());
-    }
-
-    pub fn note_history(&mut self, id: VolumeId, volume: &Volume) {
-        let history = volume.history();
-        note(&mut self.snapshotted, id, !history.snapshots.is_empty());
-        note(&mut self.chores, id, history.has_chores());
-        note(&mut self.backups, id, history.restore.is_some());
-        note(&mut self.changing, id, volume.storage_change.is_some());
-        note(&mut self.iscsi, id, volume.iscsi.is_some());
-    }
-
-    pub fn forget_history(&mut self, id: VolumeId) {
-        note(&mut self.snapshotted, id, false);
-        note(&mut self.chores, id, false);
-        note(&mut self.backups, id, false);
-        note(&mut self.changing, id, false);
-        note(&mut self.iscsi, id, false);
-    }
-
-    pub fn detach(&mut self, node: NodeId, volume: VolumeId) {
-        self.repairs.remove(&volume);
-        self.failed_over.remove(&volume);
-        if let Some(volumes) = self.attached.get_mut(&node) {
-            volumes.remove(&volume);
-            if volumes.is_empty() {
-                self.attached.remove(&node);
+        if let Some(attachment) = attachment {
+            let served = self.attached.entry(attachment.node).or_default();
+            note(served, id, is_listed);
+            if served.is_empty() {
+                self.attached.remove(&attachment.node);
             }
+        }
+        if is_listed {
+            self.volume_by_name.insert(volume.name.clone(), id);
+            self.provisioned += volume.promised();
+        } else {
+            self.volume_by_name.remove(&volume.name);
+            self.provisioned -= volume.promised();
         }
     }
 }

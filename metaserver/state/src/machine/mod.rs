@@ -30,6 +30,7 @@ mod state_file;
 mod tallies;
 mod volume_infos;
 mod volume_keys;
+mod volume_table;
 mod volume_users;
 
 pub use {

@@ -33,17 +33,9 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         self.0.get(key).map(Arc::as_ref)
     }
 
-    /// Copies the record first if a copy of the table has it as well.
-    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        self.0.get_mut(key).map(Arc::make_mut)
-    }
-
-    pub fn insert(&mut self, key: K, value: V) {
-        self.0.insert(key, Arc::new(value));
-    }
-
-    pub fn remove(&mut self, key: &K) -> Option<V> {
-        self.0.remove(key).map(Arc::unwrap_or_clone)
+    /// For the owner of an index, which has to keep that current.
+    pub(super) fn records_mut(&mut self) -> &mut OrdMap<K, Arc<V>> {
+        &mut self.0
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
@@ -56,6 +48,24 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
 
     pub fn range<R: RangeBounds<K>>(&self, range: R) -> impl DoubleEndedIterator<Item = (&K, &V)> {
         self.0.range(range).map(|(key, value)| (key, value.as_ref()))
+    }
+}
+
+/// A record that any command may change in place. Volumes are not: see [`super::volume_table`].
+pub trait Editable: Clone {}
+
+impl<K: Ord + Clone, V: Editable> Table<K, V> {
+    /// Copies the record first if a copy of the table has it as well.
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        self.0.get_mut(key).map(Arc::make_mut)
+    }
+
+    pub fn insert(&mut self, key: K, value: V) {
+        self.0.insert(key, Arc::new(value));
+    }
+
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        self.0.remove(key).map(Arc::unwrap_or_clone)
     }
 }
 
@@ -89,6 +99,8 @@ impl<'de, K: Ord + Clone + Deserialize<'de>, V: Clone + Deserialize<'de>> Deseri
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Editable for String {}
 
     #[test]
     fn a_copy_does_not_see_what_comes_later() {

@@ -81,14 +81,14 @@ impl State {
         }
     }
 
-    /// Brings the tallies up to date after the volume was added or changed.
+    /// Brings the tallies up to date after the volume or its type has changed.
     pub(crate) fn recount(&mut self, id: VolumeId) {
         let Some(volume) = self.tables.volumes.get(&id) else { return };
         let (project, claim) = (volume.owner().to_string(), Claim::of(volume, &self.tables));
         self.set_claim(&project, id, claim);
     }
 
-    pub(crate) fn set_claim(&mut self, project: &str, id: VolumeId, claim: Claim) {
+    pub(super) fn set_claim(&mut self, project: &str, id: VolumeId, claim: Claim) {
         if claim != self.index.tallies.volume(id) {
             self.accrue(project);
             self.index.tallies.set(project, id, claim);

@@ -21,8 +21,8 @@ impl State {
         })
     }
 
-    pub(crate) fn snapshot_mut(&mut self, parent: Parent) -> Option<&mut Snapshot> {
-        self.tables.volumes.get_mut(&parent.volume)?.history.as_mut()?.snapshots.get_mut(&parent.version)
+    pub(crate) fn snapshot_at(&self, at: Parent) -> Option<&Snapshot> {
+        self.volume(at.volume)?.history().snapshots.get(&at.version)
     }
 
     pub(crate) fn find_snapshot(&self, id: VolumeId, name: &str) -> Option<SnapshotInfo> {

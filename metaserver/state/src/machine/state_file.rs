@@ -83,7 +83,7 @@ impl State {
         loop {
             match next::<Read>(&mut lines, &mut line)? {
                 Line::Disk(id, disk) => tables.disks.insert(id, disk),
-                Line::Volume(id, volume) => tables.volumes.insert(id, volume),
+                Line::Volume(id, volume) => _ = tables.volumes.records_mut().insert(id, volume.into()),
                 Line::End { disks, volumes } if (disks, volumes) == (tables.disks.len(), tables.volumes.len()) => break,
                 Line::End { .. } => return Err(Unreadable.because("records are missing")),
                 Line::Head { .. } => return Err(Unreadable.because("it begins twice")),

@@ -5,7 +5,7 @@
 
 use crate::machine::level::{MOBILITY, PRIVATE_SOCKETS};
 use crate::machine::records::volumes::{Migration, Volume, VolumeAttachment};
-use crate::machine::refusals::{conflict, fenced};
+use crate::machine::refusals::fenced;
 use crate::machine::state::State;
 use levee_proto::api::{AttachmentId, FEATURE_PRIVATE_SOCKETS, JobKind, Problem, VolumeJob};
 use levee_proto::{NodeId, VolumeId};
@@ -25,9 +25,7 @@ impl State {
             resumed: false,
             former_tenure: None,
         };
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.attachment = Some(attachment);
-            self.index.attach(node, id, repair);
+        if self.update_volume(id, |volume| volume.attachment = Some(attachment)).is_some() {
             self.touch(node);
         }
     }
@@ -35,16 +33,15 @@ impl State {
     /// For a new attachment of a command or a service: a guest that waits at the usual socket must not get the volume.
     pub(crate) fn make_socket_private(&mut self, id: VolumeId) {
         let is_enabled = self.level() >= PRIVATE_SOCKETS && self.tables.features.contains(FEATURE_PRIVATE_SOCKETS);
-        if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|volume| is_enabled && !volume.read_only) {
-            volume.private_socket = volume.user().map(VolumeAttachment::tenure);
+        if is_enabled && self.volume(id).is_some_and(|volume| !volume.read_only) {
+            self.update_volume(id, |volume| volume.private_socket = volume.user().map(VolumeAttachment::tenure));
         }
     }
 
     /// Returns the migration that was pending.
     pub(crate) fn replace_migration(&mut self, id: VolumeId, new: Option<Migration>) -> Option<Migration> {
-        let old = std::mem::replace(&mut self.tables.volumes.get_mut(&id)?.migration, new.clone().map(Box::new));
-        self.index.migrating.remove(&id);
-        self.index.migrating.extend(new.as_ref().map(|_| id));
+        let old =
+            self.update_volume(id, |volume| std::mem::replace(&mut volume.migration, new.clone().map(Box::new)))?;
         for migration in new.iter().chain(old.as_deref()) {
             self.touch(migration.source.node);
             self.touch(migration.target.node);
@@ -56,8 +53,7 @@ impl State {
     pub(crate) fn drop_attachment(&mut self, id: VolumeId) {
         self.end_salvage(id, Some("the volume was attached or changed before the salvage had finished"));
         self.replace_migration(id, None);
-        if let Some(gone) = self.tables.volumes.get_mut(&id).and_then(|v| v.attachment.take()) {
-            self.index.detach(gone.node, id);
+        if let Some(gone) = self.update_volume(id, |volume| volume.attachment.take()).flatten() {
             self.touch(gone.node);
         }
     }
@@ -77,10 +73,11 @@ impl State {
 
     /// Says whose the present attachment is, and where it returns to: see [`crate::volumes::reassign`].
     pub(crate) fn set_tenure(&mut self, id: VolumeId, continues: Option<u64>, home: Option<NodeId>) {
-        if let Some(attachment) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.attachment.as_mut()) {
-            (attachment.continues, attachment.home) = (continues, home);
-            self.index.note_home(id, home);
-        }
+        self.update_attachment(id, |attachment| (attachment.continues, attachment.home) = (continues, home));
+    }
+
+    pub(crate) fn update_attachment(&mut self, id: VolumeId, change: impl FnOnce(&mut VolumeAttachment)) {
+        self.update_volume(id, |volume| volume.attachment.as_mut().map(change));
     }
 
     /// Volumes that have failed over, and that nobody has claimed since.

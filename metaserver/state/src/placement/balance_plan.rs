@@ -374,8 +374,8 @@ impl Planner<'_> {
 
     fn relocate(&mut self, one: &Candidate, to: DiskId) {
         let node = self.state.tables.disks.get(&to).map(|disk| disk.node);
-        let volume = self.state.tables.volumes.get_mut(&one.volume);
-        let chunk: Option<&mut Chunk> = volume.and_then(|volume| volume.chunks.get_mut(&one.index));
+        let chunks = self.state.tables.volumes.chunks_mut(one.volume);
+        let chunk: Option<&mut Chunk> = chunks.and_then(|chunks| chunks.get_mut(&one.index));
         let Some((chunk, node)) = chunk.zip(node) else { return };
         for place in chunk.replicas.iter_mut().filter(|r| r.replica == one.replica) {
             (place.disk, place.node) = (to, node);

@@ -2,7 +2,7 @@
 //! gone: only then is their place given out again.
 
 use crate::limits::MAX_DELETES;
-use crate::machine::{Change, Chunk, Claim, Parent, State, invalid};
+use crate::machine::{Change, Chunk, Parent, State, invalid};
 use levee_proto::api::{Problem, ReplicaPlace, ReplicaRef};
 use levee_proto::{ChunkId, DiskId, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -129,14 +129,10 @@ impl State {
     /// Answers with its parent, which has one clone less.
     pub(crate) fn remove_volume(&mut self, id: VolumeId) -> Option<Parent> {
         self.drop_attachment(id);
-        let volume = self.tables.volumes.remove(&id)?;
+        let volume = self.take_volume(id)?;
         self.tables.eras.remove(&id);
         self.tables.jobs.remove(&id);
         self.tables.doubts.remove(&id);
-        self.index.volume_by_name.remove(&volume.name);
-        self.index.provisioned -= volume.promised();
-        self.index.forget_history(id);
-        self.set_claim(volume.owner(), id, Claim::default());
         self.tables.recovery.forget(id);
         self.delete_replicas(volume.places().collect());
         volume.parent

@@ -56,9 +56,9 @@ impl Change for MoveToGateway {
             return Err(conflict("the volume or its copies have changed meanwhile"));
         }
         state.tables.local_moves.extend(moves.iter().map(|one| (one.replica, *one)));
-        let volume = state.tables.volumes.get_mut(&id).expect("it has a pass");
-        volume.local_pass = next.map(|next| LocalPass { next, has_moved: pass.has_moved || !moves.is_empty(), ..pass });
-        let name = volume.name.clone();
+        let next = next.map(|next| LocalPass { next, has_moved: pass.has_moved || !moves.is_empty(), ..pass });
+        state.update_volume(id, |volume| volume.local_pass = next);
+        let name = state.tables.volumes[&id].name.clone();
         if !moves.is_empty() {
             state.touch(pass.node);
             if !pass.has_moved {
@@ -76,10 +76,8 @@ impl Change for MoveToGateway {
 impl State {
     /// The volume has migrated or failed over to `node`.
     pub(crate) fn begin_local_pass(&mut self, id: VolumeId, node: NodeId) {
-        if self.level() >= LOCAL_COPIES
-            && let Some(volume) = self.tables.volumes.get_mut(&id)
-        {
-            volume.local_pass = Some(LocalPass { node, next: 0, has_moved: false });
+        if self.level() >= LOCAL_COPIES {
+            self.update_volume(id, |volume| volume.local_pass = Some(LocalPass { node, next: 0, has_moved: false }));
         }
     }
 
@@ -91,7 +89,7 @@ impl State {
             if let Some(pass) = self.local_pass(id) {
                 self.report_remote_chunks(id, pass.node, &[]);
             }
-            self.tables.volumes.get_mut(&id).expect("it is listed").local_pass = None;
+            self.update_volume(id, |volume| volume.local_pass = None);
         }
     }
 

@@ -85,8 +85,8 @@ impl State {
             self.count_copy(disk, chunk);
             replicas.push(ReplicaPlace { replica: self.tables.last.next_replica(), node, disk });
         }
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None });
+        if let Some(chunks) = self.tables.volumes.chunks_mut(id) {
+            chunks.insert(index, Chunk { id: chunk, config: ConfigNo::FIRST, replicas, pack: None });
         }
     }
 }

@@ -192,10 +192,10 @@ impl State {
 
     fn reserve(&mut self, id: VolumeId, index: u32, replaces: Option<ChunkId>, pack: PackInfo) -> PackInfo {
         self.count_placed(fragment_places(&pack));
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+        self.update_volume(id, |volume| {
             let reserved = Reservation { epoch: volume.epoch, index, replaces, pack: pack.clone() };
             volume.cold.get_or_insert_default().reserved = Some(reserved);
-        }
+        });
         pack
     }
 
@@ -206,7 +206,7 @@ impl State {
         is_wanted: impl FnOnce(&Reservation) -> bool,
     ) -> Option<Reservation> {
         self.tables.volumes.get(&id)?.cold.as_ref()?.reserved.as_ref().filter(|one| is_wanted(one))?;
-        self.tables.volumes.get_mut(&id)?.cold.as_mut()?.reserved.take()
+        self.update_volume(id, |volume| volume.cold.as_mut()?.reserved.take())?
     }
 
     fn drop_reservation(&mut self, id: VolumeId) {
@@ -236,13 +236,13 @@ impl State {
         let class = self.cold_class(volume);
         let successor = self.empty_successor(pack, places.into_iter());
         self.count_placed(successor.replicas.iter().map(|place| (successor.id, *place)));
-        let old = self.tables.volumes.get_mut(&id).and_then(|volume| {
+        let old = self.update_volume(id, |volume| {
             let cold = volume.cold.get_or_insert_default();
             (cold.class, cold.problem) = (class, None);
             volume.chunks.insert(reserved.index, successor)
         });
         let left = |old: Chunk| Left { index: reserved.index, chunk: old.id, places: old.places().collect() };
-        self.relocate(id, old.into_iter().map(left).collect());
+        self.relocate(id, old.flatten().into_iter().map(left).collect());
         Ok(())
     }
 
@@ -277,16 +277,15 @@ impl State {
         let reserved = self.take_reservation(id, is_move).ok_or_else(no_reservation)?;
         let (pack, new) = (reserved.pack.id, reserved.pack.fragments[0]);
         self.check_alive(&reserved).inspect_err(|_| self.delete_replicas(vec![(pack, new.place())]))?;
-        let volume = self.tables.volumes.get_mut(&id).filter(|volume| volume.epoch == reserved.epoch);
-        let found = volume.and_then(|volume| volume.chunks.get_mut(&reserved.index)?.pack.as_deref_mut());
+        let is_current = self.volume(id).is_some_and(|volume| volume.epoch == reserved.epoch);
+        let chunks = self.tables.volumes.chunks_mut(id).filter(|_| is_current);
+        let found = chunks.and_then(|chunks| chunks.get_mut(&reserved.index)?.pack.as_deref_mut());
         let Some(found) = found.filter(|found| found.id == pack) else {
             self.delete_replicas(vec![(pack, new.place())]);
             return Err(no_chunk());
         };
         let old = put_fragment(found, new);
-        if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
-            cold.problem = None;
-        }
+        self.update_volume(id, |volume| volume.cold.as_mut().map(|cold| cold.problem = None));
         if let Some(old) = old {
             self.retire(pack, old.place(), (id, reserved.index), Some(old.number), keeps_old);
             self.doubt_replacements(id, std::iter::once(old.place()));
@@ -298,20 +297,22 @@ impl State {
 
     /// A detached volume still awaits a pass after one that has failed.
     fn end_pack_pass(&mut self, id: VolumeId, number: u64, problem: Option<String>) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        if volume.history().pack.is_none_or(|due| due > number) {
+        let Some(volume) = self.volume(id).filter(|it| it.history().pack.is_some_and(|due| due <= number)) else {
             return;
-        }
-        volume.history_mut().pack = None;
-        if volume.user().is_none() && problem.is_none() {
-            volume.cold.get_or_insert_default().passed = volume.epoch;
-        }
-        if volume.cold.as_ref().and_then(|cold| cold.problem.as_ref()) != problem.as_ref() {
-            volume.cold.get_or_insert_default().problem.clone_from(&problem);
-            if let Some(why) = problem {
-                let name = volume.name.clone();
-                self.note(EventKind::Volume, Severity::Warning, name, format!("is not fully packed: {why}"));
+        };
+        let name = volume.name.clone();
+        let is_news = volume.cold.as_ref().and_then(|cold| cold.problem.as_ref()) != problem.as_ref();
+        self.update_volume(id, |volume| {
+            volume.history_mut().pack = None;
+            if volume.user().is_none() && problem.is_none() {
+                volume.cold.get_or_insert_default().passed = volume.epoch;
             }
+            if is_news {
+                volume.cold.get_or_insert_default().problem.clone_from(&problem);
+            }
+        });
+        if let Some(why) = problem.filter(|_| is_news) {
+            self.note(EventKind::Volume, Severity::Warning, name, format!("is not fully packed: {why}"));
         }
         self.versions_moved(id);
     }

@@ -118,9 +118,9 @@ impl Change for Placing<ChangeReplicas> {
 impl State {
     /// Chunks that hold no data any more, as their gateway says, cease to be.
     fn free_chunks(&mut self, id: VolumeId, indexes: &[u32]) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        let Some(chunks) = self.tables.volumes.chunks_mut(id) else { return };
         let free = |&index: &u32| {
-            let chunk = volume.chunks.remove(&index)?;
+            let chunk = chunks.remove(&index)?;
             Some(Left { index, chunk: chunk.id, places: chunk.places().collect() })
         };
         let freed = indexes.iter().filter_map(free).collect();
@@ -207,9 +207,9 @@ impl State {
         self.doubt_replacements(id, plans.iter().flat_map(|plan| plan.leave.iter().copied()));
         let (mut gone, mut joined) = (Vec::new(), Vec::new());
         let tables = &mut self.tables;
-        let Some(volume) = tables.volumes.get_mut(&id) else { return };
+        let Some(chunks) = tables.volumes.chunks_mut(id) else { return };
         for plan in plans {
-            let Some(chunk) = volume.chunks.get_mut(&plan.index) else { continue };
+            let Some(chunk) = chunks.get_mut(&plan.index) else { continue };
             chunk.config = plan.config;
             chunk.replicas = plan.keep;
             let places = plan.leave.into_iter().map(|place| (chunk.id, place)).collect();

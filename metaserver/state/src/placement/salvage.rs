@@ -136,13 +136,12 @@ impl State {
         if self.volume(id).is_none_or(|volume| volume.salvage_consent().is_none()) {
             return false;
         }
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return false };
+        let Some(name) = self.volume(id).map(|volume| volume.name.clone()) else { return false };
         let (outcome, severity, text) = match blocker {
             None => (SalvageState::Succeeded, Severity::Warning, "was salvaged from its remaining copies".into()),
             Some(why) => (SalvageState::Failed(why.into()), Severity::Error, format!("was not salvaged: {why}")),
         };
-        volume.salvage = Some(Box::new(outcome));
-        let name = volume.name.clone();
+        self.update_volume(id, |volume| volume.salvage = Some(Box::new(outcome)));
         self.note(EventKind::Volume, severity, &name, text);
         true
     }
@@ -154,18 +153,15 @@ impl State {
 
     fn forget_ended_salvages(&mut self, id: VolumeId) {
         for id in self.with_deleted_ancestors(id) {
-            if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|v| v.salvage_consent().is_none()) {
-                volume.salvage = None;
-            }
+            self.update_volume(id, |volume| volume.salvage.take_if(|it| !matches!(**it, SalvageState::Running(_))));
         }
     }
 
     fn begin_salvage(&mut self, id: VolumeId, node: NodeId, given_up: &[DiskId]) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
         // A salvage that is running is superseded; it has not failed.
-        volume.salvage = None;
-        let copies = usize::from(volume.copies);
-        let (mut chunks, mut gone) = (std::mem::take(&mut volume.chunks), Vec::new());
+        self.update_volume(id, |volume| volume.salvage = None);
+        let Some(mut chunks) = self.tables.volumes.chunks_mut(id).map(std::mem::take) else { return };
+        let (copies, mut gone) = (usize::from(self.tables.volumes[&id].copies), Vec::new());
         chunks.retain(|_, chunk| {
             if let Some(pack) = chunk.pack.take_if(|pack| self.is_pack_lost(pack)) {
                 gone.extend(fragment_places(&pack));
@@ -184,13 +180,9 @@ impl State {
             self.count_placed(chunk.replicas.iter().map(|place| (chunk.id, *place)));
             true
         });
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.chunks = chunks;
-        }
+        self.update_volume(id, |volume| volume.chunks = chunks);
         self.delete_replicas(gone);
         self.set_attachment(id, node, true);
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.salvage = Some(Box::new(SalvageState::Running(given_up.to_vec())));
-        }
+        self.update_volume(id, |volume| volume.salvage = Some(Box::new(SalvageState::Running(given_up.to_vec()))));
     }
 }

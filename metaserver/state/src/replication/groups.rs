@@ -267,8 +267,6 @@ impl State {
 
     pub(super) fn add_member(&mut self, id: Uuid, key: Uuid, member: ReplicatedMember) {
         self.replicated_mut(id).members.insert(key, member);
-        if let Some(volume) = self.tables.volumes.get_mut(&member.volume) {
-            volume.replication = Some(id);
-        }
+        self.update_volume(member.volume, |volume| volume.replication = Some(id));
     }
 }

@@ -53,13 +53,10 @@ impl State {
         // The next hidden snapshots need another name.
         self.tables.last.next_group();
         for (key, id, next) in &planned.volumes {
-            let Some(volume) = self.tables.volumes.get_mut(id) else { continue };
-            let version = volume.version;
-            volume.freeze(*next, &planned.name, None, now_ms);
-            if let Some(snapshot) = self.snapshot_mut(Parent { volume: *id, version }) {
-                snapshot.is_point = planned.is_point;
-            }
-            versions.insert(*key, version);
+            self.update_volume(*id, |volume| {
+                versions.insert(*key, volume.version);
+                volume.freeze(*next, &planned.name, None, now_ms).is_point = planned.is_point;
+            });
         }
         let ids: Vec<VolumeId> = planned.volumes.iter().map(|(_, id, _)| *id).collect();
         if are_in_use && ids.len() > 1 {
@@ -98,8 +95,10 @@ impl State {
     /// A snapshot that users see stays, and so does one with clones from a drill.
     fn drop_point_snapshot(&mut self, of: Parent) {
         self.drop_reader(of);
-        match self.snapshot_mut(of).filter(|snapshot| snapshot.is_point) {
-            Some(snapshot) if snapshot.children > 0 => snapshot.state = SnapshotState::Deleting,
+        match self.snapshot_at(of).filter(|snapshot| snapshot.is_point) {
+            Some(snapshot) if snapshot.children > 0 => {
+                self.update_snapshot(of, |snapshot| snapshot.state = SnapshotState::Deleting);
+            }
             Some(_) => self.drop_snapshot(of.volume, of.version),
             None => {}
         }
@@ -107,11 +106,11 @@ impl State {
 
     /// Detaches a snapshot if a replicator has attached it.
     pub(super) fn drop_reader(&mut self, of: Parent) {
-        let Some(reader) = self.snapshot_mut(of).and_then(|snapshot| snapshot.reader) else { return };
+        let Some(reader) = self.snapshot_at(of).and_then(|snapshot| snapshot.reader) else { return };
         let owner = self.tables.volumes[&reader].temporary_use().map(|used| used.owner);
         if owner.is_some() && owner == self.tables.volumes[&of.volume].replication {
             self.remove_volume(reader);
-            self.snapshot_mut(of).into_iter().for_each(|snapshot| snapshot.reader = None);
+            self.update_snapshot(of, |snapshot| snapshot.reader = None);
         }
     }
 
@@ -138,10 +137,7 @@ impl State {
     pub(super) fn rewind(&mut self, plan: Rewind) {
         for (id, view) in plan {
             self.drop_attachment(id);
-            if let Some(volume) = self.tables.volumes.get_mut(&id) {
-                volume.version = view.version;
-                volume.history_mut().hidden = view.hidden.to_vec();
-            }
+            self.update_volume(id, |volume| volume.set_view(&view));
             self.prune_due(id);
         }
     }
@@ -164,19 +160,17 @@ impl State {
         let Some(member) = group.members.remove(&key) else { return };
         versions.into_iter().for_each(|version| self.drop_point_snapshot(Parent { volume: member.volume, version }));
         self.drop_own_attachment(member.volume);
-        let Some(volume) = self.tables.volumes.get_mut(&member.volume) else { return };
-        volume.replication = None;
-        if member.is_partial && volume.history().snapshots.is_empty() {
-            volume.protected = false;
+        self.update_volume(member.volume, |volume| volume.replication = None);
+        if member.is_partial && self.volume(member.volume).is_some_and(|it| it.history().snapshots.is_empty()) {
+            self.update_volume(member.volume, |volume| volume.protected = false);
             self.destroy(member.volume);
         }
     }
 
     /// Detaches a volume if a replicator has attached it.
     pub(super) fn drop_own_attachment(&mut self, id: VolumeId) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        if volume.is_receiving() {
-            volume.temporary = None;
+        if self.volume(id).is_some_and(|volume| volume.is_receiving()) {
+            self.update_volume(id, |volume| volume.temporary = None);
             self.drop_attachment(id);
         }
     }

@@ -101,9 +101,9 @@ impl State {
         }
         for offered in &offer.volumes {
             let member = self.replicated(id).members[&offered.key].volume;
-            if let Some(volume) = self.tables.volumes.get_mut(&member) {
-                (volume.labels, volume.protected) = (offered.labels.clone(), offered.protected);
-            }
+            self.update_volume(member, |volume| {
+                (volume.labels, volume.protected) = (offered.labels.clone(), offered.protected)
+            });
         }
         let group = self.replicated_mut(id);
         (group.settings, group.problem) = (offer.settings, None);

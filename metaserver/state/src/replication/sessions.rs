@@ -44,10 +44,10 @@ impl State {
     pub(super) fn attach_for_session(&mut self, id: Uuid, volume: VolumeId) {
         let Some(session) = self.replicated(id).session else { return };
         self.set_attachment(volume, session.node, false);
-        if let Some(volume) = self.tables.volumes.get_mut(&volume) {
+        self.update_volume(volume, |volume| {
             let used = TemporaryUse { owner: id, movable: false };
             volume.temporary = volume.user().map(|user| Box::new((user.tenure(), used)));
-        }
+        });
     }
 
     /// Makes replicators look at the group now.

@@ -26,9 +26,8 @@ impl Change for DeleteSnapshot {
             )));
         }
         state.check_unread(name, snapshot)?;
-        let Some(volume) = state.tables.volumes.get_mut(&id) else { return Ok(Vec::new()) };
-        if let Some(snapshot) = volume.history_mut().snapshots.get_mut(&version).filter(|s| s.children > 0) {
-            snapshot.state = SnapshotState::Deleting;
+        if snapshot.children > 0 {
+            state.update_snapshot(Parent { volume: id, version }, |snapshot| snapshot.state = SnapshotState::Deleting);
             state.tell(EventKind::Snapshot, name.to_string(), "was deleted; its data stays until no clone needs it");
             return Ok(state.find_snapshot(id, &name.snapshot).into_iter().collect());
         }
@@ -59,9 +58,7 @@ impl State {
     /// Nothing needs it any more.
     pub(crate) fn drop_snapshot(&mut self, id: VolumeId, version: Version) {
         self.drop_mirrors(Parent { volume: id, version });
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.history_mut().snapshots.remove(&version);
-        }
+        self.update_volume(id, |volume| volume.history_mut().snapshots.remove(&version));
         self.leave_group(id, version);
         self.prune_due(id);
     }
@@ -77,9 +74,12 @@ impl State {
     pub(crate) fn leave_parent(&mut self, parent: Option<Parent>) {
         let mut next = parent;
         while let Some(parent) = next.take() {
-            let Some(snapshot) = self.snapshot_mut(parent) else { return };
-            snapshot.children -= 1;
-            let is_over = snapshot.children == 0 && snapshot.state == SnapshotState::Deleting;
+            let Some(is_over) = self.update_snapshot(parent, |snapshot| {
+                snapshot.children -= 1;
+                snapshot.children == 0 && snapshot.state == SnapshotState::Deleting
+            }) else {
+                return;
+            };
             self.adjust_mirrors(parent);
             if !is_over {
                 return;

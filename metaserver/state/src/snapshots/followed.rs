@@ -58,16 +58,16 @@ impl State {
     /// Something that the volume's gateway follows has changed.
     pub(crate) fn versions_moved(&mut self, id: VolumeId) {
         let level = self.level();
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        volume.history_mut().number += 1;
-        settle(volume);
-        if level >= HISTORIES && volume.history().prune.is_none() {
-            volume.history_mut().empty = empty_ranges(volume);
-        }
+        self.update_volume(id, |volume| {
+            volume.history_mut().number += 1;
+            settle(volume);
+            if level >= HISTORIES && volume.history().prune.is_none() {
+                volume.history_mut().empty = empty_ranges(volume);
+            }
+        });
+        let Some(volume) = self.volume(id) else { return };
         let node = volume.attachment.as_ref().map(|a| a.node);
         let migrating = volume.migration.as_ref().map(|pending| [pending.source.node, pending.target.node]);
-        self.index.note_history(id, volume);
-        self.recount(id);
         for node in node.into_iter().chain(migrating.into_iter().flatten()) {
             self.touch(node);
         }
@@ -75,11 +75,11 @@ impl State {
 
     /// There is something to drop that no view sees.
     pub(crate) fn prune_due(&mut self, id: VolumeId) {
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+        self.update_volume(id, |volume| {
             let history = volume.history_mut();
             // As of the number that the change is about to get.
             history.prune = Some(history.number + 1);
-        }
+        });
         self.versions_moved(id);
     }
 

@@ -49,14 +49,14 @@ impl State {
         let number = self.tables.last.next_group();
         let mut group = Group::default();
         for id in ids {
-            let Some(volume) = self.tables.volumes.get_mut(id) else { continue };
+            let Some(volume) = self.volume(*id) else { continue };
             let Some(version) = volume.history().pending() else { continue };
             // Nobody writes to it before it is attached, at the next version.
             let is_unused = volume.attachment.is_none() && volume.chunks.is_empty();
             let opened = volume.attachment.as_ref().is_some_and(|a| a.opened_by.is_some());
             let stage = if is_unused { Stage::Sealed } else { Stage::Asked };
             group.members.insert(*id, Member { version, epoch: opened.then_some(volume.epoch), stage });
-            volume.history_mut().group = Some(Grouped { group: number, version });
+            self.update_volume(*id, |volume| volume.history_mut().group = Some(Grouped { group: number, version }));
         }
         self.tables.groups.insert(number, group);
         self.advance_group(number);
@@ -74,9 +74,7 @@ impl State {
         if let Some(group) = self.tables.groups.get_mut(&number) {
             group.members.remove(&id);
         }
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.history_mut().group = None;
-        }
+        self.update_volume(id, |volume| volume.history_mut().group = None);
         if !had_moved && self.has_moved(number) {
             self.group_moved(number);
         }
@@ -94,13 +92,13 @@ impl State {
             return;
         }
         for (id, member) in self.end_group(number) {
-            if let Some(volume) = self.tables.volumes.get_mut(&id) {
+            self.update_volume(id, |volume| {
                 let history = volume.history_mut();
                 if let Some(snapshot) = history.snapshots.get_mut(&member.version) {
                     snapshot.state = SnapshotState::Done;
                 }
                 history.sealed = history.sealed.max(member.version);
-            }
+            });
             self.versions_moved(id);
         }
     }
@@ -108,9 +106,7 @@ impl State {
     pub(crate) fn end_group(&mut self, number: u64) -> BTreeMap<VolumeId, Member> {
         let group = self.tables.groups.remove(&number).unwrap_or_default();
         for id in group.members.keys() {
-            if let Some(volume) = self.tables.volumes.get_mut(id) {
-                volume.history_mut().group = None;
-            }
+            self.update_volume(*id, |volume| volume.history_mut().group = None);
         }
         group.members
     }

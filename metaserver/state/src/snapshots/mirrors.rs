@@ -26,7 +26,7 @@ impl State {
     /// After the number of clones has changed. Mirrors go when there are less than half of the clones for which they
     /// came.
     pub(crate) fn adjust_mirrors(&mut self, parent: Parent) {
-        let Some(snapshot) = self.snapshot_mut(parent) else { return };
+        let Some(snapshot) = self.snapshot_at(parent) else { return };
         let (clones, mut have) = (snapshot.children, snapshot.mirrors.len());
         while have > deserved(clones.saturating_mul(2)) {
             self.drop_mirror(parent);
@@ -63,34 +63,27 @@ impl State {
             project: of.project.clone(),
             ..Volume::new(mirror_name(id), size, of.copies, of.min_copies)
         };
-        self.index.volume_by_name.insert(mirror.name.clone(), id);
-        self.index.note_history(id, &mirror);
-        self.tables.volumes.insert(id, mirror);
-        if let Some(snapshot) = self.snapshot_mut(parent) {
-            snapshot.mirrors.push(id);
-        }
+        self.insert_volume(id, mirror);
+        self.update_snapshot(parent, |snapshot| snapshot.mirrors.push(id));
     }
 
     /// The newest one.
     fn drop_mirror(&mut self, parent: Parent) {
-        if let Some(id) = self.snapshot_mut(parent).and_then(|snapshot| snapshot.mirrors.pop()) {
+        if let Some(id) = self.update_snapshot(parent, |snapshot| snapshot.mirrors.pop()).flatten() {
             self.remove_volume(id);
         }
     }
 
     /// The snapshot goes away.
     pub(crate) fn drop_mirrors(&mut self, parent: Parent) {
-        while self.snapshot_mut(parent).is_some_and(|snapshot| !snapshot.mirrors.is_empty()) {
+        while self.snapshot_at(parent).is_some_and(|snapshot| !snapshot.mirrors.is_empty()) {
             self.drop_mirror(parent);
         }
     }
 
     /// It has everything now, and is never written again.
     pub(crate) fn freeze_mirror(&mut self, id: VolumeId) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        if let Some(next) = volume.version.next() {
-            volume.freeze(next, SNAPSHOT, None, 0);
-        }
+        self.update_volume(id, |volume| _ = volume.version.next().map(|next| volume.freeze(next, SNAPSHOT, None, 0)));
         self.versions_moved(id);
     }
 }

@@ -63,9 +63,7 @@ impl Change for OnVolume<Sealed> {
             )));
         }
         if request.version > volume.history().sealed {
-            if let Some(volume) = state.tables.volumes.get_mut(&id) {
-                volume.history_mut().seal(request.version);
-            }
+            state.update_volume(id, |volume| volume.history_mut().seal(request.version));
             state.versions_moved(id);
             state.group_sealed(id, request);
         }
@@ -95,9 +93,7 @@ impl Change for OnVolume<Pruned> {
         let volume = &state.tables.volumes[&id];
         volume.holder(request.epoch)?;
         if volume.history().prune.is_some_and(|due| due <= request.number) {
-            if let Some(volume) = state.tables.volumes.get_mut(&id) {
-                volume.history_mut().prune = None;
-            }
+            state.update_volume(id, |volume| volume.history_mut().prune = None);
             state.versions_moved(id);
         }
         Ok(state.versions(id))

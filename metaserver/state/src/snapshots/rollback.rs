@@ -25,13 +25,12 @@ impl Change for Rollback {
         let count = state.tables.volumes[&id].geometry.chunk_count(size);
         state.drop_attachment(id);
         state.tell(EventKind::Volume, &name.volume, format!("was rolled back to {name}"));
-        let Some(volume) = state.tables.volumes.get_mut(&id) else { return state.volume_info(id) };
-        state.index.provisioned -= volume.promised();
-        (volume.version, volume.size) = (view.version, size);
-        state.index.provisioned += volume.promised();
-        volume.history_mut().hidden = view.hidden.to_vec();
-        let beyond = volume.chunks.split_off(&count);
-        state.release(beyond.values());
+        let beyond = state.update_volume(id, |volume| {
+            volume.set_view(&view);
+            volume.size = size;
+            volume.chunks.split_off(&count)
+        });
+        beyond.inspect(|beyond| state.release(beyond.values()));
         state.prune_due(id);
         state.filled(id);
         state.volume_info(id)

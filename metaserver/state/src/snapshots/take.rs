@@ -82,14 +82,12 @@ impl Change for BeginSnapshots {
         }
         let cluster = state.cluster().filter(|_| state.level() >= STREAMS);
         for (id, next, name) in &planned {
-            if let Some(volume) = state.tables.volumes.get_mut(id) {
+            state.update_volume(*id, |volume| {
                 let own = cluster.map(|cluster| snapshot_uuid(cluster, *id, volume.version, *created_ms));
-                volume.freeze(*next, name, request.image.as_ref(), *created_ms);
-                if let Some(snapshot) = volume.history_mut().snapshots.values_mut().next_back() {
-                    (snapshot.labels, snapshot.protected) = (request.labels.clone(), request.protected);
-                    snapshot.content = request.content.or(own).filter(|content| !content.is_nil());
-                }
-            }
+                let snapshot = volume.freeze(*next, name, request.image.as_ref(), *created_ms);
+                (snapshot.labels, snapshot.protected) = (request.labels.clone(), request.protected);
+                snapshot.content = request.content.or(own).filter(|content| !content.is_nil());
+            });
         }
         if planned.len() > 1 {
             state.begin_group(&planned.iter().map(|(id, ..)| *id).collect::<Vec<_>>());

@@ -112,8 +112,6 @@ impl Change for Detach {
 
 impl State {
     fn forget_owner(&mut self, id: VolumeId) {
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.temporary = None;
-        }
+        self.update_volume(id, |volume| volume.temporary = None);
     }
 }

@@ -111,9 +111,7 @@ fn create(request: &CreateClones, reports: &RestoreReports, state: &mut State) -
             family.len()
         )));
     }
-    let promise = pattern.promised().saturating_mul(u128::from(family.len()));
     state.check_room_for_clones(request, &pattern)?;
-    state.index.provisioned += promise;
     let parent = parent.unwrap_or_else(|| state.add_backup(request, &pattern));
     if let Some(source) = &request.restore {
         state.redirect_restores(source, &pattern, reports);
@@ -123,13 +121,9 @@ fn create(request: &CreateClones, reports: &RestoreReports, state: &mut State) -
     (pattern.labels, pattern.protected) = (request.options.labels.clone(), request.options.protected);
     for name in family.names() {
         let id = state.tables.last.next_volume();
-        state.index.volume_by_name.insert(name.clone(), id);
-        state.tables.volumes.insert(id, Volume { name, ..pattern.clone() });
-        state.recount(id);
+        state.insert_volume(id, Volume { name, ..pattern.clone() });
     }
-    if let Some(snapshot) = state.snapshot_mut(parent) {
-        snapshot.children += u64::from(family.len());
-    }
+    state.update_snapshot(parent, |snapshot| snapshot.children += u64::from(family.len()));
     state.adjust_mirrors(parent);
     let text = match family.count {
         Some(count) => {

@@ -36,9 +36,7 @@ impl Change for OnVolume<SetColdPolicy> {
         if volume.own_cold_policy() == policy {
             return state.volume_info(id);
         }
-        if let Some(volume) = state.tables.volumes.get_mut(&id) {
-            volume.cold.get_or_insert_default().policy = policy;
-        }
+        state.update_volume(id, |volume| volume.cold.get_or_insert_default().policy = policy);
         state.cold_policy_changed(id);
         let text = policy.map_or("has no cold policy of its own".into(), |p| format!("is packed with {}", p.code));
         state.tell(EventKind::Volume, &self.name, text + " from now on");
@@ -210,18 +208,20 @@ impl State {
     /// The gateway follows the new policy. A detached volume needs another pass.
     pub(crate) fn cold_policy_changed(&mut self, id: VolumeId) {
         let class = self.volume(id).and_then(|volume| self.cold_class(volume));
-        if let Some(cold) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.cold.as_mut()) {
-            (cold.passed, cold.problem) = Default::default();
-            cold.class = class;
-        }
+        self.update_volume(id, |volume| {
+            if let Some(cold) = &mut volume.cold {
+                (cold.passed, cold.problem) = Default::default();
+                cold.class = class;
+            }
+        });
         self.versions_moved(id);
     }
 
     fn begin_pack_pass(&mut self, id: VolumeId) {
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+        self.update_volume(id, |volume| {
             let history = volume.history_mut();
             history.pack = Some(history.number + 1);
-        }
+        });
         self.versions_moved(id);
     }
 

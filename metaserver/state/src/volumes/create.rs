@@ -159,10 +159,7 @@ impl State {
         self.check_quota(&volume, None)?;
         let id = self.tables.last.next_volume();
         let (labels, protected) = (request.options.labels.clone(), request.options.protected);
-        self.tables.volumes.insert(id, Volume { labels, protected, ..volume });
-        self.index.volume_by_name.insert(name.clone(), id);
-        self.index.provisioned += promise;
-        self.recount(id);
+        self.insert_volume(id, Volume { labels, protected, ..volume });
         self.volume_info(id)
     }
 

@@ -136,21 +136,16 @@ impl State {
     /// Its snapshots are deleted, too, but have clones: only what these need is kept, under a name that users cannot
     /// give.
     fn hide_volume(&mut self, id: VolumeId) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        self.index.provisioned -= volume.promised();
-        let hidden = hidden_name(id);
-        let name = std::mem::replace(&mut volume.name, hidden.clone());
-        let newest = volume.history().snapshots.last_key_value().map(|(version, s)| s.view(*version));
-        // The head is to keep nothing of its own.
-        let view = newest.and_then(|view| view.rolled_back(volume.version));
-        if let Some(view) = &view {
-            volume.version = view.version;
-        }
-        let history = volume.history_mut();
-        history.hidden = view.map_or_else(|| history.hidden.clone(), |view| view.hidden.to_vec());
-        (history.deleted, history.flatten) = (true, false);
-        self.index.volume_by_name.remove(&name);
-        self.index.volume_by_name.insert(hidden, id);
+        self.update_volume(id, |volume| {
+            volume.name = hidden_name(id);
+            let newest = volume.history().snapshots.last_key_value().map(|(version, s)| s.view(*version));
+            // The head is to keep nothing of its own.
+            if let Some(view) = newest.and_then(|view| view.rolled_back(volume.version)) {
+                volume.set_view(&view);
+            }
+            let history = volume.history_mut();
+            (history.deleted, history.flatten) = (true, false);
+        });
         self.tables.jobs.remove(&id);
         self.prune_due(id);
     }

@@ -135,12 +135,10 @@ impl State {
     }
 
     fn store_data_key(&mut self, project: &str, by: &str, new: &Rewrapped) {
-        let volume = self.tables.volumes.get_mut(&new.volume).filter(|volume| volume.owner() == project);
-        if let Some(key) = volume.and_then(|volume| volume.key.as_deref_mut())
-            && *key != VolumeKey::Deleted
-            && key.wrapped_by() == new.before.as_deref()
-        {
-            *key = VolumeKey::Wrapped { by: by.into(), wrapped: new.wrapped.clone() };
+        let key = self.volume(new.volume).filter(|volume| volume.owner() == project).and_then(|it| it.key.as_deref());
+        if key.is_some_and(|key| *key != VolumeKey::Deleted && key.wrapped_by() == new.before.as_deref()) {
+            let key = VolumeKey::Wrapped { by: by.into(), wrapped: new.wrapped.clone() };
+            self.update_volume(new.volume, |volume| volume.key = Some(Box::new(key)));
         }
     }
 
@@ -162,9 +160,7 @@ impl State {
         for id in lost {
             // A gateway that has flattened it has keys, and has to give them up.
             self.drop_attachment(id);
-            if let Some(key) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.key.as_deref_mut()) {
-                *key = VolumeKey::Deleted;
-            }
+            self.update_volume(id, |volume| volume.key.as_deref_mut().map(|key| *key = VolumeKey::Deleted));
         }
         self.tables.project_keys.remove(project);
         self.tell_of_key(project, "has deleted");

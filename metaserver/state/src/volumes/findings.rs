@@ -113,15 +113,15 @@ impl State {
 
     fn record_scrub(&mut self, findings: &Findings) {
         let now_ms = self.clock_ms();
-        let Some(scrub) = self.tables.volumes.get_mut(&findings.volume).and_then(|it| it.scrub.as_mut()) else {
-            return;
-        };
-        if has_new_pass(findings, scrub.last_pass) {
-            (scrub.last_pass, scrub.passed_ms) = ((findings.epoch, findings.scrub_passes), now_ms);
-        } else if scrub.next == findings.scrub_next {
-            return;
-        }
-        (scrub.next, scrub.advanced_ms) = (findings.scrub_next, now_ms);
+        self.update_volume(findings.volume, |volume| {
+            let Some(scrub) = &mut volume.scrub else { return };
+            if has_new_pass(findings, scrub.last_pass) {
+                (scrub.last_pass, scrub.passed_ms) = ((findings.epoch, findings.scrub_passes), now_ms);
+            } else if scrub.next == findings.scrub_next {
+                return;
+            }
+            (scrub.next, scrub.advanced_ms) = (findings.scrub_next, now_ms);
+        });
     }
 
     fn is_new_damage(&self, id: VolumeId, range: ChunkRange) -> bool {

@@ -43,9 +43,7 @@ impl Change for Flatten {
                 // A gateway that repairs it has no keys. The next one gets them.
                 state.drop_attachment(id);
             }
-            if let Some(volume) = state.tables.volumes.get_mut(&id) {
-                volume.history_mut().flatten = true;
-            }
+            state.update_volume(id, |volume| volume.history_mut().flatten = true);
             state.versions_moved(id);
         }
         state.volume_info(id)
@@ -74,10 +72,8 @@ impl Change for OnVolume<Flattened> {
             if !volume.history().flatten {
                 return Err(conflict(format!("volume '{name}' was not to be flattened")));
             }
-            let parent = state.tables.volumes.get_mut(&id).and_then(|volume| {
-                volume.history_mut().flatten = false;
-                volume.parent.take()
-            });
+            let parent = volume.parent;
+            state.update_volume(id, |volume| (volume.history_mut().flatten, volume.parent) = (false, None));
             if state.tables.volumes[&id].history().mirror.is_some() {
                 state.freeze_mirror(id);
             } else {

@@ -5,7 +5,7 @@
 //! The record belongs to the volume alone: snapshots, clones and standbys inherit neither access nor reservations.
 
 use crate::limits::MAX_INITIATOR_WEIGHT;
-use crate::machine::{Change, ISCSI, IscsiAccess, OnVolume, Operation, State, conflict, invalid, no_volume};
+use crate::machine::{Change, ISCSI, IscsiAccess, OnVolume, Operation, State, conflict, invalid};
 use levee_probe::mutant;
 use levee_proto::VolumeId;
 use levee_proto::api::{
@@ -166,9 +166,8 @@ impl State {
     }
 
     pub(super) fn store_access(&mut self, id: VolumeId, access: IscsiAccess) -> Result<VolumeInfo, Problem> {
-        let volume = self.tables.volumes.get_mut(&id).ok_or_else(|| no_volume(id))?;
-        volume.iscsi = (access.shared || !access.initiators.is_empty()).then(|| Box::new(access));
-        self.index.note_history(id, volume);
+        let access = (access.shared || !access.initiators.is_empty()).then(|| Box::new(access));
+        self.update_volume(id, |volume| volume.iscsi = access);
         self.volume_info(id)
     }
 
@@ -178,9 +177,11 @@ impl State {
         if !mutant!("a target outlasts a recovery") {
             self.end_target_attachment(id);
         }
-        if let Some(access) = self.tables.volumes.get_mut(&id).and_then(|volume| volume.iscsi.as_mut()) {
-            access.unconfirmed = access.initiators.iter().map(|one| one.name.clone()).collect();
-        }
+        self.update_volume(id, |volume| {
+            if let Some(access) = &mut volume.iscsi {
+                access.unconfirmed = access.initiators.iter().map(|one| one.name.clone()).collect();
+            }
+        });
     }
 
     pub(super) fn end_target_attachment(&mut self, id: VolumeId) {

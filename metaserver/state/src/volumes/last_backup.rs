@@ -24,11 +24,11 @@ impl Change for OnVolume<RecordBackup> {
         if snapshot.uuid != Some(self.request.uuid) || snapshot.state == SnapshotState::Pending {
             return Err(conflict(format!("{name} is not the snapshot that was backed up: back it up again")));
         }
-        let volume = state.tables.volumes.get_mut(&id).ok_or_else(|| no_volume(id))?;
+        let volume = state.volume(id).ok_or_else(|| no_volume(id))?;
         // Versions give the order of snapshots even if a clock was wrong.
         if volume.last_backup.as_ref().is_none_or(|last| last.version <= snapshot.version) {
             let last = LastBackup { snapshot: snapshot.name, version: snapshot.version, taken_ms: snapshot.created_ms };
-            volume.last_backup = Some(Box::new(last));
+            state.update_volume(id, |volume| volume.last_backup = Some(Box::new(last)));
         }
         state.volume_info(id)
     }

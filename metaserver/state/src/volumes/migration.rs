@@ -50,10 +50,10 @@ impl Change for BeginMigration {
         state.free_node(name, None, Some(to), alive)?;
         let is_path_taken = state.host(node) == state.host(source.node) && volume.second_socket != Some(source.tenure);
         let target = Party { node, tenure: state.tables.last.next_attachment() };
-        if let Some(volume) = state.tables.volumes.get_mut(&id) {
+        state.update_volume(id, |volume| {
             volume.last_migration = Some(target.tenure);
             volume.second_socket = is_path_taken.then_some(target.tenure).or(volume.second_socket);
-        }
+        });
         state.replace_migration(id, Some(Migration { source, target, socket: None }));
         state.tell(EventKind::Volume, name, format!("is being migrated to node '{to}'"));
         state.volume_info(id)
@@ -172,8 +172,8 @@ impl State {
         };
         self.hand_to(id, party)?;
         self.replace_migration(id, None);
-        if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|_| keep == MigrationSide::Target) {
-            (volume.moved_by, volume.writer) = (Some(party.tenure), None);
+        if keep == MigrationSide::Target {
+            self.update_volume(id, |volume| (volume.moved_by, volume.writer) = (Some(party.tenure), None));
             self.begin_local_pass(id, party.node);
         }
         let name = self.tables.volumes[&id].name.clone();

@@ -30,20 +30,21 @@ impl Change for OnVolume<OpenVolume> {
         let id = state.volume_id(name)?;
         state.check_opener(request.node, request.incarnation)?;
         state.check_recovered(id)?;
-        let volume = state.tables.volumes.get_mut(&id).ok_or_else(|| over(name))?;
+        let volume = state.volume(id).ok_or_else(|| over(name))?;
         let attachment = volume
             .attachment
-            .as_mut()
+            .as_ref()
             .filter(|a| a.id == request.attachment && a.node == request.node)
             .ok_or_else(|| over(name))?;
         // What copies refuse although it is the newest: they have seen an epoch that this state has not given.
         let refused = request.fenced.filter(|epoch| *epoch == volume.epoch);
         if attachment.opened_by != Some(request.incarnation) || refused.is_some() {
             let from = refused.map_or(volume.epoch, |epoch| Epoch(epoch.0.saturating_add(REFUSED_EPOCHS)));
-            volume.epoch = from
+            let epoch = from
                 .next()
                 .ok_or_else(|| conflict(format!("volume '{name}' has used up its epochs: copy it to a new volume")))?;
-            attachment.opened_by = Some(request.incarnation);
+            state.update_volume(id, |volume| volume.epoch = epoch);
+            state.update_attachment(id, |attachment| attachment.opened_by = Some(request.incarnation));
             state.group_reopened(id);
             state.begin_doubt(id, 0);
         }

@@ -109,7 +109,7 @@ impl Change for DeleteVolumeType {
                 _ => return in_use(format!("volume '{}' has it; `levee volume retype` changes that", volume.name)),
             }
         }
-        deleted.into_iter().for_each(|id| state.store_qos(id, None));
+        deleted.into_iter().for_each(|id| _ = state.update_volume(id, |volume| volume.qos = None));
         state.tables.qos.types.remove(name);
         state.tables.qos.storage.remove(name);
         state.tables.qos.cold.remove(name);
@@ -244,18 +244,11 @@ impl State {
         let choice = choice.stored();
         if choice != volume.qos {
             self.check_quota(&Volume { qos: choice.clone(), ..volume.clone() }, Some(id))?;
-            self.store_qos(id, choice);
-            self.recount(id);
+            self.update_volume(id, |volume| volume.qos = choice);
             self.qos_changed(|source, _| source == id);
             self.tell(EventKind::Volume, name, event);
         }
         self.volume_info(id)
-    }
-
-    fn store_qos(&mut self, id: VolumeId, choice: Option<Box<QosChoice>>) {
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
-            volume.qos = choice;
-        }
     }
 
     /// Tells the gateways of the affected volumes and of their attached snapshots.

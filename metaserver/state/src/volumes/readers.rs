@@ -89,11 +89,8 @@ impl State {
             ..Volume::new(name.to_string(), size, of.copies, of.min_copies)
         };
         let id = self.tables.last.next_volume();
-        self.index.volume_by_name.insert(reader.name.clone(), id);
-        self.tables.volumes.insert(id, reader);
-        if let Some(snapshot) = self.snapshot_mut(parent) {
-            snapshot.reader = Some(id);
-        }
+        self.insert_volume(id, reader);
+        self.update_snapshot(parent, |snapshot| snapshot.reader = Some(id));
         Ok(id)
     }
 
@@ -101,9 +98,8 @@ impl State {
     pub(crate) fn detach_snapshot(&mut self, name: &SnapshotName) -> Result<VolumeInfo, Problem> {
         let mut info = self.snapshot_as_volume(name)?;
         if info.attachment.take().is_some() {
-            let parent = self.remove_volume(info.id);
-            if let Some(snapshot) = parent.and_then(|parent| self.snapshot_mut(parent)) {
-                snapshot.reader = None;
+            if let Some(parent) = self.remove_volume(info.id) {
+                self.update_snapshot(parent, |snapshot| snapshot.reader = None);
             }
             self.tell(EventKind::Snapshot, name.to_string(), "was detached");
         }

@@ -84,14 +84,11 @@ impl Change for Reassign {
             Reassignment::Failback | Reassignment::Resume => state.set_tenure(id, tenure, None),
             Reassignment::Keep => state.begin_tenure_in_place(id, &old),
             Reassignment::Seize => {
-                if let Some(volume) = state.tables.volumes.get_mut(&id) {
-                    volume.seizures = Some(volume.seizures.unwrap_or(0).wrapping_add(1));
-                }
+                state.update_volume(id, |volume| volume.seizures = Some(volume.seizures.unwrap_or(0).wrapping_add(1)));
             }
         }
-        if let Some(new) = state.tables.volumes.get_mut(&id).and_then(|volume| volume.attachment.as_mut()) {
-            new.resumed = new.continues.is_some() && (old.resumed || why == Reassignment::Resume);
-        }
+        let is_resumed = old.resumed || why == Reassignment::Resume;
+        state.update_attachment(id, |new| new.resumed = new.continues.is_some() && is_resumed);
         let severity = if why == Reassignment::Failover { Severity::Warning } else { Severity::Info };
         state.note(EventKind::Volume, severity, name, why.text(&state.node_name(old.node), &state.node_name(to)));
         state.volume_info(id)
@@ -113,13 +110,10 @@ impl State {
         if self.level() < WRITERS {
             return;
         }
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        if volume.second_socket == Some(old.tenure()) {
-            volume.second_socket = Some(old.id);
+        if self.tables.volumes[&id].second_socket == Some(old.tenure()) {
+            self.update_volume(id, |volume| volume.second_socket = Some(old.id));
         }
-        if let Some(attachment) = &mut volume.attachment {
-            attachment.former_tenure = Some(old.tenure());
-        }
+        self.update_attachment(id, |attachment| attachment.former_tenure = Some(old.tenure()));
         self.touch(old.node);
     }
 }

@@ -78,9 +78,7 @@ impl Change for OnSnapshot<Rename> {
         }
         state.check_idle(&old.volume, snapshot)?;
         state.check_unscheduled(old, &new)?;
-        if let Some(snapshot) = state.snapshot_mut(Parent { volume, version }) {
-            snapshot.name.clone_from(&new.snapshot);
-        }
+        state.update_snapshot(Parent { volume, version }, |snapshot| snapshot.name.clone_from(&new.snapshot));
         state.tell(EventKind::Snapshot, new.to_string(), format!("was renamed from {old}"));
         Ok(vec![state.snapshot_named(&new)?])
     }
@@ -158,10 +156,7 @@ impl State {
 
     /// A repair that is under way goes on with a new gateway, because gateways name their volume in every call.
     pub(crate) fn set_name(&mut self, id: VolumeId, name: String) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
-        self.index.volume_by_name.remove(&volume.name);
-        self.index.volume_by_name.insert(name.clone(), id);
-        volume.name = name;
+        self.update_volume(id, |volume| volume.name = name);
         self.reattach(id);
     }
 

@@ -51,10 +51,7 @@ impl State {
         self.check_provision(|| format!("volume '{name}' cannot grow"), after.saturating_sub(before))?;
         if size != volume.size {
             self.check_quota(&Volume { size, ..volume.clone() }, Some(id))?;
-            self.index.provisioned = self.index.provisioned - before + after;
-            if let Some(volume) = self.tables.volumes.get_mut(&id) {
-                volume.size = size;
-            }
+            self.update_volume(id, |volume| volume.size = size);
             self.versions_moved(id);
             self.tell(EventKind::Volume, name, format!("has {size} bytes now"));
         }

@@ -109,12 +109,10 @@ impl State {
     pub(crate) fn redirect_restores(&mut self, source: &RestoreSource, pattern: &Volume, reports: &RestoreReports) {
         let stuck: Vec<VolumeId> = self.backups_of(source).filter(|id| reports.stuck.contains(id)).collect();
         for id in stuck {
-            let volume = self.tables.volumes.get_mut(&id).filter(|volume| volume.project == pattern.project);
-            let history = volume.map(Volume::history_mut).filter(|history| history.flatten);
-            if let Some(current) = history.and_then(|history| history.restore.as_deref_mut())
-                && current.repository != source.repository
-            {
-                current.clone_from(source);
+            let (volume, history) = (&self.tables.volumes[&id], self.tables.volumes[&id].history());
+            let is_other = history.restore.as_ref().is_some_and(|current| current.repository != source.repository);
+            if volume.project == pattern.project && history.flatten && is_other {
+                self.update_volume(id, |volume| volume.history_mut().restore = Some(Box::new(source.clone())));
                 // A gateway learns its source when it opens the volume.
                 self.reattach(id);
             }
@@ -161,17 +159,15 @@ impl State {
             key: pattern.key.clone(),
             ..Volume::new(hidden_name(id), size, copies, min_copies)
         };
-        self.index.volume_by_name.insert(volume.name.clone(), id);
-        self.index.note_history(id, &volume);
-        self.tables.volumes.insert(id, volume);
+        self.insert_volume(id, volume);
         Parent { volume: id, version: Version::FIRST }
     }
 
     /// Its gateway has copied everything, and writes nothing any more.
     pub(crate) fn freeze_backup(&mut self, id: VolumeId) {
-        let Some(volume) = self.tables.volumes.get_mut(&id).filter(|v| v.history().flatten) else { return };
-        volume.history_mut().flatten = false;
-        volume.version = volume.version.next().unwrap_or(volume.version);
+        let Some(version) = self.volume(id).filter(|v| v.history().flatten).map(|v| v.version) else { return };
+        let next = version.next().unwrap_or(version);
+        self.update_volume(id, |volume| (volume.history_mut().flatten, volume.version) = (false, next));
         self.versions_moved(id);
     }
 

@@ -209,14 +209,12 @@ impl State {
         let snapshots = volume.history().snapshots.values();
         let followers = snapshots.flat_map(|snapshot| snapshot.reader.iter().chain(&snapshot.mirrors).copied());
         for id in followers.chain([id]).collect::<Vec<_>>() {
-            let Some(volume) = self.tables.volumes.get_mut(&id) else { continue };
-            self.index.provisioned -= volume.promised();
-            if wanted.class_or(volume.class) != volume.class {
-                volume.cold.iter_mut().for_each(|cold| cold.class = None);
-            }
-            (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
-            self.index.provisioned += volume.promised();
-
+            self.update_volume(id, |volume| {
+                if wanted.class_or(volume.class) != volume.class {
+                    volume.cold.iter_mut().for_each(|cold| cold.class = None);
+                }
+                (volume.class, volume.copies) = (wanted.class_or(volume.class), wanted.copies.unwrap_or(volume.copies));
+            });
             self.begin_storage_change(id);
             self.give_up_moves(|one| one.volume == id, "its volume's class or copies have changed");
         }
@@ -226,22 +224,25 @@ impl State {
     /// The volume's chunks may differ from its record.
     pub(crate) fn begin_storage_change(&mut self, id: VolumeId) {
         let started_ms = self.clock_ms();
-        if let Some(volume) = self.tables.volumes.get_mut(&id) {
+        self.update_volume(id, |volume| {
             let change = StorageChange { started_ms, paused: None };
             volume.storage_change = (!volume.chunks.is_empty()).then(|| Box::new(change));
-        }
+        });
         self.versions_moved(id);
     }
 
     fn set_storage_status(&mut self, id: VolumeId, status: StorageStatus) {
-        let Some(volume) = self.tables.volumes.get_mut(&id) else { return };
+        let Some(volume) = self.volume(id) else { return };
         let (name, settings) = ((!volume.is_hidden()).then(|| volume.name.clone()), settings_of(volume));
         let reason = if let StorageStatus::Paused(obstacle) = status { Some(explain(obstacle, volume)) } else { None };
-        let Some(change) = &mut volume.storage_change else { return };
-        let was_paused = std::mem::replace(&mut change.paused, reason.clone()).is_some();
+        let Some(StorageChange { started_ms, paused }) = volume.storage_change.as_deref() else { return };
+        let (was_paused, change) =
+            (paused.is_some(), StorageChange { started_ms: *started_ms, paused: reason.clone() });
+        self.update_volume(id, |volume| {
+            volume.storage_change = (status != StorageStatus::Done).then(|| Box::new(change))
+        });
         let (severity, text) = match reason {
             None if status == StorageStatus::Done => {
-                volume.storage_change = None;
                 self.versions_moved(id);
                 (Severity::Info, format!("has {settings} in all chunks now"))
             }

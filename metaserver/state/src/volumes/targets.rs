@@ -69,9 +69,10 @@ impl Change for OnVolume<ClaimForTarget> {
         state.set_attachment(id, node, false);
         state.make_socket_private(id);
         state.tables.jobs.remove(&id);
-        let Some(volume) = state.tables.volumes.get_mut(&id) else { return state.volume_info(id) };
-        (volume.seizures, volume.temporary) = (Some(volume.seizures.unwrap_or(0).wrapping_add(1)), None);
-        let tenure = volume.user().map(|user| user.tenure());
+        let tenure = state.tables.volumes[&id].user().map(|user| user.tenure());
+        state.update_volume(id, |volume| {
+            (volume.seizures, volume.temporary) = (Some(volume.seizures.unwrap_or(0).wrapping_add(1)), None);
+        });
         state.tell(EventKind::Volume, name, format!("is served by the iSCSI target of node '{}'", request.node));
         state.store_access(id, IscsiAccess { tenure, ..access })
     }

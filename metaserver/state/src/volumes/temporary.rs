@@ -33,8 +33,9 @@ impl Change for AttachTemporarily {
         let before = state.volume_named(&self.attach.name)?.attachment;
         let is_taken = before.is_some_and(|found| !found.repair);
         let id = self.attach.attach_if_free(state, !self.temporary.movable)?.id;
-        if let Some(volume) = state.tables.volumes.get_mut(&id).filter(|_| !is_taken) {
-            volume.temporary = volume.user().map(|user| Box::new((user.tenure(), self.temporary)));
+        if !is_taken {
+            let tenure = state.volume(id).and_then(|volume| volume.user()).map(|user| user.tenure());
+            state.update_volume(id, |volume| volume.temporary = tenure.map(|it| Box::new((it, self.temporary))));
             state.make_socket_private(id);
         }
         state.volume_named(&self.attach.name)

@@ -84,7 +84,7 @@ impl Change for InTrash<UndeleteVolume> {
         let restored = Volume { trashed: None, ..volume.clone() };
         state.check_quota(&restored, Some(id))?;
         state.check_provision(refusal, restored.promised())?;
-        state.set_trashed(id, None);
+        state.update_volume(id, |volume| volume.trashed = None);
         state.tell(EventKind::Volume, &name, "was undeleted");
         state.set_name(id, name);
         state.volume_info(id)
@@ -245,32 +245,22 @@ impl State {
             self.destroy(id);
             return Ok(());
         }
-        self.set_trashed(id, Some(Trashed { name: name.into(), since_ms: self.latest_ms() }));
+        let trashed = Trashed { name: name.into(), since_ms: self.latest_ms() };
+        self.update_volume(id, |volume| volume.trashed = Some(Box::new(trashed)));
         self.set_name(id, trash_name(id));
         // Flattening would take more space.
-        if let Some(volume) = self.tables.volumes.get_mut(&id).filter(|volume| volume.history().flatten) {
-            volume.history_mut().flatten = false;
+        if self.tables.volumes[&id].history().flatten {
+            self.update_volume(id, |volume| volume.history_mut().flatten = false);
             self.versions_moved(id);
         }
         Ok(())
-    }
-
-    /// Puts a volume into the trash or takes it out, and returns what was remembered before.
-    fn set_trashed(&mut self, id: VolumeId, trashed: Option<Trashed>) -> Option<Box<Trashed>> {
-        let volume = self.tables.volumes.get_mut(&id)?;
-        self.index.trash.extend(trashed.as_ref().map(|trashed| (trashed.since_ms, id)));
-        self.index.provisioned -= volume.promised();
-        let before = std::mem::replace(&mut volume.trashed, trashed.map(Box::new));
-        self.index.provisioned += volume.promised();
-        self.recount(id);
-        before.inspect(|before| _ = self.index.trash.remove(&(before.since_ms, id)))
     }
 
     /// Each project gets one event, so that thousands of volumes do not displace all other events.
     fn purge(&mut self, ids: &[VolumeId], severity: Severity, text: &str) {
         let mut names = Vec::new();
         for id in ids {
-            if let Some(trashed) = self.set_trashed(*id, None) {
+            if let Some(trashed) = self.update_volume(*id, |volume| volume.trashed.take()).flatten() {
                 self.destroy(*id);
                 names.push(trashed.name);
             }

@@ -42,16 +42,17 @@ impl Change for OnVolume<UpdateVolume> {
         state.check_against_type(&state.tables.volumes[&id], storage)?;
         state.check_own_storage(&state.tables.volumes[&id], storage)?;
         state.check_cold_class(&state.tables.volumes[&id], storage)?;
-        if let Some(volume) = state.tables.volumes.get_mut(&id) {
-            volume.labels = changed_labels(&volume.labels, &self.request.labels)?;
-            if let Some(text) = protect(&mut volume.protected, self.request.protected) {
-                state.tell(EventKind::Volume, &self.name, text);
-            }
+        let labels = changed_labels(&state.tables.volumes[&id].labels, &self.request.labels)?;
+        let change = state.update_volume(id, |volume| {
+            volume.labels = labels;
+            protect(&mut volume.protected, self.request.protected)
+        });
+        if let Some(text) = change.flatten() {
+            state.tell(EventKind::Volume, &self.name, text);
         }
-        if let Some(policy) = &self.request.failover
-            && let Some(volume) = state.tables.volumes.get_mut(&id).filter(|volume| volume.failover != failover)
+        if let Some(policy) = self.request.failover.as_ref().filter(|_| state.tables.volumes[&id].failover != failover)
         {
-            volume.failover = failover;
+            state.update_volume(id, |volume| volume.failover = failover);
             state.tell(EventKind::Volume, &self.name, format!("has the failover policy '{policy}' now"));
         }
         state.set_storage(id, storage);
@@ -85,11 +86,13 @@ impl Change for OnSnapshot<UpdateVolume> {
         if snapshot.state != SnapshotState::Pending {
             state.check_usable(name, snapshot)?;
         }
-        if let Some(snapshot) = state.snapshot_mut(Parent { volume, version }) {
-            snapshot.labels = changed_labels(&snapshot.labels, &request.labels)?;
-            if let Some(text) = protect(&mut snapshot.protected, request.protected) {
-                state.tell(EventKind::Snapshot, name.to_string(), text);
-            }
+        let labels = changed_labels(&snapshot.labels, &request.labels)?;
+        let change = state.update_snapshot(Parent { volume, version }, |snapshot| {
+            snapshot.labels = labels;
+            protect(&mut snapshot.protected, request.protected)
+        });
+        if let Some(text) = change.flatten() {
+            state.tell(EventKind::Snapshot, name.to_string(), text);
         }
         Ok(vec![state.snapshot_named(name)?])
     }

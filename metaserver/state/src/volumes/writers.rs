@@ -11,13 +11,13 @@ use levee_proto::{NodeId, VolumeId};
 impl State {
     /// Only the newest gateway may record a writer. A request that was overtaken by a later one changes nothing.
     pub(crate) fn record_writer(&mut self, id: VolumeId, writer: Writer) -> Result<(), Problem> {
-        let volume = self.tables.volumes.get_mut(&id).ok_or_else(|| no_volume(id))?;
+        let volume = self.volume(id).ok_or_else(|| no_volume(id))?;
         volume.holder(writer.epoch)?;
         if volume.is_borrowed() {
             return Err(conflict(format!("volume '{}' is only borrowed: claim it for writing first", volume.name)));
         }
         if volume.writer.is_none_or(|last| last.epoch != writer.epoch || last.turn < writer.turn) {
-            volume.writer = Some(writer);
+            self.update_volume(id, |volume| volume.writer = Some(writer));
         }
         Ok(())
     }
@@ -26,14 +26,14 @@ impl State {
     pub(crate) fn writer_at_open(&mut self, id: VolumeId, node: NodeId) -> Option<Writer> {
         let is_recorded = self.level() >= WRITERS;
         let is_older = self.node(node)?.software.as_ref().is_some_and(|software| !software.reports_writers());
-        let volume = self.tables.volumes.get_mut(&id).filter(|_| is_recorded)?;
+        let volume = self.volume(id).filter(|_| is_recorded)?;
         if volume.is_borrowed() {
             return Some(Writer::default());
         }
         // The guest of an older daemon must not be locked out when that is upgraded. Former users stay locked out.
         if is_older && volume.user().is_some() {
-            volume.writer = volume.writer.map(|writer| Writer { is_uncertain: true, ..writer });
+            self.update_volume(id, |volume| volume.writer.as_mut().map(|writer| writer.is_uncertain = true));
         }
-        Some(volume.writer.unwrap_or_default())
+        Some(self.tables.volumes[&id].writer.unwrap_or_default())
     }
 }

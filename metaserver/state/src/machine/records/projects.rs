@@ -1,11 +1,13 @@
 //! Projects, and what they have used.
 
-use crate::machine::ordered_table::Table;
+use crate::machine::ordered_table::{Editable, Table};
 use levee_proto::NodeId;
 use levee_proto::api::{IoTotals, Resource};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
+
+impl Editable for Project {}
 
 /// By name. The default project has a record only once projects or quotas are used; until then nothing is metered.
 pub(crate) type Projects = Table<String, Project>;

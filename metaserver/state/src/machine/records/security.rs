@@ -1,10 +1,13 @@
 //! Authorities, certificates, tokens and the audit log.
 
-use crate::machine::ordered_table::Table;
+use crate::machine::ordered_table::{Editable, Table};
 use levee_proto::NodeId;
 use levee_proto::api::{AuditRecord, CERTIFICATE_LIFE_MS, Principal, Secret, TokenInfo, Trust};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+impl Editable for TokenInfo {}
+impl Editable for AuditRecord {}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Security {

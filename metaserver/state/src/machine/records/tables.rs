@@ -1,7 +1,7 @@
 //! All records together.
 
 use crate::machine::level::Level;
-use crate::machine::ordered_table::Table;
+use crate::machine::ordered_table::{Editable, Table};
 use crate::machine::records::doubts::Doubt;
 use crate::machine::records::encryption::ProjectKey;
 use crate::machine::records::events::{Events, Told};
@@ -23,6 +23,9 @@ use levee_proto::{ChunkId, DiskId, Era, NodeId, ReplicaId, VolumeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use uuid::Uuid;
+
+impl Editable for Disk {}
+impl Editable for Doubt {}
 
 /// Everything that is replicated. Ordered maps only, so that equal states have equal bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

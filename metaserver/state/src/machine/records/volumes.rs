@@ -7,7 +7,7 @@ use crate::machine::records::encryption::VolumeKey;
 use crate::machine::records::history::{History, NO_HISTORY, Parent, Snapshot};
 use crate::machine::records::packs::Cold;
 use crate::machine::records::qos::QosChoice;
-use crate::machine::refusals::{conflict, fenced};
+use crate::machine::refusals::fenced;
 use levee_proto::api::{
     ChunkInfo, ColdInfo, DEFAULT_PROJECT, DiskClass, IMAGE_SNAPSHOT, ImageInfo, LastBackup, PackInfo, Problem,
     ReplicaPlace, SnapshotState, TemporaryUse, Tenure, Writer,
@@ -242,6 +242,11 @@ impl Volume {
         View { version: self.version, hidden: self.history().hidden.clone().into() }
     }
 
+    pub(crate) fn set_view(&mut self, view: &View) {
+        self.version = view.version;
+        self.history_mut().hidden = view.hidden.to_vec();
+    }
+
     /// The replicas of its chunks, and the fragments of its packs, reserved ones included.
     pub fn places(&self) -> impl Iterator<Item = (ChunkId, ReplicaPlace)> + '_ {
         self.chunks.values().flat_map(Chunk::places).chain(self.reserved_places())
@@ -331,7 +336,13 @@ impl Volume {
     }
 
     /// Freezes what was written, as a snapshot; the volume goes on at the next version.
-    pub(crate) fn freeze(&mut self, next: Version, name: &str, image: Option<&ImageInfo>, created_ms: u64) {
+    pub(crate) fn freeze(
+        &mut self,
+        next: Version,
+        name: &str,
+        image: Option<&ImageInfo>,
+        created_ms: u64,
+    ) -> &mut Snapshot {
         let (version, size) = (std::mem::replace(&mut self.version, next), self.size);
         let history = self.history_mut();
         let snapshot = Snapshot {
@@ -349,7 +360,7 @@ impl Volume {
             is_point: false,
             image: image.cloned().map(Box::new),
         };
-        history.snapshots.insert(version, snapshot);
+        history.snapshots.entry(version).insert_entry(snapshot).into_mut()
     }
 }
 
