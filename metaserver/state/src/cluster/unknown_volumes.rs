@@ -10,7 +10,7 @@
 
 use crate::limits::{MAX_COPIES, MAX_UNKNOWN_REPLICAS, MAX_UNKNOWN_VOLUMES};
 use crate::machine::{
-    Answer, Change, FoundVolume, State, Thing, UNKNOWN_VOLUMES, Volume, conflict, invalid, not_found, promised,
+    Answer, Change, FoundVolume, State, Thing, UNKNOWN_VOLUMES, Volume, conflict, invalid, not_found,
     validate_full_name,
 };
 use levee_proto::api::*;
@@ -238,13 +238,11 @@ impl State {
                 format!("its chunks have {found}, which does not fit copies {copies} and min_copies {min_copies}");
             return Err(invalid(refusal(&why)));
         }
-        self.check_creation(&creation, 0, promised(size, copies))?;
-        let volume = self.new_volume(&creation)?;
+        let volume = self.plan_volume(&creation)?;
         if volume.key.is_some() {
             let why = format!("project '{}' encrypts all new volumes; choose a name in another one", volume.owner());
             return Err(conflict(refusal(&why)));
         }
-        self.check_quota(&volume, None)?;
         Ok(volume)
     }
 

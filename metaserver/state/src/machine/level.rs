@@ -137,7 +137,7 @@ pub const GIVEN_UP_POINTS: u32 = 14;
 /// From this one on the nodes of clones are told where the chunks of ancestors have gone.
 pub const RELOCATIONS: u32 = 14;
 
-/// From this one on replicated volumes and those with initiators are neither made images nor deleted as images.
+/// From this one on volumes that are replicated or have initiators cannot become images.
 pub const ADMISSION: u32 = 14;
 
 /// That of logs and snapshots which name none.

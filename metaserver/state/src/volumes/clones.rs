@@ -4,17 +4,18 @@
 //! The parent's snapshot counts its clones, and is kept for them even when it, or its whole volume, was deleted: such a
 //! volume stays as a record without a name that users can see, until the last clone is gone or independent.
 
-use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, MAX_VOLUMES, VOLUME_WEIGHT};
+use crate::limits::{MAX_COPIES, MAX_FAMILY_PER_COMMAND, VOLUME_WEIGHT};
 use crate::machine::{
     Answer, Change, LABEL_WEIGHT, MOBILITY, Operation, Parent, RESTORE_SOURCES, RESTORES, State, TENANTS, Thing,
-    Volume, exists, invalid, no_space, snapshot_thing, validate_failover, validate_full_name, validate_labels,
-    validate_same_project,
+    Volume, invalid, snapshot_thing, validate_failover, validate_full_name, validate_labels, validate_same_project,
 };
 use crate::volumes::create::{validate_copies, validate_size};
 use crate::volumes::restore::{RestoreReports, validate_source};
-use crate::volumes::storage::copies_of_new;
-use levee_proto::api::{ChangeKind, CreateClones, CreatedClones, EventKind, Family, Problem, ThingKind};
+use levee_proto::api::{ChangeKind, CreateClones, CreateVolume, CreatedClones, EventKind, Family, Problem, ThingKind};
 use serde::{Deserialize, Serialize};
+
+const RESTORED_COPIES: u8 = 3;
+const RESTORED_MIN_COPIES: u8 = 2;
 
 /// At most [`MAX_FAMILY_PER_COMMAND`] at a time; all of them, or none.
 impl Change for CreateClones {
@@ -100,25 +101,14 @@ impl Change for RestoreBackup {
 
 fn create(request: &CreateClones, reports: &RestoreReports, state: &mut State) -> Result<CreatedClones, Problem> {
     let (mut pattern, parent) = state.pattern(request, reports)?;
-    let failover = state.new_failover(request.options.failover.as_deref())?;
     let family = &request.names;
-    if let Some(taken) = family.names().find(|name| state.index.volume_by_name.contains_key(name)) {
-        return Err(exists(format!("there is a volume named '{taken}' already")));
-    }
-    if state.tables.volumes.len() + family.len() as usize > MAX_VOLUMES {
-        return Err(no_space(format!(
-            "{} volumes cannot be created: the cluster would exceed its limit of {MAX_VOLUMES}",
-            family.len()
-        )));
-    }
+    family.names().try_for_each(|name| state.check_name_is_free(&name))?;
     state.check_room_for_clones(request, &pattern)?;
     let parent = parent.unwrap_or_else(|| state.add_backup(request, &pattern));
     if let Some(source) = &request.restore {
         state.redirect_restores(source, &pattern, reports);
     }
     pattern.parent = Some(parent);
-    pattern.failover = failover;
-    (pattern.labels, pattern.protected) = (request.options.labels.clone(), request.options.protected);
     for name in family.names() {
         let id = state.tables.last.next_volume();
         state.insert_volume(id, Volume { name, ..pattern.clone() });
@@ -163,7 +153,7 @@ impl State {
     fn check_room_for_clones(&self, request: &CreateClones, pattern: &Volume) -> Result<(), Problem> {
         self.check_growth(pattern.owner(), self.growth_of(pattern, None).times(request.names.len()))?;
         let all = pattern.promised().saturating_mul(u128::from(request.names.len()));
-        self.check_provision(|| cannot_be_cloned(request), all)
+        self.check_cluster_has_room(|| cannot_be_cloned(request), request.names.len() as usize, all)
     }
 
     /// What all of the clones are but for their names and their parent, and what they continue from; none: it is a
@@ -171,7 +161,10 @@ impl State {
     fn pattern(&self, request: &CreateClones, reports: &RestoreReports) -> Result<(Volume, Option<Parent>), Problem> {
         let from = &request.from;
         if let Some(source) = &request.restore {
-            return self.pattern_of_backup(request, source, reports);
+            let creation = creation_of(request, source.size, RESTORED_COPIES, RESTORED_MIN_COPIES)?;
+            let pattern = self.new_volume(&creation, None)?;
+            let parent = self.find_backup(source, &pattern, reports);
+            return Ok((pattern, parent));
         }
         let id = self.user_volume_id(&from.volume)?;
         validate_same_project(&from.volume, &request.names.name)?;
@@ -179,32 +172,23 @@ impl State {
         self.check_usable(from, snapshot)?;
         let volume = &self.tables.volumes[&id];
         self.check_depth(volume)?;
-        let size = request.size.unwrap_or(snapshot.size);
-        if size < snapshot.size {
-            return Err(invalid(format!(
-                "a clone of {from} cannot have {size} bytes: it has at least the snapshot's {}",
-                snapshot.size
-            )));
-        }
-        let copies = request.copies.unwrap_or(volume.copies);
-        let min_copies = request.min_copies.unwrap_or(volume.min_copies.min(copies));
-        let name = request.names.name_at(0);
-        validate_copies(&name, copies, min_copies)?;
-        let storage = self.storage_of_new(&name, &request.options, Some(&from.volume));
-        let ((copies, min_copies), class) =
-            (copies_of_new(storage, copies, min_copies), storage.class_or(volume.class));
-        self.check_copies(&name, copies, class)?;
         self.admit(id, Operation::Clone)?;
-        let key = self.new_key(&name, request.options.encrypt || volume.key.is_some())?;
-        let qos = self.qos_of_new(&name, &request.options, Some(volume))?;
-        let geometry = volume.geometry;
-        let parent = Parent { volume: id, version };
-        let pattern = Volume { geometry, class, key, qos, ..Volume::new(name, size, copies, min_copies) };
-        if pattern.volume_type() != volume.volume_type() {
-            self.check_cold_of_new(&pattern)?;
-        }
-        Ok((pattern, Some(parent)))
+        let creation = creation_of(request, snapshot.size, volume.copies, volume.min_copies)?;
+        let pattern = self.new_volume(&CreateVolume { class: volume.class, ..creation }, Some(volume))?;
+        Ok((pattern, Some(Parent { volume: id, version })))
     }
+}
+
+/// The request for the first clone, given the size of its source and the default copies.
+fn creation_of(request: &CreateClones, size: u64, copies: u8, min_copies: u8) -> Result<CreateVolume, Problem> {
+    let name = request.names.name_at(0);
+    if request.size.is_some_and(|wanted| wanted < size) {
+        return Err(invalid(format!("volume '{name}' is too small for {}, which has {size} bytes", request.from)));
+    }
+    let (size, copies) = (request.size.unwrap_or(size), request.copies.unwrap_or(copies));
+    let min_copies = request.min_copies.unwrap_or(min_copies.min(copies));
+    validate_copies(&name, copies, min_copies)?;
+    Ok(CreateVolume { name, size, copies, min_copies, class: None, options: request.options.clone() })
 }
 
 /// The longest names are the last ones.

@@ -3,7 +3,7 @@
 use crate::limits::{MAX_BATCH_VOLUMES, MAX_COPIES, MAX_VOLUMES, VOLUME_WEIGHT};
 use crate::machine::{
     Answer, Change, Disk, Growth, LABEL_WEIGHT, MOBILITY, State, TENANTS, Thing, Volume, exists, invalid, no_space,
-    promised, validate_failover, validate_full_name, validate_labels,
+    validate_failover, validate_full_name, validate_labels,
 };
 use crate::volumes::storage::copies_of_new;
 use levee_proto::api::*;
@@ -106,21 +106,24 @@ impl Change for CreateVolumes {
     }
 }
 
+fn cannot_be_created(volume: &Volume) -> String {
+    format!("volume '{}' cannot be created", volume.name)
+}
+
 impl State {
     /// Whether all of them can be created, one after the other.
     fn check_all(&self, volumes: &[CreateVolume]) -> Result<(), Problem> {
         let mut names = BTreeSet::new();
-        let mut promise = 0_u128;
-        let mut growth = Growth::new();
+        let (mut promise, mut growth) = (0_u128, Growth::new());
         for (i, volume) in volumes.iter().enumerate() {
-            let (valid, volume) = (volume.validate_at(self.level()), &self.with_type_storage(volume));
-            let checked = valid.and_then(|()| {
-                promise = promise.saturating_add(promised(volume.size, volume.copies));
-                if !names.insert(volume.name.clone()) {
+            let checked = volume.validate_at(self.level()).and_then(|()| {
+                if !names.insert(&volume.name) {
                     return Err(exists(format!("volume '{}' is named twice", volume.name)));
                 }
-                self.check_creation(volume, i, promise)?;
-                let new = self.new_volume(volume)?;
+                self.check_name_is_free(&volume.name)?;
+                let new = self.new_volume(volume, None)?;
+                promise = promise.saturating_add(new.promised());
+                self.check_cluster_has_room(|| cannot_be_created(&new), i + 1, promise)?;
                 self.check_part(&mut growth, new.owner(), self.growth_of(&new, None))
             });
             checked.map_err(|problem| {
@@ -131,50 +134,65 @@ impl State {
         Ok(())
     }
 
-    /// The request with the class and copies that the volume's type sets.
-    fn with_type_storage(&self, request: &CreateVolume) -> CreateVolume {
-        let storage = self.storage_of_new(&request.name, &request.options, None);
+    /// The record of a new volume, with what its type, its project and its parent prescribe. All volumes of users begin
+    /// here.
+    pub(crate) fn new_volume(&self, request: &CreateVolume, parent: Option<&Volume>) -> Result<Volume, Problem> {
+        let CreateVolume { name, size, options, .. } = request;
+        let storage = self.storage_of_new(name, options, parent.map(|parent| parent.name.as_str()));
         let (copies, min_copies) = copies_of_new(storage, request.copies, request.min_copies);
-        CreateVolume { copies, min_copies, class: storage.class_or(request.class), ..request.clone() }
+        let class = storage.class_or(request.class);
+        self.check_copies(name, copies, class)?;
+        let volume = Volume {
+            class,
+            geometry: parent.map(|parent| parent.geometry).unwrap_or_default(),
+            key: self.new_key(name, options.encrypt || parent.is_some_and(|parent| parent.key.is_some()))?,
+            qos: self.qos_of_new(name, options, parent)?,
+            failover: self.new_failover(options.failover.as_deref())?,
+            labels: options.labels.clone(),
+            protected: options.protected,
+            ..Volume::new(name.clone(), *size, copies, min_copies)
+        };
+        if parent.is_none_or(|parent| parent.volume_type() != volume.volume_type()) {
+            self.check_cold_of_new(&volume)?;
+        }
+        Ok(volume)
     }
 
-    /// The record of a volume that is about to be created.
-    pub(crate) fn new_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
-        let CreateVolume { name, size, copies, min_copies, class, .. } = request;
-        let key = self.new_key(name, request.options.encrypt)?;
-        let qos = self.qos_of_new(name, &request.options, None)?;
-        let failover = self.new_failover(request.options.failover.as_deref())?;
-        let volume =
-            Volume { class: *class, qos, key, failover, ..Volume::new(name.clone(), *size, *copies, *min_copies) };
-        self.check_cold_of_new(&volume)?;
+    /// The record of an empty volume for which the cluster and its project have room.
+    pub(crate) fn plan_volume(&self, request: &CreateVolume) -> Result<Volume, Problem> {
+        self.check_name_is_free(&request.name)?;
+        let volume = self.new_volume(request, None)?;
+        self.check_cluster_has_room(|| cannot_be_created(&volume), 1, volume.promised())?;
+        self.check_quota(&volume, None)?;
         Ok(volume)
     }
 
     fn add_volume(&mut self, request: &CreateVolume) -> Result<VolumeInfo, Problem> {
-        let request = &self.with_type_storage(request);
-        let CreateVolume { name, size, copies, .. } = request;
-        let promise = promised(*size, *copies);
-        self.check_creation(request, 0, promise)?;
-        let volume = self.new_volume(request)?;
-        self.check_quota(&volume, None)?;
+        let volume = self.plan_volume(request)?;
         let id = self.tables.last.next_volume();
-        let (labels, protected) = (request.options.labels.clone(), request.options.protected);
-        self.insert_volume(id, Volume { labels, protected, ..volume });
+        self.insert_volume(id, volume);
         self.volume_info(id)
     }
 
-    /// Refuses a volume that cannot be created; `more` others come before it, and together they promise `promise`
-    /// bytes.
-    pub(crate) fn check_creation(&self, request: &CreateVolume, more: usize, promise: u128) -> Result<(), Problem> {
-        let name = &request.name;
-        if self.index.volume_by_name.contains_key(name) {
-            return Err(exists(format!("there is a volume named '{name}' already")));
+    pub(crate) fn check_name_is_free(&self, name: &str) -> Result<(), Problem> {
+        match self.index.volume_by_name.contains_key(name) {
+            true => Err(exists(format!("there is a volume named '{name}' already"))),
+            false => Ok(()),
         }
-        self.check_copies(name, request.copies, request.class)?;
-        self.check_provision(|| format!("volume '{name}' cannot be created"), promise)?;
-        if self.tables.volumes.len().saturating_add(more) >= MAX_VOLUMES {
+    }
+
+    /// Refuses `count` more volumes that together promise `promise` bytes. `refusal` begins the message.
+    pub(crate) fn check_cluster_has_room(
+        &self,
+        refusal: impl Fn() -> String,
+        count: usize,
+        promise: u128,
+    ) -> Result<(), Problem> {
+        self.check_provision(&refusal, promise)?;
+        if self.tables.volumes.len().saturating_add(count) > MAX_VOLUMES {
             return Err(no_space(format!(
-                "volume '{name}' cannot be created: the cluster has reached its limit of {MAX_VOLUMES} volumes"
+                "{}: the cluster would exceed its limit of {MAX_VOLUMES} volumes",
+                refusal()
             )));
         }
         Ok(())

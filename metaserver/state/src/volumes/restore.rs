@@ -10,8 +10,7 @@
 
 use crate::limits::MAX_ADDRESS;
 use crate::machine::{BACKUPS, History, Parent, RESTORE_SOURCES, Snapshot, State, Volume, hidden_name, invalid};
-use crate::volumes::create::{validate_copies, validate_size};
-use crate::volumes::storage::copies_of_new;
+use crate::volumes::create::validate_size;
 use levee_proto::api::{CreateClones, Encryption, Problem, RestoreSource, SnapshotState};
 use levee_proto::{Version, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -20,8 +19,6 @@ use uuid::Uuid;
 
 /// Hexadecimal digits of a SHA-256.
 const CONTENT_LEN: usize = 64;
-const COPIES: u8 = 3;
-const MIN_COPIES: u8 = 2;
 
 /// What only the nodes know of the hidden volumes of earlier restores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,37 +43,13 @@ pub(crate) fn validate_source(source: &RestoreSource) -> Result<(), Problem> {
 }
 
 impl State {
-    /// As for clones of a snapshot.
-    pub(crate) fn pattern_of_backup(
-        &self,
-        request: &CreateClones,
-        source: &RestoreSource,
-        reports: &RestoreReports,
-    ) -> Result<(Volume, Option<Parent>), Problem> {
-        let name = request.names.name_at(0);
-        let size = request.size.unwrap_or(source.size);
-        if size < source.size {
-            let least = source.size;
-            return Err(invalid(format!("volume '{name}' is too small for backup {}, of {least} bytes", request.from)));
-        }
-        let copies = request.copies.unwrap_or(COPIES);
-        let min_copies = request.min_copies.unwrap_or(MIN_COPIES.min(copies));
-        validate_copies(&name, copies, min_copies)?;
-        let storage = self.storage_of_new(&name, &request.options, None);
-        let ((copies, min_copies), class) = (copies_of_new(storage, copies, min_copies), storage.class_or(None));
-        self.check_copies(&name, copies, class)?;
-        let pattern = Volume {
-            class,
-            key: self.new_key(&name, request.options.encrypt)?,
-            qos: self.qos_of_new(&name, &request.options, None)?,
-            ..Volume::new(name, size, copies, min_copies)
-        };
-        let found = self.find_backup(source, &pattern, reports);
-        Ok((pattern, found))
-    }
-
     /// The same backup, with at least as many copies. Projects share none: knowing its hash must not give access to it.
-    fn find_backup(&self, source: &RestoreSource, pattern: &Volume, reports: &RestoreReports) -> Option<Parent> {
+    pub(crate) fn find_backup(
+        &self,
+        source: &RestoreSource,
+        pattern: &Volume,
+        reports: &RestoreReports,
+    ) -> Option<Parent> {
         let Volume { copies, min_copies, .. } = *pattern;
         let is_it = |id: &&VolumeId| {
             let volume = &self.tables.volumes[*id];
