@@ -136,7 +136,7 @@ deb: build ## Make the Debian package out of them (target/deb)
 dist: build ## Make that package with a faster storage daemon: LTO and profile-guided optimization (target/dist)
 	@packaging/dist/build
 
-docs: build ## Render the documentation as a site that works offline (target/docs/site)
+docs: ## Render the documentation as a site that works offline (target/docs/site)
 	RUSTDOCFLAGS="--cap-lints allow" $(CARGO) doc --release --workspace --no-deps --quiet $(FEATURES)
 	@tools/dev/docs
 

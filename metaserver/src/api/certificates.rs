@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use utoipa::IntoParams;
 
 /// Get a certificate: the first one with a join token, later ones with the present one
-#[utoipa::path(post, path = "/v1/certificates", tag = "daemons", operation_id = "issue_certificate",
+#[utoipa::path(post, path = "/v1/certificates", operation_id = "issue_certificate",
     request_body = CertificateRequest, responses((status = 200, body = IssuedCertificate)))]
 pub async fn issue(call: Call, Body(request): Body<CertificateRequest>) -> Result<Answer<IssuedCertificate>, Error> {
     let CertificateRequest { principal, public_key, hosts, trust, join_token } = request;
@@ -52,7 +52,7 @@ pub struct GrantsQuery {
 }
 
 /// Get signed grants for the volumes that a node has opened
-#[utoipa::path(get, path = "/v1/nodes/{id}/grants", tag = "daemons", operation_id = "list_grants",
+#[utoipa::path(get, path = "/v1/nodes/{id}/grants", operation_id = "list_grants",
     params(("id" = NodeId, Path, description = "The node"), GrantsQuery),
     responses((status = 200, body = Vec<SignedGrant>)))]
 pub async fn grants(
@@ -80,7 +80,7 @@ pub struct RosterQuery {
 }
 
 /// Get the trust settings and the attachments that have not ended; optionally wait until they change
-#[utoipa::path(get, path = "/v1/roster", tag = "daemons", operation_id = "get_roster", params(RosterQuery),
+#[utoipa::path(get, path = "/v1/roster", operation_id = "get_roster", params(RosterQuery),
     responses((status = 200, body = Roster)))]
 pub async fn roster(call: Call, Query(query): Query<RosterQuery>) -> Result<Response, Error> {
     let (mut moves, mut stopping, mut raft) =

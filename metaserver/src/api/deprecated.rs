@@ -4,10 +4,9 @@
 //! apply. Fields are added by the member that the client called, so it does not matter which version the leader runs.
 
 use super::middleware::trace::FORWARDED;
+use super::registry::Registry;
 use super::{capacity, operate, placement};
-use crate::app::App;
 use crate::error::Error;
-use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::middleware::Next;
@@ -26,28 +25,24 @@ const ROUTES: [(&str, &str, &str); 3] = [
     ("/v1/disks/{id}/weight", "post_disks_weight", "/v1/disks/{id}"),
 ];
 
-/// The leader answers these.
-pub fn routes() -> Router<Arc<App>> {
-    let [(limits, ..), (policy, ..), (weight, ..)] = ROUTES;
-    Router::new()
-        .route(limits, post(capacity::set_limits))
-        .route(policy, post(placement::change))
-        .route(weight, post(operate::set_disk_weight))
+pub fn declare(registry: &mut Registry) {
+    let handlers = [post(capacity::set_limits), post(placement::change), post(operate::set_disk_weight)];
+    ROUTES.iter().zip(handlers).for_each(|((path, _, successor), it)| registry.add_deprecated(path, successor, it));
 }
 
 /// Where a response has objects with deprecated fields, and which fields.
 type Place = (&'static str, &'static [Alias]);
 
-fn place_in(operation: &str) -> Option<Place> {
-    Some(match operation {
-        "list_snapshots" | "list_volume_snapshots" | "list_images" => ("items/*", SNAPSHOT),
-        "get_snapshot" | "update_snapshot" | "rename_snapshot" | "delete_snapshot" => ("", SNAPSHOT),
-        "get_image" | "delete_image" => ("", SNAPSHOT),
-        "create_snapshots" => ("snapshots/*", SNAPSHOT),
-        "list_events" => ("", EVENT_PAGE),
-        "list_members" | "add_member" | "remove_member" | "replace_member" | "transfer_leadership" => ("", MEMBERS),
-        "list_maintenance_windows" | "start_maintenance" | "stop_maintenance" => ("", MAINTENANCE),
-        "get_rebalance" | "start_rebalance" | "cancel_rebalance" => ("", REBALANCE),
+/// `body` points to the response's schema.
+fn place_in(body: &str) -> Option<Place> {
+    Some(match body.rsplit('/').next()? {
+        "SnapshotInfo" => ("", SNAPSHOT),
+        "Page_SnapshotInfo" => ("items/*", SNAPSHOT),
+        "CreatedSnapshots" => ("snapshots/*", SNAPSHOT),
+        "EventPage" => ("", EVENT_PAGE),
+        "Members" => ("", MEMBERS),
+        "MaintenanceInfo" => ("", MAINTENANCE),
+        "RebalanceStatus" => ("", REBALANCE),
         _ => return None,
     })
 }
@@ -67,12 +62,12 @@ pub fn document(document: &mut Value) -> Fields {
     let mut fields = Fields(BTreeMap::new());
     for (path, methods) in document["paths"].as_object().cloned().into_iter().flatten() {
         for (method, operation) in methods.as_object().into_iter().flatten() {
-            let Some((at, aliases)) = operation["operationId"].as_str().and_then(place_in) else { continue };
-            fields.0.entry(path.clone()).or_default().insert(method.to_uppercase(), (at, aliases));
             let responses = operation["responses"].as_object().into_iter().flatten();
             for body in
                 responses.filter_map(|(_, response)| reference(&response["content"]["application/json"]["schema"]))
             {
+                let Some((at, aliases)) = place_in(&body) else { continue };
+                fields.0.entry(path.clone()).or_default().insert(method.to_uppercase(), (at, aliases));
                 for alias in aliases {
                     describe(document, &body, &format!("{at}/{}", alias.within), alias);
                 }

@@ -3,8 +3,7 @@
 //! Handlers describe their own path, operation id, parameters and bodies. Added here, so that no handler has to repeat
 //! it: the possible error statuses, the headers that every request may carry, and the limits of values.
 
-use super::middleware::access::role_of;
-use super::middleware::scope_rules::Rule;
+use super::policy::{Policies, Policy, Rule};
 use axum::body::Bytes;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, get};
@@ -27,7 +26,7 @@ const FAMILY_NAME: &str = "^([a-z][a-z0-9-]*:)?[A-Za-z0-9{][A-Za-z0-9._{}-]*$";
 const NAME: &str = "^[A-Za-z0-9][A-Za-z0-9._-]*$";
 
 /// Completes what the handlers say.
-pub fn complete(document: &OpenApi) -> Value {
+pub fn complete(document: &OpenApi, policies: &Policies) -> Value {
     // A document that cannot be told is told as an empty one: the API works without.
     let mut document = serde_json::to_value(document).unwrap_or_default();
     document["info"]["version"] = env!("CARGO_PKG_VERSION").into();
@@ -36,7 +35,8 @@ pub fn complete(document: &OpenApi) -> Value {
     if let Some(paths) = document["paths"].as_object_mut() {
         for (path, methods) in paths.iter_mut() {
             for (method, operation) in methods.as_object_mut().into_iter().flatten() {
-                complete_operation(method, path, operation);
+                let policy = method.to_uppercase().parse().ok().and_then(|method| policies.get(&method, path));
+                complete_operation(method, path, policy.expect("each operation was added with a policy"), operation);
             }
         }
     }
@@ -105,11 +105,13 @@ fn tags() -> Value {
     ])
 }
 
-fn complete_operation(method: &str, path: &str, operation: &mut Value) {
+fn complete_operation(method: &str, path: &str, policy: Policy, operation: &mut Value) {
     let changes = method != "get";
-    if operation["tags"][0] != FOR_DAEMONS {
-        operation["x-role"] = role_of(operation["operationId"].as_str().unwrap_or_default(), changes).name().into();
+    if let Some(role) = policy.caller.role() {
+        operation["x-role"] = role.name().into();
         operation["security"] = json!([{ "token": [] }]);
+    } else if policy.caller.is_internal() {
+        operation["tags"] = json!([FOR_DAEMONS]);
     }
     let has_body = operation.get("requestBody").is_some();
     let mut answers = vec![
@@ -145,11 +147,10 @@ fn complete_operation(method: &str, path: &str, operation: &mut Value) {
             answer["headers"] = json!({ "Location": { "description": text, "schema": { "type": "string" } } });
         }
     }
-    complete_parameters(changes, operation);
+    complete_parameters(changes, policy.scope, operation);
 }
 
-fn complete_parameters(changes: bool, operation: &mut Value) {
-    let rule = Rule::of(operation["operationId"].as_str().unwrap_or_default());
+fn complete_parameters(changes: bool, rule: Rule, operation: &mut Value) {
     if rule.is_open() {
         operation["x-project"] = true.into();
     }

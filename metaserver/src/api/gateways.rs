@@ -127,7 +127,7 @@ impl<R> Gateway<R> {
 }
 
 /// Open a volume: get a new epoch, the chunk map, and the keys if it is encrypted
-#[utoipa::path(post, path = "/v1/volumes/{name}/open", tag = "daemons", request_body = OpenVolume,
+#[utoipa::path(post, path = "/v1/volumes/{name}/open", request_body = OpenVolume,
     operation_id = "open_volume",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = OpenAnswer)))]
@@ -138,7 +138,7 @@ pub async fn open(call: Call, gateway: Gateway<OpenVolume>) -> Result<Answer<Ope
 }
 
 /// Allocate chunks
-#[utoipa::path(post, path = "/v1/volumes/{name}/allocate", tag = "daemons", request_body = AllocateChunks,
+#[utoipa::path(post, path = "/v1/volumes/{name}/allocate", request_body = AllocateChunks,
     operation_id = "allocate_chunks",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = AllocatedChunks)))]
@@ -147,7 +147,7 @@ pub async fn allocate(gateway: Gateway<AllocateChunks>) -> Result<Answer<Allocat
 }
 
 /// Change the replica sets of chunks
-#[utoipa::path(post, path = "/v1/volumes/{name}/replicas", tag = "daemons", request_body = ChangeReplicas,
+#[utoipa::path(post, path = "/v1/volumes/{name}/replicas", request_body = ChangeReplicas,
     operation_id = "change_replicas",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = ChangedReplicas)))]
@@ -156,7 +156,7 @@ pub async fn change_replicas(gateway: Gateway<ChangeReplicas>) -> Result<Answer<
 }
 
 /// Reserve or commit fragments of a pack
-#[utoipa::path(post, path = "/v1/volumes/{name}/packs", tag = "daemons", request_body = ChangePack,
+#[utoipa::path(post, path = "/v1/volumes/{name}/packs", request_body = ChangePack,
     operation_id = "change_pack",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = ChangedPack)))]
@@ -166,7 +166,7 @@ pub async fn change_pack(gateway: Gateway<ChangePack>) -> Result<Answer<ChangedP
 }
 
 /// Get the versions of a volume
-#[utoipa::path(get, path = "/v1/volumes/{name}/versions", tag = "daemons", operation_id = "get_versions",
+#[utoipa::path(get, path = "/v1/volumes/{name}/versions", operation_id = "get_versions",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeVersions)))]
 pub async fn show(
@@ -183,7 +183,7 @@ pub async fn show(
 }
 
 /// Get the ancestors of a clone
-#[utoipa::path(get, path = "/v1/volumes/{name}/parent", tag = "daemons", operation_id = "get_parent",
+#[utoipa::path(get, path = "/v1/volumes/{name}/parent", operation_id = "get_parent",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeParent)))]
 pub async fn parent(
@@ -210,7 +210,7 @@ pub struct MapQuery {
 }
 
 /// Get a page of a volume's chunk map
-#[utoipa::path(get, path = "/v1/maps/{volume}", tag = "daemons", operation_id = "get_map",
+#[utoipa::path(get, path = "/v1/maps/{volume}", operation_id = "get_map",
     params(("volume" = VolumeId, Path, description = "The volume's id"), MapQuery),
     responses((status = 200, body = ChunkPage)))]
 pub async fn map(
@@ -225,7 +225,7 @@ pub async fn map(
 }
 
 /// Report that a volume no longer writes at the version that a snapshot group freezes
-#[utoipa::path(post, path = "/v1/volumes/{name}/moved", tag = "daemons", request_body = Moved,
+#[utoipa::path(post, path = "/v1/volumes/{name}/moved", request_body = Moved,
     operation_id = "report_moved",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeVersions)))]
@@ -234,7 +234,7 @@ pub async fn moved(gateway: Gateway<Moved>) -> Result<Answer<VolumeVersions>, Er
 }
 
 /// Report that a quorum of copies is complete up to a version
-#[utoipa::path(post, path = "/v1/volumes/{name}/sealed", tag = "daemons", request_body = Sealed,
+#[utoipa::path(post, path = "/v1/volumes/{name}/sealed", request_body = Sealed,
     operation_id = "report_sealed",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeVersions)))]
@@ -243,7 +243,7 @@ pub async fn sealed(gateway: Gateway<Sealed>) -> Result<Answer<VolumeVersions>, 
 }
 
 /// Report that unreferenced blocks were dropped
-#[utoipa::path(post, path = "/v1/volumes/{name}/pruned", tag = "daemons", request_body = Pruned,
+#[utoipa::path(post, path = "/v1/volumes/{name}/pruned", request_body = Pruned,
     operation_id = "report_pruned",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeVersions)))]
@@ -252,7 +252,7 @@ pub async fn pruned(gateway: Gateway<Pruned>) -> Result<Answer<VolumeVersions>, 
 }
 
 /// Report that a clone has copied all data of its ancestors
-#[utoipa::path(post, path = "/v1/volumes/{name}/flattened", tag = "daemons", request_body = Flattened,
+#[utoipa::path(post, path = "/v1/volumes/{name}/flattened", request_body = Flattened,
     operation_id = "report_flattened",
     params(("name" = String, Path, description = "The volume"), Calling),
     responses((status = 200, body = VolumeVersions)))]

@@ -35,7 +35,7 @@ pub async fn end(
 }
 
 /// Ask for a volume that migrates to or from the node, or record the front end that writes to a volume
-#[utoipa::path(post, path = "/v1/volumes/{name}/claim", tag = "daemons", request_body = ClaimVolume,
+#[utoipa::path(post, path = "/v1/volumes/{name}/claim", request_body = ClaimVolume,
     operation_id = "claim_volume",
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = Claimed)))]
 pub async fn claim(

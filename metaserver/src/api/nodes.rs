@@ -18,7 +18,7 @@ use utoipa::IntoParams;
 use uuid::Uuid;
 
 /// Register a storage daemon; sent at each start
-#[utoipa::path(post, path = "/v1/nodes", tag = "daemons", request_body = RegisterNode, operation_id = "register_node",
+#[utoipa::path(post, path = "/v1/nodes", request_body = RegisterNode, operation_id = "register_node",
     responses((status = 200, body = Registered)))]
 pub async fn register(call: Call, Body(request): Body<RegisterNode>) -> Result<Answer<Registered>, Error> {
     call.barrier.pass().await?;
@@ -29,7 +29,7 @@ pub async fn register(call: Call, Body(request): Body<RegisterNode>) -> Result<A
 ///
 /// Refused unless the leader has heard the node use these disks: the daemon cannot yet tell whether the meta servers'
 /// state is outdated.
-#[utoipa::path(post, path = "/v1/nodes/{id}/rejoin", tag = "daemons", request_body = RegisterNode,
+#[utoipa::path(post, path = "/v1/nodes/{id}/rejoin", request_body = RegisterNode,
     operation_id = "rejoin_node",
     params(("id" = NodeId, Path, description = "The node")), responses((status = 200, body = Rejoined)))]
 pub async fn rejoin(
@@ -158,7 +158,7 @@ pub async fn list_disks(call: Call, Query(paging): Query<Paging>) -> Result<Answ
 }
 
 /// Report the state of a storage daemon
-#[utoipa::path(post, path = "/v1/nodes/{id}/heartbeat", tag = "daemons", request_body = Heartbeat,
+#[utoipa::path(post, path = "/v1/nodes/{id}/heartbeat", request_body = Heartbeat,
     operation_id = "send_heartbeat",
     params(("id" = NodeId, Path, description = "The node")), responses((status = 200, body = HeartbeatAck)))]
 pub async fn heartbeat(
@@ -251,7 +251,7 @@ pub struct IntentQuery {
 }
 
 /// Get the desired state of a node; optionally wait until it changes
-#[utoipa::path(get, path = "/v1/nodes/{id}/intent", tag = "daemons", operation_id = "get_intent",
+#[utoipa::path(get, path = "/v1/nodes/{id}/intent", operation_id = "get_intent",
     params(("id" = NodeId, Path, description = "The node"), IntentQuery), responses((status = 200, body = Intent)))]
 pub async fn intent(
     call: Call,

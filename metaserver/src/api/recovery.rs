@@ -63,7 +63,7 @@ async fn corroborate(call: &Call, seen: &Seen) -> Result<(), Error> {
 }
 
 /// Report the content of a node's disks
-#[utoipa::path(post, path = "/v1/nodes/{id}/inventory", tag = "daemons", request_body = Inventory,
+#[utoipa::path(post, path = "/v1/nodes/{id}/inventory", request_body = Inventory,
     operation_id = "report_inventory",
     params(("id" = NodeId, Path, description = "The node")), responses((status = 204)))]
 pub async fn inventory(

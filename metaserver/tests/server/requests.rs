@@ -201,4 +201,15 @@ async fn clients_that_ask_too_often_are_told_to_wait() {
     for i in 0..20 {
         c.register(1, 100 + i).await;
     }
+    let document: serde_json::Value =
+        serde_json::from_str(include_str!("../../../docs/reference/openapi-daemons.json")).unwrap();
+    let of_daemons = document["paths"].as_object().unwrap().iter();
+    let of_daemons = of_daemons.flat_map(|(path, all)| all.as_object().unwrap().keys().map(move |it| (&**it, &**path)));
+    for (method, path) in of_daemons.chain(["/metrics", "/healthz", "/readyz", "/livez"].map(|path| ("get", path))) {
+        let url = format!("{}{}", c.url, path.replace(['{', '}'], ""));
+        for _ in 0..3 {
+            let response = c.http.request(method.to_uppercase().parse().unwrap(), &url).send().await.unwrap();
+            assert_ne!(response.status(), 429, "{method} {path}");
+        }
+    }
 }

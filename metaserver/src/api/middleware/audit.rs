@@ -1,10 +1,10 @@
 //! Holds each request against its caller's role, and sees to it that every attempt at a change is in the audit log.
 
-use super::access::{Need, check_cluster_wide};
+use super::access::check_cluster_wide;
 use super::forward::Forwarded;
-use super::scope_rules::Rule;
 use crate::api::call::Call;
 use crate::api::extract::{self, Answer, Body, Paging, Query, page};
+use crate::api::policy::{Policy, Traffic};
 use crate::app::App;
 use crate::error::{Error, unavailable};
 use crate::limits::{AUDIT_WAIT, FORWARD_WAIT};
@@ -17,30 +17,24 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use levee_meta_state::Audit;
 use levee_meta_state::limits::MAX_AUDIT_TEXT;
-use levee_proto::api::{AuditRecord, AuditResult, AuditedRequest, Page, REPLICATOR_STEPS, Role};
+use levee_proto::api::{AuditRecord, AuditResult, AuditedRequest, Page, Role};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Where other members hand records to the leader.
 pub const RECORD: &str = "/raft/audit";
 
-const TARGET_STEPS: [&str; 3] = ["/target/claim", "/target/release", "/target/reservations"];
-
 pub async fn authorize_and_record(
     State(app): State<Arc<App>>,
-    Extension(need): Extension<Need>,
-    Extension(rule): Extension<Rule>,
+    Extension(Policy { caller, scope, traffic, .. }): Extension<Policy>,
     Extension(origin): Extension<Origin>,
     request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let in_scope = if rule.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
-    let allowed = in_scope.and_then(|()| need.check(&origin.actor));
-    // The steps of replicators and iSCSI targets would displace all other records. Claims are in the events.
-    let path = request.uri().path();
-    let is_replicator = [REPLICATOR_STEPS, "/v1/replicator/certificate"].contains(&path);
-    let is_step = allowed.is_ok() && (is_replicator || TARGET_STEPS.iter().any(|step| path.ends_with(step)));
-    let is_change = !request.method().is_safe() && !is_step && need.role() > Some(Role::Viewer);
+    let in_scope = if scope.is_open() { Ok(()) } else { check_cluster_wide(&origin.actor) };
+    let allowed = in_scope.and_then(|()| caller.check(&origin.actor));
+    let is_step = allowed.is_ok() && traffic == Traffic::Steps;
+    let is_change = !request.method().is_safe() && !is_step && caller.role() > Some(Role::Viewer);
     if !is_change || !app.replicated.read(|state| state.is_secured()) {
         allowed?;
         return Ok(next.run(request).await);
@@ -56,7 +50,7 @@ pub async fn authorize_and_record(
             Err(denied) => Error::from(denied).into_response(),
         };
         if response.extensions().get::<Forwarded>().is_none() {
-            conclude(&app, &due, response.status()).await;
+            conclude(&app, &due, traffic, response.status()).await;
         }
         response
     });
@@ -86,14 +80,13 @@ fn without_secret(mut body: serde_json::Value) -> serde_json::Value {
     body
 }
 
-async fn conclude(app: &App, due: &AuditDue, status: StatusCode) {
+async fn conclude(app: &App, due: &AuditDue, traffic: Traffic, status: StatusCode) {
     let AuditedRequest { who, from, request_id, method, path, .. } = &due.request;
     tracing::info!("request {request_id} from {from}: {who:?} asked for {method} {path:?}: {}", status.as_u16());
     let (result, status) = match status {
         StatusCode::FORBIDDEN => (AuditResult::Denied, Some(status.as_u16())),
         _ if !status.is_success() => (AuditResult::Failed, Some(status.as_u16())),
-        // A job is renewed every few seconds, which changes nothing.
-        _ if due.is_recorded.load(Ordering::Relaxed) || path.ends_with("/job") => return,
+        _ if due.is_recorded.load(Ordering::Relaxed) || traffic == Traffic::Renewals => return,
         _ => (AuditResult::Done, None),
     };
     let recorded = record(app, Audit { request: due.request.clone(), result, status });

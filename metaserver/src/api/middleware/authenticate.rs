@@ -4,9 +4,10 @@
 //! its own state, so that it can say what is wrong while the group has no leader. When it forwards a request, it names
 //! the caller in a header, which is believed only of meta servers.
 
-use super::access::{Need, Needs};
+use super::access::Need;
 use super::scope;
 use super::trace::{ACTOR, FORWARDED};
+use crate::api::policy::Policy;
 use crate::app::App;
 use crate::clock::now_ms;
 use crate::error::{Error, unavailable};
@@ -14,7 +15,7 @@ use crate::limits::{MAX_BODY, MAX_JOIN_BODY, TOKEN_WAIT};
 use crate::oidc::Provider;
 use crate::origin::{Actor, Origin};
 use axum::Extension;
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Uri, header};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -43,19 +44,17 @@ pub struct Door {
 pub struct Guard {
     pub app: Arc<App>,
     pub door: Door,
-    pub needs: Needs,
 }
 
-/// Gives a request its [`Actor`] and its [`Need`], or refuses it.
+/// Gives a request its [`Actor`], or refuses it.
 pub async fn admit(
     State(guard): State<Arc<Guard>>,
     Extension(connection): Extension<Connection>,
     Extension(port): Extension<Port>,
+    Extension(Policy { caller: need, .. }): Extension<Policy>,
     mut request: Request,
     next: Next,
 ) -> Result<Response, Error> {
-    let route = request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str);
-    let (need, rule) = guard.needs.get(request.method(), route, request.uri().path());
     let actor = guard.identify(&connection, port, request.headers(), request.uri()).await;
     match actor {
         Ok(Actor::Stranger) | Err(_) => sleep(STRANGER_DELAY).await,
@@ -75,8 +74,6 @@ pub async fn admit(
     let is_daemon = port == Port::Internal || need.is_internal() && !request.headers().contains_key(header::ORIGIN);
     check_browser(&request, |name| is_daemon || guard.door.hosts.iter().any(|own| own == name))?;
     attribute(&mut request, actor);
-    request.extensions_mut().insert(need);
-    request.extensions_mut().insert(rule);
     if need != Need::Member {
         check_json(&request)?;
         let body = connection.read_body(std::mem::take(request.body_mut()), max_body).await?;

@@ -64,7 +64,7 @@ pub async fn to_leader(State(app): State<Arc<App>>, request: Request, next: Next
 
 /// Here, for this member leads.
 async fn carry_out(app: &App, mut parts: Parts, body: Bytes, next: Next) -> Response {
-    if let Err(refusal) = limit::change(app, &parts.method, parts.uri.path()) {
+    if let Err(refusal) = limit::change(app, &parts) {
         return *refusal;
     }
     match key(app, &parts, &body).await {

@@ -6,6 +6,5 @@ pub mod authenticate;
 pub mod forward;
 pub mod limit;
 pub mod scope;
-pub mod scope_rules;
 pub mod trace;
 pub mod validate;

@@ -3,8 +3,8 @@
 //! Names in the request become full names before the handler sees them, so it cannot look anything up in another
 //! project. In the answer they become plain again. That second step is for convenience: isolation does not rest on it.
 
-use super::scope_rules::Rule;
 use crate::api::extract::{self, FullPath};
+use crate::api::policy::{Policy, Rule};
 use crate::app::App;
 use crate::error::Error;
 use crate::origin::Origin;
@@ -52,7 +52,7 @@ fn invalid(detail: String) -> Problem {
 
 pub async fn confine(
     State(app): State<Arc<App>>,
-    Extension(rule): Extension<Rule>,
+    Extension(Policy { scope: rule, .. }): Extension<Policy>,
     Extension(origin): Extension<Origin>,
     request: Request,
     next: Next,

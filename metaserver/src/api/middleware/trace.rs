@@ -3,8 +3,11 @@
 //! The name comes from the client if it brings a usable one, goes on to the leader, and is in the answer, so that one
 //! word finds a request in the logs of every process that touched it.
 
+use super::access::Need;
+use crate::api::policy::{Policy, Traffic};
 use crate::app::App;
 use crate::origin::Origin;
+use axum::Extension;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method};
 use axum::middleware::Next;
@@ -20,13 +23,12 @@ use uuid::Uuid;
 pub const FORWARDED: &str = "levee-forwarded";
 /// Names the caller of such a request.
 pub const ACTOR: &str = "levee-actor";
-/// What members ask of each other, thousands of times a second, is none of a client's requests.
-const BETWEEN_MEMBERS: &str = "/raft/";
 /// Longest path in a log line.
 const SHOWN_PATH: usize = 200;
 
-pub async fn name_and_log(mut request: Request, next: Next) -> Response {
-    if request.uri().path().starts_with(BETWEEN_MEMBERS) {
+pub async fn name_and_log(Extension(policy): Extension<Policy>, mut request: Request, next: Next) -> Response {
+    // Members send each other thousands of requests a second.
+    if policy.caller == Need::Member {
         return next.run(request).await;
     }
     let id = asked_id(request.headers()).unwrap_or_else(new_id);
@@ -38,7 +40,7 @@ pub async fn name_and_log(mut request: Request, next: Next) -> Response {
     let began = Instant::now();
     let mut response = next.run(request).await;
     response.headers_mut().insert(REQUEST_ID_HEADER, header);
-    log(&id, client, &method, &path, response.status().as_u16(), began);
+    log(&id, client, &method, &path, policy.traffic, response.status().as_u16(), began);
     response
 }
 
@@ -52,13 +54,12 @@ fn new_id() -> String {
 }
 
 /// Changes are worth a line; heartbeats come every second from every daemon and are none.
-fn log(id: &str, client: IpAddr, method: &Method, path: &str, status: u16, began: Instant) {
+fn log(id: &str, client: IpAddr, method: &Method, path: &str, traffic: Traffic, status: u16, began: Instant) {
     let ms = began.elapsed().as_millis();
     let shown: String = path.chars().take(SHOWN_PATH).flat_map(char::escape_default).collect();
-    let changes =
-        matches!(*method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE) && !path.ends_with("/heartbeat");
+    let changes = matches!(*method, Method::POST | Method::PUT | Method::PATCH | Method::DELETE);
     // Strangers get these two, and must not be able to fill the log.
-    if changes && !matches!(status, 401 | 404) && path != "/v1/certificates" {
+    if changes && !matches!(status, 401 | 404) && traffic != Traffic::Polls {
         tracing::info!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");
     } else {
         tracing::debug!("request {id} from {client}: {method} {shown}: {status} in {ms} ms");
@@ -67,8 +68,13 @@ fn log(id: &str, client: IpAddr, method: &Method, path: &str, status: u16, began
 
 /// Counts a request of the API once it is answered, refused ones included; those that fit no route are counted as one.
 /// What the members say to each other is not counted.
-pub async fn count(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
-    if request.uri().path().starts_with(BETWEEN_MEMBERS) {
+pub async fn count(
+    State(app): State<Arc<App>>,
+    Extension(policy): Extension<Policy>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if policy.caller == Need::Member {
         return next.run(request).await;
     }
     let method = known(request.method());

@@ -1,6 +1,7 @@
 //! Which commands a volume accepts in which situation.
 //!
-//! `golden/admission-13.txt` has the outcomes of release 0.3.0, whose logs must replay, so it never changes.
+//! `golden/admission-13.txt` has the outcomes at the level of release 0.3.0. They never change, since its logs
+//! must replay.
 
 use crate::common::*;
 use crate::golden::compare;
@@ -247,4 +248,53 @@ fn matrix(level: u32) -> String {
 fn commands_have_their_recorded_outcomes() {
     compare("admission-13.txt", &matrix(13));
     compare("admission.txt", &matrix(LEVEL));
+}
+
+#[test]
+fn the_dry_run_of_a_rollback_has_the_outcome_of_the_rollback_after_a_detach() {
+    for (situation, prepare) in SITUATIONS {
+        let mut state = empty_cluster(LEVEL);
+        grown(&mut state).unwrap();
+        if prepare(&mut state).is_ok() && state.admit(state.volume_id("v").unwrap(), Operation::Detach).is_ok() {
+            let forecast = state.check_rollback(&at("v@s"));
+            run(&mut state, Detach { name: "v".into() }).unwrap();
+            assert_eq!(forecast, roll_back(&mut state), "{situation}");
+        }
+    }
+}
+
+#[test]
+fn an_image_of_an_earlier_level_is_deleted_whole_or_not_at_all() {
+    for prepare in [replicate, exported] {
+        let mut state = empty_cluster(13);
+        plain(&mut state).and_then(|()| prepare(&mut state)).and_then(|()| make_image(&mut state)).unwrap();
+        state.raise_level(LEVEL);
+        let before = state.clone();
+        assert_eq!(kind(run(&mut state, DeleteImage { name: "v".into() })), ProblemKind::Conflict);
+        assert!(state == before);
+    }
+}
+
+#[test]
+fn the_manual_has_the_table() {
+    let name = |condition: &VolumeCondition| {
+        let words = format!("{condition:?}")
+            .chars()
+            .map(|c| if c.is_uppercase() { format!(" {c}") } else { c.into() })
+            .collect::<String>();
+        words.trim().to_lowercase()
+    };
+    let mut tables = String::from("\n| condition | meaning |\n| --- | --- |\n");
+    for condition in VolumeCondition::ALL {
+        tables += &format!("| {} | {} |\n", name(condition), condition.description());
+    }
+    tables += "\n| a volume cannot be | in these conditions |\n| --- | --- |\n";
+    for operation in Operation::ALL {
+        let refusing: Vec<_> =
+            VolumeCondition::ALL.iter().filter(|it| operation.is_refused_in(**it)).map(name).collect();
+        tables += &format!("| {} | {} |\n", operation.participle(), refusing.join(", "));
+    }
+    let page = include_str!("../../../../docs/reference/volume-operations.md");
+    let head = page.split_inclusive("-->\n").next().unwrap();
+    compare("../../../../../docs/reference/volume-operations.md", &format!("{head}{tables}"));
 }
