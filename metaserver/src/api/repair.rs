@@ -44,7 +44,9 @@ fn check_works(call: &Call, id: DiskId) -> Result<(), Error> {
         None => Ok(()),
         Some(why) => Err(Error::new(
             ProblemKind::Conflict,
-            format!("disk {id} has failed: {why}; once it works again, restart its daemon, and repeat this"),
+            format!(
+                "disk {id} has failed: {why}; repeat this once it works again, and restart its daemon if that fails"
+            ),
         )),
     }
 }
