@@ -1,17 +1,23 @@
-//! Rust sources with comments and literals blanked out, so that words and braces in them do not count.
+//! The files of the tree, and the tokens and syntax of those in Rust.
+//!
+//! `syn` does not parse the arguments and bodies of macros. Rules that also apply there work on tokens.
 
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use std::path::Path;
+use syn::{Attribute, Ident, Item, UseTree};
+
+/// Segments of a Rust path.
+pub type ItemPath = Vec<String>;
 
 pub struct Source {
     /// From the workspace's root, with `/`.
     pub path: String,
-    /// The code: every character of a comment or literal is a blank, line ends are kept.
-    code: String,
+    pub text: String,
 }
 
 /// The sources below `folder`, without those below any of `nested`.
 pub fn under(root: &Path, folder: &str, nested: &[&str]) -> Vec<Source> {
-    files(root, folder, nested, ".rs").into_iter().map(|(path, text)| Source::new(path, &text)).collect()
+    files(root, folder, nested, ".rs").into_iter().map(|(path, text)| Source { path, text }).collect()
 }
 
 /// Paths and texts of the files below `folder` whose names end like that, without those below any of `nested`.
@@ -50,163 +56,131 @@ pub fn long_lines(text: &str, width: usize) -> Vec<usize> {
 
 impl Source {
     pub fn new(path: impl Into<String>, text: &str) -> Source {
-        Source { path: path.into(), code: blank(text) }
+        Source { path: path.into(), text: text.into() }
     }
 
     pub fn line_count(&self) -> usize {
-        self.code.lines().count()
+        self.text.lines().count()
     }
 
-    /// The code without what is compiled for tests alone.
-    pub fn without_tests(&self) -> String {
-        const MARK: &str = "#[cfg(test)]";
-        let mut kept = String::with_capacity(self.code.len());
-        let mut rest = self.code.as_str();
-        while let Some(at) = rest.find(MARK) {
-            kept.push_str(&rest[..at]);
-            rest = &rest[at + MARK.len()..];
-            let end = body_end(rest).or_else(|| rest.find(';').map(|at| at + 1));
-            rest = &rest[end.unwrap_or(rest.len())..];
+    /// The top-level items, except those with `#[cfg(test)]`.
+    pub fn items(&self) -> Vec<Item> {
+        let file = syn::parse_file(&self.text).unwrap_or_else(|e| panic!("{}: {e}", self.path));
+        file.items.into_iter().filter(|item| !is_test_only(attributes_and_name(item).0)).collect()
+    }
+
+    /// Numbers of the lines with this identifier or path, outside of comments and literals.
+    pub fn lines_with(&self, name: &str) -> Vec<usize> {
+        // Most files need no parsing.
+        if !self.text.contains(name) {
+            return Vec::new();
         }
-        kept + rest
-    }
-
-    /// Numbers of the lines that contain `word` as a word.
-    pub fn lines_with(&self, word: &str) -> Vec<usize> {
-        let lines = self.code.lines().enumerate();
-        lines.filter(|(_, line)| has_word(line, word)).map(|(index, _)| index + 1).collect()
+        let wanted: Vec<String> = lex(name).into_iter().map(|token| word(&token)).collect();
+        let sequences = self.sequences();
+        let windows = sequences.iter().flat_map(|tokens| tokens.windows(wanted.len()));
+        let found = windows.filter(|window| window.iter().zip(&wanted).all(|(token, wanted)| word(token) == *wanted));
+        found.map(|window| window[0].span().start().line).collect()
     }
 
     /// Every function with a body: name, first line, number of lines.
     pub fn functions(&self) -> Vec<(String, usize, usize)> {
-        let mut functions = Vec::new();
-        let mut at = 0;
-        while let Some(found) = self.code[at..].find("fn ") {
-            let start = at + found;
-            at = start + 3;
-            let fresh = self.code[..start].chars().next_back().is_none_or(|c| !is_word(c));
-            let name: String = self.code[at..].chars().take_while(|c| is_word(*c)).collect();
-            if !fresh || name.is_empty() {
-                continue;
+        let function = |tokens: &[TokenTree]| match tokens {
+            [TokenTree::Ident(keyword), TokenTree::Ident(name), rest @ ..] if keyword == "fn" => {
+                let body = rest.iter().take_while(|token| word(token) != ";").find(|token| is_block(token))?;
+                let first = keyword.span().start().line;
+                Some((name.to_string(), first, body.span().end().line - first + 1))
             }
-            if let Some(end) = body_end(&self.code[at..]) {
-                let lines = self.code[start..at + end].matches('\n').count() + 1;
-                functions.push((name, self.code[..start].matches('\n').count() + 1, lines));
-            }
+            _ => None,
+        };
+        self.sequences().iter().flat_map(|tokens| (0..tokens.len()).filter_map(|at| function(&tokens[at..]))).collect()
+    }
+
+    /// The top-level tokens, and those inside each pair of brackets.
+    fn sequences(&self) -> Vec<Vec<TokenTree>> {
+        let (mut found, mut pending) =
+            (vec![], vec![self.text.parse().unwrap_or_else(|e| panic!("{}: {e}", self.path))]);
+        while let Some(stream) = pending.pop() {
+            let tokens = Vec::from_iter::<TokenStream>(stream);
+            pending.extend(tokens.iter().filter_map(inner));
+            found.push(tokens);
         }
-        functions
+        found
     }
 }
 
-pub fn is_word(c: char) -> bool {
-    c.is_alphanumeric() || c == '_'
+pub fn lex(code: &str) -> TokenStream {
+    code.parse().unwrap_or_else(|e| panic!("{code}: {e}"))
 }
 
-fn has_word(line: &str, word: &str) -> bool {
-    line.match_indices(word).any(|(at, _)| {
-        let before = line[..at].chars().next_back();
-        let after = line[at + word.len()..].chars().next();
-        !before.is_some_and(is_word) && !after.is_some_and(is_word)
-    })
+/// Empty for a group.
+pub fn word(token: &TokenTree) -> String {
+    if let TokenTree::Group(_) = token { String::new() } else { token.to_string() }
 }
 
-/// Where the body that follows a function's name ends; `None` if there is no body.
-fn body_end(code: &str) -> Option<usize> {
-    let mut depth = 0usize;
-    let mut brackets = 0usize;
-    for (at, c) in code.char_indices() {
-        match c {
-            '(' | '[' => brackets += 1,
-            ')' | ']' => brackets = brackets.saturating_sub(1),
-            ';' if depth == 0 && brackets == 0 => return None,
-            '{' => depth += 1,
-            '}' => {
-                depth = depth.checked_sub(1)?;
-                if depth == 0 {
-                    return Some(at + 1);
+pub fn inner(token: &TokenTree) -> Option<TokenStream> {
+    if let TokenTree::Group(group) = token { Some(group.stream()) } else { None }
+}
+
+pub fn is_block(token: &TokenTree) -> bool {
+    matches!(token, TokenTree::Group(group) if group.delimiter() == Delimiter::Brace)
+}
+
+/// Each path and literal, after the word and punctuation that directly precede it, such as `struct` or `self.`.
+pub fn paths(tokens: TokenStream) -> Vec<(String, ItemPath)> {
+    let (mut found, mut before) = (Vec::<(String, ItemPath)>::new(), String::new());
+    for token in tokens {
+        match &token {
+            TokenTree::Punct(punct) => before.push(punct.as_char()),
+            TokenTree::Group(group) => {
+                found.extend(paths(group.stream()));
+                before.clear();
+            }
+            name => match (found.last_mut(), std::mem::replace(&mut before, name.to_string())) {
+                (Some((_, path)), text) if text.strip_suffix("::") == path.last().map(String::as_str) => {
+                    path.push(name.to_string());
                 }
-            }
-            _ => {}
+                (_, text) => found.push((text, vec![name.to_string()])),
+            },
         }
     }
-    None
+    found
 }
 
-/// Blanks comments and literals.
-fn blank(text: &str) -> String {
-    let chars: Vec<char> = text.chars().collect();
-    let mut code = String::with_capacity(text.len());
-    let mut at = 0;
-    while at < chars.len() {
-        let end = comment_or_literal_end(&chars, at);
-        if end == at {
-            code.push(chars[at]);
-            at += 1;
-        }
-        while at < end.min(chars.len()) {
-            code.push(if chars[at] == '\n' { '\n' } else { ' ' });
-            at += 1;
-        }
-    }
-    code
-}
-
-/// The end of the comment or literal that begins at `at`, or `at` if none does.
-pub fn comment_or_literal_end(chars: &[char], at: usize) -> usize {
-    match chars[at..] {
-        ['/', '/', ..] => line_end(chars, at),
-        ['/', '*', ..] => comment_end(chars, at),
-        ['"', ..] => string_end(chars, at),
-        ['r', '"' | '#', ..] if at == 0 || !is_word(chars[at - 1]) || byte_prefix(chars, at) => raw_end(chars, at),
-        ['\'', '\\', ..] => 2 + at + chars[at + 2..].iter().skip(1).position(|c| *c == '\'').map_or(0, |n| n + 2),
-        ['\'', _, '\'', ..] => at + 3,
-        _ => at,
+/// The names that a `use` tree imports, each with its path. The name of a glob is `*`, and its path is the module's.
+pub fn imports(tree: &UseTree, prefix: &[String]) -> Vec<(String, ItemPath)> {
+    let path = |last: &Ident| match last == "self" && !prefix.is_empty() {
+        true => prefix.to_vec(),
+        false => [prefix, &[last.to_string()]].concat(),
+    };
+    match tree {
+        UseTree::Path(tree) => imports(&tree.tree, &path(&tree.ident)),
+        UseTree::Name(leaf) => vec![(path(&leaf.ident).pop().expect("a path has a segment"), path(&leaf.ident))],
+        UseTree::Rename(leaf) => vec![(leaf.rename.to_string(), path(&leaf.ident))],
+        UseTree::Glob(_) => vec![("*".into(), prefix.to_vec())],
+        UseTree::Group(group) => group.items.iter().flat_map(|tree| imports(tree, prefix)).collect(),
     }
 }
 
-/// `br"…"`: the `b` before is no part of a longer word.
-fn byte_prefix(chars: &[char], at: usize) -> bool {
-    chars[at - 1] == 'b' && (at == 1 || !is_word(chars[at - 2]))
-}
-
-fn line_end(chars: &[char], at: usize) -> usize {
-    chars[at..].iter().position(|c| *c == '\n').map_or(chars.len(), |n| at + n)
-}
-
-/// Comments nest.
-fn comment_end(chars: &[char], mut at: usize) -> usize {
-    let mut depth = 0;
-    while at < chars.len() {
-        match chars[at..] {
-            ['/', '*', ..] => (depth, at) = (depth + 1, at + 2),
-            ['*', '/', ..] => (depth, at) = (depth - 1, at + 2),
-            _ => at += 1,
-        }
-        if depth == 0 {
-            break;
-        }
+pub fn attributes_and_name(item: &Item) -> (&[Attribute], Option<&Ident>) {
+    match item {
+        Item::Const(syn::ItemConst { attrs, ident, .. })
+        | Item::Enum(syn::ItemEnum { attrs, ident, .. })
+        | Item::Fn(syn::ItemFn { attrs, sig: syn::Signature { ident, .. }, .. })
+        | Item::Mod(syn::ItemMod { attrs, ident, .. })
+        | Item::Static(syn::ItemStatic { attrs, ident, .. })
+        | Item::Struct(syn::ItemStruct { attrs, ident, .. })
+        | Item::Trait(syn::ItemTrait { attrs, ident, .. })
+        | Item::Type(syn::ItemType { attrs, ident, .. })
+        | Item::Union(syn::ItemUnion { attrs, ident, .. }) => (attrs, Some(ident)),
+        Item::Impl(syn::ItemImpl { attrs, .. })
+        | Item::Macro(syn::ItemMacro { attrs, .. })
+        | Item::Use(syn::ItemUse { attrs, .. }) => (attrs, None),
+        _ => (&[], None),
     }
-    at
 }
 
-fn string_end(chars: &[char], at: usize) -> usize {
-    let mut end = at + 1;
-    while end < chars.len() && chars[end] != '"' {
-        end += if chars[end] == '\\' { 2 } else { 1 };
-    }
-    end + 1
-}
-
-/// The end of a raw string, or `at` if none begins here (`r#name`).
-fn raw_end(chars: &[char], at: usize) -> usize {
-    let hashes = chars[at + 1..].iter().take_while(|c| **c == '#').count();
-    let open = at + 1 + hashes;
-    if chars.get(open) != Some(&'"') {
-        return at;
-    }
-    let closes =
-        |n: &usize| chars[*n] == '"' && chars[*n + 1..].iter().take(hashes).filter(|c| **c == '#').count() == hashes;
-    (open + 1..chars.len()).find(closes).map_or(chars.len(), |n| n + 1 + hashes)
+pub fn is_test_only(attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|it| it.path().is_ident("cfg") && it.parse_args::<Ident>().is_ok_and(|name| name == "test"))
 }
 
 #[cfg(test)]
@@ -223,21 +197,23 @@ mod tests {
                     'x: loop {}\n\
                     let c = ['{', '\\'', '\\u{7b}', b'{']; let l: &'static str = \"\"; unsafe_code();\nunsafe {}\n";
         assert_eq!(source(text).lines_with("unsafe"), [5]);
-        assert_eq!(blank(text).matches('{').count(), 2);
-        assert_eq!(blank(text).matches('\n').count(), text.matches('\n').count());
     }
 
     #[test]
     fn functions_are_measured() {
         let text = "trait T {\n    fn no_body(&self, a: [u8; 2]);\n    fn short() {}\n}\n\
                     fn long(\n    a: fn(u8),\n) {\n    if a {\n    }\n}\n";
-        assert_eq!(source(text).functions(), [("short".to_string(), 3, 1), ("long".to_string(), 5, 6)]);
+        let mut functions = source(text).functions();
+        functions.sort();
+        assert_eq!(functions, [("long".to_string(), 5, 6), ("short".to_string(), 3, 1)]);
+        for text in ["proptest! { fn f(a in 0..1) {\n} }", "fn f(A { a }: A) {\n}"] {
+            assert_eq!(source(text).functions(), [("f".to_string(), 1, 2)], "{text}");
+        }
     }
 
     #[test]
     fn words_are_whole() {
-        assert!(has_word("use std::time::Instant;", "Instant"));
-        assert!(!has_word("struct Instantly;", "Instant"));
-        assert!(has_word("std::thread::spawn", "std::thread"));
+        let code = source("use std::time::Instant;\nstruct Instantly;\nm!(std::thread::spawn, thread);");
+        assert_eq!((code.lines_with("Instant"), code.lines_with("std::thread")), (vec![1], vec![3]));
     }
 }

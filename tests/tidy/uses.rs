@@ -3,8 +3,9 @@
 //! A name counts where it is defined, not where it is exported again: a module that only exports what its parts define
 //! uses none of them. Tests may use everything and are left out.
 
-use crate::source::Source;
+use crate::source::{self, ItemPath as Path, Source, attributes_and_name, is_test_only};
 use std::collections::{BTreeMap, BTreeSet};
+use syn::visit::{self, Visit};
 
 /// One file needs another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,9 +15,6 @@ pub struct Use {
     /// One of the names that `from` takes out of `to`.
     pub name: String,
 }
-
-/// Segments of a path in the code, or of a module's place in its crate.
-type Path = Vec<String>;
 
 /// Where which name was looked up, and whether that was the end of a path: exports may lead in a circle, too.
 type Seen = BTreeSet<(Path, String, bool)>;
@@ -41,7 +39,8 @@ pub fn between(sources: &[Source], root: &str) -> Vec<Use> {
     for source in sources {
         let Some(name) = source.path.strip_prefix(root).and_then(|path| path.strip_prefix('/')) else { continue };
         if !(is_test(name) || is_library && name == "main.rs") {
-            let module = Module { file: source.path.clone(), ..parse(&tokens(&source.without_tests())) };
+            let mut module = Module { file: source.path.clone(), ..Module::default() };
+            source.items().iter().for_each(|item| module.visit_item(item));
             modules.0.insert(place(name), module);
         }
     }
@@ -118,91 +117,53 @@ impl Modules {
     }
 }
 
-/// Words, `::`, and single other characters.
-fn tokens(code: &str) -> Vec<&str> {
-    let mut found = Vec::new();
-    let mut rest = code.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let word = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
-        let length = if word > 0 {
-            word
-        } else if rest.starts_with("::") {
-            2
-        } else {
-            first.len_utf8()
-        };
-        let (token, after) = rest.split_at(length);
-        found.push(token);
-        rest = after.trim_start();
+impl Visit<'_> for Module {
+    fn visit_item(&mut self, item: &syn::Item) {
+        let (attributes, name) = attributes_and_name(item);
+        if !is_test_only(attributes) {
+            self.defined.extend(name.map(ToString::to_string));
+            visit::visit_item(self, item);
+        }
     }
-    found
-}
 
-fn is_name(token: &str) -> bool {
-    token.starts_with(|c: char| c.is_alphabetic() || c == '_')
-}
+    fn visit_impl_item_fn(&mut self, method: &syn::ImplItemFn) {
+        if !is_test_only(&method.attrs) {
+            visit::visit_impl_item_fn(self, method);
+        }
+    }
 
-fn parse(tokens: &[&str]) -> Module {
-    const DEFINE: [&str; 9] = ["struct", "enum", "union", "trait", "type", "fn", "const", "static", "mod"];
-    let mut module = Module::default();
-    let mut at = 0;
-    while at < tokens.len() {
-        let before = at.checked_sub(1).map_or("", |before| tokens[before]);
-        if tokens[at] == "use" && tokens.get(at + 1) != Some(&"<") {
-            // `pub use` and `pub(super) use`.
-            let exported = before == "pub" || before == ")";
-            at = import(&mut module, tokens, at + 1, &Path::new(), exported);
-        } else if is_name(tokens[at]) {
-            let mut path = vec![tokens[at].to_string()];
-            while tokens.get(at + 1) == Some(&"::") && tokens.get(at + 2).is_some_and(|next| is_name(next)) {
-                path.push(tokens[at + 2].to_string());
-                at += 2;
-            }
-            match before {
-                // A field, a method, or what follows a type in brackets.
-                "." | "::" => {}
-                before if DEFINE.contains(&before) => drop(module.defined.insert(path.remove(0))),
-                _ => drop(module.mentioned.insert(path)),
+    fn visit_item_use(&mut self, item: &syn::ItemUse) {
+        for (name, path) in source::imports(&item.tree, &[]) {
+            match name.as_str() {
+                "*" => self.globs.push(path),
+                _ => drop(self.imported.insert(name, (path, !matches!(item.vis, syn::Visibility::Inherited)))),
             }
         }
-        at += 1;
     }
-    module
-}
 
-/// Reads one tree of a `use` declaration from `at` on, below `prefix`; returns where it ends.
-fn import(module: &mut Module, tokens: &[&str], mut at: usize, prefix: &Path, exported: bool) -> usize {
-    let mut path = prefix.clone();
-    let mut name = None;
-    while let Some(token) = tokens.get(at) {
-        match *token {
-            "{" => {
-                while !["}", ";"].contains(&tokens[at]) {
-                    at = import(module, tokens, at + 1, &path, exported);
-                }
-                return at + 1;
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.mentioned.insert(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
+        visit::visit_path(self, path);
+    }
+
+    /// A constant in a pattern has the syntax of a binding.
+    fn visit_pat_ident(&mut self, pattern: &syn::PatIdent) {
+        self.mentioned.insert(vec![pattern.ident.to_string()]);
+        visit::visit_pat_ident(self, pattern);
+    }
+
+    /// The arguments of a macro or an attribute.
+    fn visit_token_stream(&mut self, tokens: &proc_macro2::TokenStream) {
+        const DEFINE: [&str; 9] = ["struct", "enum", "union", "trait", "type", "fn", "const", "static", "mod"];
+        for (before, mut path) in source::paths(tokens.clone()) {
+            let is_member = before.ends_with("::") || (before.ends_with('.') && !before.ends_with(".."));
+            if DEFINE.contains(&before.as_str()) {
+                self.defined.insert(path.remove(0));
+            } else if !is_member {
+                self.mentioned.insert(path);
             }
-            "*" => {
-                module.globs.push(path);
-                return at + 1;
-            }
-            "as" => {
-                name = tokens.get(at + 1).map(ToString::to_string);
-                at += 1;
-            }
-            // `a::{self}` is `a`.
-            "self" if !path.is_empty() => {}
-            token if is_name(token) => path.push(token.to_string()),
-            "::" => {}
-            _ => break,
         }
-        at += 1;
     }
-    if path != *prefix || name.is_some() || tokens[at - 1] == "self" {
-        let name = name.or_else(|| path.last().cloned()).unwrap_or_default();
-        module.imported.insert(name, (path, exported));
-    }
-    at
 }
 
 #[cfg(test)]
@@ -266,11 +227,20 @@ mod tests {
         let tested = "pub struct A;\n#[cfg(test)]\nmod tests { use crate::b::B; }\n#[cfg(test)]\nuse crate::b::B;";
         let files = [
             ("a.rs", tested),
-            ("a_tests.rs", "use crate::b::B; B"),
-            ("tests/x.rs", "crate::b::B"),
+            ("a_tests.rs", "use crate::b::B;"),
+            ("tests/x.rs", "type X = crate::b::B;"),
             ("b.rs", "pub struct B;"),
         ];
         assert_eq!(uses(&files), [""; 0]);
+    }
+
+    #[test]
+    fn macros_attributes_and_patterns_use_names() {
+        let defining = ("a.rs", "pub const A: u8 = 1; m! { pub struct B; }");
+        for code in ["m!(0..A);", "#[arg(value = A)] struct C;", "fn f() { let A = 1; }", "type C = B;"] {
+            assert_eq!(uses(&[defining, ("b.rs", &format!("use crate::a::*; {code}"))]), ["b > a"], "{code}");
+        }
+        assert_eq!(uses(&[defining, ("b.rs", "use crate::a::*; m!(x.A, <X>::A);")]), [""; 0]);
     }
 
     #[test]

@@ -1,16 +1,15 @@
 //! The definitions in a source file: types, constants, and the code that decides a type's stored form.
 
-use super::tokens::{self, Token, contains, simplify, split_commas, text};
+use super::tokens::{simplify, text};
+use crate::source::{ItemPath, Source, attributes_and_name, imports, inner, is_block, lex, paths, word};
+use proc_macro2::{TokenStream, TokenTree};
+use quote::ToTokens;
 use std::collections::BTreeMap;
 
-const KEYWORDS: &[&str] = &["struct", "enum", "union", "type", "fn", "mod", "impl", "use", "static", "const"];
 /// Implementations of these belong to a type's definition. `Default` supplies the value of a missing field.
 const FORM_TRAITS: &[&str] = &["Serialize", "Deserialize", "Default"];
 /// serde attributes whose value names a type or a function.
 const NAMING_ATTRIBUTES: &[&str] = &["default", "from", "try_from", "into", "serialize_with", "deserialize_with"];
-
-/// Segments of a Rust path.
-pub type ItemPath = Vec<String>;
 
 #[derive(Default)]
 pub struct File {
@@ -32,126 +31,100 @@ pub struct Item {
 }
 
 impl File {
-    pub fn parse(source: &str) -> File {
-        let (all, mut file, mut templates) = (tokens::parse(source), File::default(), BTreeMap::new());
-        let mut rest = all.as_slice();
-        while !rest.is_empty() {
-            let item;
-            (item, rest) = split_item(rest);
-            let (attributes, code) = split_attributes(item);
-            if text(attributes).contains("#[cfg(test)]") {
-                continue;
-            }
-            match code {
-                [keyword, _, name, rules] if keyword.word() == "macro_rules" => {
-                    let first = split_item(rules.inner().get(2).map_or(&[], Token::inner)).0;
-                    if matches!(keyword_of(first), Some((_, "struct" | "enum"))) {
-                        templates.insert(name.word(), first);
-                    }
+    pub fn parse(source: &Source) -> File {
+        let (mut file, mut templates) = (File::default(), BTreeMap::new());
+        for item in source.items() {
+            match item {
+                syn::Item::Use(item) => file.imports.extend(imports(&item.tree, &[])),
+                syn::Item::Macro(syn::ItemMacro { ident: Some(name), mac, .. }) => {
+                    templates.insert(name, first_expanded_item(mac.tokens));
                 }
-                [name, bang, arguments, ..] if bang.word() == "!" => {
-                    file.items.extend(templates.get(name.word()).and_then(|template| from_macro(template, arguments)));
+                syn::Item::Macro(syn::ItemMacro { mac, .. }) => {
+                    let template = mac.path.get_ident().and_then(|name| templates.get(name));
+                    file.items.extend(template.and_then(|template| from_macro(template, mac.tokens)));
                 }
-                _ => match keyword_of(code) {
-                    Some((at, "use")) => file.import(&code[at + 1..code.len() - 1], &[]),
-                    _ => file.items.extend(definition(item)),
-                },
+                item => file.items.extend(definition(&item)),
             }
         }
         file
     }
+}
 
-    fn import(&mut self, tree: &[Token], prefix: &[String]) {
-        let mut path = prefix.to_vec();
-        for (at, token) in tree.iter().enumerate() {
-            match token.word() {
-                "" => return split_commas(token.inner()).into_iter().for_each(|branch| self.import(branch, &path)),
-                "as" => return self.imports.push((tree[at + 1].word().into(), path)),
-                "::" => {}
-                "self" if !path.is_empty() => {}
-                segment => path.push(segment.into()),
-            }
-        }
-        self.imports.push((path.last().cloned().unwrap_or_default(), path));
+fn definition(item: &syn::Item) -> Option<Item> {
+    fn each(members: impl IntoIterator<Item: ToTokens>) -> Option<Vec<Vec<TokenTree>>> {
+        Some(members.into_iter().map(|member| simplify(member.into_token_stream())).collect())
     }
-}
-
-fn split_item(tokens: &[Token]) -> (&[Token], &[Token]) {
-    let end = |accepts_block: bool| {
-        let last = tokens.iter().position(|token| token.word() == ";" || (accepts_block && token.is_block()));
-        last.map_or(tokens.len(), |at| at + 1)
-    };
-    let needs_semicolon = matches!(keyword_of(&tokens[..end(true)]), Some((_, "use" | "const" | "static")));
-    tokens.split_at(end(!needs_semicolon))
-}
-
-fn split_attributes(item: &[Token]) -> (&[Token], &[Token]) {
-    let is_attribute = |token: &&Token| ["#", "!"].contains(&token.word()) || matches!(token, Token::Group('[', _));
-    item.split_at(item.iter().take_while(is_attribute).count())
-}
-
-/// The keyword that says what an item is, and its position.
-fn keyword_of(item: &[Token]) -> Option<(usize, &str)> {
-    let is_const_fn =
-        |at: usize| item[at].word() == "const" && item.get(at + 1).is_some_and(|next| next.word() == "fn");
-    let at = (0..item.len()).find(|at| KEYWORDS.contains(&item[*at].word()) && !is_const_fn(*at))?;
-    Some((at, item[at].word()))
-}
-
-fn definition(item: &[Token]) -> Option<Item> {
-    let simple = simplify(item);
-    let (at, keyword) = keyword_of(&simple)?;
-    let name = match keyword {
-        "impl" => {
-            let (before, after) = simple.split_at(simple.iter().position(|token| token.word() == "for")?);
-            before.iter().find(|token| FORM_TRAITS.contains(&token.word()))?;
-            after.iter().map(Token::word).find(|word| is_type_name(word))?
+    let mut name = attributes_and_name(item).1.map(ToString::to_string);
+    let (keyword, members) = match item {
+        syn::Item::Struct(syn::ItemStruct { fields: syn::Fields::Named(fields), .. }) => {
+            ("struct", each(&fields.named))
         }
-        _ => simple.get(at + 1)?.word(),
-    };
-    let (head, members) = match simple.split_last()? {
-        (body, head) if body.is_block() && ["struct", "enum"].contains(&keyword) => (head, split_commas(body.inner())),
-        (body, head) if body.is_block() && keyword == "mod" => {
-            (head, body.inner().split_inclusive(|token| token.word() == ";").collect())
+        syn::Item::Struct(_) => ("struct", None),
+        syn::Item::Enum(item) => ("enum", each(&item.variants)),
+        syn::Item::Mod(item) => ("mod", each(&item.content.as_ref()?.1)),
+        syn::Item::Impl(item) => {
+            item.trait_.as_ref()?.0.segments.last().filter(|last| FORM_TRAITS.iter().any(|name| last.ident == name))?;
+            name = first_type_name(item.self_ty.to_token_stream());
+            ("impl", None)
         }
-        (_, _) if keyword == "mod" => return None,
-        _ => (simple.as_slice(), vec![]),
+        syn::Item::Trait(_) => return None,
+        _ => ("", None),
     };
-    Some(Item::new(name, keyword, item, head, &members))
+    let mut head = simplify(item.to_token_stream());
+    head.pop_if(|_| members.is_some());
+    Some(Item::new(name?, keyword, item.to_token_stream(), head, members.unwrap_or_default()))
 }
 
-/// A type that a macro of the same file defines. `template` is the macro's `struct` or `enum`.
-fn from_macro(template: &[Token], arguments: &Token) -> Option<Item> {
-    let (mut head, arguments) = (simplify(template), simplify(arguments.inner()));
-    let (at, keyword) = keyword_of(template)?;
-    let name = match template[at + 1].word() {
-        "$" => arguments.iter().map(Token::word).find(|word| is_type_name(word))?,
-        name => name,
+/// The first item in the first rule of a `macro_rules!`.
+fn first_expanded_item(rules: TokenStream) -> Vec<TokenTree> {
+    let body = Vec::from_iter(rules.into_iter().filter_map(|token| inner(&token)).nth(1).unwrap_or_default());
+    body.split_inclusive(|token| word(token) == ";" || is_block(token)).next().unwrap_or_default().to_vec()
+}
+
+/// A type that a macro of the same file defines, if `template` is a `struct` or an `enum`.
+fn from_macro(template: &[TokenTree], arguments: TokenStream) -> Option<Item> {
+    let at = template.iter().position(|token| ["struct", "enum"].contains(&word(token).as_str()))?;
+    let (mut head, mut body) = (simplify(template.to_vec()), simplify(arguments));
+    let name = Some(word(&template[at + 1])).filter(|name| name != "$").or_else(|| first_type_name(body.clone()))?;
+    head.extend(lex("="));
+    if let Some(block) = body.pop_if(|last| is_block(last)) {
+        head.append(&mut body);
+        body.extend(inner(&block)?);
+    }
+    let mut depth = 0usize;
+    let is_separator = |token: &TokenTree| {
+        depth = (depth + usize::from(word(token) == "<")).saturating_sub(usize::from(word(token) == ">"));
+        word(token) == "," && depth == 0
     };
-    let (before, body) = match arguments.split_last()? {
-        (body, before) if body.is_block() => (before, body.inner()),
-        _ => (&[][..], arguments.as_slice()),
-    };
-    head.push(Token::Word("=".into()));
-    head.extend_from_slice(before);
-    Some(Item::new(name, keyword, template, &head, &split_commas(body)))
+    let members = body.split(is_separator).filter(|member| !member.is_empty()).map(Vec::from).collect();
+    Some(Item::new(name, &word(&template[at]), template.iter().cloned().collect(), head, members))
 }
 
 impl Item {
-    fn new(name: &str, keyword: &str, source: &[Token], head: &[Token], members: &[&[Token]]) -> Item {
-        let derives = |name| ["struct", "enum"].contains(&keyword) && contains(source, name);
-        let (mut lines, mut references) = (text(head) + "\n", vec![]);
-        collect_references(head, &mut references);
-        members.iter().for_each(|member| lines += &format!("    {}\n", text(member)));
-        // A listed module has only numeric codes.
-        for member in members.iter().filter(|_| keyword != "mod") {
+    fn new(
+        name: String,
+        keyword: &str,
+        source: TokenStream,
+        head: Vec<TokenTree>,
+        members: Vec<Vec<TokenTree>>,
+    ) -> Item {
+        let mentioned = if ["struct", "enum"].contains(&keyword) { paths(source) } else { vec![] };
+        let derives = |name: &str| mentioned.iter().any(|(_, path)| path.iter().any(|segment| segment == name));
+        let (mut lines, mut references) = (text(head.clone()) + "\n", references_in(TokenStream::from_iter(head)));
+        for mut member in members {
+            lines += &format!("    {}\n", text(member.clone()));
             // The name of a variant refers to nothing.
-            let (attributes, code) = split_attributes(member);
-            collect_references(attributes, &mut references);
-            collect_references(&code[usize::from(keyword == "enum")..], &mut references);
+            let after_attributes = member.iter().position(|token| !["#", ""].contains(&word(token).as_str()));
+            if let Some(at) = after_attributes.filter(|_| keyword == "enum") {
+                member.remove(at);
+            }
+            // A listed module has only numeric codes.
+            if keyword != "mod" {
+                references.extend(references_in(TokenStream::from_iter(member)));
+            }
         }
         Item {
-            name: name.into(),
+            name,
             is_impl: keyword == "impl",
             derives_serialize: derives("Serialize"),
             is_binary: derives("IntoBytes") || derives("FromBytes"),
@@ -166,26 +139,20 @@ fn is_type_name(word: &str) -> bool {
     word.starts_with(char::is_uppercase)
 }
 
-fn collect_references(tokens: &[Token], found: &mut Vec<ItemPath>) {
-    let mut path = ItemPath::new();
-    for (at, token) in tokens.iter().enumerate() {
-        let before = |distance: usize| at.checked_sub(distance).map_or("", |at| tokens[at].word());
-        let word = token.word();
-        collect_references(token.inner(), found);
-        if word.starts_with('"') && before(1) == "=" && NAMING_ATTRIBUTES.contains(&before(2)) {
-            let named = tokens::parse(word.trim_matches('"'));
-            collect_references(&named, found);
-            found.push(named.iter().map(Token::word).filter(|word| *word != "::").map(String::from).collect());
-        } else if word != "::" {
-            if before(1) != "::" {
-                path.clear();
-            }
+fn first_type_name(tokens: impl IntoIterator<Item = TokenTree>) -> Option<String> {
+    tokens.into_iter().map(|token| word(&token)).find(|word| is_type_name(word))
+}
+
+fn references_in(tokens: TokenStream) -> Vec<ItemPath> {
+    let mut found = vec![];
+    for (before, path) in paths(tokens) {
+        if path[0].starts_with('"') && before.strip_suffix('=').is_some_and(|key| NAMING_ATTRIBUTES.contains(&key)) {
+            let named = lex(path[0].trim_matches('"'));
+            found.extend(paths(named.clone()).into_iter().map(|(_, path)| path).chain(references_in(named)));
+        } else if !before.ends_with("::") {
             // In `Type::CONSTANT` and `Enum::Variant`, only the first name is an item.
-            let is_member = path.iter().any(|segment| is_type_name(segment));
-            path.push(word.into());
-            if is_type_name(word) && !is_member {
-                found.push(path.clone());
-            }
+            found.extend(path.iter().position(|segment| is_type_name(segment)).map(|at| path[..=at].to_vec()));
         }
     }
+    found
 }

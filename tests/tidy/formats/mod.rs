@@ -8,6 +8,7 @@ mod tokens;
 mod workspace;
 
 use crate::{crates, report, root, source};
+use quote::ToTokens;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -140,10 +141,18 @@ fn differences(old: &str, new: &str) -> String {
 
 /// Whether a file has the calls with which JSON gets to storage.
 fn stores_json(path: &str, text: &str) -> bool {
-    let code = source::Source::new(path, text).without_tests();
-    let has = |words: &[&str]| words.iter().any(|word| code.contains(word));
-    let storage = ["fs::write", "File::", "OpenOptions", "write_private", "levee_file", "redb", "opendal"];
-    has(&["levee_format::from_json", "levee_format::versioned"]) || (has(&["serde_json::to_"]) && has(&storage))
+    let has_calls = |code: &str| {
+        let has = |words: &[&str]| words.iter().any(|word| code.contains(word));
+        let storage = ["fs::write", "File::", "OpenOptions", "write_private", "levee_file", "redb", "opendal"];
+        has(&["levee_format::from_json", "levee_format::versioned"]) || (has(&["serde_json::to_"]) && has(&storage))
+    };
+    // Most files need no parsing. In the others, comments, strings and tests do not count.
+    has_calls(text) && {
+        let paths =
+            source::paths(source::Source::new(path, text).items().iter().flat_map(ToTokens::to_token_stream).collect());
+        let names = paths.iter().filter(|(_, path)| !path[0].contains('"')).map(|(_, path)| path.join("::") + " ");
+        has_calls(&names.collect::<String>())
+    }
 }
 
 #[test]

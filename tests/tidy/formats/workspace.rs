@@ -3,7 +3,8 @@
 //! Imports are resolved by crate and by the similarity of paths, so that re-exports need no tracking. If a name remains
 //! ambiguous, all candidates are followed.
 
-use super::items::{File, Item, ItemPath};
+use super::items::{File, Item};
+use crate::source::{ItemPath, Source};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A file's path, and the index of an item in it.
@@ -17,7 +18,7 @@ pub struct Workspace {
 
 impl Workspace {
     pub fn add(&mut self, crate_name: &str, path: &str, source: &str) {
-        self.files.insert(path.into(), (crate_name.replace('-', "_"), File::parse(source)));
+        self.files.insert(path.into(), (crate_name.replace('-', "_"), File::parse(&Source::new(path, source))));
     }
 
     pub fn item(&self, (path, index): ItemId) -> &Item {
@@ -70,7 +71,7 @@ impl Workspace {
         if !local.is_empty() {
             return local;
         }
-        let globs = imports("*").into_iter().map(|glob| [&glob[..glob.len() - 1], reference].concat());
+        let globs = imports("*").into_iter().map(|glob| [glob, reference].concat());
         globs.flat_map(|path| self.find(from, &path)).collect()
     }
 
