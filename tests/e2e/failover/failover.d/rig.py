@@ -7,7 +7,7 @@ import os
 import signal
 from pathlib import Path
 
-from hosts import Cluster, Daemon, Failed, wait_for
+from framework.hosts import Cluster, Daemon, Failed, wait_for
 
 SCRIPTS = Path(__file__).resolve().parents[2]
 PATIENCE_S = 90

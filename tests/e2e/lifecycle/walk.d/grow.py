@@ -1,10 +1,10 @@
 """Steps: a cluster is set up and grows, and disks and hosts make room for others."""
 
+from framework.hosts import Failed, wait_for
+from framework.weakdisk import WeakFolder
 from guest import Guest, fill
-from hosts import Failed, wait_for
 from shared import DATA, DATA_HOST, GUEST_HOST, IDLE, PER_CHUNK, SIZES, VM
 from truth import ANY, COPIED, COPYING, MOVING, Happened, Word
-from weakdisk import WeakFolder
 
 WEAK_SIZE = 3 << 30
 

@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
-from hosts import PATIENCE_S
+from framework.hosts import PATIENCE_S
 
 COMMANDS = {
     "status": ("status",), "doctor": ("doctor",), "nodes": ("node", "list"), "disks": ("disk", "list"),

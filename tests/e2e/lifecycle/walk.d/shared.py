@@ -1,7 +1,7 @@
 """What the steps share: the cluster, its volumes and the guest, and how they wait."""
 
+from framework.hosts import Failed, wait_for
 from guest import CHUNK
-from hosts import Failed, wait_for
 from truth import Moment
 
 DATA, IDLE, VM = "data", "idle", "vm1"

@@ -3,7 +3,7 @@
 import time
 
 from alert import fires, holds
-from hosts import REPAIR_AFTER_S, Failed, wait_for
+from framework.hosts import REPAIR_AFTER_S, Failed, wait_for
 from shared import DATA, DATA_HOST, GUEST_HOST, IDLE, VM
 from truth import ANY, COPIED, COPYING, DEGRADED, Happened, Word, down, silent
 

@@ -4,8 +4,8 @@ import re
 import shutil
 import time
 
+from framework.hosts import REPAIR_AFTER_S, Failed, wait_for
 from guest import check
-from hosts import REPAIR_AFTER_S, Failed, wait_for
 from shared import DATA, DATA_HOST, IDLE, PER_CHUNK, SIZES
 from truth import ANY, COPIED, COPYING, RESTARTS, Happened, Word
 

@@ -13,10 +13,10 @@ import subprocess
 import time
 from pathlib import Path
 
-import network
-from hosts import Failed, wait_for
-from network import run
-from weakdisk import WeakFolder
+from framework import network
+from framework.hosts import Failed, wait_for
+from framework.network import run
+from framework.weakdisk import WeakFolder
 
 HERE = Path(__file__).resolve().parent
 # The files are sparse.

@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pages
-from hosts import Failed
+from framework.hosts import Failed
 from machines import wait_until
 
 OPERATIONS = ("install", "expand", "security", "encryption", "projects", "replace-a-disk", "lose-a-node", "upgrade")

@@ -3,9 +3,9 @@
 import re
 import time
 
-from hosts import Failed
+from framework.hosts import Failed
+from framework.network import run
 from machines import HERE, Machines
-from network import run
 
 # Fills a few chunks.
 DATA = "100M"

@@ -10,7 +10,7 @@ import time
 from concurrent.futures import Future
 from pathlib import Path
 
-from api import Api
+from framework.api import Api
 
 META_PORT, INTERNAL_PORT, ADMIN_PORT, DATA_PORT = 7400, 7410, 7500, 7501
 DISK_SIZE = "2G"

@@ -10,7 +10,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from network import run
+from framework.network import run
 
 # _IOR('X', 125, u32), and its mode that flushes nothing.
 EXT4_IOC_SHUTDOWN = 2 << 30 | 4 << 16 | ord("X") << 8 | 125
