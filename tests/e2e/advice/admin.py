@@ -6,14 +6,12 @@ import re
 import shlex
 import shutil
 import subprocess
-import time
 from contextlib import contextmanager
 from pathlib import Path
 
 from framework.advice import commands_in, environment, paste
-from framework.sites import wait_until
+from framework.wait import Pending, wait_until
 
-TIMEOUT_S = 120
 MIB = 1 << 20
 
 
@@ -49,11 +47,11 @@ class Admin:
                 process.kill()
 
     def wait_for_doctor(self, what, find):
-        deadline = time.monotonic() + TIMEOUT_S
-        while not (found := find((done := self.attempt("doctor")).stdout)):
-            assert time.monotonic() < deadline, f"timed out: {what}\n{done.stdout}{done.stderr}"
-            time.sleep(0.2)
-        return found
+        def condition() -> object:
+            done = self.attempt("doctor")
+            return find(done.stdout) or Pending(done.stdout + done.stderr)
+
+        return wait_until(what, condition, interval_s=0.2)
 
     def sees(self, pattern, advice=""):
         """Waits for a condition that matches the pattern and contains the advice, and returns its lines."""

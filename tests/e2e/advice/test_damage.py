@@ -5,7 +5,7 @@ import os
 from contextlib import contextmanager
 
 from advice.admin import MIB
-from framework.sites import wait_until
+from framework.wait import wait_until
 
 BLOCK = 4096
 

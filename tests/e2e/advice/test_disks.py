@@ -6,7 +6,7 @@ import resource
 import signal
 from contextlib import contextmanager
 
-from framework.sites import wait_until
+from framework.wait import wait_until
 
 
 @contextmanager

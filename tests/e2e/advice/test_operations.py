@@ -1,6 +1,6 @@
 """Advice about maintenance, drains, schedules, credentials, space and packs."""
 
-from framework.sites import wait_until
+from framework.wait import wait_until
 
 
 def test_advice_operations(start):

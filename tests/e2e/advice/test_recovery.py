@@ -4,7 +4,7 @@ import shutil
 from contextlib import contextmanager
 
 from framework import targets
-from framework.sites import wait_until
+from framework.wait import wait_until
 
 
 def test_advice_meta_servers(start):

@@ -12,9 +12,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from framework.cluster import TIMEOUT_S
 from framework.paths import BIN
-from framework.sites import wait_until
+from framework.wait import TIMEOUT_S, wait_until
 
 # Other backends hold requests back when their process is killed, so an unmount would hang.
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C", "LEVEE_MAP_BACKEND": "loop"}

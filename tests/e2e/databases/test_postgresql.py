@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 from databases.host import hosts, rounds
-from framework.sites import NODE, joined, set_link, wait_until
+from framework.sites import NODE, joined, set_link
+from framework.wait import wait_until
 
 GROUP = "pg"
 VOLUMES = ("pg-data", "pg-wal")

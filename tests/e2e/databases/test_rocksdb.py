@@ -12,8 +12,7 @@ from pathlib import Path
 
 import pytest
 from databases.host import hosts, rounds
-from framework.cluster import TIMEOUT_S
-from framework.sites import wait_until
+from framework.wait import TIMEOUT_S, wait_until
 
 NODES = ("node-1", "node-2", "node-3")
 VOLUME, CLONE = "part-1", "part-2"

@@ -13,8 +13,7 @@ from pathlib import Path
 
 import pytest
 from framework.paths import BIN, TARGET
-
-TIMEOUT_S = 120
+from framework.wait import wait_until
 
 
 def run(*command):
@@ -42,13 +41,6 @@ def loop_device(image):
 
 def disk_at(levee, path):
     return next(disk for disk in levee("disk", "list") if disk["path"] == str(path))
-
-
-def wait_until(what, condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.2)
 
 
 def discards(device):

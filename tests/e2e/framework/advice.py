@@ -4,8 +4,8 @@ import os
 import re
 import subprocess
 
-from framework.cluster import TIMEOUT_S
 from framework.paths import BIN, ROOT
+from framework.wait import TIMEOUT_S
 
 # Doctor prints only the constant OPEN of this file.
 SECURITY = ROOT / "tools/cli/src/commands/security/mod.rs"

@@ -5,8 +5,7 @@ import os
 import subprocess
 
 from framework.paths import BIN
-
-TIMEOUT_S = 120
+from framework.wait import TIMEOUT_S
 
 
 def cluster_up(levee, port, *options):

@@ -11,6 +11,7 @@ from concurrent.futures import Future
 from pathlib import Path
 
 from framework.api import Api
+from framework.wait import Failed, wait_until
 
 META_PORT, INTERNAL_PORT, ADMIN_PORT, DATA_PORT = 7400, 7410, 7500, 7501
 DISK_SIZE = "2G"
@@ -23,22 +24,6 @@ DOWN_AFTER_S, REPAIR_AFTER_S = 3, 16
 REPAIR_RATE = "32M"
 PR_SET_PDEATHSIG = 1
 LIBC = ctypes.CDLL(None)
-
-
-class Failed(Exception):
-    """An operation did not do what it should."""
-
-
-def wait_for(what, look, seconds=PATIENCE_S, pause=0.1):
-    """What `look` answers, once that is true."""
-    end = time.monotonic() + seconds
-    while True:
-        seen = look()
-        if seen:
-            return seen
-        if time.monotonic() >= end:
-            raise Failed(f"waited {seconds} s for {what}, in vain")
-        time.sleep(pause)
 
 
 class Daemon:
@@ -224,7 +209,7 @@ class Cluster:
             said = {answer.get("leader") for answer in answers if isinstance(answer, dict)}
             found = [host for host in self.metas() if host.meta.running and {host.meta.id} == said]
             return found[0] if found else None
-        return wait_for("a leader that all members agree on", look, seconds)
+        return wait_until("a leader that all members agree on", look, seconds)
 
     def disks(self):
         return self.levee("disk", "list")

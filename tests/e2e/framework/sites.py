@@ -12,15 +12,6 @@ from framework.paths import BIN
 
 HOST = "127.0.0.1"
 NODE = "node-1"
-TIMEOUT_S = 120
-
-
-def wait_until(what, condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.1)
-    return found
 
 
 class Proxy:

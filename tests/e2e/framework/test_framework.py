@@ -8,7 +8,7 @@ import sys
 import pytest
 from framework import scripts
 from framework.paths import ROOT
-from framework.sites import wait_until
+from framework.wait import Failed, Pending, wait_until
 
 HANGING_TEST = """
 import pathlib, pytest
@@ -34,6 +34,13 @@ def test_two_clusters(cluster):
     first.levee("volume", "create", "disk", "--size", "16M", "--copies", "1")
     assert [volume["name"] for volume in first.levee("volume", "list")] == ["disk"]
     assert second.levee("volume", "list") == []
+
+
+@pytest.mark.fast
+def test_wait_until() -> None:
+    assert wait_until("a result", iter([None, Pending("not yet"), 7]).__next__, interval_s=0) == 7
+    with pytest.raises(Failed, match="after 0 s: a result\nnot yet$"):
+        wait_until("a result", lambda: Pending("not yet"), 0)
 
 
 @pytest.mark.fast

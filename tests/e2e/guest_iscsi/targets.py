@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 from framework.paths import BIN
-from framework.sites import wait_until
+from framework.wait import wait_until
 from guest_iscsi import guests
 from guest_iscsi.network import FLOATING_HOST, HOSTS, own_network
 

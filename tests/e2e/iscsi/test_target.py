@@ -18,7 +18,7 @@ from http.client import HTTPSConnection
 
 import pytest
 from framework.paths import BIN
-from framework.sites import wait_until
+from framework.wait import wait_until
 from iscsi.initiator import (
     BUSY,
     CONFLICT,

@@ -11,10 +11,12 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 import pytest
 from framework.paths import BIN, TARGET
+from framework.wait import wait_until
 
 MIB = 1 << 20
 SIZE = int(os.environ.get("PACKS_MIB", "64")) * MIB
@@ -23,6 +25,7 @@ FIO_AREA = 4 * MIB
 GATEWAY = "node-1"
 NODES = [f"node-{number}" for number in range(1, 8)]
 TIMEOUT_S = 180 + SIZE // MIB
+wait = partial(wait_until, seconds=TIMEOUT_S, interval_s=0.3)
 
 
 def run(*command):
@@ -34,14 +37,6 @@ def run(*command):
 def succeed(*command):
     done = run(*command)
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
-
-
-def wait_until(what, condition):
-    begun = time.monotonic()
-    while not condition():
-        assert time.monotonic() < begun + TIMEOUT_S, f"timed out: {what}"
-        time.sleep(0.3)
-    print(f"{what}: after {time.monotonic() - begun:.1f} s")
 
 
 def fio_pass(number, *target):
@@ -89,7 +84,7 @@ class Scene:
         command = [BIN / "levee", "--dir", self.cluster.directory, "nbd", "--socket", socket, "--node", GATEWAY]
         with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL) as server:
             try:
-                wait_until("the NBD server listens", socket.exists)
+                wait("the NBD server listens", socket.exists)
                 yield
             finally:
                 server.kill()
@@ -147,7 +142,7 @@ class Scene:
                 self.levee("volume", "pack", name)
             return condition(volume)
 
-        wait_until(what, is_done)
+        wait(what, is_done)
 
     def is_redundant(self, name):
         volume = self.volume(name)
@@ -201,7 +196,7 @@ def change_class(scene, old, new):
     with scene.verified_load():
         scene.levee("volume", "set", "vm", "--class", new)
         scene.kill_with_leader("node-5")
-        wait_until("moved to the other class", lambda: scene.count_replicas(lambda disk: disk["class"] == old) == 0)
+        wait("moved to the other class", lambda: scene.count_replicas(lambda disk: disk["class"] == old) == 0)
 
 
 def derive_volumes(scene, repository, disk_class):
@@ -243,18 +238,18 @@ def test_packs(cluster):
             pack_and_merge(scene, repository)
             change_class(scene, first, second)
             derive_volumes(scene, repository, second)
-            wait_until("redundant", lambda: all(map(scene.is_redundant, ("vm", "restored"))))
+            wait("redundant", lambda: all(map(scene.is_redundant, ("vm", "restored"))))
 
             lost = lose_two_nodes(scene)
             names = ("vm", "vm@first", "clone", "restored")
             scene.compare(names)
-            wait_until("degraded reads", lambda: scene.volume()["attachment"]["report"]["packs"]["degraded_reads"] > 0)
+            wait("degraded reads", lambda: scene.volume()["attachment"]["report"]["packs"]["degraded_reads"] > 0)
 
             # Six fragments need six nodes.
             scene.levee("up", "--detach", "--nodes", "8", "node-8")
             add_disks(scene, ["node-8"], second)
-            wait_until("rebuilt", lambda: scene.count_replicas(lambda disk: disk["node"] in lost) == 0)
-            wait_until("redundant again", lambda: all(map(scene.is_redundant, ("vm", "restored"))))
+            wait("rebuilt", lambda: scene.count_replicas(lambda disk: disk["node"] in lost) == 0)
+            wait("redundant again", lambda: all(map(scene.is_redundant, ("vm", "restored"))))
             scene.compare(names)
             for name in ("vm", "restored"):
                 scene.levee("volume", "verify", name)

@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 from framework.paths import BIN, ROOT
-from framework.sites import HOST, NODE, TIMEOUT_S, joined, set_link, wait_until
+from framework.sites import HOST, NODE, joined, set_link
+from framework.wait import TIMEOUT_S, wait_until
 
 PAGE = ROOT / "docs/operations/replication.md"
 # Its commands install files on the host, and need systemd.

@@ -8,7 +8,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from shared import PATIENCE_S, wait_for
+from framework.wait import TIMEOUT_S, wait_until
 
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
@@ -20,7 +20,7 @@ KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c"}
 def call(method, url, body=None):
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data=data, method=method, headers={"content-type": "application/json"})
-    with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
+    with urllib.request.urlopen(request, timeout=TIMEOUT_S) as answer:
         text = answer.read()
         return json.loads(text)["value"] if text else None
 
@@ -33,7 +33,7 @@ class Browser:
         self.session = None
 
     def __enter__(self):
-        wait_for("chromedriver", self.ready)
+        wait_until("chromedriver", self.ready)
         # Chromium refuses to be root in its own sandbox.
         root = ["--no-sandbox"] if os.geteuid() == 0 else []
         options = {"binary": shutil.which("chromium"), "args": [*FLAGS, *root, f"--user-data-dir={self.folder}"]}
@@ -51,7 +51,7 @@ class Browser:
         except OSError:
             pass
         self.driver.terminate()
-        self.driver.wait(PATIENCE_S)
+        self.driver.wait(TIMEOUT_S)
 
     def ready(self):
         try:

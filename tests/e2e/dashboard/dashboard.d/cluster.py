@@ -6,7 +6,8 @@ import subprocess
 from pathlib import Path
 
 from framework.cluster import cluster_up
-from shared import PATIENCE_S, check
+from framework.wait import TIMEOUT_S
+from shared import check
 
 
 class Cluster:
@@ -20,7 +21,7 @@ class Cluster:
 
     def levee(self, *arguments):
         done = subprocess.run(
-            [self.programs / "levee", "--dir", self.folder, *arguments], capture_output=True, text=True, timeout=PATIENCE_S,
+            [self.programs / "levee", "--dir", self.folder, *arguments], capture_output=True, text=True, timeout=TIMEOUT_S,
             check=False)
         check(done.returncode == 0, f"levee {' '.join(arguments)}: {done.stderr.strip()}")
         return done.stdout

@@ -5,9 +5,10 @@ import ssl
 import urllib.request
 from pathlib import Path
 
+from framework.wait import TIMEOUT_S
 from operating import inspect_all_looks, sees
 from page import go
-from shared import PATIENCE_S, check
+from shared import check
 
 FIRST, SECOND = "iqn.2026-01.com.example:db-1", "iqn.2026-01.com.example:db-2"
 RESERVATIONS = {
@@ -35,7 +36,7 @@ def as_admin(cluster, method, path, body=None):
     url, data = f"https://127.0.0.1:{cluster.port}/v1/{path}", body and json.dumps(body).encode()
     tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=Path(cluster.folder, "ca.pem")))
     opener = urllib.request.build_opener(tls, urllib.request.ProxyHandler({}))
-    with opener.open(urllib.request.Request(url, data, headers, method=method), timeout=PATIENCE_S) as response:
+    with opener.open(urllib.request.Request(url, data, headers, method=method), timeout=TIMEOUT_S) as response:
         return json.load(response)
 
 

@@ -3,8 +3,9 @@
 import json
 import socket
 
+from framework.wait import wait_until
 from page import FOCUSED, LOOKS, go, inspect, tab_to
-from shared import check, wait_for
+from shared import check
 
 FOCUS_ACTION = """
 const button = [...document.querySelectorAll("#actions button")].find((e) => e.innerText === arguments[0]);
@@ -14,7 +15,7 @@ return Boolean(button);
 
 
 def sees(browser, selector, text):
-    wait_for(f"'{text}' in {selector}", lambda: text in browser.text(selector))
+    wait_until(f"'{text}' in {selector}", lambda: text in browser.text(selector))
 
 
 def inspect_all_looks(browser, name, pictures):
@@ -59,15 +60,15 @@ def has_a_login(browser, cluster, pictures):
 
 
 def begin(browser, action, text=""):
-    wait_for(f"the action '{action}'", lambda: browser.run(FOCUS_ACTION, action))
+    wait_until(f"the action '{action}'", lambda: browser.run(FOCUS_ACTION, action))
     browser.press("Enter")
-    wait_for(f"the dialog of '{action}'", lambda: browser.text("dialog[open]"))
+    wait_until(f"the dialog of '{action}'", lambda: browser.text("dialog[open]"))
     check(text in browser.text("dialog"), f"'{action}' does not say '{text}': {browser.text('dialog')}")
 
 
 def finish(browser, keys, result):
     browser.press(*keys, "Enter")
-    said = wait_for(f"'{result}'", lambda: browser.text("#notice, dialog .failure").strip())
+    said = wait_until(f"'{result}'", lambda: browser.text("#notice, dialog .failure").strip())
     check(result in said, f"expected '{result}', but the page says: {said}")
 
 
@@ -97,13 +98,13 @@ def changes_a_volume(browser, cluster):
     begin(browser, "Attach")
     finish(browser, ["node-2", "Tab", "Tab"], "attached to node-2")
     with socket.socket(socket.AF_UNIX) as guest:
-        guest.connect(wait_for("the socket", lambda: (volume()["attachment"].get("report") or {}).get("socket")))
+        guest.connect(wait_until("the socket", lambda: (volume()["attachment"].get("report") or {}).get("socket")))
         # A front end begins with VHOST_USER_GET_FEATURES.
         guest.sendall(bytes([1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0]))
         sees(browser, "dl", "connected")
         begin(browser, "Detach", "loses its disk")
         finish(browser, ["third"], "is detached")
-    wait_for("the detach", lambda: not volume().get("attachment"))
+    wait_until("the detach", lambda: not volume().get("attachment"))
 
 
 def deletes(browser, cluster, pictures):
@@ -112,7 +113,7 @@ def deletes(browser, cluster, pictures):
     finish(browser, ["d"], "delete that first")
     inspect_all_looks(browser, "delete", pictures)
     browser.press("Escape")
-    wait_for("the focus to return to the action", lambda: browser.run(FOCUSED) == "Delete")
+    wait_until("the focus to return to the action", lambda: browser.run(FOCUSED) == "Delete")
     go(browser, "#/snapshots/third%40friday", "done")
     begin(browser, "Delete", "(128 MiB) is lost")
     finish(browser, ["third@friday"], "is deleted")

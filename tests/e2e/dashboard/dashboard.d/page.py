@@ -2,7 +2,8 @@
 
 import json
 
-from shared import check, wait_for
+from framework.wait import wait_until
+from shared import check
 
 VIOLATIONS = """
 const options = { resultTypes: ["violations"], preload: false, ...arguments[0] };
@@ -20,7 +21,7 @@ FOCUSED = "const e = document.activeElement; return e === document.body ? null :
 def go(browser, address, text):
     browser.run("location.hash = arguments[0]", address)
     is_shown = "return shown.path === arguments[0] && byId('content').innerText.includes(arguments[1])"
-    wait_for(f"'{text}' on {address}", lambda: browser.run(is_shown, address, text))
+    wait_until(f"'{text}' on {address}", lambda: browser.run(is_shown, address, text))
 
 
 def tab_to(browser, name):

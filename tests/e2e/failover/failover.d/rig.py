@@ -7,7 +7,8 @@ import os
 import signal
 from pathlib import Path
 
-from framework.hosts import Cluster, Daemon, Failed, wait_for
+from framework.hosts import Cluster, Daemon
+from framework.wait import Failed, wait_until
 
 SCRIPTS = Path(__file__).resolve().parents[2]
 PATIENCE_S = 90
@@ -58,7 +59,7 @@ class Rig(Cluster):
                 if process.has_ended():
                     raise Failed(f"{process.name} has ended: {process.log.read_text()[-2000:]}")
             return look()
-        return wait_for(what, checked, PATIENCE_S)
+        return wait_until(what, checked, PATIENCE_S)
 
     def create(self, name, policy="any"):
         self.levee("volume", "create", name, "--size", "64M", "--failover", policy)

@@ -4,7 +4,7 @@ import re
 import time
 from pathlib import Path
 
-from framework.hosts import Failed
+from framework.wait import Failed
 from outputs import LABEL, parse
 
 RULES = Path(__file__).resolve().parents[4] / "packaging/monitoring/alerts.yml"

@@ -1,6 +1,6 @@
 """Steps: a cluster is set up and grows, and disks and hosts make room for others."""
 
-from framework.hosts import Failed, wait_for
+from framework.wait import Failed, wait_until
 from framework.weakdisk import WeakFolder
 from guest import Guest, fill
 from shared import DATA, DATA_HOST, GUEST_HOST, IDLE, PER_CHUNK, SIZES, VM
@@ -25,7 +25,7 @@ def bootstrap(walk):
     cluster.watch_with(cluster.run([cluster.bin / "levee", "token", "create", "monitoring", "--role", "viewer"]).stdout)
     for name in ("h1", "h2", "h3"):
         cluster[name].start_stored()
-    wait_for("three nodes that are up", lambda: len(up_nodes(cluster)) == 3)
+    wait_until("three nodes that are up", lambda: len(up_nodes(cluster)) == 3, 30)
     for name in (DATA, IDLE, VM):
         cluster.levee("volume", "create", name, "--size", str(SIZES[name]))
         walk.volumes[name] = None
@@ -50,14 +50,14 @@ def expand(walk):
         cluster[name].format("disk-2")
         cluster[name].invite("node", name)
         cluster[name].start_stored()
-    wait_for("five nodes that are up", lambda: len(up_nodes(cluster)) == 5)
+    wait_until("five nodes that are up", lambda: len(up_nodes(cluster)) == 5, 30)
     walk.attach(DATA, DATA_HOST)
     walk.guest = Guest(walk.attach(VM, GUEST_HOST), SIZES[VM])
     # The copies in h3's zone are put on the disk that will fail: one that nobody uses is not found out.
     other = cluster.disk_at(cluster["h3"].disks[0])
     cluster.levee("disk", "weight", other, "0")
     walk.guest.start()
-    wait_for("the guest's first requests", lambda: walk.guest.done > 100)
+    wait_until("the guest's first requests", lambda: walk.guest.done > 100, 30)
     cluster.levee("disk", "weight", other, "100")
     walk.moment("five hosts run", events=[
         *[Happened("node", name, "joined") for name in ("h4", "h5")], *[Happened("volume", name, "attached") for name in (VM, DATA)]])
@@ -70,16 +70,16 @@ def rebalance(walk):
     first = plan()
     if not first["count"]:
         walk.note(f"hosts have joined, and `levee rebalance plan` has nothing to move at first: {first['remark']}")
-        wait_for("a rebalance to have something to move", lambda: plan()["count"])
+        wait_until("a rebalance to have something to move", lambda: plan()["count"], 30)
     job = walk.cluster.begin("rebalance", "run", "--tolerance", "1", "--wait", "--timeout", "60s")
     runs = lambda: walk.cluster.levee("rebalance", "status")["state"] == "running"
-    wait_for("it to begin", runs, 10)
+    wait_until("it to begin", runs, 10)
     walk.moment("it is under way", must=[Word("rebalance", "cluster", "running", "info")], may=MOVING, patience_s=0,
                 events=[Happened("rebalance", "cluster", "begins")], lasts=runs)
     answer, status = job.result(80), walk.cluster.levee("rebalance", "status")
     if status["state"] != "done" or not status["done"] or status["skipped"]:
         raise Failed(f"the rebalance has not done what it should: it answered {answer}; its status is {status}")
-    wait_for("the new hosts to be used", lambda: used(walk, "h4", "h5") > before, 10)
+    wait_until("the new hosts to be used", lambda: used(walk, "h4", "h5") > before, 10)
     walk.wait_whole()
     walk.moment("it is done", events=[Happened("rebalance", "cluster", "done|ended|finished")])
 
@@ -95,7 +95,7 @@ def drain(walk):
     state = {"draining": {"h2"}, "disks": {disk: "draining" for disk in disks}}
     disk_words = [Word("disk", str(disk), word, "info") for disk in disks for word in ("draining", "drained")]
     job = walk.cluster.begin("node", "drain", "h2", "--reason", "a new mainboard", "--wait", "--timeout", "60s")
-    wait_for("copies to leave", lambda: walk.report(DATA).get("leaving_replicas"), 10)
+    wait_until("copies to leave", lambda: walk.report(DATA).get("leaving_replicas"), 10)
     walk.moment("h2 is being drained", **state, may=[*MOVING, *disk_words], must=[Word("node", "h2", "draining", "info")], patience_s=0,
                 events=[Happened("node", "h2", "being drained")],
                 lasts=lambda: any(d["replicas"] for d in walk.cluster.disks() if d["id"] in disks))
@@ -124,10 +124,10 @@ def fails(walk, host):
     number = cluster.disk_at(old)
     walk.weak.fail()
     find = lambda: next(d for d in cluster.disks() if d["id"] == number)
-    wait_for("the failed disk to be given up", lambda: find()["state"] == "dead", 30)
+    wait_until("the failed disk to be given up", lambda: find()["state"] == "dead", 30)
     walk.moment("a disk has failed", disks={number: "dead"}, must=[Word("disk", str(number), "dead", ANY)], may=COPYING, whole=False,
                 events=[Happened("disk", str(number), "fail|dead")], may_events=COPIED)
-    wait_for("its copies to be made anew", lambda: find()["replicas"] == 0, 60)
+    wait_until("its copies to be made anew", lambda: find()["replicas"] == 0, 60)
     walk.wait_whole()
     walk.moment("its copies are made anew", disks={number: "dead"}, must=[Word("disk", str(number), "dead", "info")], may_events=COPIED)
     cluster.levee("disk", "replace", number, new, "--format", "--size", "2G", "--timeout", "60s", seconds=70)

@@ -1,6 +1,6 @@
 """What the steps share: the cluster, its volumes and the guest, and how they wait."""
 
-from framework.hosts import Failed, wait_for
+from framework.wait import Failed, wait_until
 from guest import CHUNK
 from truth import Moment
 
@@ -49,10 +49,10 @@ class Walk:
         return (volume.get("attachment") or {}).get("report") or {}
 
     def wait_whole(self, seconds=60):
-        wait_for("all copies to be whole", self.is_whole, seconds, 0.3)
+        wait_until("all copies to be whole", self.is_whole, seconds, 0.3)
 
     def wait_up(self, *names, seconds=20):
-        wait_for(f"{', '.join(names)} to be up", lambda: self.states(names) == {"up"}, seconds)
+        wait_until(f"{', '.join(names)} to be up", lambda: self.states(names) == {"up"}, seconds)
 
     def states(self, names):
         return {n["state"] for n in self.cluster.levee("node", "list") if n["name"] in names}
@@ -68,7 +68,7 @@ class Walk:
             behind = [listing["last"] - (m["matched"] or 0) for m in listing["items"] if m["alive"]]
             running = sum(h.meta.running for h in self.cluster.metas())
             return len(behind) == running and max(behind) < 10
-        wait_for("all meta servers to answer and to have the log", look, seconds)
+        wait_until("all meta servers to answer and to have the log", look, seconds)
 
     def places(self, volume):
         """The nodes of the copies of each of a volume's chunks."""
@@ -82,4 +82,4 @@ class Walk:
     def wait_healthy(self, seconds=30):
         """`levee doctor` exits with 0."""
         doctor = [self.cluster.bin / "levee", "doctor"]
-        wait_for("`levee doctor` to find nothing", lambda: self.cluster.run(doctor, ok=False).returncode == 0, seconds, 0.3)
+        wait_until("`levee doctor` to find nothing", lambda: self.cluster.run(doctor, ok=False).returncode == 0, seconds, 0.3)

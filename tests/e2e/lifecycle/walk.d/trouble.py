@@ -3,7 +3,8 @@
 import time
 
 from alert import fires, holds
-from framework.hosts import REPAIR_AFTER_S, Failed, wait_for
+from framework.hosts import REPAIR_AFTER_S
+from framework.wait import Failed, wait_until
 from shared import DATA, DATA_HOST, GUEST_HOST, IDLE, VM
 from truth import ANY, COPIED, COPYING, DEGRADED, Happened, Word, down, silent
 
@@ -19,14 +20,14 @@ def lose(walk):
     gone = time.monotonic()
     host.kill()
     cluster.leader()
-    wait_for(f"{name} to be down", lambda: walk.states([name]) == {"down"}, 10)
+    wait_until(f"{name} to be down", lambda: walk.states([name]) == {"down"}, 10)
     walk.moment(
         f"{name}, where the leader was, is dead", must=[*down(name), *silent(host.meta.id), DEGRADED], may=COPYING, whole=False,
         guest_wait_s=3, patience_s=max(1.0, gone + REPAIR_AFTER_S - 4 - time.monotonic()), events=[
             Happened("node", name, "down"), Happened("member", str(host.meta.id), "answer"), Happened("member", ANY, "lead")],
         may_events=[*COPIED, Happened("member", ANY, ANY)])
     are_dead = lambda: all(d["state"] == "dead" for d in cluster.disks() if d["id"] in disks)
-    wait_for("its disks to be given up", are_dead, REPAIR_AFTER_S + 15)
+    wait_until("its disks to be given up", are_dead, REPAIR_AFTER_S + 15)
     walk.wait_whole()
     walk.moment(
         f"{name} is given up", disks={disk: "dead" for disk in disks}, must=[*down(name, severity="info"), *silent(host.meta.id)],
@@ -93,7 +94,7 @@ def stall(walk):
         raise Failed(f"the alert {STALLED} is true while nobody waits")
     for name in chosen:
         cluster[name].stored.kill()
-    wait_for("the guest to wait", walk.guest.waits, 30)
+    wait_until("the guest to wait", walk.guest.waits, 30)
     time.sleep(REPAIR_AFTER_S + 2)
     lost = [Word("volume", DATA, "down", "error")] if DATA_HOST in chosen else []
     walk.moment(
@@ -109,7 +110,7 @@ def stall(walk):
     for name in chosen:
         cluster[name].start_stored()
     walk.wait_up(*chosen)
-    wait_for("the guest to be served", lambda: not walk.guest.waits(), 30)
+    wait_until("the guest to be served", lambda: not walk.guest.waits(), 30)
     walk.wait_whole()
     walk.moment("all are back", guest_wait_s=60, may_events=[*COPIED, Happened("volume", ANY, ANY)], events=[
         *[Happened("node", name, "up") for name in chosen], Happened("volume", VM, "again|over|served|no longer|not")])

@@ -4,7 +4,8 @@ import re
 import shutil
 import time
 
-from framework.hosts import REPAIR_AFTER_S, Failed, wait_for
+from framework.hosts import REPAIR_AFTER_S
+from framework.wait import Failed, wait_until
 from guest import check
 from shared import DATA, DATA_HOST, IDLE, PER_CHUNK, SIZES
 from truth import ANY, COPIED, COPYING, RESTARTS, Happened, Word
@@ -70,7 +71,7 @@ def recover(walk):
     for number, host in enumerate(lost, 4):
         host.invite("meta", number)
         host.make_meta(number, "--join", leader.url()).start()
-        wait_for(f"meta server {number} to listen", lambda host=host: cluster.api.get(host.url(), "/livez")[0] != 0)
+        wait_until(f"meta server {number} to listen", lambda host=host: cluster.api.get(host.url(), "/livez")[0] != 0, 30)
         cluster.levee("meta", "add", host.url(), "--timeout", "30s", seconds=40)
     walk.wait_members()
     walk.wait_healthy()

@@ -10,12 +10,11 @@ import os
 import signal
 import stat
 import subprocess
-import time
 from pathlib import Path
 
 from framework import network
-from framework.hosts import Failed, wait_for
 from framework.network import run
+from framework.wait import wait_until
 from framework.weakdisk import WeakFolder
 
 HERE = Path(__file__).resolve().parent
@@ -25,6 +24,7 @@ WEAK_SIZE = 2 << 30
 DEVICES = ("null", "zero", "full", "random", "urandom", "tty")
 # Only a command that hangs takes this long.
 COMMAND_S = 60
+BOOT_S = 30
 # Stops a script at the first command that fails, and prints that command.
 # A person would confirm what is deleted.
 PROLOGUE = ("levee() { command levee --yes \"$@\"; }; set -eE -o pipefail; "
@@ -115,9 +115,9 @@ class Machine:
              f"--mount-proc={self.root}/proc", "sh", "-c", boot],
             stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=ENVIRONMENT)
         children = Path(f"/proc/{self.power.pid}/task/{self.power.pid}/children")
-        self.pid = wait_for(f"{self.name} to start", lambda: children.read_text(encoding="ascii").split())[0]
+        self.pid = wait_until(f"{self.name} to start", lambda: children.read_text(encoding="ascii").split(), BOOT_S)[0]
         for sign in ("run/units", "run/sshd"):
-            wait_for(f"{self.name} to boot", (self.inside / sign).exists)
+            wait_until(f"{self.name} to boot", (self.inside / sign).exists, BOOT_S)
 
     @property
     def inside(self):
@@ -171,15 +171,3 @@ class Machines:
     def with_login(self, preferred):
         """A host on which `levee` is logged in: the preferred one if it is, or if none is."""
         return next((name for name in [preferred, *self.running()] if (self[name].root / LOGIN).exists()), preferred)
-
-
-def wait_until(what, look, seconds):
-    """Like `wait_for`, but a failure includes the last output."""
-    end = time.monotonic() + seconds
-    while True:
-        fine, said = look()
-        if fine:
-            return
-        if time.monotonic() > end:
-            raise Failed(f"{what}:\n{said}")
-        time.sleep(0.3)

@@ -6,8 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pages
-from framework.hosts import Failed
-from machines import wait_until
+from framework.wait import Failed, Pending, wait_until
 
 OPERATIONS = ("install", "expand", "security", "encryption", "projects", "replace-a-disk", "lose-a-node", "upgrade")
 PAGES = ("start/quick-start", *(f"operations/{name}" for name in OPERATIONS))
@@ -60,8 +59,8 @@ class Reader:
             for name, value in values.items():
                 script = re.sub(rf"\b{name}\b", str(value), script)
             if step.is_check:
-                wait_until(f"{step}: on {host}, `{script}` does not print {list(step.words)}, or fails",
-                           lambda script=script, step=step: self.check(script, step.words, host), CHECK_S)
+                wait_until(f"{step}: on {host}, `{script}` succeeds and prints {list(step.words)}",
+                           lambda script=script, step=step: self.check(script, step.words, host), CHECK_S, 0.3)
             else:
                 code, said = self.run(host, script)
                 if code != 0:
@@ -80,7 +79,7 @@ class Reader:
         if re.match("levee (?!init)", script):
             host = self.machines.with_login(host)
         code, said = self.run(host, script)
-        return code == 0 and all(word in said for word in words), f"exit status {code}\n{said}"
+        return code == 0 and all(word in said for word in words) or Pending(f"exit status {code}\n{said}")
 
     def all_done(self):
         left = [str(step) for steps in self.pages.values() for step in steps if not step.done]

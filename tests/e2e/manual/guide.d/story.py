@@ -3,8 +3,8 @@
 import re
 import time
 
-from framework.hosts import Failed
 from framework.network import run
+from framework.wait import Failed
 from machines import HERE, Machines
 
 # Fills a few chunks.

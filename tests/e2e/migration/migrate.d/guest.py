@@ -14,7 +14,7 @@ import time
 from datetime import datetime
 from pathlib import Path
 
-from qemu import Qemu, wait_for
+from qemu import Qemu, wait
 
 BIN, CLUSTER = map(Path, sys.argv[1:3])
 MAX_PAUSE_MS = 50
@@ -73,7 +73,7 @@ class Migration:
         def look():
             status = self.source.ask("query-migrate")["status"]
             return status in ("completed", "failed", "cancelled", *awaited) and status
-        return wait_for("QEMU's migration", look)
+        return wait("QEMU's migration", look)
 
     def slow_down(self):
         """Lets the first pass end, but not the second, so that the device writes to pages that have been copied."""
@@ -90,7 +90,7 @@ class Migration:
         ask("migrate-set-capabilities", capabilities=[pauses])
         ask("migrate-set-parameters", downtime_limit=1)
         ask("migrate", uri=self.target.uri)
-        wait_for("the first pass", self.slow_down)
+        wait("the first pass", self.slow_down)
         if not self.source.runs() and self.moment in MOMENTS[:2]:
             self.moment = "stop"
         self.reach("copy")
@@ -122,7 +122,7 @@ class Migration:
             self.target.progress(1)
             self.reach("first writes")
         if is_complete and self.victim != "target QEMU":
-            wait_for("the target to take or refuse the guest", self.is_decided)
+            wait("the target to take or refuse the guest", self.is_decided)
         has_moved = levee("volume", "migrate", "vm", "--cancel")["attachment"]["node_name"] == self.target.node
         winner, loser = (self.target, self.source) if has_moved else (self.source, self.target)
         if self.victim == ("target QEMU" if has_moved else "source QEMU"):

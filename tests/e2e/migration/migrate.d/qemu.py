@@ -6,19 +6,13 @@ import re
 import signal
 import socket
 import subprocess
-import time
+from functools import partial
 from pathlib import Path
 
-PATIENCE_S = 120
+from framework.wait import TIMEOUT_S, wait_until
 
-
-def wait_for(what, look):
-    deadline = time.monotonic() + PATIENCE_S
-    while not (found := look()):
-        if time.monotonic() > deadline:
-            raise SystemExit(f"waited in vain for {what}")
-        time.sleep(0.02)
-    return found
+# Faults have to hit short phases of a migration.
+wait = partial(wait_until, interval_s=0.02)
 
 
 class Qemu:
@@ -38,8 +32,8 @@ class Qemu:
             self.process = subprocess.Popen([*words, work / "run.sh"], stdout=log, stderr=log)
         self.started.append(self)
         connection = socket.socket(socket.AF_UNIX)
-        wait_for("QEMU to start", lambda: self.check() and connection.connect_ex(f"{name}.qmp") == 0)
-        connection.settimeout(PATIENCE_S)
+        wait("QEMU to start", lambda: self.check() and connection.connect_ex(f"{name}.qmp") == 0)
+        connection.settimeout(TIMEOUT_S)
         self.monitor = connection.makefile("rw")
         self.ask("qmp_capabilities")
 
@@ -73,9 +67,9 @@ class Qemu:
 
     def progress(self, writes=70):
         """Waits for every thread, by default until it has checked all its buffers. A lost request would hang one."""
-        before = wait_for("a report of the guest", lambda: self.check() and self.counts())[-1]
-        wait_for(f"writes in {self.log}", lambda: self.check() and
-                 all(now >= then + writes for now, then in zip(self.counts()[-1], before)))
+        before = wait("a report of the guest", lambda: self.check() and self.counts())[-1]
+        wait(f"writes in {self.log}", lambda: self.check() and
+             all(now >= then + writes for now, then in zip(self.counts()[-1], before)))
 
     def kill(self):
         if self.process.poll() is None:
