@@ -3,13 +3,11 @@
 import fcntl
 import os
 import signal
-import tempfile
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 from framework import ports, scripts
-from framework.cluster import Cluster, cluster_up
+from framework.cluster import cluster_up
 from framework.paths import TARGET
 
 # Only a hang takes this long, even on an overloaded machine.
@@ -104,14 +102,4 @@ def script(request, reserve_ports):
 def cluster(reserve_ports):
     """Returns a function that starts a cluster with options of `levee up`. It is destroyed when the test ends."""
     with ExitStack() as stack:
-
-        def start(*options):
-            port = reserve_ports()
-            # Not the system's temporary directory, which may not support direct I/O.
-            directory = stack.enter_context(tempfile.TemporaryDirectory(prefix="e2e-", dir=TARGET))
-            started = Cluster(Path(directory))
-            stack.callback(started.destroy)
-            cluster_up(started.levee, port, *options)
-            return started
-
-        yield start
+        yield lambda *options: stack.enter_context(cluster_up(reserve_ports(), *options))

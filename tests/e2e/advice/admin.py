@@ -7,7 +7,6 @@ import shlex
 import shutil
 import subprocess
 from contextlib import contextmanager
-from pathlib import Path
 
 from framework.advice import commands_in, environment, paste
 from framework.wait import Pending, wait_until
@@ -101,11 +100,6 @@ class Admin:
 
     def disk(self, node):
         return next(disk["id"] for disk in self.levee("disk list") if disk["node_name"] == node)
-
-    def pid(self, daemon):
-        pid = json.loads((self.directory / f"pid/{daemon}.json").read_text())["pid"]
-        assert str(self.directory / daemon) in Path(f"/proc/{pid}/cmdline").read_text()
-        return pid
 
     def back_up_metadata(self):
         self.confirmation = self.levee("meta backup saved")["cluster"][:8]

@@ -42,7 +42,7 @@ def test_advice_failed_disk(start):
     # Writes beyond the file size limit fail with EFBIG if SIGXFSZ is ignored.
     admin.levee("down node-3")
     admin.shell(f"trap '' XFSZ && {admin.program} up --detach")
-    resource.prlimit(admin.pid("node-3"), resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
+    resource.prlimit(admin.cluster.pid("node-3"), resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))
     admin.levee("volume import v.raw v --overwrite --node node-1")
     admin.sees("of node-3 is dead")
     admin.levee("down node-3 --kill", "up --detach")
@@ -56,7 +56,7 @@ def test_advice_slow_disk(start):
     admin = start(3)
     admin.fill("v")
     admin.levee("up --detach --nodes 4")
-    pid = admin.pid("node-3")
+    pid = admin.cluster.pid("node-3")
 
     def report():
         return admin.levee("volume show v")["attachment"]["report"]

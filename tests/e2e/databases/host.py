@@ -12,6 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
+from framework.commands import run, succeed
 from framework.paths import BIN
 from framework.wait import TIMEOUT_S, wait_until
 
@@ -66,14 +67,11 @@ class Host:
         return ["nsenter", f"--target={self.holder.pid}", "--mount", "--ipc", *map(str, command)]
 
     def attempt(self, *command):
-        options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": TIMEOUT_S}
-        return subprocess.run(self.inside(command), check=False, env=ENVIRONMENT, **options)
+        return run(*self.inside(command), env=ENVIRONMENT)
 
     def run(self, *command):
         """Runs a command that must succeed, and returns its output."""
-        done = self.attempt(*command)
-        assert done.returncode == 0, f"{' '.join(map(str, command))}: {done.stdout}{done.stderr}"
-        return done.stdout
+        return succeed(*self.inside(command), env=ENVIRONMENT)
 
     def start(self, log, *command):
         with open(self.directory / f"{log}.log", "a") as output:

@@ -53,19 +53,12 @@ def key_range(output):
 
 def prepare_fault(writer):
     """Restores all copies, lets the writer run for a random time, and returns the process id of its node's daemon."""
-    levee = writer.host.cluster.levee
-    daemons = {node["name"]: node["pid"] for node in levee("up", "--detach")["nodes"]}
-
-    def is_healthy():
-        volume = levee("volume", "show", VOLUME)
-        report = volume["attachment"]["report"]
-        is_complete = report and report["healthy_chunks"] == volume["chunks"]
-        return writer.is_running() and is_complete and all(node["state"] == "up" for node in levee("node", "list"))
-
-    wait_until("all copies are up to date", is_healthy)
+    cluster = writer.host.cluster
+    cluster.levee("up", "--detach")
+    wait_until("all copies are up to date", lambda: writer.is_running() and cluster.is_healthy(VOLUME))
     time.sleep(random.uniform(0.1, 1))
     assert writer.is_running()
-    return daemons[writer.host.node]
+    return cluster.pid(writer.host.node)
 
 
 def kill_host(writer, successor):

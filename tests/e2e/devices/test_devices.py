@@ -12,18 +12,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
+from framework.commands import run, succeed
 from framework.paths import BIN, TARGET
 from framework.wait import wait_until
-
-
-def run(*command):
-    return subprocess.run(command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-
-
-def succeed(*command):
-    done = run(*command)
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 @contextmanager
@@ -48,7 +39,7 @@ def discards(device):
 
 
 def table_type(device):
-    return succeed("blkid", "--probe", "--output", "value", "--match-tag", "PTTYPE", device)
+    return succeed("blkid", "--probe", "--output", "value", "--match-tag", "PTTYPE", device).strip()
 
 
 def check_formatting(device, link):

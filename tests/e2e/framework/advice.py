@@ -2,10 +2,9 @@
 
 import os
 import re
-import subprocess
 
+from framework.commands import clean_environment, run
 from framework.paths import BIN, ROOT
-from framework.wait import TIMEOUT_S
 
 # Doctor prints only the constant OPEN of this file.
 SECURITY = ROOT / "tools/cli/src/commands/security/mod.rs"
@@ -22,21 +21,12 @@ SOURCES = [
 
 
 def environment(directory):
-    inherited = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-    return inherited | {"PATH": f"{BIN}:{os.environ['PATH']}", "LEVEE_YES": "1", "XDG_CONFIG_HOME": str(directory)}
+    own = {"PATH": f"{BIN}:{os.environ['PATH']}", "LEVEE_YES": "1", "XDG_CONFIG_HOME": str(directory)}
+    return clean_environment() | own
 
 
 def paste(command, directory, **variables):
-    return subprocess.run(
-        ["bash", "-c", command],
-        check=False,
-        cwd=directory,
-        env=environment(directory) | variables,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=TIMEOUT_S,
-    )
+    return run("bash", "-c", command, cwd=directory, env=environment(directory) | variables)
 
 
 def commands_in(text):

@@ -11,6 +11,7 @@ from concurrent.futures import Future
 from pathlib import Path
 
 from framework.api import Api
+from framework.commands import run
 from framework.wait import Failed, wait_until
 
 META_PORT, INTERNAL_PORT, ADMIN_PORT, DATA_PORT = 7400, 7410, 7500, 7501
@@ -177,8 +178,7 @@ class Cluster:
         words = [str(word) for word in words]
         begun = time.monotonic()
         try:
-            done = subprocess.run(
-                words, capture_output=True, text=True, timeout=seconds, env=environment, stdin=subprocess.DEVNULL, check=False)
+            done = run(*words, timeout=seconds, env=environment)
         except subprocess.TimeoutExpired as e:
             raise Failed(f"`{shown(words)}` has not ended after {seconds} s") from e
         self.commands.append((shown(words), time.monotonic() - begun, done.returncode))

@@ -11,6 +11,9 @@ import signal
 import subprocess
 from pathlib import Path
 
+from framework.commands import succeed
+from framework.wait import Failed
+
 PREFIX = "lvw"
 OURS = re.compile(rf"^{PREFIX}(\d+)(?:-h|h|b)")
 # Only a hang takes that long.
@@ -19,23 +22,16 @@ PATIENCE_S = 20
 LOCAL_PRIORITY = 30000
 
 
-def run(*words):
-    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, stdin=subprocess.DEVNULL, check=False)
-    if done.returncode != 0:
-        raise RuntimeError(f"`{' '.join(words)}`: {done.stderr.strip()}")
-    return done.stdout
-
-
 def ip(*words):
-    return run("ip", *words)
+    return succeed("ip", *words, timeout=PATIENCE_S)
 
 
 class Network:
     """Removed by `remove_own`."""
 
-    def __init__(self, hosts):
+    def __init__(self, hosts, subnet=None):
         self.prefix = f"{PREFIX}{os.getpid()}"
-        self.subnet = free_subnet()
+        self.subnet = subnet or free_subnet()
         self.cuts = 0
         bridge = f"{self.prefix}b"
         ip("link", "add", bridge, "type", "bridge")
@@ -96,7 +92,7 @@ def remove(prefix):
             for pid in ip("netns", "pids", name).split():
                 os.kill(int(pid), signal.SIGKILL)
             ip("netns", "del", name)
-        except (RuntimeError, ProcessLookupError, subprocess.TimeoutExpired) as e:
+        except (Failed, ProcessLookupError, subprocess.TimeoutExpired) as e:
             problems.append(str(e))
     return problems
 

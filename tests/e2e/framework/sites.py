@@ -1,14 +1,10 @@
 """Two clusters with a replicator each, joined by proxies that delay data and can drop connections."""
 
-import os
 import queue
 import socket
-import subprocess
 import threading
 import time
 from contextlib import ExitStack, contextmanager, suppress
-
-from framework.paths import BIN
 
 HOST = "127.0.0.1"
 NODE = "node-1"
@@ -79,11 +75,9 @@ class Site:
         self.replicator = None
 
     def start_replicator(self):
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-        command = [BIN / "levee", "--dir", self.cluster.directory, "replicator", "--node", NODE]
-        command += ["--listen", f"{HOST}:{self.port}", "--advertise", self.address]
-        command += ["--tls-certificates", self.certificates]
-        self.replicator = subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        options = ["--listen", f"{HOST}:{self.port}", "--advertise", self.address]
+        options += ["--tls-certificates", self.certificates]
+        self.replicator = self.cluster.serve("replicator", "--node", NODE, *options)
         with self.replicator.stdout as output:
             assert output.readline(), "the replicator did not start"
 

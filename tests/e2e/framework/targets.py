@@ -1,24 +1,18 @@
 """The iSCSI targets of a cluster's nodes."""
 
-import os
-import subprocess
 from contextlib import ExitStack, contextmanager
-
-from framework.paths import BIN
 
 
 class Target:
-    def __init__(self, cluster, node, portal):
-        self.cluster, self.node, self.portal = cluster, node, portal
-        self.log = cluster.directory / f"target-{node}.log"
+    def __init__(self, cluster, node, portal, wrapper=()):
+        self.cluster, self.node, self.portal, self.wrapper = cluster, node, portal, wrapper
+        self.log = cluster.directory / f"log/target-{node}.log"
         self.process = None
 
     def start(self):
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-        command = [BIN / "levee", "--dir", self.cluster.directory, "target", "--node", self.node]
-        command += ["--listen", self.portal]
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=log)
+            options = ["--node", self.node, "--listen", self.portal]
+            self.process = self.cluster.serve("target", *options, wrapper=self.wrapper, log=log)
         with self.process.stdout as output:
             assert output.readline(), f"the target did not start: {self.log.read_text()}"
 

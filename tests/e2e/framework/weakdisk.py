@@ -10,7 +10,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from framework.network import run
+from framework.commands import succeed
 
 # _IOR('X', 125, u32), and its mode that flushes nothing.
 EXT4_IOC_SHUTDOWN = 2 << 30 | 4 << 16 | ord("X") << 8 | 125
@@ -23,9 +23,9 @@ class WeakFolder:
         image = self.path.with_suffix(".img")
         with open(image, "wb") as file:
             file.truncate(size)
-        run("mkfs.ext4", "-q", "-F", "-O", "^has_journal", str(image))
+        succeed("mkfs.ext4", "-q", "-F", "-O", "^has_journal", str(image))
         self.path.mkdir()
-        run("mount", "-o", "loop", str(image), str(self.path))
+        succeed("mount", "-o", "loop", str(image), str(self.path))
 
     def fail(self):
         fd = os.open(self.path, os.O_RDONLY)

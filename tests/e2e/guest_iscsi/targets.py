@@ -1,15 +1,13 @@
 """A cluster with an iSCSI target on each node, and a floating address in front of them."""
 
 import os
-import select
 import signal
 import socket
-import subprocess
 import threading
 from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
-from framework.paths import BIN
+from framework.targets import Target
 from framework.wait import wait_until
 from guest_iscsi import guests
 from guest_iscsi.network import FLOATING_HOST, HOSTS, own_network
@@ -69,37 +67,27 @@ class FloatingAddress:
 class Targets:
     def __init__(self, cluster, network):
         self.levee, self.directory, self.network = cluster.levee, cluster.directory, network
-        self.processes, self.daemons = {}, {}
+        self.cluster, self.targets = cluster, {}
 
     def start_target(self, node):
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-        command = ["ip", "netns", "exec", self.network.namespace(node), BIN / "levee", "--dir", self.directory]
-        command += ["target", "--node", node, "--listen", f"{HOSTS[node]}:{PORT}"]
-        with open(self.directory / "log" / f"target-{node}.log", "a") as log:
-            streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": log}
-            self.processes[node] = subprocess.Popen(command, env=environment, **streams)
-        with self.processes[node].stdout as output:
-            assert output.readline(), f"the target of {node} did not start"
+        wrapper = ["ip", "netns", "exec", self.network.namespace(node)]
+        self.targets[node] = Target(self.cluster, node, f"{HOSTS[node]}:{PORT}", wrapper)
+        self.targets[node].start()
 
     def kill_target(self, node):
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.targets.pop(node).kill()
 
     @contextmanager
     def frozen(self, node):
-        self.processes[node].send_signal(signal.SIGSTOP)
+        self.targets[node].process.send_signal(signal.SIGSTOP)
         yield
-        self.processes[node].send_signal(signal.SIGCONT)
+        self.targets[node].process.send_signal(signal.SIGCONT)
 
     def start_daemons(self):
-        self.daemons = {node["name"]: node["pid"] for node in self.levee("up", "--detach")["nodes"]}
+        self.levee("up", "--detach")
 
     def kill_daemon(self, node):
-        """Returns when it has ended, because `levee up` would not replace it before."""
-        with open(os.pidfd_open(self.daemons.pop(node))) as process:
-            signal.pidfd_send_signal(process.fileno(), signal.SIGKILL)
-            select.select([process], [], [])
+        self.cluster.kill(node)
 
     def kill_node(self, node):
         self.kill_daemon(node)
@@ -109,9 +97,9 @@ class Targets:
         """Starts what was killed. A target must not have ended for another reason."""
         self.start_daemons()
         for node in HOSTS:
-            if node not in self.processes:
+            if node not in self.targets:
                 self.start_target(node)
-            assert self.processes[node].poll() is None, f"the target of {node} has ended"
+            assert self.targets[node].process.poll() is None, f"the target of {node} has ended"
 
     def serving_node(self):
         return wait_until("the volume is attached", lambda: self.volume()["attachment"])["node_name"]
@@ -120,20 +108,14 @@ class Targets:
         return self.levee("volume", "show", VOLUME)
 
     def wait_until_healthy(self):
-        def is_healthy():
-            volume = self.volume()
-            report = (volume["attachment"] or {}).get("report")
-            is_complete = report and report["healthy_chunks"] == volume["chunks"]
-            return is_complete and all(node["state"] == "up" for node in self.levee("node", "list"))
-
-        wait_until("all copies are up to date", is_healthy)
+        wait_until("all copies are up to date", lambda: self.cluster.is_healthy(VOLUME))
 
     def print_logs(self):
         for log in sorted((self.directory / "log").glob("*.log")):
             print(f"The end of {log.name}:", *log.read_text(errors="replace").splitlines()[-15:], sep="\n")
 
     def close(self):
-        for node in list(self.processes):
+        for node in list(self.targets):
             self.kill_target(node)
 
 

@@ -5,13 +5,13 @@ The options are found in the help, by their placeholders. A value is judged with
 
 import codecs
 import json
-import os
 import re
 import subprocess
 from functools import cache
 from typing import NamedTuple
 
 import pytest
+from framework.commands import clean_environment
 from framework.paths import BIN
 
 WRONG_USAGE = 2
@@ -67,12 +67,11 @@ class Option(NamedTuple):
 
 
 def run(program, *arguments, cwd=None):
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
     return subprocess.run(
         [BIN / program, *arguments],
         check=False,
         cwd=cwd,
-        env={**environment, "XDG_CONFIG_HOME": str(cwd or "/nonexistent")},
+        env={**clean_environment(), "XDG_CONFIG_HOME": str(cwd or "/nonexistent")},
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,

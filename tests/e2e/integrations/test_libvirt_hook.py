@@ -1,11 +1,11 @@
 """`levee libvirt-hook`, called as libvirt calls it. `libvirt-test` has the real libvirt."""
 
-import os
 import subprocess
 from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+from framework.commands import clean_environment
 from framework.paths import BIN
 
 
@@ -16,11 +16,10 @@ def disk_socket(domain):
 @pytest.mark.fast
 def test_libvirt_hook(cluster):
     started = cluster("--nodes", "3", "--disk-size", "1G")
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
 
     def output(*arguments, text=""):
         command = [BIN / "levee", "--dir", started.directory, *arguments]
-        return subprocess.check_output(command, env=environment, input=text, text=True)
+        return subprocess.check_output(command, env=clean_environment(), input=text, text=True)
 
     def hook(node, operation, domain):
         call = ["vm", operation, "end" if operation == "release" else "begin", "-"]

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
+from framework import commands
 from framework.paths import BIN, TARGET
 from framework.wait import wait_until
 
@@ -25,18 +26,9 @@ FIO_AREA = 4 * MIB
 GATEWAY = "node-1"
 NODES = [f"node-{number}" for number in range(1, 8)]
 TIMEOUT_S = 180 + SIZE // MIB
+run = partial(commands.run, timeout=TIMEOUT_S)
+succeed = partial(commands.succeed, timeout=TIMEOUT_S)
 wait = partial(wait_until, seconds=TIMEOUT_S, interval_s=0.3)
-
-
-def run(*command):
-    return subprocess.run(
-        command, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT_S
-    )
-
-
-def succeed(*command):
-    done = run(*command)
-    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
 
 
 def fio_pass(number, *target):
@@ -80,9 +72,8 @@ class Scene:
     @contextmanager
     def nbd_server(self):
         socket = self.files / "nbd.sock"
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
         command = [BIN / "levee", "--dir", self.cluster.directory, "nbd", "--socket", socket, "--node", GATEWAY]
-        with subprocess.Popen(command, env=environment, stdin=subprocess.DEVNULL) as server:
+        with subprocess.Popen(command, env=commands.clean_environment(), stdin=subprocess.DEVNULL) as server:
             try:
                 wait("the NBD server listens", socket.exists)
                 yield

@@ -7,6 +7,7 @@ import re
 import subprocess
 
 import pytest
+from framework.commands import clean_environment, run
 from framework.paths import BIN, ROOT
 from framework.sites import HOST, NODE, joined, set_link
 from framework.wait import TIMEOUT_S, wait_until
@@ -21,11 +22,9 @@ REPLICATOR_PORT, CLOSED_PORT = 0, 1
 
 
 def shell(site, script):
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
     levee = 'levee() { "$LEVEE" --dir "$DIRECTORY" --yes "$@"; }'
-    environment |= {"LEVEE": str(BIN / "levee"), "DIRECTORY": str(site.cluster.directory)}
-    command = ["bash", "-euc", f"{levee}\n{script}"]
-    return subprocess.run(command, check=False, env=environment, capture_output=True, text=True, timeout=TIMEOUT_S)
+    environment = clean_environment() | {"LEVEE": str(BIN / "levee"), "DIRECTORY": str(site.cluster.directory)}
+    return run("bash", "-euc", f"{levee}\n{script}", env=environment)
 
 
 def verify(site, script, *words):

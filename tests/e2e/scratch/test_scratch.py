@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 import pytest
+from framework.commands import clean_environment
 from framework.paths import BIN, ROOT
 
 JOBS = ["randwrite-qd1", "randwrite-qd32", "randread-qd1", "randread-qd32", "write", "read", "mixed-70-30"]
@@ -13,8 +14,7 @@ JOBS = ["randwrite-qd1", "randwrite-qd32", "randread-qd1", "randread-qd32", "wri
 
 def start(cluster, *options, size="8M", **settings):
     command = [BIN / "levee-bench", "cluster", "--dir", cluster.directory, "--size", size, "--json", *options]
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("LEVEE_")}
-    environment |= settings
+    environment = clean_environment() | settings
     return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 

@@ -3,7 +3,6 @@
 import json
 import ssl
 import urllib.request
-from pathlib import Path
 
 from framework.wait import TIMEOUT_S
 from operating import inspect_all_looks, sees
@@ -31,10 +30,10 @@ return [...cells].filter((cell) => cell.scrollWidth > cell.clientWidth).map((cel
 
 
 def as_admin(cluster, method, path, body=None):
-    token = Path(cluster.folder, "admin.token").read_text().strip()
+    token = (cluster.directory / "admin.token").read_text().strip()
     headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
     url, data = f"https://127.0.0.1:{cluster.port}/v1/{path}", body and json.dumps(body).encode()
-    tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=Path(cluster.folder, "ca.pem")))
+    tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=cluster.directory / "ca.pem"))
     opener = urllib.request.build_opener(tls, urllib.request.ProxyHandler({}))
     with opener.open(urllib.request.Request(url, data, headers, method=method), timeout=TIMEOUT_S) as response:
         return json.load(response)
@@ -70,6 +69,6 @@ def shows_iscsi(browser, cluster, pictures):
     check("Resize" in actions and "Detach" not in actions, f"the actions are {actions}")
     inspect_all_looks(browser, "iscsi", pictures)
     go(browser, "#/volumes", "quorum")
-    cluster.levee("--yes", "volume", "disallow", "quorum", "--all")
-    cluster.levee("--yes", "volume", "delete", "quorum", "--purge")
+    cluster.levee("volume", "disallow", "quorum", "--all")
+    cluster.levee("volume", "delete", "quorum", "--purge")
     as_admin(cluster, "PUT", "targets/node-2", {"address": None})

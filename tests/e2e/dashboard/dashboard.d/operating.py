@@ -1,8 +1,8 @@
 """Logging in, and the actions, with keys alone. The command line confirms each change."""
 
-import json
 import socket
 
+from framework.cluster import Cluster
 from framework.wait import wait_until
 from page import FOCUSED, LOOKS, go, inspect, tab_to
 from shared import check
@@ -40,19 +40,23 @@ def log_in(browser, token, role):
     check(token not in browser.run(elsewhere), "the token is kept outside the session's storage")
 
 
+def create_token(cluster: Cluster, name: str, role: str, *options: str) -> str:
+    return cluster.output("token", "create", name, "--role", role, *options).strip()
+
+
 def has_a_login(browser, cluster, pictures):
     """Leaves an operator logged in."""
     is_logged_out(browser)
     browser.press("nonsense", "Enter")
     sees(browser, "#login-error", "malformed")
     inspect_all_looks(browser, "login", pictures)
-    log_in(browser, cluster.token("vera", "viewer"), "viewer")
+    log_in(browser, create_token(cluster, "vera", "viewer"), "viewer")
     browser.reload()
     go(browser, "#/volumes/first", "writes need 2")
     check(not browser.text("#actions"), "a viewer is offered actions")
-    cluster.levee("token", "revoke", "vera", "--yes")
+    cluster.levee("token", "revoke", "vera")
     sees(browser, "#login-error", "revoked")
-    token = cluster.token("otto", "operator")
+    token = create_token(cluster, "otto", "operator")
     log_in(browser, token, "operator")
     tab_to(browser, "Log out")
     browser.press("Enter")
@@ -73,7 +77,7 @@ def finish(browser, keys, result):
 
 
 def listed(cluster, kind):
-    return cluster.levee(kind, "list", "--quiet").split()
+    return cluster.output(kind, "list", "--quiet").split()
 
 
 def creates(browser, cluster, pictures):
@@ -87,7 +91,7 @@ def creates(browser, cluster, pictures):
 
 def changes_a_volume(browser, cluster):
     def volume():
-        return json.loads(cluster.levee("volume", "show", "third", "--json"))
+        return cluster.levee("volume", "show", "third")
 
     go(browser, "#/volumes/third", "64 MiB")
     begin(browser, "Resize", "64 MiB")
@@ -136,10 +140,10 @@ def drains(browser, cluster, pictures):
         check(browser.run(FOCUSED) == "Cancel", "a second Enter would confirm the drain")
         inspect(browser, f"drain-{kind}", LOOKS[0], pictures)
         finish(browser, ["Tab"], "is being drained")
-        check("drain" in cluster.levee(kind, "list"), f"the {kind} is not being drained")
+        check("drain" in cluster.output(kind, "list"), f"the {kind} is not being drained")
         begin(browser, "Return to service")
         finish(browser, ["Tab"], "is in service")
-        check("drain" not in cluster.levee(kind, "list"), f"the {kind} is still being drained")
+        check("drain" not in cluster.output(kind, "list"), f"the {kind} is still being drained")
 
 
 def operates(browser, cluster, pictures):
@@ -163,7 +167,7 @@ def shows_one_project(browser, cluster, pictures):
     # No replicator runs, so the peer is never contacted.
     cluster.levee("replication", "create", "mirror", "acme:own", "--peer", f"127.0.0.1:{cluster.port + 91}")
     browser.run("endSession('')")
-    log_in(browser, cluster.token("bob", "operator", "--project", "acme"), "operator in acme")
+    log_in(browser, create_token(cluster, "bob", "operator", "--project", "acme"), "operator in acme")
     go(browser, "#/volumes/own", "mirror, primary")
     go(browser, "#/replication", "1 of 7")
     check("Replication" not in browser.text("header"), "a project's user is offered the replication groups")

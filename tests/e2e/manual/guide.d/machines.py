@@ -12,8 +12,8 @@ import stat
 import subprocess
 from pathlib import Path
 
-from framework import network
-from framework.network import run
+from framework.commands import succeed
+from framework.network import Network
 from framework.wait import wait_until
 from framework.weakdisk import WeakFolder
 
@@ -51,15 +51,15 @@ class Machine:
         for part in ("root", "changes", "work"):
             (self.top / part).mkdir(parents=True)
         options = f"lowerdir=/,upperdir={self.top}/changes,workdir={self.top}/work"
-        run("mount", "-t", "overlay", "-o", options, "none", str(self.root))
-        run("mount", "-t", "tmpfs", "none", str(self.root / "dev"))
-        run("mount", "-t", "sysfs", "none", str(self.root / "sys"))
+        succeed("mount", "-t", "overlay", "-o", options, "none", str(self.root))
+        succeed("mount", "-t", "tmpfs", "none", str(self.root / "dev"))
+        succeed("mount", "-t", "sysfs", "none", str(self.root / "sys"))
         # Nothing is downloaded, and reading the package lists takes `apt` seconds.
-        run("mount", "-t", "tmpfs", "none", str(self.root / "var/lib/apt/lists"))
+        succeed("mount", "-t", "tmpfs", "none", str(self.root / "var/lib/apt/lists"))
         # Disks that are files need a file system on a disk.
         srv = images / f"{self.name}-srv"
         srv.mkdir()
-        run("mount", "--bind", str(srv), str(self.root / "srv"))
+        succeed("mount", "--bind", str(srv), str(self.root / "srv"))
         self.furnish()
 
     def furnish(self):
@@ -70,7 +70,7 @@ class Machine:
         (self.root / "dev/stdin").symlink_to("/proc/self/fd/0")
         (self.root / "dev/ptmx").symlink_to("pts/ptmx")
         (self.root / "dev/pts").mkdir()
-        run("mount", "-t", "devpts", "-o", "ptmxmode=666", "none", str(self.root / "dev/pts"))
+        succeed("mount", "-t", "devpts", "-o", "ptmxmode=666", "none", str(self.root / "dev/pts"))
         for path, text in SETTINGS.items():
             (self.root / path).write_text(text, encoding="utf-8")
         for script, names in REPLACED.items():
@@ -82,7 +82,7 @@ class Machine:
         (self.root / LOGIN).unlink(missing_ok=True)
         # Saves the time to index manual pages.
         (self.root / "var/lib/man-db/auto-update").unlink(missing_ok=True)
-        run("chroot", str(self.root), "sh", "-c", "id libvirt-qemu || useradd --system libvirt-qemu")
+        succeed("chroot", str(self.root), "sh", "-c", "id libvirt-qemu || useradd --system libvirt-qemu")
 
     def make_node(self, name, device, kind, mode, group=0):
         path = self.root / "dev" / name
@@ -99,10 +99,10 @@ class Machine:
             image = image / "disk"
         with open(image, "wb") as file:
             file.truncate(DISK_SIZE)
-        loop = run("losetup", "--find", "--show", "--direct-io=on", str(image)).strip()
+        loop = succeed("losetup", "--find", "--show", "--direct-io=on", str(image)).strip()
         # The kernel removes the device when nobody has it open any more.
         self.devices.append(os.open(loop, os.O_RDONLY))
-        run("losetup", "--detach", loop)
+        succeed("losetup", "--detach", loop)
         self.make_node(name, os.stat(loop).st_rdev, stat.S_IFBLK, 0o660, group=grp.getgrnam("disk").gr_gid)
 
     def start(self):
@@ -137,7 +137,7 @@ class Machine:
             self.cut_power()
         for pattern in ("etc/levee/*", "var/lib/levee/*", "etc/systemd/system/multi-user.target.wants/levee-*", LOGIN):
             for path in self.root.glob(pattern):
-                run("rm", "-r", str(path))
+                succeed("rm", "-r", str(path))
 
     def command(self, script):
         """Runs a script as root; returns its exit status and output."""
@@ -156,8 +156,7 @@ class Machines:
 
     def __init__(self, count, folder, images):
         # This namespace has no other network that the addresses could collide with.
-        network.free_subnet = lambda: "10.0.0"
-        lan = network.Network(count)
+        lan = Network(count, "10.0.0")
         self.all = {f"host-{n}": Machine(n, lan, folder, images) for n in range(1, count + 1)}
 
     def __getitem__(self, name):

@@ -3,7 +3,7 @@
 import re
 import time
 
-from framework.network import run
+from framework.commands import succeed
 from framework.wait import Failed
 from machines import HERE, Machines
 
@@ -61,10 +61,10 @@ class Story:
 
     def security(self):
         jwks = self.machines["host-1"].top / "jwks.json"
-        token = run(str(HERE.parents[1] / "framework/oidc-token"), "operator", str(jwks))
+        token = succeed(str(HERE.parents[1] / "framework/oidc-token"), "operator", str(jwks))
         (self.machines["host-1"].root / "root/oidc.token").write_text(token, encoding="ascii")
         for name in self.machines.running():
-            run("install", "-m", "0644", str(jwks), str(self.machines[name].root / "etc/levee"))
+            succeed("install", "-m", "0644", str(jwks), str(self.machines[name].root / "etc/levee"))
         for section in dict.fromkeys(step.section for step in self.reader.pages["security"]):
             if section != "Secure an open cluster":
                 self.follow("security", section)
