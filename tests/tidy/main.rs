@@ -115,13 +115,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-options", &["levee-file"]),
     ("levee-commit", &[]),
     ("levee-image", &[]),
-    ("levee-backup", &["levee-file", "levee-format"]),
+    ("levee-backup", &["levee-file", "levee-format", "levee-probe"]),
     ("levee-csi", &["levee-file", "levee-format", "levee-log", "levee-mount", "levee-proto"]),
     ("levee-export", &["levee-file", "levee-frontend", "levee-log"]),
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
-    ("levee-target", &["levee-export", "levee-log", "levee-proto"]),
+    ("levee-target", &["levee-export", "levee-log", "levee-probe", "levee-proto"]),
     (
         "levee-sim",
         &[

@@ -20,16 +20,8 @@
 //! Objects are written before what names them, and their content never changes. A backup that breaks off leaves
 //! objects, which the next attempt finds, or a clean-up removes.
 
-/// Whether the simulation has switched this rule off, to show that it would notice.
-macro_rules! mutant {
-    ($name:literal) => {{
-        #[cfg(test)]
-        let is_on = crate::simulation::is_mutant($name);
-        #[cfg(not(test))]
-        let is_on = false;
-        is_on
-    }};
-}
+#[macro_use(mutant)]
+extern crate levee_probe;
 
 mod backups;
 mod catalog;

@@ -4,16 +4,8 @@
 //! commands on it; `iscsi` carries them; `server` accepts connections and opens volumes. All of it runs on one thread.
 #![forbid(unsafe_code)]
 
-/// Whether a test has switched this rule off, to show that the simulation notices.
-macro_rules! mutant {
-    ($name:literal) => {{
-        #[cfg(test)]
-        let is_off = crate::tests::MUTANT.get() == $name;
-        #[cfg(not(test))]
-        let is_off = false;
-        is_off
-    }};
-}
+#[macro_use(mutant)]
+extern crate levee_probe;
 
 /// The timers of units, which tests control.
 mod clock {

@@ -12,9 +12,9 @@ mod model;
 mod world;
 
 use futures_lite::future::or;
+use levee_probe::set_mutant;
 use levee_test_support::progress::ProgressFile;
 use model::Run;
-use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use world::{CLOCKS, DAY, Faults, HOUR, World};
 
@@ -41,13 +41,6 @@ const MUTANTS: [&str; 16] = [
     "unreadable backups count as deleted",
     "written objects are not confirmed",
 ];
-
-thread_local!(static MUTANT: Cell<&'static str> = const { Cell::new("") });
-
-pub fn is_mutant(name: &str) -> bool {
-    debug_assert!(MUTANTS.contains(&name));
-    MUTANT.get() == name
-}
 
 impl Run {
     fn new(world: &World) -> Run {
@@ -250,14 +243,21 @@ fn a_seed_repeats() {
 }
 
 #[test]
+fn every_mutant_is_listed() {
+    let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/src");
+    let found = std::process::Command::new("grep").args(["-rhoP", r#"mutant!\("\K[^"]+"#, sources]).output().unwrap();
+    assert_eq!(BTreeSet::from_iter(str::from_utf8(&found.stdout).unwrap().lines()), BTreeSet::from(MUTANTS));
+}
+
+#[test]
 fn every_mutant_is_found() {
     let mut missed = vec![];
     for mutant in MUTANTS {
-        MUTANT.set(mutant);
+        set_mutant(Some(mutant));
         match (0..parameter("MUTANT_SEEDS", 1000)).find_map(|seed| Some((seed, simulate(seed).err()?))) {
             Some((seed, violation)) => {
                 println!("{mutant}: {violation}");
-                MUTANT.set("");
+                set_mutant(None);
                 assert!(simulate(seed).is_ok(), "seed {seed} also fails without the mutant");
             }
             None => missed.push(mutant),

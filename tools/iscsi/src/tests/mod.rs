@@ -10,13 +10,6 @@ mod reservations;
 mod simulation;
 mod stalls;
 
-use std::cell::Cell;
-
-thread_local! {
-    /// The rule that is switched off.
-    pub static MUTANT: Cell<&'static str> = const { Cell::new("") };
-}
-
 fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, test)

@@ -4,10 +4,11 @@
 
 use super::cluster::{INITIATORS, SECRET, Volume, target};
 use super::initiator::{GOOD, Initiator, blocks_cdb};
-use super::{MUTANT, Rng, run, settle};
+use super::{Rng, run, settle};
 use crate::limits::SET_ASIDE_AFTER;
 use crate::server::Units;
 use levee_export::Kind;
+use levee_probe::set_mutant;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -203,9 +204,9 @@ fn no_write_lands_late() {
 #[test]
 fn every_mutant_is_found() {
     for mutant in MUTANTS {
-        MUTANT.set(mutant);
+        set_mutant(Some(mutant));
         let seed = (0..300).find(|seed| simulate(*seed).is_err()).expect(mutant);
-        MUTANT.set("");
+        set_mutant(None);
         assert!(simulate(seed).is_ok(), "seed {seed} also fails without the mutant");
     }
 }
