@@ -312,14 +312,17 @@ fn disk_error(world: &World, node: &Rc<Node>) {
         1 => disk.fail_write(when),
         _ => disk.fail_read(when),
     }
-    // Somebody looks after failed shards, as an operator would.
-    let (world2, node) = (world.clone(), node.clone());
-    after(world, Duration::from_millis(500) + world.some_time(3000), move || {
+    restart_if_failed(world, node, Duration::from_millis(500) + world.some_time(3000));
+}
+
+/// Restarts the daemon after `delay` if a shard has failed by then, as an operator would.
+pub fn restart_if_failed(world: &World, node: &Rc<Node>, delay: Duration) {
+    let (later, node) = (world.clone(), node.clone());
+    after(world, delay, move || {
         let failed = node.process.borrow().as_ref().is_some_and(|p| p.has_failed_shard());
         if failed {
-            let power = world2.one_in(4);
-            world2.kill(&node, power);
-            world2.start(&node);
+            later.kill(&node, later.one_in(4));
+            later.start(&node);
         }
     });
 }

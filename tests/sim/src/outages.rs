@@ -109,6 +109,12 @@ pub async fn strike(world: &World) {
     // Ballast has its own fault, with the checks that it needs.
     if !matches!(outage, Outage::FullDisks(_)) {
         outage.begin(world, time).await;
+        if let Outage::HungDisk(disk) = &outage {
+            // An injected error of a request in flight shows only when the disk responds again.
+            for node in world.nodes().iter().filter(|node| node.disks.iter().any(|other| Rc::ptr_eq(other, disk))) {
+                faults::restart_if_failed(world, node, time + Duration::from_secs(1));
+            }
+        }
         let later = world.clone();
         faults::after(world, time, move || outage.end(&later));
     }

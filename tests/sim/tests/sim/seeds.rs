@@ -23,6 +23,12 @@ fn a_pack_is_repaired_from_a_disk_that_returns_during_a_failing_repair() {
     assert_eq!(Simulation::Repair.run(600_940, false).failure, None);
 }
 
+/// A write that is to fail hangs until after the faults have stopped.
+#[test]
+fn a_shard_that_fails_at_the_end_of_a_hang_is_restarted() {
+    assert_eq!(Simulation::Cluster.run(1_799_199, false).failure, None);
+}
+
 #[test]
 fn clusters_survive_what_happens_to_them() {
     for seed in SEEDS {
