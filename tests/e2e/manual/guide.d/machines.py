@@ -91,6 +91,11 @@ class Machine:
         os.chmod(path, mode)
         os.chown(path, 0, group)
 
+    def enlarge_last_disk(self):
+        loop = os.readlink(f"/proc/self/fd/{self.devices[-1]}")
+        os.truncate(succeed("losetup", "--noheadings", "--output", "BACK-FILE", loop).strip(), 2 * DISK_SIZE)
+        succeed("losetup", "--set-capacity", loop)
+
     def plug(self, name, weak=False):
         """Adds a disk as /dev/NAME. `self.weak.fail()` makes a weak one fail."""
         image = self.images / f"{self.name}-{name}-{len(self.devices)}"

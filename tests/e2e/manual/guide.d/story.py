@@ -58,6 +58,8 @@ class Story:
         # The same host returns with a new disk.
         self.machines["host-4"].plug("sdb")
         self.follow("expand", "Add a node", places=new)
+        self.machines["host-1"].enlarge_last_disk()
+        self.follow("expand", "Enlarge a disk")
 
     def security(self):
         jwks = self.machines["host-1"].top / "jwks.json"
