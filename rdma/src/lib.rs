@@ -35,7 +35,6 @@
 //! other cores of the process. Neither uses certificates or grants.
 
 mod backlog;
-mod backoff;
 mod bundle;
 mod callers;
 mod client;

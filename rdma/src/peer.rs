@@ -5,20 +5,20 @@
 //! borrow of `state` is held while a `done` runs.
 
 use crate::backlog::{Backlog, Charge};
-use crate::backoff::Backoff;
 use crate::config::{ClientConfig, Transport};
 use crate::connect::{Attempt, Connected, HELLO_ID};
 use crate::errors::{LinkError, Reason};
 use crate::frame::{Frame, Label};
 use crate::latency::Latency;
 use crate::later::{Job, Later};
-use crate::limits::{MOST_PATIENCE, RDMA_PATIENCE, SWITCH_POLL, SWITCH_WAIT};
+use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, MOST_PATIENCE, RDMA_PATIENCE, SWITCH_POLL, SWITCH_WAIT};
 use crate::link::{Link, receive, transmit};
 use crate::pending::{Done, Pending, Table};
 use crate::responder::dropped;
 use crate::rights::Presented;
 use crate::upgrade::Upgrade;
 use crate::{bundle, verbs};
+use levee_backoff::Backoff;
 use levee_buffer::Bytes;
 use levee_proto::VolumeId;
 use levee_proto::wire::{GRANT, REPLY_BIT, Reply, Request, Status, Versions};
@@ -330,7 +330,9 @@ fn transmit_call(
 async fn drive(peer: Rc<Peer>) {
     // This is first polled inside a call, in which nothing may fail yet.
     levee_reactor::turn().await;
-    let mut backoff = Backoff::new(peer.config.caller.node, peer.config.to, peer.config.core);
+    let ClientConfig { caller, to, core, .. } = &peer.config;
+    let seed = (u64::from(caller.node.0) << 32) ^ (u64::from(to.0) << 16) ^ u64::from(*core);
+    let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX).with_jitter(seed);
     let mut patience = 1;
     while !peer.is_closed() {
         match connect(&peer, &mut patience).await {
@@ -356,7 +358,7 @@ async fn drive(peer: Rc<Peer>) {
             }
         }
         if !peer.is_closed() {
-            sleep(backoff.next()).await;
+            sleep(backoff.next_delay()).await;
         }
     }
     // Calls that were waiting for a connection when the client was dropped.

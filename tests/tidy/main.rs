@@ -32,7 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("levee-format", &[]),
     ("levee-log", &[]),
     ("levee-probe", &[]),
-    ("levee-replication", &["levee-probe", "levee-proto"]),
+    ("levee-replication", &["levee-backoff", "levee-probe", "levee-proto"]),
     ("levee-proto", &["levee-buffer", "levee-checksum"]),
     ("levee-ports", &["levee-buffer", "levee-proto"]),
     (
@@ -50,7 +50,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "levee-vhost",
         &["levee-buffer", "levee-checksum", "levee-format", "levee-ports", "levee-proto", "levee-reactor", "levee-xts"],
     ),
-    ("levee-rdma", &["levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
+    ("levee-rdma", &["levee-backoff", "levee-buffer", "levee-ports", "levee-proto", "levee-reactor", "levee-trust"]),
     (
         "levee-dataplane",
         &[
@@ -92,6 +92,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levee-tools",
         &[
+            "levee-backoff",
             "levee-backup",
             "levee-client",
             "levee-commit",
@@ -112,6 +113,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-trust",
         ],
     ),
+    ("levee-backoff", &[]),
     ("levee-options", &["levee-file"]),
     ("levee-commit", &[]),
     ("levee-image", &[]),
@@ -171,6 +173,7 @@ const TEST_ARROWS: &[(&str, &[&str])] = &[
 /// Crates whose every decision must be repeatable: the simulator and every replica of the meta
 /// server's state run them.
 const PURE: &[&str] = &[
+    "levee-backoff",
     "levee-format",
     "levee-proto",
     "levee-ports",

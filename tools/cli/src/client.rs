@@ -28,6 +28,7 @@ mod versions;
 
 use crate::limits::*;
 use http::{answered, attempt, encode, within};
+use levee_backoff::Backoff;
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
@@ -447,7 +448,7 @@ pub async fn wait_for<T, E>(
     mut look: impl AsyncFnMut() -> std::result::Result<Option<T>, E>,
 ) -> std::result::Result<Option<T>, E> {
     let started = Instant::now();
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = Backoff::new(FIRST_PAUSE, POLL_PAUSE);
     loop {
         if let Some(found) = look().await? {
             return Ok(Some(found));
@@ -455,7 +456,6 @@ pub async fn wait_for<T, E>(
         if started.elapsed() >= timeout {
             return Ok(None);
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(POLL_PAUSE);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }

@@ -6,6 +6,7 @@ use crate::ports::{Connector, Link, Site};
 use crate::session::{Session, next, unexpected, while_linked};
 use crate::transfer::transfer;
 use futures_lite::future::or;
+use levee_backoff::Backoff;
 use levee_probe::mutant;
 use levee_proto::api::{Greeting, GroupProgress, RecoveryPoint, ReplicatorStep, SiteRole, SiteState};
 use std::time::Duration;
@@ -38,7 +39,8 @@ async fn greet_and_send<S: Site>(
         return Ok(());
     }
     check_follows(&peer, &group)?;
-    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry: FIRST_RETRY };
+    let retry = Backoff::new(FIRST_RETRY, MAX_RETRY);
+    let mut sender = Sender { session, link: &link, resume: peer.receiving, taken: None, retry };
     let cycles = async {
         loop {
             let begun = session.site.now();
@@ -65,7 +67,7 @@ struct Sender<'a, S, L> {
     resume: Option<Uuid>,
     /// The last point that this session took. Only that one is known to have all members, at both sites.
     taken: Option<Uuid>,
-    retry: Duration,
+    retry: Backoff,
 }
 
 impl<S: Site, L: Link> Sender<'_, S, L> {
@@ -95,10 +97,9 @@ impl<S: Site, L: Link> Sender<'_, S, L> {
         let point = taken.and_then(|id| group.point(id)).filter(|point| point.is_complete);
         // A gateway was replaced, or a user took snapshots. The next session would pause and reattach for nothing.
         let Some(point) = point else {
-            let longer = (self.retry * 2).min(MAX_RETRY);
-            return Ok(Some(self.session.site.now() - begun + std::mem::replace(&mut self.retry, longer)));
+            return Ok(Some(self.session.site.now() - begun + self.retry.next_delay()));
         };
-        self.retry = FIRST_RETRY;
+        self.retry.reset();
         self.deliver(&group, point).await?;
         self.taken = taken;
         Ok(Some(interval))

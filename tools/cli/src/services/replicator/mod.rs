@@ -18,6 +18,7 @@ use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::{Context, Result};
 use connector::{Dialer, GroupConnector};
+use levee_backoff::Backoff;
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
 use levee_log::log;
 use levee_proto::api::{MAX_PEERS, SentGroup};
@@ -111,7 +112,7 @@ async fn follow_groups(site: &Rc<ClusterSite>, dialer: &Rc<Dialer>, tasks: &mut 
 
 async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, group: SentGroup) {
     let ((first, longest), mut log) = (REPLICATION_RETRY, Log::default());
-    let mut delay = first;
+    let (mut backoff, mut delay) = (Backoff::new(first, longest), first);
     loop {
         let begun = Instant::now();
         match send(&*site, &*connector, group.id).await {
@@ -119,7 +120,10 @@ async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, grou
             Err(error) => log.problem(format!("group {}: {error}", group.name)),
             Ok(()) => log!("levee: group {}: the other site was promoted", group.name),
         }
-        delay = if begun.elapsed() > delay.max(BUSY_PAUSE) { first } else { (delay * 2).min(longest) };
+        if begun.elapsed() > delay.max(BUSY_PAUSE) {
+            backoff.reset();
+        }
+        delay = backoff.next_delay();
         tokio::select! {
             () = sleep(delay) => {}
             () = connector.wake.notified() => {}
