@@ -92,6 +92,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "levee-tools",
         &[
+            "levee-api-client",
             "levee-backoff",
             "levee-backup",
             "levee-client",
@@ -114,6 +115,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("levee-backoff", &[]),
+    ("levee-api-client", &["levee-backoff", "levee-client", "levee-log", "levee-proto", "levee-trust"]),
     ("levee-options", &["levee-file"]),
     ("levee-commit", &[]),
     ("levee-image", &[]),

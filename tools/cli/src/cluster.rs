@@ -1,14 +1,14 @@
 //! Which cluster a command speaks to.
 
 use crate::cli::{Cli, Command, Global};
-use crate::client::{Access, ClientError, MetaClient};
 use crate::errors::Usage;
 use crate::init::CONFIG_DIR;
 use crate::init::check::meta_servers;
 use crate::local::layout::{ClusterFile, DEFAULT_DIR, Layout};
 use crate::login::given;
-use crate::login::profile::{Profile, share_a_server};
+use crate::login::profile::Profile;
 use crate::values;
+use levee_api_client::{Access, ClientError, MetaClient, share_a_server};
 use levee_mount::Levee;
 use levee_proto::api::{Problem, ProblemKind};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The kinds of errors that a command can end with.
 
-use crate::client::ClientError;
+use levee_api_client::ClientError;
 use std::fmt;
 
 /// The command line asks for something that makes no sense: exit status 2.

@@ -1,9 +1,9 @@
 //! How a command fails: human-readable on standard error, a document for a program on
 //! standard output, and the exit status.
 
-use crate::client::request_id;
 use crate::errors::{Found, ReaderGone, Usage, kind};
 use crate::output::Output;
+use levee_api_client::request_id;
 use std::process::ExitCode;
 
 const FAILED: u8 = 1;

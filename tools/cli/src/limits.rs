@@ -2,33 +2,8 @@
 
 use std::time::Duration;
 
-/// Longest wait for a TCP connection to a server.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest wait for the whole answer to one request.
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long the download of a metadata backup may take.
-pub const META_BACKUP_TIMEOUT: Duration = Duration::from_secs(600);
-/// Longest wait for what a meta server says of itself where all are asked.
-pub const SURVEY_TIMEOUT: Duration = Duration::from_millis(1000);
-/// For how long they are asked again while they are choosing a leader, and the pause between.
-pub const SURVEY_TIME: Duration = Duration::from_millis(600);
-pub const SURVEY_PAUSE: Duration = Duration::from_millis(200);
-/// How often a meta server is probed while a request waits for its response.
-pub const SILENCE_PROBE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a request is repeated while the meta servers have no leader.
-pub const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one request for snapshots waits until they are complete; well below [`REQUEST_TIMEOUT`].
+/// How long one request for snapshots waits until they are complete; well below the request timeout.
 pub const SNAPSHOT_WAIT: Duration = Duration::from_secs(5);
-/// Pause before a request is sent again that the servers were too busy for.
-pub const BUSY_PAUSE: Duration = Duration::from_secs(1);
-/// Pause between two looks at something that is waited for.
-pub const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// The first such pause, each being twice the one before: most of what is waited for takes a few milliseconds.
-pub const FIRST_PAUSE: Duration = Duration::from_millis(4);
-/// Longest line of a progress stream, bytes.
-pub const MAX_EVENT: usize = 16 << 20;
-/// Longest silence of a progress stream.
-pub const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest silence of a daemon that counts what a volume takes up, where that is asked for: longer than it tries a
 /// chunk.
 pub const USAGE_SILENCE: Duration = Duration::from_secs(15);
@@ -42,8 +17,6 @@ pub const MAX_ANSWER: u64 = 4096;
 pub const MAX_CREDENTIAL_FILE: u64 = 64 << 10;
 /// How long `levee up` waits to learn which certificates are revoked, before it starts nodes with those they have.
 pub const REVOCATION_GLANCE: Duration = Duration::from_secs(3);
-/// Most pages of a list that are followed.
-pub const MAX_PAGES: usize = 100_000;
 
 /// Data of one request while a disk is moved between a file and a volume, bytes.
 pub const TRANSFER_PIECE: usize = 1 << 20;
@@ -59,7 +32,7 @@ pub const TRANSFER_TICK: Duration = Duration::from_millis(50);
 pub const MAX_MAPPED_RANGES: usize = 4 << 20;
 /// How often a command checks that the attachment it uses still exists.
 pub const ATTACHMENT_POLL: Duration = Duration::from_secs(1);
-/// How often, [`POLL_PAUSE`] apart, another command's attachment of a snapshot must be seen without a connection to
+/// How often, `POLL_PAUSE` apart, another command's attachment of a snapshot must be seen without a connection to
 /// count as abandoned. Gateways report connections twice a second.
 pub const ABANDONED_POLLS: usize = 30;
 /// How long a transfer may take to stop once its attachment is gone; it may be blocked on a pipe.
@@ -110,10 +83,9 @@ pub const MIN_LOCKED_MEMORY: u64 = 512 << 10;
 pub const DISK_HEAD: usize = 2 << 20;
 
 /// How long it may take until it is known that the last user of a volume has gone, if that was ourselves, and if an
-/// operator says so; and how often it is looked at.
+/// operator says so.
 pub const DETACH_PATIENCE: Duration = Duration::from_secs(5);
 pub const DETACH_GLANCE: Duration = Duration::from_millis(500);
-pub const DETACH_RETRY: Duration = Duration::from_millis(100);
 
 /// How long a volume or a device that is in use is watched before it is refused: its user may just be leaving.
 pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
@@ -163,7 +135,7 @@ pub const MAX_REPLICATION_MESSAGE: usize = 4 << 20;
 pub const MAX_REPLICATION_LINKS: usize = 2 * levee_proto::api::MAX_REPLICATION_GROUPS;
 /// Retry delay after a failed session: at first, and at most.
 pub const REPLICATION_RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
-/// How long a replicator waits for news of its groups with one request; below [`REQUEST_TIMEOUT`].
+/// How long a replicator waits for news of its groups with one request; below the request timeout.
 pub const REPLICATION_POLL: Duration = Duration::from_secs(10);
 /// How often a replicator reports the expiry of certificates that have not changed.
 pub const REPLICATION_EXPIRY_REPORT: Duration = Duration::from_secs(3600);

@@ -7,7 +7,6 @@
 
 mod advice;
 mod cli;
-mod client;
 mod cluster;
 mod commands;
 mod dispatch;

@@ -1,8 +1,8 @@
 //! `levee volume attach`: asks for an attachment and waits until the gateway serves it.
 
-use crate::client::{MetaClient, wait_for};
 use crate::output::Output;
 use indicatif::ProgressBar;
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{AttachVolume, Attachment, ServeState, VolumeInfo};
 use levee_proto::ids::Epoch;
 use serde::Serialize;

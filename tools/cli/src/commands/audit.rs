@@ -1,7 +1,7 @@
 //! `levee audit`.
 
-use crate::client::MetaClient;
 use crate::output::{Output, local, word};
+use levee_api_client::MetaClient;
 use levee_proto::api::{AuditRecord, AuditedRequest};
 
 pub async fn audit(meta: &MetaClient, after: Option<u64>, out: &Output) -> anyhow::Result<()> {

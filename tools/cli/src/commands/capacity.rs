@@ -1,7 +1,7 @@
 //! `levee cluster limits`: how much the cluster may promise and take, and how it stands.
 
-use crate::client::{ClientError, MetaClient};
 use crate::output::Output;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::{CapacityInfo, ChangeLimits, ProblemKind};
 use levee_proto::units::{show_ratio, show_size};
 

@@ -3,10 +3,10 @@
 use super::volume::family;
 use super::{backup, loss};
 use crate::cli::Create;
-use crate::client::{ClientError, MetaClient, wait_for};
 use crate::errors::{Found, Usage};
 use crate::output::Output;
 use crate::values::NewSize;
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_proto::api::*;
 use levee_proto::units::{counted, show_size};
 use serde_json::json;

@@ -1,11 +1,11 @@
 //! `levee volume cold`, `levee volume pack` and `levee type cold`: cold policies, and what packs save.
 
 use crate::cli::{ColdOptions, PackVolume, TypeCold, VolumeCold};
-use crate::client::{MetaClient, wait_for};
 use crate::errors::{Found, Usage};
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{ColdInfo, ColdPolicy, DEFAULT_COLD_AFTER_S, DiskClass, PackReport, VolumeInfo};
 use levee_proto::units::{counted, show_size, show_time};
 use serde::Serialize;

@@ -2,10 +2,10 @@
 
 use super::diff;
 use super::gateway::Gateway;
-use crate::client::ClientError;
 use crate::limits::MAX_MAPPED_RANGES;
 use anyhow::ensure;
 use indicatif::ProgressBar;
+use levee_api_client::ClientError;
 use levee_proto::api::{ByteRange, DataMap, VolumeInfo};
 
 /// Where the volume may hold data, in order; `None`: anywhere. A map is used only if it is complete.

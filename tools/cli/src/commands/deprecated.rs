@@ -2,9 +2,9 @@
 
 use super::redundancy::{self, Range};
 use crate::cli::{Cli, Command, Image, Meta, Rebalance, Snapshot};
-use crate::client::MetaClient;
 use crate::cluster;
 use crate::output::Amendment;
+use levee_api_client::MetaClient;
 use levee_client::aliases::{Alias, EVENT, EVENT_PAGE, MAINTENANCE, MEMBERS, REBALANCE, SNAPSHOT, for_each_object};
 use levee_proto::api::{NodeInfo, VolumeInfo};
 use serde::Serialize;

@@ -2,12 +2,12 @@
 
 use super::gateway::{Gateway, Outcome, at_gateway};
 use super::lease::Revoked;
-use crate::client::MetaClient;
 use crate::errors::{Found, Usage};
 use crate::limits::COMPARE_ATTEMPTS;
 use crate::output::Output;
 use crate::values::Moment;
 use indicatif::ProgressBar;
+use levee_api_client::MetaClient;
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, SnapshotName};
 use serde::Serialize;

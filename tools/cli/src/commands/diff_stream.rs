@@ -7,13 +7,13 @@ use super::temporary_attach::Borrow;
 use super::transfer::is_fresh;
 use super::{diff, redundancy, snapshot};
 use crate::cli::Place;
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::stream::{self, Header};
 use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
+use levee_api_client::MetaClient;
 use levee_backup::{BLOCK, REGION};
 use levee_proto::api::{
     ByteRange, CreateSnapshots, DiffVolume, JobKind, ProblemKind, ResizeVolume, SnapshotInfo, SnapshotName,

@@ -2,9 +2,9 @@
 
 use super::security::OPEN;
 use super::{group, version};
-use crate::client::MetaClient;
 use crate::errors::Found;
 use crate::output::Output;
+use levee_api_client::MetaClient;
 use levee_proto::api::{Condition, Severity};
 use serde::Serialize;
 

@@ -1,8 +1,8 @@
 //! `levee events`.
 
 use crate::cli;
-use crate::client::MetaClient;
 use crate::output::{Output, local, word};
+use levee_api_client::MetaClient;
 use levee_proto::api::{Event, EventPage, MAX_WAIT_MS, Severity};
 
 /// How long one request waits for something to happen: well within the time that it may take.

@@ -6,9 +6,10 @@
 use super::redundancy;
 use super::temporary_attach::{host_of, is_here};
 use super::tenure::Tenure;
-use crate::client::{ClientError, MetaClient};
-use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, POLL_PAUSE, RECONNECT_LEASE};
+use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, RECONNECT_LEASE};
 use anyhow::{Context, Result, bail, ensure};
+use levee_api_client::limits::POLL_PAUSE;
+use levee_api_client::{ClientError, MetaClient};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Identity, Link, Route};
 use levee_log::log;

@@ -1,7 +1,7 @@
 //! What would happen if nodes or disks were emptied or lost.
 
-use crate::client::MetaClient;
 use crate::output::Output;
+use levee_api_client::MetaClient;
 use levee_proto::api::{DiskForecast, Forecast, NodeInfo, WhatIf};
 use levee_proto::units::{show_size, show_time};
 

@@ -1,10 +1,10 @@
 //! `levee snapshot create --freeze`: freezes the file systems of volumes that are mounted on this host.
 
 use crate::cli::Global;
-use crate::client::MetaClient;
 use crate::cluster;
 use crate::services::map;
 use anyhow::{Context, Result, ensure};
+use levee_api_client::MetaClient;
 use levee_mount::{Frozen, Volume};
 use levee_proto::api::SnapshotName;
 use std::collections::BTreeSet;

@@ -4,10 +4,10 @@ use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
 use super::lease::{Lease, Revoked};
 use super::redundancy;
-use crate::client::{AdminClient, MetaClient};
 use crate::signals::Signals;
 use anyhow::Context;
 use indicatif::ProgressBar;
+use levee_api_client::{AdminClient, MetaClient};
 use levee_proto::api::{JobKind, NodeInfo, VolumeInfo};
 use std::time::Duration;
 

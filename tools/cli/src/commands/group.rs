@@ -1,11 +1,11 @@
 //! The meta servers as the command line finds them: who answers, and what that means.
 
-use crate::client::{ClientError, MetaClient, Survey, Surveyed};
+use levee_api_client::{ClientError, MetaClient, Survey, Surveyed};
 use levee_proto::api::{Condition, ConditionWord, EventKind, Health, ProblemKind, Severity};
 use levee_proto::units::show_time;
 
 /// What the leader says.
-pub async fn told(meta: &MetaClient, survey: &Survey) -> crate::client::Result<Health> {
+pub async fn told(meta: &MetaClient, survey: &Survey) -> levee_api_client::Result<Health> {
     let is_unknown = |error: &ClientError| error.is(ProblemKind::NotFound);
     let mut health = meta.health().await;
     // A follower of 0.1.0 does not forward a route that it does not know.
@@ -45,7 +45,7 @@ pub fn describe(health: &Health) -> String {
 }
 
 /// What is wrong while nobody leads: within a moment, whatever does not answer. An error if nobody answers at all.
-pub fn without_leader(meta: &MetaClient, survey: &Survey) -> crate::client::Result<Health> {
+pub fn without_leader(meta: &MetaClient, survey: &Survey) -> levee_api_client::Result<Health> {
     let Some(best) = survey.best() else { return Err(meta.nobody_answers(survey)) };
     let answer = survey.members.iter().filter(|member| member.answer.is_ok()).count();
     let all = survey.members.len();

@@ -6,10 +6,10 @@ use super::migrate::wait_listening;
 use super::redundancy;
 use super::temporary_attach::{is_here, node_here};
 use crate::cli::Place;
-use crate::client::{MetaClient, wait_for};
 use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
 use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::{MetaClient, wait_for};
 use levee_export::Disk;
 use levee_proto::api::{AttachVolume, MigrationSide, ProblemKind, VolumeInfo};
 

@@ -7,11 +7,11 @@
 use super::hold::local_node;
 use super::image::{OCI_FORMAT, clone_of};
 use crate::cli::{Global, ImageMount};
-use crate::client::MetaClient;
 use crate::cluster;
 use crate::limits::DETACH_PATIENCE;
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
+use levee_api_client::MetaClient;
 use levee_format::NEWER;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_oci::{CONFIG, MAX_DOCUMENT, MOUNT_POINTS, ROOTFS};

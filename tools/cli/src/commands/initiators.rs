@@ -1,13 +1,11 @@
 //! `levee volume allow`, `disallow`, `share` and `unshare`, and what `levee volume show` says about iSCSI.
 
 use crate::cli::{Allow, Disallow};
-use crate::client::MetaClient;
 use crate::errors::Usage;
-
 use crate::output::Output;
 use anyhow::{Context, Result};
+use levee_api_client::MetaClient;
 use levee_proto::api::{AllowInitiator, ChapSecret, IscsiInfo, VolumeInfo};
-
 use std::path::Path;
 
 const NO_PORTAL: &str = "none: start `levee target` on a node";

@@ -1,8 +1,8 @@
 //! Marks a volume for the time that a command works on it, so that the cluster knows what a command that is killed
 //! leaves behind.
 
-use crate::client::{ClientError, MetaClient, wait_for};
 use crate::limits::JOB_WAIT;
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_proto::api::{BeginJob, JOB_RENEWAL_MS, JobKind, ProblemKind, StreamProgress, VolumeInfo};
 use std::convert::Infallible;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 
 use super::lists::shown;
 use crate::cli::{Encrypt, Key};
-use crate::client::{MetaClient, wait_for};
 use crate::output::{Output, local};
 use crate::table::Columns;
 use anyhow::Context;
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::KeyInfo;
 use levee_proto::units::counted;
 use serde_json::json;

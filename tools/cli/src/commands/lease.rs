@@ -4,9 +4,10 @@
 
 use super::job::Marked;
 use super::redundancy::user;
-use crate::client::{ClientError, MetaClient};
-use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE, POLL_PAUSE};
+use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE};
 use anyhow::Context;
+use levee_api_client::limits::POLL_PAUSE;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::{AttachVolume, Attachment, ProblemKind, TemporaryUse, VolumeInfo};
 use uuid::Uuid;
 

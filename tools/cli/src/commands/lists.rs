@@ -2,9 +2,9 @@
 
 use super::version;
 use crate::cli::Listing;
-use crate::client::MetaClient;
 use crate::output::Output;
 use crate::table::Columns;
+use levee_api_client::MetaClient;
 use levee_proto::api::{DiskInfo, NodeInfo};
 use levee_proto::ids::NodeId;
 use levee_proto::units::show_size;

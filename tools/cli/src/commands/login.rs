@@ -1,12 +1,12 @@
 //! `levee login`, `logout` and `whoami`.
 
 use crate::cli::Global;
-use crate::client::{Access, MetaClient};
 use crate::cluster::Target;
 use crate::login::profile::Profile;
 use crate::login::{files, given, prompt};
 use crate::output::Output;
 use anyhow::Context;
+use levee_api_client::{Access, MetaClient};
 use levee_client::with_tls;
 use levee_proto::api::Session;
 use serde_json::json;

@@ -1,9 +1,9 @@
 //! What is lost by a command, said before it is done; and what a cluster lacks afterwards.
 
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::local;
 use anyhow::ensure;
+use levee_api_client::MetaClient;
 use levee_proto::api::{
     ColdInfo, Condition, ConditionWord, DiskInfo, DiskState, EventKind, Family, JobKind, NodeInfo, SnapshotName,
     VolumeInfo,

@@ -1,7 +1,7 @@
 //! `levee maintenance`.
 
-use crate::client::MetaClient;
 use crate::output::{Output, local};
+use levee_api_client::MetaClient;
 use levee_proto::api::{MaintenanceInfo, StartMaintenance};
 
 pub async fn start(meta: &MetaClient, request: &StartMaintenance, out: &Output) -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
 //! `label`, `protect`, `unprotect`, `failover` and `rename`, of volumes and of snapshots (`VOLUME@NAME`).
 
-use crate::client::MetaClient;
 use crate::output::Output;
+use levee_api_client::MetaClient;
 use levee_proto::api::{Rename, ScheduleInfo, SnapshotName, UpdateVolume};
 use std::collections::BTreeMap;
 

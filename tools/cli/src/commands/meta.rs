@@ -2,9 +2,9 @@
 
 use super::lists::shown;
 use crate::cli::{Listing, Meta};
-use crate::client::{ClientError, MetaClient, wait_for};
 use crate::output::{Output, measure};
 use crate::table::{Columns, arranged};
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_proto::api::*;
 use std::time::Duration;
 

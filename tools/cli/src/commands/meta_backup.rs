@@ -2,9 +2,9 @@
 
 use super::backup::open_at;
 use crate::cli;
-use crate::client::MetaClient;
 use crate::output::{Output, local};
 use anyhow::{Context, anyhow, bail, ensure};
+use levee_api_client::MetaClient;
 use levee_proto::api::ProblemKind;
 use levee_proto::meta_backup::{self, Origin};
 use levee_proto::units::show_size;

@@ -3,9 +3,9 @@
 use super::temporary_attach::node_here;
 use super::{node, redundancy};
 use crate::cli::Migrate;
-use crate::client::{MetaClient, wait_for};
 use crate::output::Output;
 use anyhow::{Context, Result};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{MigrateVolume, MigrationSide};
 use std::time::Duration;
 

@@ -2,10 +2,10 @@
 
 use super::{image_mount, snapshot_mount};
 use crate::cli::{Global, Mount, Unmount};
-use crate::client::MetaClient;
 use crate::cluster;
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
+use levee_api_client::MetaClient;
 use levee_mount::{Levee, Mapping, Mounted, Options, Volume, mounted_at, table};
 use levee_proto::api::SnapshotName;
 use serde_json::json;

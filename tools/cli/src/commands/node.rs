@@ -2,9 +2,9 @@
 
 use super::{forecast, lists, loss, version};
 use crate::cli;
-use crate::client::{MetaClient, wait_for};
 use crate::output::{Output, measure};
 use anyhow::{Context, bail};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{DiskInfo, NodeInfo, SetNodeState, VolumeInfo, WhatIf};
 use levee_proto::units::show_size;
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! `levee cluster placement`.
 
-use crate::client::MetaClient;
 use crate::output::Output;
+use levee_api_client::MetaClient;
 use levee_proto::api::{ChangePlacement, DEFAULT_CHUNK_OVERCOMMIT, PlacementPolicy};
 
 pub async fn placement(meta: &MetaClient, change: Option<&ChangePlacement>, out: &Output) -> anyhow::Result<()> {

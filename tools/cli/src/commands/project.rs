@@ -2,9 +2,9 @@
 
 use super::lists::shown;
 use crate::cli::Project;
-use crate::client::MetaClient;
 use crate::output::Output;
 use crate::table::Columns;
+use levee_api_client::MetaClient;
 use levee_proto::api::{CreateProject, ProjectInfo, ProjectUsage, Resource, UpdateProject};
 use levee_proto::units::show_size;
 use serde::Serialize;

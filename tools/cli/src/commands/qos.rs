@@ -3,10 +3,10 @@
 use super::lists::shown;
 use super::{cold, storage};
 use crate::cli::{Qos, Type};
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::Output;
 use crate::table::Columns;
+use levee_api_client::MetaClient;
 use levee_proto::api::*;
 use levee_proto::units::{counted, show_size, show_time};
 use serde_json::json;

@@ -1,8 +1,8 @@
 //! `levee rebalance`.
 
 use super::forecast::disk_table;
-use crate::client::{MetaClient, wait_for};
 use crate::output::{Output, local, measure_bytes};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::*;
 use levee_proto::units::{show_size, show_time};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! should, and what is being done about it.
 
 use super::lists::node_name;
-use crate::client::MetaClient;
+use levee_api_client::MetaClient;
 use levee_proto::api::{Attachment, ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;

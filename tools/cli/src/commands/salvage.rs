@@ -1,7 +1,7 @@
 //! `levee volume salvage`.
 
-use crate::client::MetaClient;
 use crate::output::Output;
+use levee_api_client::MetaClient;
 use levee_proto::CHUNK_SIZE;
 use levee_proto::api::{SalvagePlan, SalvageVolume};
 use levee_proto::units::{counted, show_size};

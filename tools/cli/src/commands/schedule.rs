@@ -2,9 +2,9 @@
 
 use super::lists::shown;
 use crate::cli;
-use crate::client::MetaClient;
 use crate::output::{Output, local};
 use crate::table::Columns;
+use levee_api_client::MetaClient;
 use levee_proto::api::{Keep, Schedule, ScheduleInfo};
 use serde_json::json;
 

@@ -2,11 +2,11 @@
 
 use super::{loss, marks, usage};
 use crate::cli::{Listing, Marks};
-use crate::client::{MetaClient, wait_for};
 use crate::errors::{self, Found};
 use crate::limits::SNAPSHOT_WAIT;
 use crate::output::{Output, local};
 use crate::table::Columns;
+use levee_api_client::{MetaClient, wait_for};
 use levee_mount::Frozen;
 use levee_proto::api::{CreateSnapshots, ProblemKind, SnapshotInfo, SnapshotName, SnapshotState, SnapshotUsage};
 use levee_proto::units::{counted, show_size};

@@ -5,9 +5,9 @@
 
 use super::hold::local_node;
 use super::redundancy;
-use crate::client::MetaClient;
 use crate::limits::DETACH_PATIENCE;
 use anyhow::{Result, ensure};
+use levee_api_client::MetaClient;
 use levee_mount::{Levee, Mapping, Volume};
 use levee_proto::api::*;
 

@@ -5,9 +5,9 @@ use super::lists::node_table;
 use super::redundancy;
 use super::security::OPEN;
 use super::{capacity, group, replication};
-use crate::client::{MetaClient, Survey, Surveyed};
 use crate::errors::Found;
 use crate::output::Output;
+use levee_api_client::{MetaClient, Survey, Surveyed};
 use levee_proto::api::{
     CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, EventKind, Health, MaintenanceInfo, NodeInfo, NodeState,
     RebalanceState, RebalanceStatus, ReplicationGroup, Severity, VolumeInfo,

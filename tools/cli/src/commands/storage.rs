@@ -1,10 +1,10 @@
 //! `levee volume set` and `levee type set`: the disk class and the number of copies.
 
 use crate::cli::{SetType, SetVolume};
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::{Output, local};
 use anyhow::{Result, ensure};
+use levee_api_client::MetaClient;
 use levee_proto::api::{ClassChoice, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
 
 pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {

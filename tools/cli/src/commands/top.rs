@@ -1,10 +1,10 @@
 //! `levee top`: the busiest volumes, chunks, disks and nodes.
 
 use crate::cli::Top;
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::Output;
 use crate::signals::Signals;
+use levee_api_client::MetaClient;
 use levee_proto::api::{ClusterLoad, Load};
 use levee_proto::units::{show_size, show_time};
 use std::io::{IsTerminal, Write, stdout};

@@ -2,12 +2,12 @@
 
 use super::temporary_attach::Borrow;
 use crate::cli::{FileFormat, Place, SourceFile, TargetFile};
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::{self, Job, Moved, PartFile};
 use anyhow::Context;
+use levee_api_client::MetaClient;
 use levee_image::{Format, Image, OpenOptions};
 use levee_proto::api::{JobKind, VolumeInfo};
 use levee_proto::units::show_size;

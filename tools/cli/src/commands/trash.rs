@@ -2,10 +2,10 @@
 
 use super::{lists, marks};
 use crate::cli::Trash;
-use crate::client::{ClientError, MetaClient};
 use crate::output::{Output, local};
 use crate::table::Columns;
 use anyhow::Context;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::*;
 use levee_proto::units::{counted, show_size, show_time};
 use std::collections::BTreeSet;

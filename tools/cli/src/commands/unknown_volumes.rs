@@ -2,9 +2,9 @@
 
 use super::lists;
 use crate::cli::{Adoption, Listing};
-use crate::client::{ClientError, MetaClient};
 use crate::output::Output;
 use crate::table::Columns;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::{AdoptVolume, Problem, ProblemKind, Scope, UnknownVolume};
 use levee_proto::units::{counted, show_size};
 

@@ -2,10 +2,10 @@
 
 use super::gateway::{Gateway, at_gateway};
 use super::lists::node_name;
-use crate::client::MetaClient;
 use crate::errors::Found;
 use crate::output::{Output, measure};
 use indicatif::ProgressBar;
+use levee_api_client::MetaClient;
 use levee_proto::api::{NodeInfo, ParentName, VerifyEvent, VerifyReport};
 use serde::Serialize;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! `levee version`, and the versions that other commands show.
 
-use crate::client::{MetaClient, Survey};
 use crate::output::Output;
+use levee_api_client::{MetaClient, Survey};
 use levee_proto::api::{Health, NodeInfo, NodeState, Severity, Software, version_condition};
 use serde::Serialize;
 

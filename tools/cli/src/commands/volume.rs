@@ -3,11 +3,11 @@
 use super::snapshot_mount::is_hidden;
 use super::{cold, initiators, latency, loss, marks, qos, redundancy, storage, usage};
 use crate::cli::{Create, Listing};
-use crate::client::MetaClient;
 use crate::errors::Usage;
 use crate::limits::DETACH_GLANCE;
 use crate::output::{Output, local};
 use crate::table::Columns;
+use levee_api_client::MetaClient;
 use levee_proto::api::{
     ClassChoice, CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, StorageSettings, VolumeInfo,
     VolumeLatency, VolumeReport, VolumeUsage,

@@ -4,10 +4,10 @@
 use super::layout::{ClusterFile, Layout};
 use super::lock::Lock;
 use super::plan::Daemon;
-use crate::client::{Access, MetaClient};
 use crate::login::files::{CA_FILE, TOKEN_FILE, pem, read_authorities, write_token};
 use crate::login::given;
 use anyhow::Context;
+use levee_api_client::{Access, MetaClient};
 use levee_proto::api::{Authority, CertificateState, DaemonSecurity, Secret, SecurityInfo, Trust};
 use levee_trust::{Credentials, Founder, Seed, Token, WrappingKey, write_private};
 

@@ -4,9 +4,9 @@ use super::down;
 use super::layout::{ClusterFile, Layout};
 use super::process::{Identity, PidFile};
 use super::start::Started;
-use crate::limits::POLL_PAUSE;
 use crate::output::Output;
 use crate::signals::Signals;
+use levee_api_client::limits::POLL_PAUSE;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! One command at a time changes the directory of an embedded cluster.
 
 use super::layout::Layout;
-use crate::client::wait_for;
 use crate::limits::LOCK_TIMEOUT;
 use anyhow::Context;
+use levee_api_client::wait_for;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use std::fs::File;

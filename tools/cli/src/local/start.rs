@@ -5,10 +5,11 @@ use super::layout::{ClusterFile, Layout};
 use super::plan::{Daemon, Role};
 use super::process::{Identity, PidFile};
 use super::spawn;
-use crate::client::{self, Access, MetaClient};
 use crate::limits::*;
 use anyhow::Context;
 use indicatif::ProgressBar;
+use levee_api_client::limits::POLL_PAUSE;
+use levee_api_client::{Access, MetaClient};
 use levee_proto::api::{NodeState, ProblemKind};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -139,14 +140,14 @@ impl Start {
     }
 }
 
-async fn meta_not_ready(id: u64, url: &str, meta: &MetaClient) -> client::Result<Option<String>> {
+async fn meta_not_ready(id: u64, url: &str, meta: &MetaClient) -> levee_api_client::Result<Option<String>> {
     Ok(match meta.cluster().await? {
         cluster if cluster.member != id => Some(format!("{url} is answered by meta server {}", cluster.member)),
         cluster => cluster.leader.is_none().then(|| "the meta servers have no leader".into()),
     })
 }
 
-async fn node_not_ready(name: &str, meta: &MetaClient) -> client::Result<Option<String>> {
+async fn node_not_ready(name: &str, meta: &MetaClient) -> levee_api_client::Result<Option<String>> {
     const UNREGISTERED: &str = "it has not registered with the meta server";
     let nodes = meta.nodes().await?;
     let Some(node) = nodes.iter().find(|node| node.name == name) else { return Ok(Some(UNREGISTERED.into())) };

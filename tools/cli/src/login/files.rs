@@ -1,8 +1,8 @@
 //! Files with tokens and with the certificates of authorities.
 
-use crate::client::Access;
 use crate::limits::MAX_CREDENTIAL_FILE;
 use anyhow::{Context, ensure};
+use levee_api_client::Access;
 use levee_proto::api::{Authority, Secret};
 use levee_trust::{Token, authorities_in, write_private};
 use std::path::Path;

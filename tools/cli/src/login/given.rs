@@ -3,8 +3,8 @@
 use super::files::{in_directory, read_authorities, read_token, token_in};
 use super::profile::Profile;
 use crate::cli::Global;
-use crate::client::Access;
 use crate::errors::Usage;
+use levee_api_client::Access;
 use levee_proto::api::Secret;
 use levee_trust::Token;
 use std::ffi::OsString;

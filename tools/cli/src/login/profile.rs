@@ -1,10 +1,9 @@
 //! What `levee login` remembers: one cluster, and the access to it.
 
 use super::files::{read, token_in};
-use crate::client::Access;
 use crate::values;
 use anyhow::{Context, ensure};
-use levee_client::with_tls;
+use levee_api_client::{Access, share_a_server};
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -64,9 +63,4 @@ impl Profile {
     pub fn is_for(&self, urls: &[String]) -> bool {
         share_a_server(&self.urls, urls)
     }
-}
-
-/// Schemes are ignored, because a cluster keeps its addresses when it is secured.
-pub fn share_a_server(these: &[String], those: &[String]) -> bool {
-    these.iter().any(|this| those.iter().any(|that| with_tls(this) == with_tls(that)))
 }

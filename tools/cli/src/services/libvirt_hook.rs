@@ -4,16 +4,17 @@
 //! also calls it after a start that has failed, so it never ends an attachment of another node.
 
 use crate::cli::{Global, LibvirtHook};
-use crate::client::MetaClient;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::qemu::libvirt;
 use crate::commands::temporary_attach::node_here;
 use crate::commands::{migrate, node, redundancy};
-use crate::limits::{DETACH_PATIENCE, DETACH_RETRY, MAX_DOMAIN_XML};
+use crate::limits::{DETACH_PATIENCE, MAX_DOMAIN_XML};
 use crate::output::Output;
 use crate::{cluster, values};
 use anyhow::{Context, Result, bail, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::MetaClient;
+use levee_api_client::limits::DETACH_RETRY;
 use levee_proto::api::{AttachVolume, MigrationSide, VolumeInfo};
 use std::io::Read;
 use std::path::Path;

@@ -1,7 +1,6 @@
 //! `levee nbd`: exports volumes and snapshots. Clients can reach no more than the token of this command can.
 
 use crate::cli::Nbd;
-use crate::client::MetaClient;
 use crate::commands::follow::{PIN, connect_pinned};
 use crate::commands::hold::{Held, hold, notify_ready, release};
 use crate::commands::snapshot_mount::is_mount_clone;
@@ -13,6 +12,7 @@ use crate::signals::Signals;
 use crate::values;
 use anyhow::{Context, Result, bail, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::MetaClient;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
 use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;

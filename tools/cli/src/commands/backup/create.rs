@@ -2,13 +2,13 @@
 
 use super::settings::Settings;
 use crate::cli::Place;
-use crate::client::MetaClient;
 use crate::commands::temporary_attach::Borrow;
 use crate::commands::{diff, snapshot};
 use crate::output::{Output, measure_bytes};
 use crate::signals::Signals;
 use crate::transfer::{self, Job};
 use anyhow::ensure;
+use levee_api_client::MetaClient;
 use levee_backup::{Backup, Change, Disk, Inventory, NewBackup, Owner, Repository, Written};
 use levee_proto::api::{
     ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, snapshot_uuid, volume_uuid,

@@ -3,7 +3,6 @@
 use super::create::QUEUE;
 use super::settings::{Settings, has_type, is_missing_project};
 use crate::cli::{Place, Preheat, Restore};
-use crate::client::{ClientError, MetaClient, wait_for};
 use crate::commands::image;
 use crate::commands::temporary_attach::Borrow;
 use crate::commands::transfer::is_fresh;
@@ -13,6 +12,7 @@ use crate::output::Output;
 use crate::signals::Signals;
 use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
+use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_backup::{Backup, BegunRestore, OnDamage, Repository};
 use levee_proto::api::*;
 use levee_proto::units::show_size;

@@ -2,8 +2,8 @@
 //!
 //! They are part of the format `backup-manifest`.
 
-use crate::client::{ClientError, MetaClient};
 use anyhow::Context;
+use levee_api_client::{ClientError, MetaClient};
 use levee_backup::Backup;
 use levee_proto::api::*;
 use serde::{Deserialize, Serialize};

@@ -6,11 +6,11 @@
 use super::restore::{self, Plan};
 use super::settings::{ProjectSettings, Settings, UNFINISHED_LABEL, create_types};
 use crate::cli::Restore;
-use crate::client::MetaClient;
 use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::Context;
+use levee_api_client::MetaClient;
 use levee_backup::{Backup, Inventory, Repository};
 use levee_proto::api::*;
 use serde::Serialize;

@@ -1,10 +1,10 @@
 //! Sending a request to all clusters at once.
 
 use super::file::Cluster;
-use crate::client::{ClientError, MetaClient};
 use crate::limits::FLEET_TIMEOUT;
 use anyhow::{Context, Result, anyhow};
 use futures_lite::future::zip;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::ProblemKind;
 
 /// The response of each cluster, in their order.

@@ -3,11 +3,11 @@
 use super::ask::{all, found};
 use super::file::Cluster;
 use crate::cli::Create;
-use crate::client::MetaClient;
 use crate::commands::{clones, volume};
 use crate::errors::Usage;
 use crate::output::Output;
 use anyhow::{Context, Result, bail};
+use levee_api_client::MetaClient;
 use levee_proto::api::{CapacityInfo, CapacityLevel, DiskClass, Health, Scope, Severity};
 
 pub async fn create(

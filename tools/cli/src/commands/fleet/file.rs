@@ -1,9 +1,9 @@
 //! The file that lists the clusters of a fleet.
 
-use crate::client::{Access, MetaClient};
 use crate::login::files::{read_authorities, read_token};
 use crate::values;
 use anyhow::{Context, Result, anyhow, ensure};
+use levee_api_client::{Access, MetaClient};
 use levee_trust::Token;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};

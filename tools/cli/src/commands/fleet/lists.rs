@@ -3,12 +3,12 @@
 use super::ask::{each, found};
 use super::file::Cluster;
 use crate::cli::Listing;
-use crate::client::MetaClient;
 use crate::errors::{Found, Usage};
 use crate::output::Output;
 use crate::table::Columns;
 use crate::values;
 use anyhow::Result;
+use levee_api_client::MetaClient;
 use levee_proto::api::{CapacityInfo, Health, Severity, VolumeInfo};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;

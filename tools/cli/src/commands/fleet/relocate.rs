@@ -6,7 +6,6 @@
 use super::ask::{all, found};
 use super::file::Cluster;
 use crate::cli::Move;
-use crate::client::{MetaClient, wait_for};
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::redundancy::user;
 use crate::commands::replication;
@@ -14,6 +13,7 @@ use crate::errors::Usage;
 use crate::limits::MOVE_CAUGHT_UP;
 use crate::output::Output;
 use anyhow::{Context, Result, bail, ensure};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::*;
 use serde_json::json;
 use std::time::{Duration, Instant};

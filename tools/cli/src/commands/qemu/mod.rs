@@ -6,12 +6,12 @@ mod probe;
 
 use super::redundancy;
 use crate::cli::Qemu;
-use crate::client::MetaClient;
 use crate::errors::{Found, Usage};
 use crate::login::given::TOKEN_VARIABLE;
 use crate::output::Output;
 use anyhow::Context;
 use iscsi::ScsiDisk;
+use levee_api_client::MetaClient;
 use levee_file::quoted;
 use levee_proto::api::{ServeState, VolumeInfo};
 use serde_json::json;

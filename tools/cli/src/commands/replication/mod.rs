@@ -9,11 +9,11 @@ pub use wait::{demote, sync};
 
 use super::lists::shown;
 use crate::cli::{Global, GroupSettings, Replication};
-use crate::client::{MetaClient, wait_for};
 use crate::cluster;
 use crate::errors::Usage;
 use crate::output::Output;
 use anyhow::Result;
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::*;
 use levee_proto::units::show_time;
 use serde_json::json;

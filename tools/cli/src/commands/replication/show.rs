@@ -1,10 +1,10 @@
 //! Replication groups for people.
 
 use crate::cli::Listing;
-use crate::client::{ClientError, MetaClient};
 use crate::commands::usage::{self, IfDetached};
 use crate::output::{Output, local};
 use crate::table::Columns;
+use levee_api_client::{ClientError, MetaClient};
 use levee_proto::api::{ProblemKind, ReplicationGroup};
 use levee_proto::units::{show_size, show_time};
 use serde::Serialize;

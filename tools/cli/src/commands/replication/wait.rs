@@ -1,8 +1,8 @@
 //! Waiting for the replicators.
 
-use crate::client::{MetaClient, wait_for};
 use crate::output::Output;
 use anyhow::{Result, anyhow, ensure};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{ReplicationGroup, SiteRole};
 use std::time::Duration;
 

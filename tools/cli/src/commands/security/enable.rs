@@ -6,13 +6,13 @@
 
 use super::steps::Steps;
 use crate::cli::{Global, Pace};
-use crate::client::Access;
 use crate::cluster::Target;
 use crate::local::credentials;
 use crate::login::files::{PROGRESS_FILE, TOKEN_FILE, pinned, read_token, write_token};
 use crate::login::profile::Profile;
 use crate::output::Output;
 use anyhow::{Context, bail, ensure};
+use levee_api_client::Access;
 use levee_client::with_tls;
 use levee_proto::api::{Secret, SecurityInfo, SecurityStage, SecurityStep};
 use levee_trust::Token;

@@ -4,12 +4,12 @@ mod enable;
 mod steps;
 
 use crate::cli::{Ca, Global, Pace, Security};
-use crate::client::MetaClient;
 use crate::cluster::{Target, connect};
 use crate::login::files::pem;
 use crate::output::{Output, local, word};
 use anyhow::{bail, ensure};
 use enable::enable;
+use levee_api_client::MetaClient;
 use levee_proto::api::{DaemonSecurity, Principal, SecurityInfo, SecurityStage, SecurityStep};
 use steps::Steps;
 

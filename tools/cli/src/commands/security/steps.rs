@@ -1,13 +1,13 @@
 //! Takes a step of securing a cluster or of rotating its authority, without locking out the one who takes it.
 
 use crate::cli::Pace;
-use crate::client::{Access, ClientError, wait_for};
 use crate::cluster::Target;
 use crate::local::credentials;
 use crate::login::files::{in_directory, pinned};
 use crate::login::profile::Profile;
 use crate::output::Output;
 use anyhow::{Context, ensure};
+use levee_api_client::{Access, ClientError, wait_for};
 use levee_proto::api::{CertificateState, ProblemKind, SecurityInfo, SecurityStep};
 
 pub struct Steps<'a> {

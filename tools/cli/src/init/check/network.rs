@@ -1,7 +1,7 @@
 //! Whether a host has its addresses and ports, and reaches the meta servers; whether another node has its name.
 
 use super::{Finding, Options};
-use crate::client::{Access, MetaClient};
+use levee_api_client::{Access, MetaClient};
 use levee_client::{Failure, internal_url};
 use levee_proto::api::{NodeInfo, NodeState, ProblemKind};
 use std::io::ErrorKind;

@@ -5,12 +5,12 @@
 
 use super::call::{Driver, found};
 use super::initiators;
-use crate::client::MetaClient;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::migrate;
 use crate::commands::redundancy::user;
 use anyhow::{Result, bail, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::MetaClient;
 use levee_csi::capability::Capability;
 use levee_csi::limits::WAIT_TIME;
 use levee_csi::record::Attached;

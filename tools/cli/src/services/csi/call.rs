@@ -4,9 +4,9 @@
 //! volume until then: a late step can never overtake the call that is meant to undo it.
 
 use crate::cli::Global;
-use crate::client::MetaClient;
 use crate::{cluster, errors};
 use anyhow::{Result, ensure};
+use levee_api_client::MetaClient;
 use levee_csi::host::Host;
 use levee_csi::limits::MAX_CALLS;
 use levee_log::log;

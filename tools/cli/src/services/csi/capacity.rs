@@ -1,9 +1,9 @@
 //! How much can still be provisioned. Volumes are thin, so a new one may be larger than the free space.
 
 use super::call::Driver;
-use crate::client::MetaClient;
 use crate::commands::volume::DEFAULT_COPIES;
 use anyhow::Result;
+use levee_api_client::MetaClient;
 use levee_csi::capability::Capability;
 use levee_csi::parameters::Parameters;
 use levee_csi::topology;

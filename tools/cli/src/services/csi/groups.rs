@@ -2,9 +2,9 @@
 
 use super::call::{Driver, found};
 use super::snapshots::{self, IN_GROUP};
-use crate::client::MetaClient;
 use crate::commands::snapshot::name_of;
 use anyhow::{Result, ensure};
+use levee_api_client::MetaClient;
 use levee_csi::parameters::check_for_snapshot;
 use levee_csi::request::{self, missing, required, unknown, volume_id};
 use levee_csi::v1::*;

@@ -1,9 +1,9 @@
 //! Changes the type, the class, the copies and the limits of a volume.
 
 use super::call::Driver;
-use crate::client::{ClientError, MetaClient};
 use crate::commands::storage;
 use anyhow::Result;
+use levee_api_client::{ClientError, MetaClient};
 use levee_csi::attributes::Attributes;
 use levee_csi::request::{missing, volume_id};
 use levee_csi::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};

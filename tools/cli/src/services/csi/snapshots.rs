@@ -1,9 +1,9 @@
 //! Calls about snapshots. CSI's names are unique across volumes and Levee's are not, so a label repeats the name.
 
 use super::call::{Driver, found, is_taken};
-use crate::client::MetaClient;
 use crate::commands::snapshot::{self, name_of};
 use anyhow::{Result, ensure};
+use levee_api_client::MetaClient;
 use levee_csi::limits::WAIT_TIME;
 use levee_csi::parameters::check_for_snapshot;
 use levee_csi::request::{self, paginate, snapshot_id, volume_id};

@@ -5,12 +5,12 @@
 
 use super::users::{Users, is_dockerd};
 use crate::cli::{DockerPlugin, Global};
-use crate::client::MetaClient;
 use crate::commands::hold::{local_node, release};
 use crate::commands::image_mount::create_private;
 use crate::commands::redundancy;
 use crate::{cluster, values};
 use anyhow::{Context, Error, Result, bail, ensure};
+use levee_api_client::MetaClient;
 use levee_log::log;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};

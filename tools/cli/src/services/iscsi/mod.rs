@@ -5,7 +5,6 @@ mod placement;
 mod tenure;
 
 use crate::cli::Target;
-use crate::client::MetaClient;
 use crate::commands::hold::{local_node, notify_ready};
 use crate::commands::temporary_attach::host_of;
 use crate::errors::Usage;
@@ -14,6 +13,7 @@ use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::{Context, Result, ensure};
 use directory::Watcher;
+use levee_api_client::MetaClient;
 use levee_proto::api::NodeInfo;
 use placement::{Placer, responds};
 use std::net::{IpAddr, SocketAddr};

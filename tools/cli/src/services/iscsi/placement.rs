@@ -5,8 +5,9 @@
 use super::directory::{Snapshot, Watcher};
 use super::tenure::TargetTenure;
 use crate::commands::redundancy;
-use crate::limits::{CLAIM_TIME, FOLLOW_PATIENCE, POLL_PAUSE, PORTAL_PROBE};
+use crate::limits::{CLAIM_TIME, FOLLOW_PATIENCE, PORTAL_PROBE};
 use anyhow::{Context, Result, anyhow, bail};
+use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::Answer;
 use levee_proto::VolumeId;
 use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, ProblemKind, VolumeInfo};

@@ -3,9 +3,10 @@
 use super::directory::Watcher;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::gateway;
-use crate::limits::{FOLLOW_PATIENCE, GATEWAY_TIME, POLL_PAUSE, RECONNECT_LEASE};
+use crate::limits::{FOLLOW_PATIENCE, GATEWAY_TIME, RECONNECT_LEASE};
 use anyhow::{Context, Result, ensure};
 use indicatif::ProgressBar;
+use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Disk, Link};
 use levee_proto::VolumeId;

@@ -5,12 +5,12 @@
 //! socket is taken: from then on nobody else can write. Without their answer, the device goes on waiting.
 
 use super::record::{Record, Session};
-use crate::client::MetaClient;
 use crate::commands::follow::{self, Follower, socket_of};
 use crate::commands::hold::Held;
 use crate::commands::tenure::Tenure;
 use crate::limits::RESUME_RETRY;
 use anyhow::{Context, Result};
+use levee_api_client::MetaClient;
 use levee_export::Disk;
 use levee_log::log;
 use levee_proto::NodeId;

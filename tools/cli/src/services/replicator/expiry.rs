@@ -1,7 +1,7 @@
 //! Reports when the site's certificates expire, since the meta servers cannot see these files.
 
-use crate::client::MetaClient;
 use crate::limits::{REPLICATION_EXPIRY_REPORT, REPLICATION_POLL};
+use levee_api_client::MetaClient;
 use levee_proto::api::ReportSiteCertificate;
 use levee_trust::expiries_ms;
 use std::path::Path;

@@ -9,7 +9,6 @@ mod link;
 mod site;
 
 use crate::cli::Replicator;
-use crate::client::MetaClient;
 use crate::commands::hold::{local_node, notify_ready};
 use crate::commands::node;
 use crate::errors::Usage;
@@ -18,6 +17,8 @@ use crate::output::Output;
 use crate::signals::Signals;
 use anyhow::{Context, Result};
 use connector::{Dialer, GroupConnector};
+use levee_api_client::MetaClient;
+use levee_api_client::limits::{BUSY_PAUSE, POLL_PAUSE};
 use levee_backoff::Backoff;
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
 use levee_log::log;

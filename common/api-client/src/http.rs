@@ -69,3 +69,8 @@ pub(super) fn within(url: String, project: Option<&str>) -> String {
         None => url,
     }
 }
+
+/// Schemes are ignored, because a cluster keeps its addresses when it is secured.
+pub fn share_a_server(these: &[String], those: &[String]) -> bool {
+    these.iter().any(|this| those.iter().any(|that| levee_client::with_tls(this) == levee_client::with_tls(that)))
+}

@@ -27,7 +27,7 @@ impl MetaClient {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::ClientError;
+    use crate::ClientError;
     use crate::limits::{REQUEST_TIMEOUT, SURVEY_TIMEOUT};
     use axum::response::IntoResponse;
     use axum::{Json, Router, routing::get};
@@ -84,7 +84,7 @@ mod tests {
         before_timeout(client_of(servers).await.call(method, "/", None::<&()>)).await
     }
 
-    async fn before_timeout(request: impl Future<Output = crate::client::Result<usize>>) -> usize {
+    async fn before_timeout(request: impl Future<Output = crate::Result<usize>>) -> usize {
         timeout(REQUEST_TIMEOUT - SURVEY_TIMEOUT, request).await.expect("it waits for the request's timeout").unwrap()
     }
 

@@ -2,8 +2,9 @@
 //!
 //! A request goes to one meta server after the other until one answers, and is repeated while they have no leader or
 //! are too busy. A request whose answer is `unavailable`, or got lost, may have taken effect all the same: each change
-//! has a key ([`name`]) by which the servers know it when it comes again, and answer as they did the first time. A
+//! has a key (`name.rs`) by which the servers know it when it comes again, and answer as they did the first time. A
 //! repeated one that finds its work done has succeeded in any case.
+#![forbid(unsafe_code)]
 
 mod access;
 mod cold;
@@ -13,6 +14,7 @@ mod group;
 mod http;
 mod iscsi;
 mod keys;
+pub mod limits;
 mod members;
 mod meta_backup;
 mod name;
@@ -26,12 +28,12 @@ mod silence;
 mod trash;
 mod versions;
 
-use crate::limits::*;
 use http::{answered, attempt, encode, within};
 use levee_backoff::Backoff;
 use levee_client::Failure;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
+use limits::*;
 use renewal::{Http, Reload};
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
@@ -41,7 +43,9 @@ use uuid::Uuid;
 
 pub use access::Access;
 pub use error::{ClientError, Result};
+pub use events::Events;
 pub use group::{Survey, Surveyed};
+pub use http::share_a_server;
 pub use name::request_id;
 
 /// The meta servers of one cluster.
