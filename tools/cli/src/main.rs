@@ -17,6 +17,7 @@ mod limits;
 mod local;
 mod login;
 mod output;
+mod progress;
 mod services;
 mod signals;
 mod table;

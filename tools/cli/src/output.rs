@@ -3,7 +3,9 @@
 use crate::advice::Selection;
 use crate::cli::{Format, Global, Listing};
 use crate::errors::{ReaderGone, Usage};
+use crate::progress::{Progress, Update};
 use crate::table::{Columns, arranged, case_warning, render};
+use crate::transfer::Job;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use serde_json::Value;
@@ -166,6 +168,11 @@ impl Output {
         eprintln!("{}", self.selection.complete(text));
     }
 
+    /// A transfer whose progress is shown.
+    pub fn job(&self, title: String) -> Job {
+        Job::new(shown_on(&self.spinner(&title)), title)
+    }
+
     /// Progress of something that has no measure yet. Shown on a terminal only.
     pub fn spinner(&self, text: impl Into<String>) -> ProgressBar {
         let bar = ProgressBar::new_spinner().with_message(text.into());
@@ -194,6 +201,19 @@ pub fn measure(bar: &ProgressBar, total: u64) {
         bar.set_style(style);
     }
     bar.set_length(total);
+}
+
+/// Shows the progress of an operation on a spinner.
+pub fn shown_on(bar: &ProgressBar) -> Progress {
+    let bar = bar.clone();
+    Progress::new(move |update| match update {
+        Update::Status(text) => bar.set_message(text),
+        Update::Total(bytes) => measure_bytes(&bar, bytes),
+        Update::Position(bytes) => bar.set_position(bytes),
+        Update::Advance(bytes) => bar.inc(bytes),
+        Update::Warning(text) => bar.suspend(|| eprintln!("levee: warning: {text}")),
+        Update::Done => bar.finish_and_clear(),
+    })
 }
 
 /// Turns a spinner into a bar of `total` bytes.

@@ -1,7 +1,7 @@
 //! `levee volume attach`: asks for an attachment and waits until the gateway serves it.
 
-use crate::output::Output;
-use indicatif::ProgressBar;
+use crate::output::{Output, shown_on};
+use crate::progress::{Progress, Update};
 use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{AttachVolume, Attachment, ServeState, VolumeInfo};
 use levee_proto::ids::Epoch;
@@ -32,7 +32,7 @@ pub async fn attach(
 ) -> anyhow::Result<()> {
     let volume = meta.attach(name, &AttachVolume { node: node.map(String::from), job: None, temporary: None }).await?;
     let bar = out.spinner(format!("attaching {name}"));
-    let served = wait_until(meta, &volume, Stage::Usable, timeout, &bar, Unserved::StaysAttached).await;
+    let served = wait_until(meta, &volume, Stage::Usable, timeout, &shown_on(&bar), Unserved::StaysAttached).await;
     bar.finish_and_clear();
     let served = served?;
     if let Some(why) = &served.waits_for {
@@ -83,10 +83,10 @@ pub async fn wait_served(
     meta: &MetaClient,
     volume: &VolumeInfo,
     timeout: Duration,
-    bar: &ProgressBar,
+    progress: &Progress,
     unserved: Unserved,
 ) -> anyhow::Result<Served> {
-    wait_until(meta, volume, Stage::Serving, timeout, bar, unserved).await
+    wait_until(meta, volume, Stage::Serving, timeout, progress, unserved).await
 }
 
 pub async fn wait_until(
@@ -94,7 +94,7 @@ pub async fn wait_until(
     volume: &VolumeInfo,
     stage: Stage,
     timeout: Duration,
-    bar: &ProgressBar,
+    progress: &Progress,
     unserved: Unserved,
 ) -> anyhow::Result<Served> {
     let name = &volume.name;
@@ -109,14 +109,14 @@ pub async fn wait_until(
             Some(other) => anyhow::bail!("volume '{name}' was attached to {} meanwhile", other.node_name),
             None => anyhow::bail!("volume '{name}' was detached meanwhile"),
         };
-        let progress = look(volume, &attachment, stage, unserved)?;
-        if let Progress::Waiting(words) = &progress {
-            bar.set_message(format!("attaching {name} to {}: {words}", attachment.node_name));
+        let readiness = look(volume, &attachment, stage, unserved)?;
+        if let Readiness::Waiting(words) = &readiness {
+            progress.report(Update::Status(format!("attaching {name} to {}: {words}", attachment.node_name)));
             reported.clone_from(words);
         }
-        Ok(match progress {
-            Progress::Served(served) => Some(served),
-            Progress::Waiting(_) => None,
+        Ok(match readiness {
+            Readiness::Served(served) => Some(served),
+            Readiness::Waiting(_) => None,
         })
     });
     let (seconds, node) = (timeout.as_secs_f64(), &asked.node_name);
@@ -129,26 +129,26 @@ pub async fn wait_until(
     }
 }
 
-enum Progress {
+enum Readiness {
     Served(Served),
     Waiting(String),
 }
 
-fn look(volume: &VolumeInfo, attachment: &Attachment, stage: Stage, unserved: Unserved) -> anyhow::Result<Progress> {
+fn look(volume: &VolumeInfo, attachment: &Attachment, stage: Stage, unserved: Unserved) -> anyhow::Result<Readiness> {
     let name = &volume.name;
     let node = &attachment.node_name;
     let Some(report) = &attachment.report else {
-        return Ok(Progress::Waiting(format!("{node} has not reported yet")));
+        return Ok(Readiness::Waiting(format!("{node} has not reported yet")));
     };
     let detail = report.detail.as_deref();
     let do_all_wait = report.healthy_chunks == 0 && report.waiting_chunks >= report.degraded_chunks.max(1);
     let is_enough = stage == Stage::Listening && report.state == ServeState::Opening && report.socket.is_some();
     Ok(match (if is_enough { ServeState::Serving } else { report.state }, &report.socket) {
         (ServeState::Serving, _) if do_all_wait && stage == Stage::Usable => {
-            Progress::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())
+            Readiness::Waiting(detail.unwrap_or("all of its chunks wait for copies").into())
         }
         // The gateway of a repair has no socket.
-        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => Progress::Served(Served {
+        (ServeState::Serving, socket) if socket.is_some() || attachment.repair => Readiness::Served(Served {
             volume: name.clone(),
             node: node.clone(),
             epoch: report.epoch,
@@ -161,8 +161,8 @@ fn look(volume: &VolumeInfo, attachment: &Attachment, stage: Stage, unserved: Un
             detail.unwrap_or("it gives no reason"),
             unserved.words(name)
         ),
-        (ServeState::Serving, _) => Progress::Waiting(detail.unwrap_or("its socket is not ready").into()),
-        (ServeState::Opening, _) => Progress::Waiting(detail.unwrap_or("opening").into()),
-        (ServeState::Closing, _) => Progress::Waiting(detail.unwrap_or("closing an earlier attachment").into()),
+        (ServeState::Serving, _) => Readiness::Waiting(detail.unwrap_or("its socket is not ready").into()),
+        (ServeState::Opening, _) => Readiness::Waiting(detail.unwrap_or("opening").into()),
+        (ServeState::Closing, _) => Readiness::Waiting(detail.unwrap_or("closing an earlier attachment").into()),
     })
 }

@@ -3,21 +3,20 @@
 use super::diff;
 use super::gateway::Gateway;
 use crate::limits::MAX_MAPPED_RANGES;
+use crate::progress::{Progress, Update};
 use anyhow::ensure;
-use indicatif::ProgressBar;
 use levee_api_client::ClientError;
 use levee_proto::api::{ByteRange, DataMap, VolumeInfo};
 
 /// Where the volume may hold data, in order; `None`: anywhere. A map is used only if it is complete.
-pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, bar: &ProgressBar) -> Option<Vec<ByteRange>> {
+pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, progress: &Progress) -> Option<Vec<ByteRange>> {
     let page = async |offset| Ok(gateway.client.data_map(name, offset).await?);
     match collect(volume.size, MAX_MAPPED_RANGES, page).await {
         Ok(ranges) => Some(ranges),
         Err(error) => {
             if !is_of_older_daemon(&error) {
-                bar.suspend(|| {
-                    eprintln!("levee: warning: the holes of {name} are unknown and are read too: {error:#}")
-                });
+                progress
+                    .report(Update::Warning(format!("the holes of {name} are unknown and are read too: {error:#}")));
             }
             // This tells only which groups of chunks are allocated.
             diff::ranges(gateway, name, &diff::EVERYTHING).await.ok()

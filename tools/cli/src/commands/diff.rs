@@ -4,9 +4,9 @@ use super::gateway::{Gateway, Outcome, at_gateway};
 use super::lease::Revoked;
 use crate::errors::{Found, Usage};
 use crate::limits::COMPARE_ATTEMPTS;
-use crate::output::Output;
+use crate::output::{Output, shown_on};
+use crate::progress::Progress;
 use crate::values::Moment;
-use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, SnapshotName};
@@ -37,7 +37,7 @@ pub async fn diff(
     }
     let what = DiffVolume { from: meta.snapshot(from).await?.version, to: version(meta, to).await? };
     let bar = out.spinner(format!("comparing {from} and {to}"));
-    let (ranges, detached) = compare(meta, volume, &what, timeout, &bar).await?;
+    let (ranges, detached) = compare(meta, volume, &what, timeout, &shown_on(&bar)).await?;
     let differences = Differences { volume, from: &from.snapshot, to: to.snapshot.as_deref(), ranges };
     out.result(&differences, || {
         let line = |r: &ByteRange| format!("{} {}", r.offset, r.length);
@@ -58,7 +58,7 @@ pub async fn compare(
     volume: &str,
     what: &DiffVolume,
     timeout: Duration,
-    bar: &ProgressBar,
+    progress: &Progress,
 ) -> anyhow::Result<Outcome<Vec<ByteRange>>> {
     let id = meta.volume(volume).await?.id;
     let attempt = async || {
@@ -67,7 +67,7 @@ pub async fn compare(
             anyhow::ensure!(meta.volume(volume).await?.id == id, "volume '{volume}' was replaced meanwhile");
             ranges(&gateway, volume, what).await
         };
-        at_gateway(meta, volume, timeout, bar, work).await
+        at_gateway(meta, volume, timeout, progress, work).await
     };
     for _ in 1..COMPARE_ATTEMPTS {
         match attempt().await {

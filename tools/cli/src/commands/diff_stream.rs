@@ -8,10 +8,11 @@ use super::transfer::is_fresh;
 use super::{diff, redundancy, snapshot};
 use crate::cli::Place;
 use crate::errors::Usage;
-use crate::output::{Output, measure_bytes};
+use crate::output::{Output, shown_on};
+use crate::progress::Update;
 use crate::signals::Signals;
+use crate::transfer;
 use crate::transfer::stream::{self, Header};
-use crate::transfer::{self, Job};
 use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_backup::{BLOCK, REGION};
@@ -108,7 +109,7 @@ async fn compare(
     out: &Output,
 ) -> anyhow::Result<Vec<ByteRange>> {
     let bar = out.spinner(format!("looking for what was written since {from}"));
-    let (ranges, detached) = diff::compare(meta, &from.volume, what, place.timeout, &bar).await?;
+    let (ranges, detached) = diff::compare(meta, &from.volume, what, place.timeout, &shown_on(&bar)).await?;
     detached.map(|()| ranges)
 }
 
@@ -130,24 +131,16 @@ async fn send(
     out: &Output,
 ) -> anyhow::Result<(u64, oneshot::Receiver<anyhow::Result<()>>)> {
     let mut signals = Signals::install()?;
-    let title = format!("sending {name}");
-    let job = Job::new(out.spinner(&title), title);
+    let job = out.job(format!("sending {name}"));
     let volume = name.to_string();
-    let borrow = Borrow {
-        meta,
-        volume: &volume,
-        kind: JobKind::Export,
-        goes_on: false,
-        node: place.node.as_deref(),
-        timeout: place.timeout,
-    };
+    let borrow = Borrow::new(meta, &volume, JobKind::Export, place.into());
     let inner = job.clone();
     let sent = borrow.run(&mut signals, &job, move |borrowed| {
         let everything = vec![ByteRange { offset: 0, length: header.size }];
         let mut parts = parts.or(borrowed.mapped).unwrap_or(everything);
         parts.retain_mut(|part| cut(part, header.after, header.size));
         let length = parts.iter().map(|part| part.length).sum();
-        measure_bytes(&inner.bar, length);
+        inner.begin(length);
         let of = |part: &ByteRange| part.offset / REGION..=(part.offset + part.length - 1) / REGION;
         let regions: BTreeSet<u64> = parts.iter().flat_map(of).collect();
         let (sender, changes) = channel(QUEUE);
@@ -159,7 +152,7 @@ async fn send(
         transfer::read_changes(&borrowed.socket, &parts, None, &sender, &inner).map(|()| (length, writer))
     });
     let sent = sent.await;
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     sent.with_context(|| format!("{name} was not sent completely"))
 }
 
@@ -174,16 +167,8 @@ pub async fn import(
     let volume = meta.volume(name).await?;
     prepare(meta, &volume, &header, trust_base, place, out).await?;
     let mut signals = Signals::install()?;
-    let title = format!("bringing {name} to {}", header.to);
-    let job = Job::new(out.spinner(&title), title);
-    let borrow = Borrow {
-        meta,
-        volume: name,
-        kind: JobKind::Import,
-        goes_on: false,
-        node: place.node.as_deref(),
-        timeout: place.timeout,
-    };
+    let job = out.job(format!("bringing {name} to {}", header.to));
+    let borrow = Borrow::new(meta, name, JobKind::Import, place.into());
     let taken = SnapshotName { volume: name.into(), snapshot: header.to.clone() };
     let (inner, content) = (job.clone(), header.to_content.or(header.to_uuid).unwrap_or_default());
     let (is_resumed, is_identified) = (header.after > 0, header.to_uuid.is_some());
@@ -192,7 +177,7 @@ pub async fn import(
         stream::receive(&mut stdin().lock(), &header, &borrowed.socket, &inner)
     });
     let received = received.await;
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     let ((), is_recorded) = received?;
     if is_resumed && !(is_recorded && is_identified) {
         out.note("levee: warning: an older release is involved, so it is not certain that the same stream was resumed");

@@ -4,9 +4,9 @@ use super::attach::{Unserved, wait_served};
 use super::job::{Marked, keep};
 use super::lease::{Lease, Revoked};
 use super::redundancy;
+use crate::progress::{Progress, Update};
 use crate::signals::Signals;
 use anyhow::Context;
-use indicatif::ProgressBar;
 use levee_api_client::{AdminClient, MetaClient};
 use levee_proto::api::{JobKind, NodeInfo, VolumeInfo};
 use std::time::Duration;
@@ -28,17 +28,17 @@ pub async fn at_gateway<T>(
     meta: &MetaClient,
     name: &str,
     timeout: Duration,
-    bar: &ProgressBar,
+    progress: &Progress,
     work: impl AsyncFn(Gateway) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let before = meta.volume(name).await?;
-    let outcome = attempt(meta, name, &before, timeout, bar, &work).await;
+    let outcome = attempt(meta, name, &before, timeout, progress, &work).await;
     if outcome.as_ref().is_err_and(|error| error.is::<Revoked>())
         && let Ok(now) = meta.volume(name).await
         && now.id == before.id
         && redundancy::lasting_user(&now).is_some()
     {
-        return attempt(meta, name, &now, timeout, bar, &work).await;
+        return attempt(meta, name, &now, timeout, progress, &work).await;
     }
     outcome
 }
@@ -48,7 +48,7 @@ async fn attempt<T>(
     name: &str,
     before: &VolumeInfo,
     timeout: Duration,
-    bar: &ProgressBar,
+    progress: &Progress,
     work: impl AsyncFnOnce(Gateway) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let mut signals = Signals::install()?;
@@ -69,7 +69,7 @@ async fn attempt<T>(
         let lease = lease?;
         let work = async {
             let unserved = if lease.is_owned() { Unserved::IsDetached } else { Unserved::StaysAttached };
-            wait_served(meta, &lease.volume, timeout, bar, unserved).await?;
+            wait_served(meta, &lease.volume, timeout, progress, unserved).await?;
             work(find(meta, name).await?).await
         };
         let outcome = tokio::select! {
@@ -86,7 +86,7 @@ async fn attempt<T>(
         // If it stays, the cluster takes it away.
         let _ = marked.end().await;
     }
-    bar.finish_and_clear();
+    progress.report(Update::Done);
     outcome
 }
 

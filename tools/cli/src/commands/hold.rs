@@ -4,11 +4,10 @@ use super::attach::{Stage, Unserved, wait_served, wait_until};
 use super::follow::Follower;
 use super::migrate::wait_listening;
 use super::redundancy;
-use super::temporary_attach::{is_here, node_here};
-use crate::cli::Place;
+use super::temporary_attach::{Place, is_here, node_here};
 use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
+use crate::progress::Progress;
 use anyhow::{Context, Result, ensure};
-use indicatif::ProgressBar;
 use levee_api_client::{MetaClient, wait_for};
 use levee_export::Disk;
 use levee_proto::api::{AttachVolume, MigrationSide, ProblemKind, VolumeInfo};
@@ -30,8 +29,7 @@ pub async fn borrow(meta: &MetaClient, name: &str, read_only: bool, place: &Plac
     let (volume, node) = (unused(meta, name).await?, local_node(meta, place.node.as_deref()).await?);
     let is_here = redundancy::lasting_user(&volume).is_some_and(|user| user.node_name == node);
     ensure!(is_here, "volume '{name}' is not attached to {node}");
-    let socket =
-        wait_served(meta, &volume, place.timeout, &ProgressBar::hidden(), Unserved::StaysAttached).await?.socket;
+    let socket = wait_served(meta, &volume, place.timeout, &Progress::default(), Unserved::StaysAttached).await?.socket;
     let disk = Disk::connect(socket.clone().into(), read_only).await.with_context(|| cannot_use(name, &node))?;
     Ok(Held { follower: Follower::new(disk.clone(), volume), disk, attachment: None, socket })
 }
@@ -61,8 +59,7 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
         (attachment, unserved) = (attachment_of(&volume), Unserved::IsDetached);
     }
     let connect = async {
-        let served =
-            wait_until(meta, &volume, Stage::Listening, place.timeout, &ProgressBar::hidden(), unserved).await?;
+        let served = wait_until(meta, &volume, Stage::Listening, place.timeout, &Progress::default(), unserved).await?;
         if attachment.is_none() {
             // If the daemon has just restarted, a guest may be about to reconnect. It must get there first.
             tokio::time::sleep(HOLD_PATIENCE).await;

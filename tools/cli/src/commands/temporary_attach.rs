@@ -18,7 +18,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// Which volume, and where and how long its gateway is waited for.
+/// Where a volume is attached, and how long its gateway is waited for.
+#[derive(Clone)]
+pub struct Place {
+    /// `None`: a node of this host.
+    pub node: Option<String>,
+    pub timeout: Duration,
+}
+
+/// Which volume is used, and where.
 pub struct Borrow<'a> {
     pub meta: &'a MetaClient,
     pub volume: &'a str,
@@ -26,11 +34,14 @@ pub struct Borrow<'a> {
     pub kind: JobKind,
     /// It is not all that is to be done with the volume: the mark stays.
     pub goes_on: bool,
-    pub node: Option<&'a str>,
-    pub timeout: Duration,
+    pub place: Place,
 }
 
-impl Borrow<'_> {
+impl<'a> Borrow<'a> {
+    pub fn new(meta: &'a MetaClient, volume: &'a str, kind: JobKind, place: Place) -> Borrow<'a> {
+        Borrow { meta, volume, kind, goes_on: false, place }
+    }
+
     /// Has `work` done with the volume's socket, on a thread that may block. Signals cancel the job.
     pub async fn run<T: Send + 'static>(
         &self,
@@ -132,7 +143,7 @@ impl Borrow<'_> {
         }
         // The command that has left it is gone: its job has given way, or its snapshot has stayed without a connection.
         detach_abandoned(meta, before).await?;
-        let node = match self.node {
+        let node = match &self.place.node {
             Some(node) => Some(node.to_string()),
             None => node_here(meta).await?,
         };
@@ -154,7 +165,7 @@ impl Borrow<'_> {
         let gateway = gateway::find(self.meta, self.volume).await?;
         let mapped = match self.kind {
             JobKind::Import => None,
-            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.bar).await,
+            JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.progress).await,
         };
         // Known only now: what a command before this one had on its way is over since that was detached.
         let fresh = volume.chunks == 0 && volume.parent.is_none() && before.job.is_none();
@@ -162,7 +173,7 @@ impl Borrow<'_> {
     }
 
     async fn socket(&self, volume: &VolumeInfo, job: &Job) -> anyhow::Result<PathBuf> {
-        let served = wait_served(self.meta, volume, self.timeout, &job.bar, Unserved::IsDetached).await?;
+        let served = wait_served(self.meta, volume, self.place.timeout, &job.progress, Unserved::IsDetached).await?;
         let socket = PathBuf::from(&served.socket);
         let is_socket = std::fs::metadata(&socket).is_ok_and(|found| found.file_type().is_socket());
         if !is_socket {

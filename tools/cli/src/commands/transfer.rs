@@ -3,9 +3,10 @@
 use super::temporary_attach::Borrow;
 use crate::cli::{FileFormat, Place, SourceFile, TargetFile};
 use crate::errors::Usage;
-use crate::output::{Output, measure_bytes};
+use crate::output::Output;
+use crate::progress::Update;
 use crate::signals::Signals;
-use crate::transfer::{self, Job, Moved, PartFile};
+use crate::transfer::{self, Moved, PartFile};
 use anyhow::Context;
 use levee_api_client::MetaClient;
 use levee_image::{Format, Image, OpenOptions};
@@ -108,24 +109,15 @@ pub async fn fill(
     place: &Place,
     out: &Output,
 ) -> anyhow::Result<Moved> {
-    let title = format!("importing {}", volume.name);
-    let job = Job::new(out.spinner(&title), title);
-    let borrow = Borrow {
-        meta,
-        volume: &volume.name,
-        kind: JobKind::Import,
-        goes_on,
-        node: place.node.as_deref(),
-        timeout: place.timeout,
-    };
+    let job = out.job(format!("importing {}", volume.name));
+    let borrow = Borrow { goes_on, ..Borrow::new(meta, &volume.name, JobKind::Import, place.into()) };
     let (size, inner) = (volume.size, job.clone());
     let outcome = borrow.run(signals, &job, move |borrowed| {
-        inner.bar.set_message(inner.title.clone());
-        measure_bytes(&inner.bar, size);
+        inner.begin(size);
         transfer::fill(image, &borrowed.socket, borrowed.fresh, &inner)
     });
     let outcome = outcome.await;
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     outcome
 }
 
@@ -175,19 +167,22 @@ pub async fn export_volume(
     let format = format_of(target)?;
     let volume = meta.volume(name).await?;
     let (part, file) = PartFile::create(&target.file, target.overwrite)?;
-    let title = format!("exporting {name}");
-    let job = Job::new(out.spinner(&title), title);
-    let borrow =
-        Borrow { meta, volume: name, kind, goes_on: false, node: place.node.as_deref(), timeout: place.timeout };
+    let job = out.job(format!("exporting {name}"));
+    let borrow = Borrow::new(meta, name, kind, place.into());
     let (size, inner, path) = (volume.size, job.clone(), target.file.clone());
     let outcome = borrow.run(signals, &job, move |borrowed| {
-        inner.bar.set_message(inner.title.clone());
-        measure_bytes(&inner.bar, size);
+        inner.begin(size);
         transfer::drain(&borrowed.socket, borrowed.mapped, (file, &path), format, &inner)
     });
     let outcome = outcome.await;
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     let moved = outcome.with_context(|| format!("{} was not written", target.file.display()))?;
     part.keep()?;
     Ok(moved)
+}
+
+impl From<&Place> for crate::commands::temporary_attach::Place {
+    fn from(place: &Place) -> Self {
+        Self { node: place.node.clone(), timeout: place.timeout }
+    }
 }

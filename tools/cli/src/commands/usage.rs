@@ -2,7 +2,7 @@
 
 use super::gateway::{Gateway, at_gateway, find};
 use crate::limits::{USAGE_GLANCE, USAGE_SILENCE};
-use crate::output::{Output, measure as show_measure};
+use crate::output::{Output, measure as show_measure, shown_on};
 use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_proto::api::{Attachment, ServeState, SnapshotUsage, UsageEvent, VolumeInfo, VolumeUsage};
@@ -82,7 +82,7 @@ async fn attached_for_it(
     bar: &ProgressBar,
 ) -> anyhow::Result<VolumeUsage> {
     let work = async |gateway| count(&gateway, name, USAGE_SILENCE, bar).await;
-    let (usage, detached) = at_gateway(meta, name, timeout, bar, work).await?;
+    let (usage, detached) = at_gateway(meta, name, timeout, &shown_on(bar), work).await?;
     detached.map(|()| usage)
 }
 

@@ -3,7 +3,7 @@
 use super::gateway::{Gateway, at_gateway};
 use super::lists::node_name;
 use crate::errors::Found;
-use crate::output::{Output, measure};
+use crate::output::{Output, measure, shown_on};
 use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_proto::api::{NodeInfo, ParentName, VerifyEvent, VerifyReport};
@@ -21,7 +21,8 @@ struct Verdict<'r> {
 
 pub async fn verify(meta: &MetaClient, name: &str, timeout: Duration, out: &Output) -> anyhow::Result<()> {
     let bar = out.spinner(format!("verifying {name}"));
-    let compared = at_gateway(meta, name, timeout, &bar, async |gateway| {
+    let progress = shown_on(&bar);
+    let compared = at_gateway(meta, name, timeout, &progress, async |gateway| {
         let report = compare(&gateway, name, &bar).await?;
         Ok((report, gateway.nodes))
     });

@@ -10,9 +10,9 @@ use crate::commands::temporary_attach::node_here;
 use crate::commands::{migrate, node, redundancy};
 use crate::limits::{DETACH_PATIENCE, MAX_DOMAIN_XML};
 use crate::output::Output;
+use crate::progress::Progress;
 use crate::{cluster, values};
 use anyhow::{Context, Result, bail, ensure};
-use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_api_client::limits::DETACH_RETRY;
 use levee_proto::api::{AttachVolume, MigrationSide, VolumeInfo};
@@ -116,7 +116,7 @@ impl Host {
             .meta
             .attach(&volume.name, &AttachVolume { node: Some(self.node.clone()), job: None, temporary: None })
             .await?;
-        Ok(wait_served(&self.meta, &volume, self.timeout, &ProgressBar::hidden(), Unserved::IsDetached).await?.socket)
+        Ok(wait_served(&self.meta, &volume, self.timeout, &Progress::default(), Unserved::IsDetached).await?.socket)
     }
 
     async fn release_all(&self, sockets: &[&str]) -> Result<()> {

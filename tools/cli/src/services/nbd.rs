@@ -8,10 +8,10 @@ use crate::commands::tenure::Tenure;
 use crate::commands::{diff, gateway};
 use crate::limits::FOLLOW_PATIENCE;
 use crate::output::Output;
+use crate::progress::Progress;
 use crate::signals::Signals;
 use crate::values;
 use anyhow::{Context, Result, bail, ensure};
-use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
 use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
@@ -125,7 +125,7 @@ impl Catalog for Volumes {
                 }
                 None => {
                     let Held { disk, follower, attachment, .. } =
-                        hold(meta, name, read_only, &self.args.place).await.map_err(for_client)?;
+                        hold(meta, name, read_only, &(&self.args.place).into()).await.map_err(for_client)?;
                     let tenure = Some(follower.tenure);
                     (
                         disk,
@@ -169,9 +169,9 @@ impl Catalog for Volumes {
             let (meta, volume) = (&self.meta, volume_of(name));
             let from = meta.snapshot(&SnapshotName { volume: volume.into(), snapshot: snapshot.into() }).await?;
             let to = diff::version(meta, &values::moment(name).map_err(anyhow::Error::msg)?).await?;
-            let (what, bar) = (DiffVolume { from: from.version, to }, ProgressBar::hidden());
+            let (what, progress) = (DiffVolume { from: from.version, to }, Progress::default());
             let _turn = self.comparing.lock().await;
-            let (ranges, _) = diff::compare(meta, volume, &what, self.args.place.timeout, &bar).await?;
+            let (ranges, _) = diff::compare(meta, volume, &what, self.args.place.timeout, &progress).await?;
             Ok(marks(0..u64::MAX, &ranges))
         })
     }

@@ -3,6 +3,7 @@
 use super::Job;
 use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
+use crate::progress::Update;
 use levee_backup::{BLOCK, Change, REGION};
 use levee_image::is_zero;
 use levee_proto::api::ByteRange;
@@ -44,7 +45,7 @@ pub fn read_changes(
         }
         for (tag, offset) in device.turn()? {
             let bytes = device.data(tag, lengths.remove(&offset).unwrap_or_default());
-            job.bar.inc(bytes.len() as u64);
+            job.progress.report(Update::Advance(bytes.len() as u64));
             let number = offset / REGION;
             let Some(mut region) = partial.remove(&number) else { continue };
             region.in_flight -= 1;

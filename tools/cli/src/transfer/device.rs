@@ -2,6 +2,7 @@
 
 use super::Job;
 use crate::limits::{STALL_NOTICE, TRANSFER_PIECE, TRANSFER_TICK};
+use crate::progress::Update;
 use anyhow::{Context, ensure};
 use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Tag};
@@ -134,12 +135,12 @@ impl Device {
     fn note_stall(&mut self, answered: bool) {
         if answered {
             if self.answered.elapsed() >= STALL_NOTICE {
-                self.job.bar.set_message(self.job.title.clone());
+                self.job.progress.report(Update::Status(self.job.title.clone()));
             }
             self.answered = Instant::now();
         } else if self.in_flight > 0 && self.answered.elapsed() >= STALL_NOTICE {
             let seconds = self.answered.elapsed().as_secs();
-            self.job.bar.set_message(format!("{}: no answer for {seconds} s, waiting", self.job.title));
+            self.job.progress.report(Update::Status(format!("{}: no answer for {seconds} s, waiting", self.job.title)));
         }
     }
 

@@ -3,6 +3,7 @@
 use super::device::{Device, Socket};
 use super::{Job, Moved};
 use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_WINDOW};
+use crate::progress::Update;
 use levee_image::{Checksum, Format, Writer, is_zero};
 use levee_proto::api::ByteRange;
 use std::collections::BTreeMap;
@@ -42,7 +43,7 @@ pub fn drain(
         anyhow::Ok(sums)
     })?;
     device.finish()?;
-    job.bar.set_position(size);
+    job.progress.report(Update::Position(size));
     Ok(Moved { size, data, checksum })
 }
 
@@ -78,7 +79,7 @@ fn read_ranges(device: &mut Device, ranges: &[ByteRange], pieces: SyncSender<Pie
         while let Some(bytes) = window.first_entry().and_then(|mut first| first.get_mut().take())
             && let Some((offset, _)) = window.pop_first()
         {
-            job.bar.set_position(offset + bytes.len() as u64);
+            job.progress.report(Update::Position(offset + bytes.len() as u64));
             if !is_zero(&bytes) && pieces.send((offset, bytes)).is_err() {
                 // The other side has failed, and tells why.
                 return Ok(());

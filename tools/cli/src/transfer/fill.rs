@@ -3,6 +3,7 @@
 use super::device::{Device, Socket};
 use super::{Job, Moved};
 use crate::limits::{TRANSFER_GRAIN, TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_TICK};
+use crate::progress::Update;
 use anyhow::ensure;
 use levee_image::{Checksum, Image, data_runs};
 use levee_proto::BLOCK_SIZE;
@@ -73,7 +74,7 @@ fn write_pieces(device: &mut Device, pieces: Receiver<Piece>, fresh: bool, job: 
                 device.write(offset, &bytes)?;
                 done = offset + bytes.len() as u64;
                 data += bytes.len() as u64;
-                job.bar.set_position(done);
+                job.progress.report(Update::Position(done));
             }
             Err(TryRecvError::Empty) => drop(device.turn()?),
             Err(TryRecvError::Disconnected) => break,
@@ -82,7 +83,7 @@ fn write_pieces(device: &mut Device, pieces: Receiver<Piece>, fresh: bool, job: 
     if !fresh {
         device.zero(done, size)?;
     }
-    job.bar.set_position(size);
+    job.progress.report(Update::Position(size));
     Ok(data)
 }
 

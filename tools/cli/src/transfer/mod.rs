@@ -20,24 +20,29 @@ pub use fill::fill;
 pub use part::PartFile;
 pub use pieces::write_pieces;
 
-use indicatif::ProgressBar;
+use crate::progress::{Progress, Update};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// One transfer, as seen from outside of it.
 #[derive(Clone)]
 pub struct Job {
-    /// Shows how much of the disk is done, bytes.
-    pub bar: ProgressBar,
-    /// What is done to what, for the bar.
+    pub progress: Progress,
+    /// What is done to what, for the progress.
     pub title: String,
     pub cancelled: Arc<AtomicBool>,
     durable: Arc<AtomicU64>,
 }
 
 impl Job {
-    pub fn new(bar: ProgressBar, title: impl Into<String>) -> Job {
-        Job { bar, title: title.into(), cancelled: Arc::default(), durable: Arc::default() }
+    pub fn new(progress: Progress, title: impl Into<String>) -> Job {
+        Job { progress, title: title.into(), cancelled: Arc::default(), durable: Arc::default() }
+    }
+
+    /// Reports that the volume is served, and how many bytes are to be moved.
+    pub fn begin(&self, total: u64) {
+        self.progress.report(Update::Status(self.title.clone()));
+        self.progress.report(Update::Total(total));
     }
 
     pub fn cancel(&self) {

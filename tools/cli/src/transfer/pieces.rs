@@ -3,6 +3,7 @@
 use super::Job;
 use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
+use crate::progress::Update;
 use levee_backup::Piece;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::mpsc::error::TryRecvError;
@@ -19,7 +20,7 @@ pub fn write_pieces(socket: &Socket, mut pieces: Receiver<Piece>, job: &Job) -> 
                 for (part, bytes) in (0..).zip(bytes.chunks(TRANSFER_PIECE)) {
                     device.write(offset + part * TRANSFER_PIECE as u64, bytes)?;
                 }
-                job.bar.inc(bytes.len() as u64);
+                job.progress.report(Update::Advance(bytes.len() as u64));
             }
             Err(TryRecvError::Empty) => drop(device.turn()?),
             Err(TryRecvError::Disconnected) => return device.finish(),

@@ -7,6 +7,7 @@
 use super::Job;
 use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
+use crate::progress::Update;
 use anyhow::{Context, Result, bail, ensure};
 use levee_backup::{BLOCK, Change, REGION};
 use levee_proto::api::is_valid_name;
@@ -199,7 +200,7 @@ pub fn receive(from: &mut impl Read, header: &Header, socket: &Socket, job: &Job
             }
             Kind::End => break Ok(()),
         }
-        job.bar.inc(record.len);
+        job.progress.report(Update::Advance(record.len));
     };
     device.finish()?;
     job.set_durable(complete);

@@ -4,9 +4,10 @@ use super::settings::Settings;
 use crate::cli::Place;
 use crate::commands::temporary_attach::Borrow;
 use crate::commands::{diff, snapshot};
-use crate::output::{Output, measure_bytes};
+use crate::output::{Output, shown_on};
+use crate::progress::Update;
 use crate::signals::Signals;
-use crate::transfer::{self, Job};
+use crate::transfer;
 use anyhow::ensure;
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Change, Disk, Inventory, NewBackup, Owner, Repository, Written};
@@ -142,7 +143,7 @@ async fn changed(
 ) -> anyhow::Result<Vec<std::ops::Range<u64>>> {
     let what = DiffVolume { from: from.version, to: Some(to.version) };
     let bar = out.spinner(format!("comparing {name} with {}", from.name));
-    let (ranges, detached) = diff::compare(meta, &name.volume, &what, place.timeout, &bar).await?;
+    let (ranges, detached) = diff::compare(meta, &name.volume, &what, place.timeout, &shown_on(&bar)).await?;
     detached?;
     Ok(ranges.into_iter().map(|range| range.offset..range.offset + range.length).collect())
 }
@@ -158,28 +159,20 @@ async fn store(
     out: &Output,
 ) -> anyhow::Result<Written> {
     let mut signals = Signals::install()?;
-    let title = format!("backing up {name}");
-    let job = Job::new(out.spinner(&title), title);
-    let borrow = Borrow {
-        meta,
-        volume: name,
-        kind: JobKind::Export,
-        goes_on: false,
-        node: place.node.as_deref(),
-        timeout: place.timeout,
-    };
+    let job = out.job(format!("backing up {name}"));
+    let borrow = Borrow::new(meta, name, JobKind::Export, place.into());
     let (sender, changes) = channel(QUEUE);
     let (inner, everything) = (job.clone(), vec![ByteRange { offset: 0, length: new.disk.size }]);
     let parts =
         parts.map(|parts| parts.iter().map(|p| ByteRange { offset: p.start, length: p.end - p.start }).collect());
     let read = borrow.run(&mut signals, &job, move |borrowed| {
         let parts: Vec<ByteRange> = parts.or(borrowed.mapped).unwrap_or(everything);
-        measure_bytes(&inner.bar, parts.iter().map(|part| part.length).sum());
+        inner.begin(parts.iter().map(|part| part.length).sum());
         let sender: Sender<Change> = sender;
         transfer::read_changes(&borrowed.socket, &parts, rate, &sender, &inner)
     });
     let (read, written) = tokio::join!(read, repository.write(new, since, changes));
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     // Where writing has failed, reading has come to an early end.
     let written = written?;
     match read {

@@ -9,8 +9,9 @@ use crate::commands::transfer::is_fresh;
 use crate::commands::volume::{DEFAULT_COPIES, family, min_copies_for};
 use crate::errors::{Found, Usage};
 use crate::output::Output;
+use crate::progress::Update;
 use crate::signals::Signals;
-use crate::transfer::{self, Job};
+use crate::transfer;
 use anyhow::{Context, ensure};
 use levee_api_client::{ClientError, MetaClient, wait_for};
 use levee_backup::{Backup, BegunRestore, OnDamage, Repository};
@@ -328,16 +329,8 @@ async fn fill(
     out: &Output,
 ) -> anyhow::Result<Vec<ByteRange>> {
     let mut signals = Signals::install()?;
-    let title = format!("restoring {}", volume.name);
-    let job = Job::new(out.spinner(&title), title);
-    let borrow = Borrow {
-        meta,
-        volume: &volume.name,
-        kind: JobKind::Import,
-        goes_on: false,
-        node: place.node.as_deref(),
-        timeout: place.timeout,
-    };
+    let job = out.job(format!("restoring {}", volume.name));
+    let borrow = Borrow::new(meta, &volume.name, JobKind::Import, place.into());
     let (sender, pieces) = channel(QUEUE);
     let is_whole = Arc::new(AtomicBool::new(false));
     let (inner, known) = (job.clone(), is_whole.clone());
@@ -355,7 +348,7 @@ async fn fill(
         read
     };
     let (written, read) = tokio::join!(written, read);
-    job.bar.finish_and_clear();
+    job.progress.report(Update::Done);
     let missing = read?;
     written.map(|()| missing.into_iter().map(ByteRange::from).collect())
 }

@@ -11,7 +11,7 @@ use crate::commands::redundancy::user;
 use crate::commands::replication;
 use crate::errors::Usage;
 use crate::limits::MOVE_CAUGHT_UP;
-use crate::output::Output;
+use crate::output::{Output, shown_on};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::*;
@@ -97,7 +97,7 @@ impl Mover<'_> {
                 let volume =
                     to.attach(name, &AttachVolume { node: Some(node.clone()), ..AttachVolume::default() }).await?;
                 let bar = self.out.spinner(format!("attaching {name}"));
-                wait_served(to, &volume, self.args.timeout, &bar, Unserved::StaysAttached).await
+                wait_served(to, &volume, self.args.timeout, &shown_on(&bar), Unserved::StaysAttached).await
             };
             served = Some(
                 attach

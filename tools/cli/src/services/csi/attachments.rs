@@ -8,8 +8,8 @@ use super::initiators;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::migrate;
 use crate::commands::redundancy::user;
+use crate::progress::Progress;
 use anyhow::{Result, bail, ensure};
-use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_csi::capability::Capability;
 use levee_csi::limits::WAIT_TIME;
@@ -115,7 +115,7 @@ pub async fn served_on(meta: &MetaClient, volume: &VolumeInfo, node: &str) -> Re
         Some(pending) if pending.target == node => migrate::wait_listening(meta, &volume.name, node, WAIT_TIME).await?,
         // The source's socket is not reported while the target reads. Only a device can be migrated, which needs none.
         Some(_) if user(volume).is_some_and(|user| user.node_name != node) => String::new(),
-        _ => wait_served(meta, volume, WAIT_TIME, &ProgressBar::hidden(), Unserved::StaysAttached).await?.socket,
+        _ => wait_served(meta, volume, WAIT_TIME, &Progress::default(), Unserved::StaysAttached).await?.socket,
     };
     Ok(Attached { tenure, socket: socket.into(), iscsi_target: None })
 }

@@ -4,8 +4,8 @@ use super::directory::Watcher;
 use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::gateway;
 use crate::limits::{FOLLOW_PATIENCE, GATEWAY_TIME, RECONNECT_LEASE};
+use crate::progress::Progress;
 use anyhow::{Context, Result, ensure};
-use indicatif::ProgressBar;
 use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Disk, Link};
@@ -54,8 +54,8 @@ impl TargetTenure {
 
     async fn connect(&self, volume: &VolumeInfo) -> Result<Disk> {
         timeout(GATEWAY_TIME, self.wait_for_directory()).await.context("the meta servers do not respond")?;
-        let (meta, bar) = (&self.watcher.meta, ProgressBar::hidden());
-        let socket = wait_served(meta, volume, GATEWAY_TIME, &bar, Unserved::IsDetached).await?.socket;
+        let (meta, progress) = (&self.watcher.meta, Progress::default());
+        let socket = wait_served(meta, volume, GATEWAY_TIME, &progress, Unserved::IsDetached).await?.socket;
         let context = format!("cannot use {socket}: {} must run on this host", self.watcher.node);
         // In a task of its own, so that a disk is closed even if nobody waits for it any more.
         let (connected, disk) = tokio::sync::oneshot::channel();

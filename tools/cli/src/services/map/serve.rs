@@ -105,8 +105,8 @@ impl Server<'_> {
         let is_migrating = *exclusive && !migratable && meta.volume(name).await?.migration.is_some();
         ensure!(!is_migrating, "volume '{name}' is in use, and is migrating: see `levee volume show {name}`");
         let mut held = match migratable {
-            true => borrow(meta, name, *read_only, place).await?,
-            false => hold(meta, name, *read_only, place).await?,
+            true => borrow(meta, name, *read_only, &place.into()).await?,
+            false => hold(meta, name, *read_only, &place.into()).await?,
         };
         let inherited = dead.filter(|dead| dead.cluster == self.cluster).and_then(|dead| dead.attachment);
         held.attachment = held.attachment.or(inherited);

@@ -1,9 +1,9 @@
 //! Reading and writing batches at a volume's socket.
 
 use crate::limits::{REPLICATION_STALL, TRANSFER_PIECE};
+use crate::progress::Progress;
 use crate::transfer::{Device, Job, Refused, Socket};
 use anyhow::ensure;
-use indicatif::ProgressBar;
 use levee_proto::api::ByteRange;
 use levee_replication::{Batch, Disk, Error, ErrorKind, Result, Run};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub struct SocketDisk {
 
 impl SocketDisk {
     pub async fn connect(socket: PathBuf) -> anyhow::Result<SocketDisk> {
-        let job = Job::new(ProgressBar::hidden(), "");
+        let job = Job::new(Progress::default(), "");
         let mut device = Device::new(&Socket::connect(socket).await?, &job)?;
         device.forbid_reconnects();
         Ok(SocketDisk { device: Some(device), job })

@@ -3,8 +3,8 @@
 use super::disk::SocketDisk;
 use crate::commands::attach::{Served, Unserved, wait_served};
 use crate::commands::{data_map, diff, gateway};
+use crate::progress::Progress;
 use anyhow::{Context, anyhow};
-use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, NodeState, ReplicatorRequest};
@@ -34,7 +34,7 @@ impl ClusterSite {
 
     async fn wait_served(&self, name: &str) -> anyhow::Result<Served> {
         let volume = self.meta.volume(name).await?;
-        wait_served(&self.meta, &volume, self.timeout, &ProgressBar::hidden(), Unserved::IsRetried).await
+        wait_served(&self.meta, &volume, self.timeout, &Progress::default(), Unserved::IsRetried).await
     }
 
     async fn first_change(&self, volume: &str, from: Version) -> anyhow::Result<bool> {
@@ -93,7 +93,7 @@ impl Site for ClusterSite {
     async fn mapped(&self, snapshot: &str, size: u64) -> Result<Vec<ByteRange>> {
         let volume = self.meta.volume(snapshot).await.map_err(failed)?;
         let gateway = gateway::find(&self.meta, snapshot).await.map_err(failed)?;
-        let mapped = data_map::mapped(&gateway, snapshot, &volume, &ProgressBar::hidden()).await;
+        let mapped = data_map::mapped(&gateway, snapshot, &volume, &Progress::default()).await;
         Ok(mapped.unwrap_or_else(|| vec![(0..size).into()]))
     }
 
