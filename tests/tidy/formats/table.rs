@@ -147,7 +147,7 @@ pub const FORMATS: &[Format] = &[
     in_file!("backup-catalog", released: 1, "common/backup/src/catalog.rs", ["Catalog", "Entry"]),
     in_file!("backup-garbage", released: 1, "common/backup/src/clean.rs", ["Garbage"]),
     in_file!("backup-lock", released: 1, "common/backup/src/users.rs", ["Mark"]),
-    in_file!("diff-stream", released: 1, "tools/cli/src/transfer/stream.rs", ["MAGIC", "Header", "Record", "RECORD"]),
+    in_file!("diff-stream", released: 1, "tools/host/src/transfer/stream.rs", ["MAGIC", "Header", "Record", "RECORD"]),
     Format {
         name: "replication",
         version: Constant("tools/replication/src/messages.rs", "FORMAT"),

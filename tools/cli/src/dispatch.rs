@@ -6,7 +6,7 @@ use crate::cli::{
 use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
-    hold, image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
+    image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
     placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage,
     test_link, token, top, transfer, trash, verify, version, volume,
 };
@@ -15,6 +15,7 @@ use crate::local;
 use crate::output::Output;
 use crate::services::{csi, docker, iscsi, libvirt_hook, map, nbd, replicator};
 use clap::CommandFactory;
+use levee_host::nodes;
 use levee_options::pages::Shell;
 use levee_proto::api::{DiskState, Principal, StartMaintenance};
 use serde_json::json;
@@ -95,7 +96,7 @@ async fn run_disk(command: &Disk, cli: &Cli, out: &Output) -> anyhow::Result<()>
     let id = async |which: &WhichDisk| disk::resolve(&meta, &which.disk).await;
     let (change, state) = match command {
         Disk::List(how) => return lists::shown(how, async || lists::disks(&meta, how, out).await).await,
-        Disk::Add(args) => return disk::add(&meta, &node::find(&meta, &args.node).await?.name, &args.disk, out).await,
+        Disk::Add(args) => return disk::add(&meta, &nodes::find(&meta, &args.node).await?.name, &args.disk, out).await,
         Disk::Drain { change, how } => {
             return disk::drain(&meta, id(&change.which).await?, change.reason.as_deref(), how, out).await;
         }
@@ -139,12 +140,12 @@ async fn run_maintenance(command: &Maintenance, cli: &Cli, out: &Output) -> anyh
     let meta = cluster::connect(&cli.global)?;
     match command {
         Maintenance::Start { duration, node, reason } => {
-            let node = node::name_of(&meta, node.as_deref()).await?;
+            let node = nodes::name_of(&meta, node.as_deref()).await?;
             let request = StartMaintenance { node, seconds: duration.as_secs().max(1), reason: reason.clone() };
             maintenance::start(&meta, &request, out).await
         }
         Maintenance::Stop { node } => {
-            maintenance::stop(&meta, node::name_of(&meta, node.as_deref()).await?.as_deref(), out).await
+            maintenance::stop(&meta, nodes::name_of(&meta, node.as_deref()).await?.as_deref(), out).await
         }
         Maintenance::Status => maintenance::status(&meta, out).await,
     }
@@ -223,8 +224,8 @@ async fn run_volume(command: &Volume, cli: &Cli, out: &Output) -> anyhow::Result
         Volume::Salvage { name } => salvage::salvage(&meta, name, out).await,
         Volume::Attach { name, node, here, timeout } => {
             let node = match here {
-                true => Some(hold::local_node(&meta, None).await?),
-                false => node::name_of(&meta, node.as_deref()).await?,
+                true => Some(nodes::local_node(&meta, None).await?),
+                false => nodes::name_of(&meta, node.as_deref()).await?,
             };
             attach::attach(&meta, name, node.as_deref(), *timeout, out).await
         }

@@ -1,11 +1,8 @@
 //! The kinds of errors that a command can end with.
 
-use levee_api_client::ClientError;
 use std::fmt;
 
-/// The command line asks for something that makes no sense: exit status 2.
-#[derive(Debug)]
-pub struct Usage(pub String);
+pub use levee_host::errors::{Usage, kind};
 
 /// The command did its work and printed its document, but what it found is a failure.
 #[derive(Debug)]
@@ -22,12 +19,6 @@ impl Found {
 #[derive(Debug)]
 pub struct ReaderGone;
 
-impl fmt::Display for Usage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
 impl fmt::Display for Found {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
@@ -40,41 +31,10 @@ impl fmt::Display for ReaderGone {
     }
 }
 
-impl std::error::Error for Usage {}
 impl std::error::Error for Found {}
 impl std::error::Error for ReaderGone {}
 
 /// Whether a signal has ended the work. A command that works on several volumes must then stop.
 pub fn is_interrupted(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| cause.to_string() == "interrupted")
-}
-
-/// The stable word for a program: a [`levee_proto::api::ProblemKind`], or one of our own.
-pub fn kind(error: &anyhow::Error) -> &str {
-    use levee_proto::api::ProblemKind::*;
-    if error.is::<Usage>() {
-        return "usage";
-    }
-    match error.downcast_ref::<ClientError>() {
-        Some(ClientError::Problem(problem)) => match problem.kind {
-            Invalid => "invalid",
-            NotFound => "not-found",
-            Exists => "exists",
-            Conflict => "conflict",
-            Fenced => "fenced",
-            NoSpace => "no-space",
-            OverQuota => "over-quota",
-            Unavailable => "unavailable",
-            TooMany => "too-many",
-            Unauthenticated => "unauthenticated",
-            Forbidden => "forbidden",
-            Internal => "internal",
-        },
-        Some(ClientError::Unreachable { .. }) => "unreachable",
-        Some(ClientError::Untrusted { .. }) => "untrusted",
-        Some(ClientError::NoAnswer { .. }) => "no-answer",
-        Some(ClientError::Unexpected { .. }) => "unexpected",
-        Some(ClientError::Encode(_)) => "invalid",
-        None => levee_mount::kind(error),
-    }
 }

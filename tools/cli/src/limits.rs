@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-/// How long one request for snapshots waits until they are complete; well below the request timeout.
-pub const SNAPSHOT_WAIT: Duration = Duration::from_secs(5);
 /// Longest silence of a daemon that counts what a volume takes up, where that is asked for: longer than it tries a
 /// chunk.
 pub const USAGE_SILENCE: Duration = Duration::from_secs(15);
@@ -17,30 +15,6 @@ pub const MAX_ANSWER: u64 = 4096;
 pub const MAX_CREDENTIAL_FILE: u64 = 64 << 10;
 /// How long `levee up` waits to learn which certificates are revoked, before it starts nodes with those they have.
 pub const REVOCATION_GLANCE: Duration = Duration::from_secs(3);
-
-/// Data of one request while a disk is moved between a file and a volume, bytes.
-pub const TRANSFER_PIECE: usize = 1 << 20;
-/// What is tested for zeros, and left out, while a volume is filled, bytes.
-pub const TRANSFER_GRAIN: usize = 64 << 10;
-/// Pieces that may wait between a file and a volume.
-pub const TRANSFER_QUEUE: usize = 16;
-/// How far a volume is read ahead of what is handed on, bytes.
-pub const TRANSFER_WINDOW: u64 = 64 << 20;
-/// Longest wait for an answer of a volume before something else is looked at.
-pub const TRANSFER_TICK: Duration = Duration::from_millis(50);
-/// Most ranges of a volume's data map that are kept exactly; after that, small holes are read too.
-pub const MAX_MAPPED_RANGES: usize = 4 << 20;
-/// How often a command checks that the attachment it uses still exists.
-pub const ATTACHMENT_POLL: Duration = Duration::from_secs(1);
-/// How often, `POLL_PAUSE` apart, another command's attachment of a snapshot must be seen without a connection to
-/// count as abandoned. Gateways report connections twice a second.
-pub const ABANDONED_POLLS: usize = 30;
-/// How long a transfer may take to stop once its attachment is gone; it may be blocked on a pipe.
-pub const CANCEL_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a comparison is attempted if others end its attachment.
-pub const COMPARE_ATTEMPTS: usize = 3;
-/// Silence of a volume that is told to whoever watches.
-pub const STALL_NOTICE: Duration = Duration::from_secs(5);
 
 /// Ports of one node in an embedded cluster: its admin endpoint and its cores.
 pub const PORTS_PER_NODE: u16 = 10;
@@ -56,9 +30,6 @@ pub const META_HOSTS_OFFSET: u16 = 200;
 pub const MAX_DISKS_PER_NODE: u16 = 16;
 /// Free space below which an embedded cluster is not created, bytes.
 pub const MIN_FREE_SPACE: u64 = 256 << 20;
-/// How long a command is waited for that may be dead, before its volume is taken over: longer than meta servers wait to
-/// hear of it.
-pub const JOB_WAIT: Duration = Duration::from_secs(15);
 /// Longest path of a Unix socket that the kernel takes, bytes.
 pub const MAX_SOCKET_PATH: usize = 107;
 /// What must remain of [`MAX_SOCKET_PATH`] for the socket's own name.
@@ -82,15 +53,9 @@ pub const MIN_LOCKED_MEMORY: u64 = 512 << 10;
 /// How much of a disk's beginning is looked at for what may be on it, bytes.
 pub const DISK_HEAD: usize = 2 << 20;
 
-/// How long it may take until it is known that the last user of a volume has gone, if that was ourselves, and if an
-/// operator says so.
-pub const DETACH_PATIENCE: Duration = Duration::from_secs(5);
+/// How long `levee volume detach` waits until it is known that the last user has gone.
 pub const DETACH_GLANCE: Duration = Duration::from_millis(500);
 
-/// How long a volume or a device that is in use is watched before it is refused: its user may just be leaving.
-pub const HOLD_PATIENCE: Duration = Duration::from_secs(2);
-/// The same for a volume that may be about to fail over.
-pub const FAILOVER_PATIENCE: Duration = Duration::from_secs(6);
 /// Longest description of a guest that libvirt's hook accepts, bytes.
 pub const MAX_DOMAIN_XML: usize = 16 << 20;
 /// Most connections that an NBD server can be told to allow.
@@ -110,15 +75,8 @@ pub const CLAIM_ATTEMPTS: u32 = 5;
 /// Retry delay of a process that cannot resume a device yet.
 pub const RESUME_RETRY: Duration = Duration::from_millis(250);
 
-/// How often an export that is stalled, or uses another host, asks where its volume is, and how long it waits to hear.
-pub const FOLLOW_LOOK: Duration = Duration::from_millis(250);
-pub const FOLLOW_PATIENCE: Duration = Duration::from_secs(2);
-/// How often it asks whether the volume can return to its own host.
-pub const FOLLOW_REST: Duration = Duration::from_secs(2);
 /// Pause between the Docker plugin's searches for volumes that a dead dockerd has left mounted.
 pub const DOCKER_SWEEP_PAUSE: Duration = Duration::from_secs(5);
-/// How long an exclusive mapping may reconnect after it has asked for its tenure; more than [`FOLLOW_PATIENCE`].
-pub const RECONNECT_LEASE: Duration = Duration::from_secs(3);
 
 /// A replicator sends a ping after this much silence, and gives a connection up after that much.
 pub const REPLICATION_PING: Duration = Duration::from_secs(5);

@@ -17,11 +17,8 @@ mod limits;
 mod local;
 mod login;
 mod output;
-mod progress;
 mod services;
-mod signals;
 mod table;
-mod transfer;
 mod values;
 
 use clap::{CommandFactory, FromArgMatches};

@@ -3,10 +3,10 @@
 use crate::advice::Selection;
 use crate::cli::{Format, Global, Listing};
 use crate::errors::{ReaderGone, Usage};
-use crate::progress::{Progress, Update};
 use crate::table::{Columns, arranged, case_warning, render};
-use crate::transfer::Job;
 use indicatif::{ProgressBar, ProgressStyle};
+use levee_host::progress::{Progress, Update};
+use levee_host::transfer::Job;
 use serde::Serialize;
 use serde_json::Value;
 use std::io::{BufRead, IsTerminal, Write};

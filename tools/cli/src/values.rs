@@ -4,12 +4,13 @@
 use crate::local::Network;
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::{
-    IMAGE_SNAPSHOT, Limit, MAX_NAME, MAX_OVER_PROVISION_PERCENT, MAX_PROJECT_NAME, NUMBER_MARK, SnapshotName,
-    is_valid_full_name, is_valid_name, is_valid_project, split_peer,
+    IMAGE_SNAPSHOT, Limit, MAX_OVER_PROVISION_PERCENT, MAX_PROJECT_NAME, NUMBER_MARK, SnapshotName, is_valid_full_name,
+    is_valid_name, is_valid_project, split_peer,
 };
 use levee_proto::ids::DiskId;
 use levee_proto::units::{MAX_VOLUME_SIZE, parse_size, show_size};
 
+pub use levee_host::names::{Moment, attachable, moment, name, snapshot, volume};
 pub use levee_proto::units::{parse_duration as duration, parse_rate as rate, parse_seconds as seconds};
 
 /// Size of a volume, bytes: whole blocks, at least one.
@@ -59,24 +60,6 @@ pub fn project(text: &str) -> Result<String, String> {
     Err(format!("a project's name has up to {MAX_PROJECT_NAME} lowercase letters, digits and '-', the first a letter"))
 }
 
-/// Name of a volume, image or schedule: `NAME` or `PROJECT:NAME`.
-pub fn volume(text: &str) -> Result<String, String> {
-    if is_valid_full_name(text) { Ok(text.into()) } else { name(text) }
-}
-
-/// A name without a project, such as that of a node.
-pub fn name(text: &str) -> Result<String, String> {
-    if is_valid_name(text) {
-        return Ok(text.into());
-    }
-    if let Some(snapshot) = SnapshotName::parse(text) {
-        return Err(format!(
-            "this command does not take a snapshot; `levee volume create NAME --from {snapshot}` makes a volume of it"
-        ));
-    }
-    Err(format!("a name consists of up to {MAX_NAME} letters, digits, '.', '_' and '-', the first a letter or digit"))
-}
-
 /// `KEY=VALUE` to set a label, or `KEY-` to remove it.
 pub fn label(text: &str) -> Result<(String, Option<String>), String> {
     match (text.split_once('='), text.strip_suffix('-')) {
@@ -112,17 +95,6 @@ pub fn family_name(text: &str) -> Result<String, String> {
     volume(&text.replacen(NUMBER_MARK, "1", 1)).map(|_| text.into())
 }
 
-/// `VOLUME@NAME`.
-pub fn snapshot(text: &str) -> Result<SnapshotName, String> {
-    SnapshotName::parse(text)
-        .ok_or_else(|| format!("'{text}' is not a snapshot name: use VOLUME@NAME, such as vm1@monday"))
-}
-
-/// What can be attached: a volume, or a snapshot as `VOLUME@NAME`.
-pub fn attachable(text: &str) -> Result<String, String> {
-    if SnapshotName::parse(text).is_some() { Ok(text.into()) } else { volume(text) }
-}
-
 /// The name of a virtio or SCSI disk in a libvirt domain.
 pub fn guest_disk(text: &str) -> Result<String, String> {
     let is_valid = |letters: &str| !letters.is_empty() && letters.bytes().all(|byte| byte.is_ascii_lowercase());
@@ -138,28 +110,6 @@ pub fn owner(text: &str) -> Result<String, String> {
     let user = nix::unistd::User::from_name(text).ok().flatten().ok_or("this host has no user of that name")?;
     let own = nix::unistd::geteuid();
     if own.is_root() || own == user.uid { Ok(text.into()) } else { Err("only root can name another user".into()) }
-}
-
-/// A snapshot of a volume, or the volume as it is.
-#[derive(Clone, Debug)]
-pub struct Moment {
-    pub volume: String,
-    pub snapshot: Option<String>,
-}
-
-impl std::fmt::Display for Moment {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.volume)?;
-        self.snapshot.as_ref().map_or(Ok(()), |snapshot| write!(f, "@{snapshot}"))
-    }
-}
-
-/// `VOLUME@NAME` or `VOLUME`.
-pub fn moment(text: &str) -> Result<Moment, String> {
-    if is_valid_full_name(text) {
-        return Ok(Moment { volume: text.into(), snapshot: None });
-    }
-    snapshot(text).map(|s| Moment { volume: s.volume, snapshot: Some(s.snapshot) })
 }
 
 /// What volumes continue from: a snapshot, or an image by its name alone.

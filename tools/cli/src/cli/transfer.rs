@@ -62,3 +62,9 @@ pub struct Place {
     #[arg(long, value_name = "TIME", value_parser = values::duration, default_value = "30s")]
     pub timeout: Duration,
 }
+
+impl From<&Place> for levee_host::nodes::Place {
+    fn from(place: &Place) -> Self {
+        Self { node: place.node.clone(), timeout: place.timeout }
+    }
+}

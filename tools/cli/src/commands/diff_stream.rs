@@ -1,21 +1,21 @@
 //! `levee snapshot export-diff` and `import-diff`: a volume follows one in another cluster, without a repository
 //! between them.
 
-use super::job::Marked;
-use super::lease::detach_abandoned;
-use super::temporary_attach::Borrow;
 use super::transfer::is_fresh;
-use super::{diff, redundancy, snapshot};
 use crate::cli::Place;
 use crate::errors::Usage;
 use crate::output::{Output, shown_on};
-use crate::progress::Update;
-use crate::signals::Signals;
-use crate::transfer;
-use crate::transfer::stream::{self, Header};
 use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_backup::{BLOCK, REGION};
+use levee_host::job::Marked;
+use levee_host::lease::detach_abandoned;
+use levee_host::progress::Update;
+use levee_host::signals::Signals;
+use levee_host::temporary_attach::Borrow;
+use levee_host::transfer;
+use levee_host::transfer::stream::{self, Header};
+use levee_host::{attachment, diff, snapshots};
 use levee_proto::api::{
     ByteRange, CreateSnapshots, DiffVolume, JobKind, ProblemKind, ResizeVolume, SnapshotInfo, SnapshotName,
     StreamProgress, VolumeInfo, snapshot_uuid, volume_uuid,
@@ -49,12 +49,12 @@ pub async fn export(
     // Records hold whole blocks.
     let after = after - after % BLOCK as u64;
     let header = describe(meta, from, to, after).await?;
-    let (newer, size) = (snapshot::complete(meta, to).await?, header.size);
+    let (newer, size) = (snapshots::complete(meta, to).await?, header.size);
     ensure!(after <= size, "--after is beyond the end of {to}, which has {size} bytes");
     let parts = match from {
         None => None,
         Some(from) => {
-            let older = snapshot::complete(meta, from).await?;
+            let older = snapshots::complete(meta, from).await?;
             ensure!(older.version < newer.version, "{from} is not older than {to}");
             let what = DiffVolume { from: older.version, to: Some(newer.version) };
             Some(compare(meta, from, &what, place, out).await?)
@@ -79,9 +79,9 @@ async fn describe(
     to: &SnapshotName,
     after: u64,
 ) -> anyhow::Result<Header> {
-    let newer = snapshot::complete(meta, to).await?;
+    let newer = snapshots::complete(meta, to).await?;
     let older = match from {
-        Some(from) => Some(snapshot::complete(meta, from).await?),
+        Some(from) => Some(snapshots::complete(meta, from).await?),
         None => None,
     };
     let (cluster, volume) = (meta.cluster().await?.cluster, meta.volume(&to.volume).await?.id);
@@ -184,7 +184,7 @@ pub async fn import(
     }
     let content = is_recorded.then_some(content);
     let request = CreateSnapshots { snapshots: vec![taken.clone()], content, ..Default::default() };
-    let taken_now = snapshot::take(meta, &request, place.timeout).await?;
+    let taken_now = snapshots::take(meta, &request, place.timeout).await?;
     out.result(&json!({ "snapshots": taken_now }), || format!("Volume {name} is up to date with {taken}."))
 }
 
@@ -215,7 +215,7 @@ async fn prepare(
         return check_name_is_free(meta, name, header).await;
     };
     let from = SnapshotName { volume: name.clone(), snapshot: from.clone() };
-    let base = snapshot::complete(meta, &from).await.context("the stream continues from it")?;
+    let base = snapshots::complete(meta, &from).await.context("the stream continues from it")?;
     if !trust_base {
         check_base(&from, &base, header, out)?;
     }
@@ -273,7 +273,7 @@ async fn check_name_is_free(meta: &MetaClient, volume: &str, header: &Header) ->
 
 /// Discards what an interrupted import has written, and keeps the volume's size.
 async fn start_over(meta: &MetaClient, volume: &VolumeInfo, base: &SnapshotName) -> anyhow::Result<()> {
-    if redundancy::user(volume).is_some() {
+    if attachment::user(volume).is_some() {
         // Refused while that import goes on. The rollback ends this job.
         Marked::begin(meta, volume, JobKind::Import).await?;
         detach_abandoned(meta, volume).await?;

@@ -8,6 +8,7 @@ use crate::output::Output;
 use crate::values::DiskName;
 use anyhow::{Context, bail};
 use levee_api_client::{ClientError, MetaClient, wait_for};
+use levee_host::nodes;
 use levee_proto::api::*;
 use levee_proto::ids::DiskId;
 use levee_proto::units::{counted, show_size};
@@ -61,7 +62,7 @@ pub async fn add(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> 
 /// Has the node's daemon take the disk; answers when the meta servers know it.
 async fn take(meta: &MetaClient, node: &str, new: &NewDisk, out: &Output) -> anyhow::Result<DiskInfo> {
     let path = new.path.display().to_string();
-    let daemon = meta.admin(&super::node::find(meta, node).await?);
+    let daemon = meta.admin(&nodes::find(meta, node).await?);
     if new.force {
         out.confirm(async { Ok(format!("This deletes everything on {path} of {node}")) }).await?;
     }

@@ -3,18 +3,18 @@
 //! An image is a volume with a snapshot named [`IMAGE_SNAPSHOT`] that says what it was made of. Until that snapshot is
 //! taken there is just a volume, which is removed if anything goes wrong.
 
-use super::job::Marked;
-use super::lease::detach_abandoned;
-use super::snapshot;
 use super::transfer::{self, Transferred};
-use super::volume::min_copies_for;
 use crate::cli::{ImageImport, ImportOci, Listing, NewImage, Place, TargetFile};
 use crate::output::{Output, local};
-use crate::signals::Signals;
 use crate::table::Columns;
-use crate::transfer::Moved;
 use anyhow::Context;
 use levee_api_client::{ClientError, MetaClient};
+use levee_host::job::Marked;
+use levee_host::lease::detach_abandoned;
+use levee_host::settings::min_copies_for;
+use levee_host::signals::Signals;
+use levee_host::snapshots;
+use levee_host::transfer::Moved;
 use levee_image::{Format, Image, OpenOptions};
 use levee_proto::BLOCK_SIZE;
 use levee_proto::api::*;
@@ -125,7 +125,7 @@ pub async fn seal(
     timeout: Duration,
 ) -> anyhow::Result<SnapshotInfo> {
     let request = CreateSnapshots { snapshots: vec![snapshot_of(name)], image: Some(made_of), ..Default::default() };
-    let taken = snapshot::take(meta, &request, timeout).await?;
+    let taken = snapshots::take(meta, &request, timeout).await?;
     taken.into_iter().next().with_context(|| format!("no snapshot of volume '{name}' was taken"))
 }
 

@@ -4,15 +4,15 @@
 //! because only one node at a time can serve a snapshot. The overlays have the clone's name as their source: the mount
 //! table tells when the last one has gone.
 
-use super::hold::local_node;
 use super::image::{OCI_FORMAT, clone_of};
 use crate::cli::{Global, ImageMount};
 use crate::cluster;
-use crate::limits::DETACH_PATIENCE;
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
 use levee_format::NEWER;
+use levee_host::limits::DETACH_PATIENCE;
+use levee_host::nodes::local_node;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_oci::{CONFIG, MAX_DOCUMENT, MOUNT_POINTS, ROOTFS};
 use levee_proto::api::{ProblemKind, Scope, VolumeInfo, project_of};

@@ -1,9 +1,9 @@
 //! Where the time of a volume's requests goes, asked of the daemon that serves it.
 
-use super::gateway::find;
 use crate::output::{Output, local};
 use anyhow::bail;
 use levee_api_client::MetaClient;
+use levee_host::gateway::find;
 use levee_proto::DiskId;
 use levee_proto::api::{NodeInfo, Parts, SlowRequest, VolumeInfo, VolumeLatency};
 use levee_proto::units::show_size;

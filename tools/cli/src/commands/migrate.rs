@@ -1,56 +1,27 @@
 //! `levee volume migrate`: the steps before and after a live migration. The switch-over itself needs no command.
 
-use super::temporary_attach::node_here;
-use super::{node, redundancy};
 use crate::cli::Migrate;
 use crate::output::Output;
 use anyhow::{Context, Result};
-use levee_api_client::{MetaClient, wait_for};
-use levee_proto::api::{MigrateVolume, MigrationSide};
-use std::time::Duration;
+use levee_api_client::MetaClient;
+use levee_host::attachment;
+use levee_host::migration::prepare;
+use levee_host::nodes::{self, node_here};
+use levee_proto::api::MigrationSide;
 
 pub async fn migrate(meta: &MetaClient, args: &Migrate, out: &Output) -> Result<()> {
     let name = &args.name;
     if args.cancel || args.finish {
         let keep = if args.cancel { MigrationSide::Source } else { MigrationSide::Target };
         let volume = meta.end_migration(name, keep, None).await?;
-        let place = redundancy::user(&volume).map_or("detached".into(), |user| format!("on {}", user.node_name));
+        let place = attachment::user(&volume).map_or("detached".into(), |user| format!("on {}", user.node_name));
         return out.result(&volume, || format!("{name} is {place}, and no migration is pending."));
     }
-    let node = match node::name_of(meta, args.to.as_deref()).await? {
+    let node = match nodes::name_of(meta, args.to.as_deref()).await? {
         Some(node) => node,
         None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --to")?,
     };
     let socket = prepare(meta, name, &node, args.timeout).await?;
     let result = serde_json::json!({ "volume": name, "node": node, "socket": socket });
     out.result(&result, || format!("{node} is ready to take {name} over at\n{socket}"))
-}
-
-/// Makes a node the target of a migration, and returns its socket.
-pub async fn prepare(meta: &MetaClient, name: &str, node: &str, timeout: Duration) -> Result<String> {
-    meta.migrate(name, &MigrateVolume { node: node.into() }).await?;
-    let socket = wait_listening(meta, name, node, timeout).await;
-    if socket.is_err() {
-        // The first error is the one to tell.
-        let _ = cancel_to(meta, name, node).await;
-    }
-    socket
-}
-
-/// The socket of the target of a pending migration.
-pub async fn wait_listening(meta: &MetaClient, name: &str, node: &str, timeout: Duration) -> Result<String> {
-    let socket = wait_for(timeout, async || {
-        let pending = meta.volume(name).await?.migration.filter(|pending| pending.target == node);
-        let ended = || format!("the migration of volume '{name}' has ended: see `levee volume show {name}`");
-        pending.map(|pending| pending.socket).with_context(ended)
-    });
-    socket.await?.with_context(|| format!("{node} has not opened a socket for '{name}': check its log and its version"))
-}
-
-/// Cancels the volume's migration if this node is its target.
-pub async fn cancel_to(meta: &MetaClient, name: &str, node: &str) -> Result<()> {
-    if let Some(pending) = meta.volume(name).await?.migration.filter(|pending| pending.target == node) {
-        meta.end_migration(name, MigrationSide::Source, Some(pending.id)).await?;
-    }
-    Ok(())
 }

@@ -1,4 +1,4 @@
-//! The commands that speak to a cluster and end, one module each, and what they share with `services`.
+//! The commands that speak to a cluster and end, one module each.
 
 pub mod attach;
 pub mod audit;
@@ -6,7 +6,6 @@ pub mod backup;
 pub mod capacity;
 pub mod clones;
 pub mod cold;
-pub mod data_map;
 pub mod deprecated;
 pub mod diff;
 pub mod diff_stream;
@@ -14,19 +13,14 @@ pub mod disk;
 pub mod doctor;
 pub mod events;
 pub mod fleet;
-pub mod follow;
 pub mod forecast;
 pub mod freeze;
-pub mod gateway;
 pub mod group;
-pub mod hold;
 pub mod image;
 pub mod image_mount;
 pub mod initiators;
-pub mod job;
 pub mod key;
 pub mod latency;
-pub mod lease;
 pub mod lists;
 pub mod login;
 pub mod loss;
@@ -48,11 +42,8 @@ pub mod salvage;
 pub mod schedule;
 pub mod security;
 pub mod snapshot;
-pub mod snapshot_mount;
 pub mod status;
 pub mod storage;
-pub mod temporary_attach;
-pub mod tenure;
 pub mod test_link;
 pub mod token;
 pub mod top;

@@ -1,11 +1,12 @@
 //! `levee mount` and `levee unmount`.
 
-use super::{image_mount, snapshot_mount};
+use super::image_mount;
 use crate::cli::{Global, Mount, Unmount};
 use crate::cluster;
 use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
+use levee_host::snapshot_mount;
 use levee_mount::{Levee, Mapping, Mounted, Options, Volume, mounted_at, table};
 use levee_proto::api::SnapshotName;
 use serde_json::json;

@@ -3,29 +3,13 @@
 use super::{forecast, lists, loss, version};
 use crate::cli;
 use crate::output::{Output, measure};
-use anyhow::{Context, bail};
+use anyhow::bail;
 use levee_api_client::{MetaClient, wait_for};
+use levee_host::nodes::find;
 use levee_proto::api::{DiskInfo, NodeInfo, SetNodeState, VolumeInfo, WhatIf};
 use levee_proto::units::show_size;
 use serde::Serialize;
 use std::time::Duration;
-
-/// A node by its name, or its number.
-pub async fn find(meta: &MetaClient, name: &str) -> anyhow::Result<NodeInfo> {
-    let mut nodes = meta.nodes().await?;
-    let at = nodes.iter().position(|node| node.name == name);
-    let at = at.or_else(|| nodes.iter().position(|node| node.id.to_string() == name));
-    let found = at.map(|at| nodes.swap_remove(at));
-    found.with_context(|| format!("there is no node named '{name}': `levee node list` shows them"))
-}
-
-/// The name of the node that an option gives by name or number.
-pub async fn name_of(meta: &MetaClient, given: Option<&str>) -> anyhow::Result<Option<String>> {
-    match given {
-        Some(number) if number.parse::<u32>().is_ok() => Ok(Some(find(meta, number).await?.name)),
-        name => Ok(name.map(String::from)),
-    }
-}
 
 #[derive(Serialize)]
 struct Shown<'a> {

@@ -3,7 +3,7 @@
 
 use super::lists::node_name;
 use levee_api_client::MetaClient;
-use levee_proto::api::{Attachment, ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
+use levee_proto::api::{ChunkReport, NodeInfo, VolumeInfo, VolumeRedundancy, VolumeReport};
 use levee_proto::units::{counted, show_size};
 use serde::Serialize;
 use std::time::Duration;
@@ -12,16 +12,6 @@ use std::time::Duration;
 const MAX_SHOWN: usize = 8;
 /// Several heartbeats.
 const REPORT_TIME: Duration = Duration::from_secs(2);
-
-/// The attachment that somebody asked for: a volume that the cluster repairs is free.
-pub fn user(volume: &VolumeInfo) -> Option<&Attachment> {
-    volume.attachment.as_ref().filter(|attachment| !attachment.repair)
-}
-
-/// The same, unless a command has made it for its own work: a new user takes that over by attaching the volume.
-pub fn lasting_user(volume: &VolumeInfo) -> Option<&Attachment> {
-    user(volume).filter(|attachment| attachment.temporary.is_none())
-}
 
 /// A chunk with fewer copies than it should have, and where in the volume it is.
 #[derive(Serialize)]

@@ -8,6 +8,7 @@ use super::{capacity, group, replication};
 use crate::errors::Found;
 use crate::output::Output;
 use levee_api_client::{MetaClient, Survey, Surveyed};
+use levee_host::attachment;
 use levee_proto::api::{
     CapacityInfo, ClusterInfo, Condition, DiskInfo, DiskState, EventKind, Health, MaintenanceInfo, NodeInfo, NodeState,
     RebalanceState, RebalanceStatus, ReplicationGroup, Severity, VolumeInfo,
@@ -153,7 +154,7 @@ fn volume_totals(volumes: &[VolumeInfo]) -> VolumeTotals {
         let report = volume.attachment.as_ref().and_then(|attachment| attachment.report.as_ref());
         VolumeTotals {
             count: sum.count + 1,
-            attached: sum.attached + usize::from(redundancy::user(volume).is_some()),
+            attached: sum.attached + usize::from(attachment::user(volume).is_some()),
             serving: sum.serving + usize::from(volume.status.starts_with("serving")),
             degraded: sum.degraded + usize::from(redundancy::of(volume).is_some_and(|it| it.degraded_chunks > 0)),
             stalled: sum.stalled + usize::from(report.is_some_and(|r| r.stall.is_some())),

@@ -5,7 +5,8 @@ use crate::errors::Usage;
 use crate::output::{Output, local};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
-use levee_proto::api::{ClassChoice, StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
+use levee_host::settings::settings;
+use levee_proto::api::{StorageSettings, UpdateVolume, VolumeInfo, VolumeType};
 
 pub async fn set_volume(meta: &MetaClient, args: &SetVolume, out: &Output) -> Result<()> {
     let wanted @ StorageSettings { class, copies } = args.storage.settings();
@@ -20,15 +21,6 @@ pub async fn set_type(meta: &MetaClient, args: &SetType) -> Result<VolumeType> {
     let known = meta.volume_types().await?.into_iter().find(|known| known.name == args.name);
     let kept = known.filter(|_| !args.clear).map(|known| known.storage).unwrap_or_default();
     Ok(meta.set_type_storage(&args.name, &wanted.or(kept)).await?)
-}
-
-fn settings(volume: &VolumeInfo) -> StorageSettings {
-    StorageSettings { class: Some(ClassChoice::of(volume.class)), copies: Some(volume.copies) }
-}
-
-/// Whether the volume has these settings.
-pub fn has(volume: &VolumeInfo, wanted: StorageSettings) -> bool {
-    wanted.or(settings(volume)) == settings(volume)
 }
 
 /// The volume's settings, and what follows from them.

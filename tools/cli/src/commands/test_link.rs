@@ -1,10 +1,10 @@
 //! `levee node test-link`.
 
-use super::node::find;
 use crate::errors::{Found, Usage};
 use crate::output::Output;
 use anyhow::ensure;
 use levee_api_client::MetaClient;
+use levee_host::nodes::find;
 use levee_proto::api::{FEATURE_DISK_2, LinkTest, TestLink, TransportTest};
 use levee_proto::units::show_size;
 use std::collections::BTreeSet;

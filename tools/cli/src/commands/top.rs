@@ -3,8 +3,8 @@
 use crate::cli::Top;
 use crate::errors::Usage;
 use crate::output::Output;
-use crate::signals::Signals;
 use levee_api_client::MetaClient;
+use levee_host::signals::Signals;
 use levee_proto::api::{ClusterLoad, Load};
 use levee_proto::units::{show_size, show_time};
 use std::io::{IsTerminal, Write, stdout};

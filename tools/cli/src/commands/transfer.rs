@@ -1,14 +1,14 @@
 //! `levee volume import` and `export`: a whole disk from a file into a volume, and back.
 
-use super::temporary_attach::Borrow;
 use crate::cli::{FileFormat, Place, SourceFile, TargetFile};
 use crate::errors::Usage;
 use crate::output::Output;
-use crate::progress::Update;
-use crate::signals::Signals;
-use crate::transfer::{self, Moved, PartFile};
 use anyhow::Context;
 use levee_api_client::MetaClient;
+use levee_host::progress::Update;
+use levee_host::signals::Signals;
+use levee_host::temporary_attach::Borrow;
+use levee_host::transfer::{self, Moved, PartFile};
 use levee_image::{Format, Image, OpenOptions};
 use levee_proto::api::{JobKind, VolumeInfo};
 use levee_proto::units::show_size;
@@ -179,10 +179,4 @@ pub async fn export_volume(
     let moved = outcome.with_context(|| format!("{} was not written", target.file.display()))?;
     part.keep()?;
     Ok(moved)
-}
-
-impl From<&Place> for crate::commands::temporary_attach::Place {
-    fn from(place: &Place) -> Self {
-        Self { node: place.node.clone(), timeout: place.timeout }
-    }
 }

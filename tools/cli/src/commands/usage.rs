@@ -1,10 +1,10 @@
 //! How much a volume and its snapshots take up, asked of the daemon that serves the volume.
 
-use super::gateway::{Gateway, at_gateway, find};
 use crate::limits::{USAGE_GLANCE, USAGE_SILENCE};
 use crate::output::{Output, measure as show_measure, shown_on};
 use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
+use levee_host::gateway::{Gateway, at_gateway, find};
 use levee_proto::api::{Attachment, ServeState, SnapshotUsage, UsageEvent, VolumeInfo, VolumeUsage};
 use levee_proto::units::show_size;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! `levee volume verify`: has the gateway compare all copies, and reports what differs.
 
-use super::gateway::{Gateway, at_gateway};
 use super::lists::node_name;
 use crate::errors::Found;
 use crate::output::{Output, measure, shown_on};
 use indicatif::ProgressBar;
 use levee_api_client::MetaClient;
+use levee_host::gateway::{Gateway, at_gateway};
 use levee_proto::api::{NodeInfo, ParentName, VerifyEvent, VerifyReport};
 use serde::Serialize;
 use std::time::Duration;

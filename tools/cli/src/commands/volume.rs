@@ -1,6 +1,5 @@
 //! `levee volume create`, `list`, `show`, `delete` and `detach`: what is about one volume by itself.
 
-use super::snapshot_mount::is_hidden;
 use super::{cold, initiators, latency, loss, marks, qos, redundancy, storage, usage};
 use crate::cli::{Create, Listing};
 use crate::errors::Usage;
@@ -8,6 +7,9 @@ use crate::limits::DETACH_GLANCE;
 use crate::output::{Output, local};
 use crate::table::Columns;
 use levee_api_client::MetaClient;
+use levee_host::attachment;
+use levee_host::settings::{self, DEFAULT_COPIES, min_copies_for};
+use levee_host::snapshot_mount::is_hidden;
 use levee_proto::api::{
     ClassChoice, CreateVolume, Family, NUMBER_MARK, NodeInfo, ParentName, SnapshotInfo, StorageSettings, VolumeInfo,
     VolumeLatency, VolumeReport, VolumeUsage,
@@ -16,9 +18,6 @@ use levee_proto::units::{show_size, show_time};
 use serde::Serialize;
 use serde_json::json;
 use std::time::Duration;
-
-pub const DEFAULT_COPIES: u8 = 3;
-const DEFAULT_MIN_COPIES: u8 = 2;
 
 pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::Result<()> {
     family(&args.name, None, args.first)?;
@@ -39,18 +38,9 @@ pub async fn create(meta: &MetaClient, args: &Create, out: &Output) -> anyhow::R
     let asked = StorageSettings { class: args.class.map(|it| ClassChoice::of(Some(it.into()))), copies: args.copies };
     out.result(&volume, || {
         let size = show_size(volume.size);
-        let note = if storage::has(&volume, asked) { "" } else { "\nIts type overrides --class or --copies." };
+        let note = if settings::has(&volume, asked) { "" } else { "\nIts type overrides --class or --copies." };
         format!("Volume {name} of {size} is created; `levee volume attach {name}` serves it.{note}")
     })
-}
-
-/// The default, or what was asked for if that is possible.
-pub fn min_copies_for(copies: u8, wanted: Option<u8>) -> Result<u8, Usage> {
-    let min_copies = wanted.unwrap_or(DEFAULT_MIN_COPIES.min(copies));
-    if min_copies > copies {
-        return Err(Usage(format!("--min-copies {min_copies} is more than --copies {copies}")));
-    }
-    Ok(min_copies)
 }
 
 const COLUMNS: Columns<'_> = Columns {
@@ -90,7 +80,7 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
         show_size(volume.size),
         show_size(used),
         format!("{}/{}", volume.copies, volume.min_copies),
-        redundancy::user(volume).map_or("-".into(), |a| a.node_name.clone()),
+        attachment::user(volume).map_or("-".into(), |a| a.node_name.clone()),
         guest(volume).into(),
         volume.status.clone(),
         volume.chunks.to_string(),
@@ -104,7 +94,7 @@ fn row(&Listed { volume, used }: &Listed<'_>) -> Vec<String> {
 
 /// Whether a guest has the volume.
 fn guest(volume: &VolumeInfo) -> &'static str {
-    let report = redundancy::user(volume).and_then(|attachment| attachment.report.as_ref());
+    let report = attachment::user(volume).and_then(|attachment| attachment.report.as_ref());
     match report.map(|report| &report.front_end) {
         Some(front_end) if front_end.connected && report.is_some_and(|report| report.outdated) => "unknown",
         Some(front_end) if front_end.connected && volume.is_served_by_target() => "iSCSI",
@@ -216,7 +206,7 @@ fn describe(volume: &VolumeInfo, used: &usage::Found, snapshots: &[SnapshotInfo]
     if !snapshots.is_empty() {
         lines.push(snapshot_line(snapshots));
     }
-    if let Some(attachment) = redundancy::user(volume) {
+    if let Some(attachment) = attachment::user(volume) {
         let home = attachment.home.as_ref().map(|home| format!(", failed over from {home}; it returns if unused"));
         lines.push(format!("Node        {}{}", attachment.node_name, home.unwrap_or_default()));
     }
@@ -302,7 +292,7 @@ pub async fn detach(meta: &MetaClient, name: &str, force: bool, out: &Output) ->
         true => meta.detach(name, true).await?,
         false => meta.detach_unused(name, DETACH_GLANCE).await?,
     };
-    let user = redundancy::user(&volume);
+    let user = attachment::user(&volume);
     let what = if volume.read_only { "Snapshot" } else { "Volume" };
     out.result(&json!({ "volume": name, "detached": user.is_none() }), || match user {
         None => format!("{what} {name} is detached."),

@@ -5,8 +5,8 @@ use super::layout::{ClusterFile, Layout};
 use super::process::{Identity, PidFile};
 use super::start::Started;
 use crate::output::Output;
-use crate::signals::Signals;
 use levee_api_client::limits::POLL_PAUSE;
+use levee_host::signals::Signals;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

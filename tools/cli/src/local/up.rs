@@ -12,9 +12,9 @@ use crate::errors::Found;
 use crate::limits::{MAX_SOCKET_PATH, REVOCATION_GLANCE, SOCKET_NAME_ROOM};
 use crate::login::files::{CA_FILE, TOKEN_FILE};
 use crate::output::Output;
-use crate::signals::Signals;
 use anyhow::Context;
 use indicatif::ProgressBar;
+use levee_host::signals::Signals;
 use serde::Serialize;
 use std::path::Path;
 

@@ -4,17 +4,18 @@
 //! also calls it after a start that has failed, so it never ends an attachment of another node.
 
 use crate::cli::{Global, LibvirtHook};
-use crate::commands::attach::{Unserved, wait_served};
 use crate::commands::qemu::libvirt;
-use crate::commands::temporary_attach::node_here;
-use crate::commands::{migrate, node, redundancy};
-use crate::limits::{DETACH_PATIENCE, MAX_DOMAIN_XML};
+use crate::limits::MAX_DOMAIN_XML;
 use crate::output::Output;
-use crate::progress::Progress;
 use crate::{cluster, values};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_api_client::limits::DETACH_RETRY;
+use levee_host::limits::DETACH_PATIENCE;
+use levee_host::nodes::{self, node_here};
+use levee_host::progress::Progress;
+use levee_host::served::{Unserved, wait_served};
+use levee_host::{attachment, migration};
 use levee_proto::api::{AttachVolume, MigrationSide, VolumeInfo};
 use std::io::Read;
 use std::path::Path;
@@ -60,7 +61,7 @@ struct Host {
 impl Host {
     async fn find(args: &LibvirtHook, global: &Global) -> Result<Host> {
         let meta = cluster::connect(global)?;
-        let node = match node::name_of(&meta, args.place.node.as_deref()).await? {
+        let node = match nodes::name_of(&meta, args.place.node.as_deref()).await? {
             Some(node) => node,
             None => {
                 node_here(&meta).await?.context("no storage daemon was found on this host: name one with --node")?
@@ -82,17 +83,17 @@ impl Host {
                     }
                     "restore" => self.serve(&volume).await,
                     // An offline migration moves only the definition.
-                    _ if redundancy::lasting_user(&volume).is_none() => Ok(socket.to_string()),
+                    _ if attachment::lasting_user(&volume).is_none() => Ok(socket.to_string()),
                     _ => {
                         migrating.push(volume.name.clone());
-                        migrate::prepare(&self.meta, &volume.name, &self.node, self.timeout).await
+                        migration::prepare(&self.meta, &volume.name, &self.node, self.timeout).await
                     }
                 }
             };
             let here = here.await;
             // libvirt calls no hook after this one has failed. The first error is the one to tell.
             for name in migrating.iter().filter(|_| here.is_err()) {
-                let _ = migrate::cancel_to(&self.meta, name, &self.node).await;
+                let _ = migration::cancel_to(&self.meta, name, &self.node).await;
             }
             xml = libvirt::with_socket(&xml, socket, &here?);
         }
@@ -110,7 +111,7 @@ impl Host {
     /// The volume's socket on this node.
     async fn serve(&self, volume: &VolumeInfo) -> Result<String> {
         if volume.migration.as_ref().is_some_and(|pending| pending.target == self.node) {
-            return migrate::wait_listening(&self.meta, &volume.name, &self.node, self.timeout).await;
+            return migration::wait_listening(&self.meta, &volume.name, &self.node, self.timeout).await;
         }
         let volume = self
             .meta
@@ -130,7 +131,7 @@ impl Host {
     /// QEMU has ended on this host. If a migration is pending, the guest can only live on at its other end.
     async fn release(&self, socket: &str) -> Result<()> {
         let volume = self.until_disconnected(socket).await?;
-        let is_here = redundancy::user(&volume).is_some_and(|user| user.node_name == self.node);
+        let is_here = attachment::user(&volume).is_some_and(|user| user.node_name == self.node);
         let end = async |keep, id| self.meta.end_migration(&volume.name, keep, Some(id)).await;
         match &volume.migration {
             Some(pending) if pending.target == self.node => end(MigrationSide::Source, pending.id).await?,
@@ -146,7 +147,7 @@ impl Host {
         let begun = Instant::now();
         loop {
             let volume = self.volume_at(socket).await?;
-            let here = redundancy::user(&volume).filter(|user| user.node_name == self.node);
+            let here = attachment::user(&volume).filter(|user| user.node_name == self.node);
             if !here.and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected) {
                 return Ok(volume);
             }

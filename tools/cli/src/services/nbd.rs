@@ -1,19 +1,20 @@
 //! `levee nbd`: exports volumes and snapshots. Clients can reach no more than the token of this command can.
 
 use crate::cli::Nbd;
-use crate::commands::follow::{PIN, connect_pinned};
-use crate::commands::hold::{Held, hold, notify_ready, release};
-use crate::commands::snapshot_mount::is_mount_clone;
-use crate::commands::tenure::Tenure;
-use crate::commands::{diff, gateway};
-use crate::limits::FOLLOW_PATIENCE;
 use crate::output::Output;
-use crate::progress::Progress;
-use crate::signals::Signals;
 use crate::values;
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
+use levee_host::follow::{PIN, connect_pinned};
+use levee_host::hold::{Held, hold, release};
+use levee_host::limits::FOLLOW_PATIENCE;
+use levee_host::progress::Progress;
+use levee_host::service::notify_ready;
+use levee_host::signals::Signals;
+use levee_host::snapshot_mount::is_mount_clone;
+use levee_host::tenure::Tenure;
+use levee_host::{diff, gateway};
 use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;
 use std::ops::Range;

@@ -2,15 +2,14 @@
 
 use super::settings::Settings;
 use crate::cli::Place;
-use crate::commands::temporary_attach::Borrow;
-use crate::commands::{diff, snapshot};
 use crate::output::{Output, shown_on};
-use crate::progress::Update;
-use crate::signals::Signals;
-use crate::transfer;
 use anyhow::ensure;
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Change, Disk, Inventory, NewBackup, Owner, Repository, Written};
+use levee_host::progress::Update;
+use levee_host::signals::Signals;
+use levee_host::temporary_attach::Borrow;
+use levee_host::{diff, snapshots, transfer};
 use levee_proto::api::{
     ByteRange, DiffVolume, JobKind, SnapshotInfo, SnapshotName, VolumeInfo, snapshot_uuid, volume_uuid,
 };
@@ -67,7 +66,7 @@ pub async fn make(
     let Options { owner, full, rate, place } = options.clone();
     let stored_as = &meta.full_name(stored_as).await?;
     ensure!(!repository.has(stored_as).await?, "the repository has a backup {stored_as} already");
-    let snapshot = snapshot::complete(meta, name).await?;
+    let snapshot = snapshots::complete(meta, name).await?;
     let volume = meta.volume(&name.volume).await?;
     let encrypted = volume.encryption.is_some();
     ensure!(

@@ -1,8 +1,8 @@
 //! Deletes the backups and snapshots that `levee backup run` no longer needs.
 
-use crate::commands::lease::detach_leftover;
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Owner, Repository, Retention};
+use levee_host::lease::detach_leftover;
 use levee_proto::api::*;
 use std::collections::BTreeMap;
 

@@ -4,14 +4,14 @@ use super::create::{Options, Shown, describe, make};
 use super::open::open;
 use super::retention::{PREFIX, base_label, is_base, prune_backups, prune_snapshots, release};
 use crate::cli::{self, Place};
-use crate::commands::lease::detach_leftover;
-use crate::commands::snapshot;
 use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
-use crate::signals::Signals;
 use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Owner, Repository};
+use levee_host::lease::detach_leftover;
+use levee_host::signals::Signals;
+use levee_host::snapshots;
 use levee_proto::api::*;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,7 +133,7 @@ async fn of_run(
             let text = meta.full_name(&name.to_string()).await?;
             let version = u64::from(taken.version.0);
             if !repository.has(&text).await? {
-                snapshot::wait_complete(meta, vec![taken], place.timeout).await?;
+                snapshots::wait_complete(meta, vec![taken], place.timeout).await?;
                 made.push(make(meta, &repository, &name, &text, &options, out).await?);
                 // An attempt that was killed may have left it attached, and the schedule could not delete it then.
                 detach_leftover(meta, &text).await?;
@@ -190,7 +190,7 @@ async fn one(
     let labels = BTreeMap::from([(key.clone(), value.clone())]);
     let request = CreateSnapshots { snapshots: vec![name.clone()], labels, ..Default::default() };
     let mut is_own = true;
-    if let Err(e) = snapshot::take(meta, &request, options.place.timeout).await {
+    if let Err(e) = snapshots::take(meta, &request, options.place.timeout).await {
         // One that is there is of a run in this minute, perhaps into another repository, or else a schedule's own.
         let found = meta.snapshot(&name).await.map_err(|_| e)?;
         is_own = is_base(&found) && !found.labels.contains_key(&key);

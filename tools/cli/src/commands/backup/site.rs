@@ -8,10 +8,10 @@ use super::settings::{ProjectSettings, Settings, UNFINISHED_LABEL, create_types}
 use crate::cli::Restore;
 use crate::errors::{Found, is_interrupted};
 use crate::output::Output;
-use crate::signals::Signals;
 use anyhow::Context;
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Inventory, Repository};
+use levee_host::signals::Signals;
 use levee_proto::api::*;
 use serde::Serialize;
 use std::collections::BTreeMap;

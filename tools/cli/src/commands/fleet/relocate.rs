@@ -6,14 +6,15 @@
 use super::ask::{all, found};
 use super::file::Cluster;
 use crate::cli::Move;
-use crate::commands::attach::{Unserved, wait_served};
-use crate::commands::redundancy::user;
 use crate::commands::replication;
 use crate::errors::Usage;
 use crate::limits::MOVE_CAUGHT_UP;
 use crate::output::{Output, shown_on};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{MetaClient, wait_for};
+use levee_host::attachment::user;
+use levee_host::nodes;
+use levee_host::served::{Unserved, wait_served};
 use levee_proto::api::*;
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ pub async fn run(clusters: &[Cluster], name: &str, args: &Move, out: &Output) ->
         return mover.abort(source, &target).await;
     }
     if let Some(node) = &args.attach {
-        let state = crate::commands::node::find(&target.cluster.meta, node).await?.state;
+        let state = nodes::find(&target.cluster.meta, node).await?.state;
         ensure!(state != NodeState::Down, "node '{node}' of cluster '{}' is down", target.cluster.name);
     }
     mover.run(source, &target).await

@@ -4,7 +4,6 @@ mod iscsi;
 pub mod libvirt;
 mod probe;
 
-use super::redundancy;
 use crate::cli::Qemu;
 use crate::errors::{Found, Usage};
 use crate::login::given::TOKEN_VARIABLE;
@@ -13,6 +12,7 @@ use anyhow::Context;
 use iscsi::ScsiDisk;
 use levee_api_client::MetaClient;
 use levee_file::quoted;
+use levee_host::attachment;
 use levee_proto::api::{ServeState, VolumeInfo};
 use serde_json::json;
 use std::ffi::OsString;
@@ -71,12 +71,12 @@ enum Disk<'a> {
 /// The volume's node and socket, if it is served on this machine.
 fn served_here(volume: &VolumeInfo) -> anyhow::Result<(&str, &str)> {
     let name = &volume.name;
-    let is_shared = volume.iscsi.as_ref().is_some_and(|iscsi| iscsi.shared) && redundancy::user(volume).is_none();
+    let is_shared = volume.iscsi.as_ref().is_some_and(|iscsi| iscsi.shared) && attachment::user(volume).is_none();
     anyhow::ensure!(
         !is_shared && !volume.is_served_by_target(),
         "volume '{name}' is used over iSCSI: give --initiator"
     );
-    let Some(attachment) = redundancy::user(volume).filter(|user| user.temporary.is_none() || volume.read_only) else {
+    let Some(attachment) = attachment::user(volume).filter(|user| user.temporary.is_none() || volume.read_only) else {
         anyhow::bail!("volume '{name}' is not attached: `levee volume attach {name} --node NODE` serves it");
     };
     let node = attachment.node_name.as_str();

@@ -5,10 +5,6 @@
 
 use super::call::{Driver, found};
 use super::initiators;
-use crate::commands::attach::{Unserved, wait_served};
-use crate::commands::migrate;
-use crate::commands::redundancy::user;
-use crate::progress::Progress;
 use anyhow::{Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_csi::capability::Capability;
@@ -16,6 +12,10 @@ use levee_csi::limits::WAIT_TIME;
 use levee_csi::record::Attached;
 use levee_csi::request::{required, unknown, volume_id};
 use levee_csi::v1::*;
+use levee_host::attachment::user;
+use levee_host::migration;
+use levee_host::progress::Progress;
+use levee_host::served::{Unserved, wait_served};
 use levee_proto::api::{AttachVolume, MigrationInfo, MigrationSide, NodeInfo, VolumeInfo};
 use tonic::{Code, Status};
 
@@ -37,7 +37,7 @@ pub async fn publish(
     if user(&volume).is_none_or(|user| user.home.is_some() || user.temporary.is_some()) {
         volume = meta.attach(name, &AttachVolume { node: Some(node.into()), job: None, temporary: None }).await?;
     } else if wanted.is_multi_node && volume.migration.is_none() && tenure_on(&volume, node).is_none() {
-        migrate::prepare(&meta, name, node, WAIT_TIME).await?;
+        migration::prepare(&meta, name, node, WAIT_TIME).await?;
         volume = meta.volume(name).await?;
     }
     served_on(&meta, &volume, node).await?;
@@ -112,7 +112,9 @@ pub async fn served_on(meta: &MetaClient, volume: &VolumeInfo, node: &str) -> Re
         bail!(Status::failed_precondition(format!("{node} cannot use volume '{name}': it is published to {nodes}")));
     };
     let socket = match &volume.migration {
-        Some(pending) if pending.target == node => migrate::wait_listening(meta, &volume.name, node, WAIT_TIME).await?,
+        Some(pending) if pending.target == node => {
+            migration::wait_listening(meta, &volume.name, node, WAIT_TIME).await?
+        }
         // The source's socket is not reported while the target reads. Only a device can be migrated, which needs none.
         Some(_) if user(volume).is_some_and(|user| user.node_name != node) => String::new(),
         _ => wait_served(meta, volume, WAIT_TIME, &Progress::default(), Unserved::StaysAttached).await?.socket,

@@ -4,7 +4,6 @@ use super::call::{Driver, found, is_taken};
 use super::modify;
 use super::snapshots::{self, FOR_CLONE};
 use super::volumes::describe;
-use crate::commands::volume::{DEFAULT_COPIES, min_copies_for};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_csi::attributes::Attributes;
@@ -15,6 +14,7 @@ use levee_csi::request::{self, Sizes, digest, missing, snapshot_id, unknown, vol
 use levee_csi::topology;
 use levee_csi::v1::volume_content_source::Type;
 use levee_csi::v1::{CreateVolumeRequest, CreateVolumeResponse, Volume};
+use levee_host::settings::{DEFAULT_COPIES, min_copies_for};
 use levee_proto::api::{CreateClones, CreateVolume, Family, SnapshotName, SnapshotState, VolumeInfo};
 use tonic::{Code, Status};
 

@@ -16,9 +16,7 @@ mod watch;
 
 use crate::cli::{Csi, CsiMode, Global};
 use crate::cluster;
-use crate::commands::hold::{local_node, notify_ready};
 use crate::output::Output;
-use crate::signals::Signals;
 use anyhow::{Context, Result, ensure};
 use call::Driver;
 use futures_lite::stream;
@@ -26,6 +24,9 @@ use levee_csi::host::Host;
 use levee_csi::identity::{self, Identity};
 use levee_csi::v1::*;
 use levee_export::nbd::Listener;
+use levee_host::nodes::local_node;
+use levee_host::service::notify_ready;
+use levee_host::signals::Signals;
 use std::sync::Arc;
 use tonic::{Request, Response};
 

@@ -1,12 +1,12 @@
 //! Changes the type, the class, the copies and the limits of a volume.
 
 use super::call::Driver;
-use crate::commands::storage;
 use anyhow::Result;
 use levee_api_client::{ClientError, MetaClient};
 use levee_csi::attributes::Attributes;
 use levee_csi::request::{missing, volume_id};
 use levee_csi::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};
+use levee_host::settings;
 use levee_proto::api::{ProblemKind, RetypeVolume, StorageSettings, UpdateVolume, VolumeInfo};
 use tonic::Status;
 
@@ -32,7 +32,7 @@ pub async fn set_storage(meta: &MetaClient, volume: &VolumeInfo, wanted: Storage
     // A type takes precedence, as for a new volume.
     let fixed = types.iter().find(|known| Some(&known.name) == own_type).map(|known| known.storage);
     let wanted @ StorageSettings { class, copies } = fixed.unwrap_or_default().or(wanted);
-    if !storage::has(volume, wanted) {
+    if !settings::has(volume, wanted) {
         meta.update_volume(&volume.name, &UpdateVolume { class, copies, ..Default::default() }).await?;
     }
     Ok(())

@@ -1,13 +1,13 @@
 //! Calls about snapshots. CSI's names are unique across volumes and Levee's are not, so a label repeats the name.
 
 use super::call::{Driver, found, is_taken};
-use crate::commands::snapshot::{self, name_of};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_csi::limits::WAIT_TIME;
 use levee_csi::parameters::check_for_snapshot;
 use levee_csi::request::{self, paginate, snapshot_id, volume_id};
 use levee_csi::v1::*;
+use levee_host::snapshots::{self, name_of};
 use levee_proto::api::{CreateSnapshots, Rename, SnapshotInfo, SnapshotName, SnapshotState};
 use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
@@ -44,7 +44,7 @@ async fn find_or_take(meta: &MetaClient, key: &str, name: &str, volumes: &BTreeS
     if !taken.is_empty() {
         let is_same = *volumes == taken.iter().map(|snapshot| snapshot.volume.as_str()).collect();
         ensure!(is_same, Status::already_exists(format!("the snapshot '{name}' exists, but of other volumes")));
-        return snapshot::wait_complete(meta, taken, WAIT_TIME).await;
+        return snapshots::wait_complete(meta, taken, WAIT_TIME).await;
     }
     // A deleted snapshot keeps its name while it has clones.
     for old in deleted.iter().filter(|old| old.name == name) {
@@ -53,7 +53,7 @@ async fn find_or_take(meta: &MetaClient, key: &str, name: &str, volumes: &BTreeS
     let snapshots = volumes.iter().map(|&volume| SnapshotName { volume: volume.into(), snapshot: name.into() });
     let labels = [(key.into(), name.into())].into();
     let request = CreateSnapshots { snapshots: snapshots.collect(), labels, ..CreateSnapshots::default() };
-    snapshot::take(meta, &request, WAIT_TIME).await
+    snapshots::take(meta, &request, WAIT_TIME).await
 }
 
 pub async fn create(driver: &Driver, request: CreateSnapshotRequest) -> Result<CreateSnapshotResponse> {

@@ -2,7 +2,6 @@
 
 use super::call::{Driver, found};
 use super::{attachments::holders, initiators, snapshots};
-use crate::commands::snapshot_mount::is_mount_clone;
 use anyhow::Result;
 use levee_csi::capability::Capability;
 use levee_csi::parameters::{MODE, label};
@@ -11,6 +10,7 @@ use levee_csi::topology::{self, LEVELS};
 use levee_csi::v1::list_volumes_response::{Entry, VolumeStatus};
 use levee_csi::v1::validate_volume_capabilities_response::Confirmed;
 use levee_csi::v1::*;
+use levee_host::snapshot_mount::is_mount_clone;
 use levee_proto::api::{ProblemKind, ResizeVolume, VolumeInfo};
 use tonic::Code;
 

@@ -5,12 +5,13 @@
 
 use super::users::{Users, is_dockerd};
 use crate::cli::{DockerPlugin, Global};
-use crate::commands::hold::{local_node, release};
 use crate::commands::image_mount::create_private;
-use crate::commands::redundancy;
 use crate::{cluster, values};
 use anyhow::{Context, Error, Result, bail, ensure};
 use levee_api_client::MetaClient;
+use levee_host::attachment;
+use levee_host::hold::release;
+use levee_host::nodes::local_node;
 use levee_log::log;
 use levee_mount::{FileSystem, Levee, Options, Volume, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
@@ -95,7 +96,7 @@ impl Driver {
     }
 
     fn describe(&self, volume: &VolumeInfo) -> Value {
-        let node = redundancy::user(volume).map(|user| &user.node_name);
+        let node = attachment::user(volume).map(|user| &user.node_name);
         let status = json!({ "size": volume.size, "copies": volume.copies, "status": volume.status, "node": node });
         json!({ "Name": volume.name, "Mountpoint": self.mount_point_if_used(&volume.name), "Status": status })
     }
@@ -179,7 +180,7 @@ impl Driver {
             Err(error) if error.is(ProblemKind::NotFound) => return Ok(()),
             found => found?,
         };
-        match redundancy::user(&volume).filter(|_| volume.job.is_none()) {
+        match attachment::user(&volume).filter(|_| volume.job.is_none()) {
             Some(user) if user.node_name == local_node(meta, self.levee.node.as_deref()).await? => {
                 release(meta, name, Some(user.tenure())).await
             }

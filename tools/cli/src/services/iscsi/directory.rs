@@ -1,8 +1,9 @@
 //! A target's copy of what the meta servers know. While they are unreachable, the last one stays in use.
 
-use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, FOLLOW_PATIENCE, LEFTOVER_TIME};
+use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
+use levee_host::limits::FOLLOW_PATIENCE;
 use levee_log::log;
 use levee_proto::VolumeId;
 use levee_proto::api::{Portal, ServedVolume};

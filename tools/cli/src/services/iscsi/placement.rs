@@ -4,11 +4,12 @@
 
 use super::directory::{Snapshot, Watcher};
 use super::tenure::TargetTenure;
-use crate::commands::redundancy;
-use crate::limits::{CLAIM_TIME, FOLLOW_PATIENCE, PORTAL_PROBE};
+use crate::limits::{CLAIM_TIME, PORTAL_PROBE};
 use anyhow::{Context, Result, anyhow, bail};
 use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::Answer;
+use levee_host::attachment;
+use levee_host::limits::FOLLOW_PATIENCE;
 use levee_proto::VolumeId;
 use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, ProblemKind, VolumeInfo};
 use levee_target::{Cluster, Directory, Placement};
@@ -25,7 +26,7 @@ pub struct Placer {
 }
 
 fn holder(volume: &VolumeInfo) -> Option<&Attachment> {
-    redundancy::user(volume).filter(|_| volume.is_served_by_target())
+    attachment::user(volume).filter(|_| volume.is_served_by_target())
 }
 
 pub async fn responds(portal: &str) -> bool {

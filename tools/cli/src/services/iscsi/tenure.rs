@@ -1,14 +1,15 @@
 //! A target's hold on a volume. Its disk is never rerouted: when the volume is lost, the initiators log in again.
 
 use super::directory::Watcher;
-use crate::commands::attach::{Unserved, wait_served};
-use crate::commands::gateway;
-use crate::limits::{FOLLOW_PATIENCE, GATEWAY_TIME, RECONNECT_LEASE};
-use crate::progress::Progress;
+use crate::limits::GATEWAY_TIME;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Disk, Link};
+use levee_host::gateway;
+use levee_host::limits::{FOLLOW_PATIENCE, RECONNECT_LEASE};
+use levee_host::progress::Progress;
+use levee_host::served::{Unserved, wait_served};
 use levee_proto::VolumeId;
 use levee_proto::api::{ProblemKind, Reservations, SetReservations, VolumeInfo};
 use levee_target::{Claim, Tenure};

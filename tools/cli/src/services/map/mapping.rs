@@ -1,11 +1,11 @@
 //! The state of a mapped volume, as its record and the kernel show it.
 
 use super::record::{self, Record};
-use crate::limits::HOLD_PATIENCE;
 use crate::output::Output;
 use anyhow::{Context, Result};
 use levee_api_client::wait_for;
 use levee_export::device::{Backend, Device};
+use levee_host::limits::HOLD_PATIENCE;
 use serde::Serialize;
 use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;

@@ -8,13 +8,13 @@ mod standby;
 
 use crate::cli::{Global, Map, Unmap};
 use crate::cluster::{self, Target};
-use crate::commands::hold::release;
-use crate::commands::snapshot_mount;
 use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_TIME};
 use crate::local;
 use crate::output::{Output, word};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{share_a_server, wait_for};
+use levee_host::hold::release;
+use levee_host::snapshot_mount;
 use levee_proto::api::{Scope, SnapshotName};
 use mapping::{Mapping, wait_unused};
 use nix::errno::Errno;

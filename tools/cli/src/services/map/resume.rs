@@ -5,13 +5,14 @@
 //! socket is taken: from then on nobody else can write. Without their answer, the device goes on waiting.
 
 use super::record::{Record, Session};
-use crate::commands::follow::{self, Follower, socket_of};
-use crate::commands::hold::Held;
-use crate::commands::tenure::Tenure;
 use crate::limits::RESUME_RETRY;
 use anyhow::{Context, Result};
 use levee_api_client::MetaClient;
 use levee_export::Disk;
+use levee_host::follow::{Follower, socket_of};
+use levee_host::hold::Held;
+use levee_host::nodes;
+use levee_host::tenure::Tenure;
 use levee_log::log;
 use levee_proto::NodeId;
 use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, Scope, VolumeInfo};
@@ -46,7 +47,7 @@ async fn attempt(meta: &MetaClient, name: &str, record: &Record, session: &Sessi
             socket_of(user).context("it is not served yet")?.into()
         }
         Some(user) => {
-            let node = follow::node(meta, home).await?.name;
+            let node = nodes::node(meta, home).await?.name;
             meta.resume(name, &ResumeVolume { node: node.clone(), tenure: user.tenure() }).await?;
             anyhow::bail!("the volume has failed over, and returns to {node}");
         }

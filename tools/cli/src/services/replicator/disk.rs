@@ -1,9 +1,10 @@
 //! Reading and writing batches at a volume's socket.
 
-use crate::limits::{REPLICATION_STALL, TRANSFER_PIECE};
-use crate::progress::Progress;
-use crate::transfer::{Device, Job, Refused, Socket};
+use crate::limits::REPLICATION_STALL;
 use anyhow::ensure;
+use levee_host::limits::TRANSFER_PIECE;
+use levee_host::progress::Progress;
+use levee_host::transfer::{Device, Job, Refused, Socket};
 use levee_proto::api::ByteRange;
 use levee_replication::{Batch, Disk, Error, ErrorKind, Result, Run};
 use std::collections::BTreeMap;

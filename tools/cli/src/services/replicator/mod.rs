@@ -9,18 +9,18 @@ mod link;
 mod site;
 
 use crate::cli::Replicator;
-use crate::commands::hold::{local_node, notify_ready};
-use crate::commands::node;
 use crate::errors::Usage;
 use crate::limits::*;
 use crate::output::Output;
-use crate::signals::Signals;
 use anyhow::{Context, Result};
 use connector::{Dialer, GroupConnector};
 use levee_api_client::MetaClient;
 use levee_api_client::limits::{BUSY_PAUSE, POLL_PAUSE};
 use levee_backoff::Backoff;
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
+use levee_host::nodes::{self, local_node};
+use levee_host::service::notify_ready;
+use levee_host::signals::Signals;
 use levee_log::log;
 use levee_proto::api::{MAX_PEERS, SentGroup};
 use levee_replication::{ErrorKind, Site, receive, send};
@@ -45,7 +45,7 @@ pub async fn serve(meta: MetaClient, args: &Replicator, out: &Output) -> Result<
     let (tls, connector) = (acceptor(&args.tls_certificates)?, levee_export::nbd::connector(&args.tls_certificates)?);
     // A wrong token or node is reported now, and not to the other site.
     meta.replicator_work(None, REPLICATION_POLL).await?;
-    let node = node::find(&meta, &local_node(&meta, args.place.node.as_deref()).await?).await?.name;
+    let node = nodes::find(&meta, &local_node(&meta, args.place.node.as_deref()).await?).await?.name;
     let listener = TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
     let address = listener.local_addr()?.to_string();
     let addresses = if args.advertise.is_empty() { vec![address.clone()] } else { args.advertise.clone() };

@@ -1,11 +1,11 @@
 //! The replicator's own cluster, through its API and its sockets.
 
 use super::disk::SocketDisk;
-use crate::commands::attach::{Served, Unserved, wait_served};
-use crate::commands::{data_map, diff, gateway};
-use crate::progress::Progress;
 use anyhow::{Context, anyhow};
 use levee_api_client::MetaClient;
+use levee_host::progress::Progress;
+use levee_host::served::{Served, Unserved, wait_served};
+use levee_host::{data_map, diff, gateway};
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, GroupProgress, NodeState, ReplicatorRequest};
 use levee_replication::{Error, Result, Site};

@@ -4,10 +4,10 @@
 //! Everything has a CRC-32C. Records say up to where the disk is complete, so that a transfer that broke off can go on
 //! there.
 
-use super::Job;
-use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
+use crate::transfer::Job;
+use crate::transfer::device::{Device, Socket};
 use anyhow::{Context, Result, bail, ensure};
 use levee_backup::{BLOCK, Change, REGION};
 use levee_proto::api::is_valid_name;

@@ -1,7 +1,7 @@
 //! Which parts of a volume hold data, so that commands which copy it can skip the rest.
 
-use super::diff;
-use super::gateway::Gateway;
+use crate::diff;
+use crate::gateway::Gateway;
 use crate::limits::MAX_MAPPED_RANGES;
 use crate::progress::{Progress, Update};
 use anyhow::ensure;

@@ -1,9 +1,9 @@
 //! From a volume into a file.
 
-use super::device::{Device, Socket};
-use super::{Job, Moved};
 use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_WINDOW};
 use crate::progress::Update;
+use crate::transfer::device::{Device, Socket};
+use crate::transfer::{Job, Moved};
 use levee_image::{Checksum, Format, Writer, is_zero};
 use levee_proto::api::ByteRange;
 use std::collections::BTreeMap;

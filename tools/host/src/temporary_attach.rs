@@ -1,30 +1,21 @@
 //! Uses a volume on this machine for the time of one command: attached before, and detached after unless a user
 //! has taken it over.
 
-use super::attach::{Unserved, wait_served};
-use super::job::{Marked, keep};
-use super::lease::{Lease, detach_abandoned, settled};
-use super::{data_map, gateway, redundancy};
+use crate::job::{Marked, keep};
+use crate::lease::{Lease, detach_abandoned, settled};
 use crate::limits::CANCEL_TIMEOUT;
+use crate::nodes::{Place, node_here};
+use crate::served::{Unserved, wait_served};
 use crate::signals::Signals;
 use crate::transfer::{Job, Socket};
+use crate::{attachment, data_map, gateway};
 use anyhow::Context;
 use levee_api_client::MetaClient;
-use levee_proto::api::{ByteRange, JobKind, NodeInfo, NodeState, ProblemKind, StreamProgress, VolumeInfo};
+use levee_proto::api::{ByteRange, JobKind, StreamProgress, VolumeInfo};
 use std::cell::Cell;
-use std::net::{IpAddr, UdpSocket};
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
-use std::time::Duration;
 use tokio::sync::oneshot;
-
-/// Where a volume is attached, and how long its gateway is waited for.
-#[derive(Clone)]
-pub struct Place {
-    /// `None`: a node of this host.
-    pub node: Option<String>,
-    pub timeout: Duration,
-}
 
 /// Which volume is used, and where.
 pub struct Borrow<'a> {
@@ -119,7 +110,7 @@ impl<'a> Borrow<'a> {
             !before.is_served_by_target(),
             "volume '{name}' is in use over iSCSI: use a snapshot, or run `levee volume disallow {name} --all`"
         );
-        if let (Some(attachment), None) = (redundancy::user(&before), &before.job)
+        if let (Some(attachment), None) = (attachment::user(&before), &before.job)
             && (!before.read_only || attachment.report.as_ref().is_none_or(|report| report.front_end.connected))
         {
             let node = &attachment.node_name;
@@ -137,7 +128,7 @@ impl<'a> Borrow<'a> {
 
     async fn lease(&self, marked: Option<&Marked<'_>>, before: &VolumeInfo) -> anyhow::Result<Lease<'_>> {
         let (meta, name) = (self.meta, self.volume);
-        if before.read_only && redundancy::user(before).is_some_and(|found| found.temporary.is_none()) {
+        if before.read_only && attachment::user(before).is_some_and(|found| found.temporary.is_none()) {
             // A snapshot is only read, and its user may come back: it is left as it is found.
             return Ok(Lease::existing(meta, name, before.clone()));
         }
@@ -219,28 +210,4 @@ async fn finish<T: Send + 'static>(
         }
     };
     lease.confirm(outcome.context("the transfer was interrupted")?).await
-}
-
-/// A node of this machine. That it counts as up is not enough: its daemon may have died a moment ago.
-pub async fn node_here(meta: &MetaClient) -> anyhow::Result<Option<String>> {
-    for node in meta.nodes().await?.into_iter().filter(is_here) {
-        // A project's token may not ask, and has to rely on the node's state.
-        if meta.admin(&node).status().await.err().is_none_or(|e| e.is(ProblemKind::Forbidden)) {
-            return Ok(Some(node.name));
-        }
-    }
-    Ok(None)
-}
-
-/// Whether a node runs on this machine: only here can its address be listened at.
-pub fn is_here(node: &NodeInfo) -> bool {
-    let address = host_of(node).and_then(|host| host.parse::<IpAddr>().ok());
-    // With `ip_nonlocal_bind` any address can be bound, but it cannot be the source of a route. Nothing is sent.
-    let route = |address| UdpSocket::bind((address, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
-    node.state == NodeState::Up && address.is_some_and(|address| route(address).is_ok())
-}
-
-/// The address or name of a node's host.
-pub fn host_of(node: &NodeInfo) -> Option<String> {
-    Some(reqwest::Url::parse(&node.admin_url).ok()?.host_str()?.trim_matches(['[', ']']).into())
 }

@@ -3,10 +3,10 @@
 //! Each new route gets an attachment of its own, whose epoch fences whatever is still on its way on the old route. The
 //! meta servers grant it only if the volume had no other user meanwhile. They are not asked while all is well.
 
-use super::redundancy;
-use super::temporary_attach::{host_of, is_here};
-use super::tenure::Tenure;
+use crate::attachment;
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, RECONNECT_LEASE};
+use crate::nodes::{host_of, is_here, node};
+use crate::tenure::Tenure;
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::limits::POLL_PAUSE;
 use levee_api_client::{ClientError, MetaClient};
@@ -58,7 +58,7 @@ enum Position {
 
 impl Follower {
     pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
-        let at = Position::Local(redundancy::user(&volume).map(|user| user.node).unwrap_or_default());
+        let at = Position::Local(attachment::user(&volume).map(|user| user.node).unwrap_or_default());
         Follower {
             identity: disk.first_identity(),
             disk,
@@ -197,7 +197,7 @@ impl Follower {
 
     /// The node where the volume was at first, if that is up again. Its socket is faster than any other host.
     async fn home(&mut self, meta: &MetaClient, user: &Attachment) -> Result<Option<NodeInfo>> {
-        let first = redundancy::user(&self.first).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
+        let first = attachment::user(&self.first).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
         let Some(first) = first.filter(|first| first.node != user.node) else { return Ok(None) };
         self.looked_home = Instant::now();
         Ok(Some(node(meta, first.node).await?).filter(|node| node.state == NodeState::Up))
@@ -211,7 +211,7 @@ impl Follower {
         to: &NodeInfo,
     ) -> Result<()> {
         ensure!(to.state == NodeState::Up, "{} is not up", to.name);
-        let remote = match is_here(to) || redundancy::user(&self.first).is_some_and(|first| first.node == to.id) {
+        let remote = match is_here(to) || attachment::user(&self.first).is_some_and(|first| first.node == to.id) {
             true => None,
             // Without a claim, the volume comes back when this host's daemon does.
             false => Some(peers.zip(host_of(to)).context("it is on another host, which needs --peer-certificates")?),
@@ -230,7 +230,7 @@ impl Follower {
 pub async fn connect_pinned(meta: &MetaClient, name: &str, attachment: &str, read_only: bool) -> Result<Disk> {
     let find = async || {
         let volume = meta.volume(name).await?;
-        let user = redundancy::user(&volume).filter(|user| user.continues.is_some() && user.home.is_none());
+        let user = attachment::user(&volume).filter(|user| user.continues.is_some() && user.home.is_none());
         let socket = user.filter(|user| user.attachment.to_string() == attachment).and_then(socket_of);
         let socket = socket.with_context(|| format!("this attachment of volume '{name}' is not served"))?;
         anyhow::Ok((socket.to_string(), volume.read_only))
@@ -247,8 +247,4 @@ pub async fn connect_pinned(meta: &MetaClient, name: &str, attachment: &str, rea
 
 pub fn socket_of(attachment: &Attachment) -> Option<&str> {
     attachment.report.as_ref().filter(|report| report.state == ServeState::Serving)?.socket.as_deref()
-}
-
-pub async fn node(meta: &MetaClient, id: NodeId) -> Result<NodeInfo> {
-    meta.nodes().await?.into_iter().find(|node| node.id == id).with_context(|| format!("node {id} was removed"))
 }

@@ -1,9 +1,9 @@
 //! From a file into a volume.
 
-use super::device::{Device, Socket};
-use super::{Job, Moved};
 use crate::limits::{TRANSFER_GRAIN, TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_TICK};
 use crate::progress::Update;
+use crate::transfer::device::{Device, Socket};
+use crate::transfer::{Job, Moved};
 use anyhow::ensure;
 use levee_image::{Checksum, Image, data_runs};
 use levee_proto::BLOCK_SIZE;

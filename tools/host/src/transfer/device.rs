@@ -1,8 +1,8 @@
 //! A served volume with many requests in flight.
 
-use super::Job;
 use crate::limits::{STALL_NOTICE, TRANSFER_PIECE, TRANSFER_TICK};
 use crate::progress::Update;
+use crate::transfer::Job;
 use anyhow::{Context, ensure};
 use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Tag};

@@ -1,10 +1,10 @@
 //! Has something done by the daemon that serves a volume, which is attached for that if nobody uses it.
 
-use super::attach::{Unserved, wait_served};
-use super::job::{Marked, keep};
-use super::lease::{Lease, Revoked};
-use super::redundancy;
+use crate::attachment;
+use crate::job::{Marked, keep};
+use crate::lease::{Lease, Revoked};
 use crate::progress::{Progress, Update};
+use crate::served::{Unserved, wait_served};
 use crate::signals::Signals;
 use anyhow::Context;
 use levee_api_client::{AdminClient, MetaClient};
@@ -36,7 +36,7 @@ pub async fn at_gateway<T>(
     if outcome.as_ref().is_err_and(|error| error.is::<Revoked>())
         && let Ok(now) = meta.volume(name).await
         && now.id == before.id
-        && redundancy::lasting_user(&now).is_some()
+        && attachment::lasting_user(&now).is_some()
     {
         return attempt(meta, name, &now, timeout, progress, &work).await;
     }
@@ -52,7 +52,7 @@ async fn attempt<T>(
     work: impl AsyncFnOnce(Gateway) -> anyhow::Result<T>,
 ) -> anyhow::Result<Outcome<T>> {
     let mut signals = Signals::install()?;
-    let is_free = redundancy::user(before).is_none();
+    let is_free = attachment::user(before).is_none();
     let marked = match is_free {
         true => Marked::begin(meta, before, JobKind::Export).await,
         false => Ok(None),
@@ -63,7 +63,7 @@ async fn attempt<T>(
         Err(_) => meta.volume(name).await.map(|now| Lease::existing(meta, name, now)).map_err(Into::into),
     };
     // A job is refused if a user has just attached the volume, whose gateway does as well.
-    let is_attached = lease.as_ref().is_ok_and(|lease| redundancy::user(&lease.volume).is_some());
+    let is_attached = lease.as_ref().is_ok_and(|lease| attachment::user(&lease.volume).is_some());
     let marked = if is_attached { marked.unwrap_or(None) } else { marked? };
     let outcome = async {
         let lease = lease?;

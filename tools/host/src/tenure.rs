@@ -1,6 +1,6 @@
 //! Whether a volume still has the user that it had when a disk was connected.
 
-use super::redundancy;
+use crate::attachment;
 use levee_proto::api::{Attachment, VolumeInfo};
 
 /// One user's hold on a volume. It lasts through failovers.
@@ -12,12 +12,12 @@ pub struct Tenure {
 
 impl Tenure {
     pub fn of(volume: &VolumeInfo) -> Tenure {
-        Tenure { id: redundancy::user(volume).map(Attachment::tenure), seizures: volume.seizures }
+        Tenure { id: attachment::user(volume).map(Attachment::tenure), seizures: volume.seizures }
     }
 
     /// The volume's attachment, if it is still this user's.
     pub fn own(self, volume: &VolumeInfo) -> Option<&Attachment> {
-        redundancy::user(volume).filter(|user| Some(user.tenure()) == self.id)
+        attachment::user(volume).filter(|user| Some(user.tenure()) == self.id)
     }
 
     /// During a migration the daemons pass the volume back and forth themselves.

@@ -2,8 +2,8 @@
 //!
 //! Meta servers below level 13 know no owners. There the command compares the attachment just before it detaches it.
 
-use super::job::Marked;
-use super::redundancy::user;
+use crate::attachment::user;
+use crate::job::Marked;
 use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE};
 use anyhow::Context;
 use levee_api_client::limits::POLL_PAUSE;

@@ -1,12 +1,12 @@
 //! Uses a volume on this host for an unlimited time, as a guest does. It is left attached or detached, as it was found.
 
-use super::attach::{Stage, Unserved, wait_served, wait_until};
-use super::follow::Follower;
-use super::migrate::wait_listening;
-use super::redundancy;
-use super::temporary_attach::{Place, is_here, node_here};
+use crate::attachment;
+use crate::follow::Follower;
 use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
+use crate::migration::wait_listening;
+use crate::nodes::{Place, is_here, local_node};
 use crate::progress::Progress;
+use crate::served::{Stage, Unserved, wait_served, wait_until};
 use anyhow::{Context, Result, ensure};
 use levee_api_client::{MetaClient, wait_for};
 use levee_export::Disk;
@@ -27,7 +27,7 @@ pub async fn borrow(meta: &MetaClient, name: &str, read_only: bool, place: &Plac
         return Ok(Held { attachment: None, ..held });
     }
     let (volume, node) = (unused(meta, name).await?, local_node(meta, place.node.as_deref()).await?);
-    let is_here = redundancy::lasting_user(&volume).is_some_and(|user| user.node_name == node);
+    let is_here = attachment::lasting_user(&volume).is_some_and(|user| user.node_name == node);
     ensure!(is_here, "volume '{name}' is not attached to {node}");
     let socket = wait_served(meta, &volume, place.timeout, &Progress::default(), Unserved::StaysAttached).await?.socket;
     let disk = Disk::connect(socket.clone().into(), read_only).await.with_context(|| cannot_use(name, &node))?;
@@ -40,7 +40,7 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     }
     let mut volume = unused(meta, name).await?;
     let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
-    let (user, found) = (redundancy::lasting_user(&volume), attachment_of(&volume));
+    let (user, found) = (attachment::lasting_user(&volume), attachment_of(&volume));
     // A reader, such as a backup, must not fence a writer that waits for its daemon.
     let may_seize = !read_only || volume.read_only;
     ensure!(
@@ -95,14 +95,6 @@ fn cannot_use(name: &str, node: &str) -> String {
     format!("cannot use volume '{name}' on {node}, which must run on this host and have no other user")
 }
 
-/// The node that was named, or else one of this host.
-pub async fn local_node(meta: &MetaClient, named: Option<&str>) -> Result<String> {
-    match named {
-        Some(node) => Ok(node.into()),
-        None => node_here(meta).await?.context("no storage daemon was found on this host: name one with --node"),
-    }
-}
-
 /// Ends that attachment, but none that somebody has made since. The source of a migration leaves it to the target.
 pub async fn release(meta: &MetaClient, name: &str, attachment: Option<u64>) -> Result<()> {
     if attachment.is_none() {
@@ -121,13 +113,8 @@ pub async fn release(meta: &MetaClient, name: &str, attachment: Option<u64>) -> 
     detached.with_context(|| format!("volume '{name}' stays attached until you run `levee volume detach {name}`"))
 }
 
-/// Tells systemd that a service is ready, if this process is one.
-pub fn notify_ready() -> Result<()> {
-    sd_notify::notify(&[sd_notify::NotifyState::Ready]).context("cannot notify systemd")
-}
-
 fn attachment_of(volume: &VolumeInfo) -> Option<u64> {
-    redundancy::lasting_user(volume).map(|user| user.tenure())
+    attachment::lasting_user(volume).map(|user| user.tenure())
 }
 
 async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
@@ -139,8 +126,8 @@ async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
             !volume.is_served_by_target(),
             "volume '{name}' is in use over iSCSI: `levee volume show {name}` shows by whom"
         );
-        let report = redundancy::user(&volume).and_then(|user| user.report.as_ref());
-        let gives_way = redundancy::user(&volume).and_then(|user| user.temporary).is_some_and(|used| used.movable);
+        let report = attachment::user(&volume).and_then(|user| user.report.as_ref());
+        let gives_way = attachment::user(&volume).and_then(|user| user.temporary).is_some_and(|used| used.movable);
         let is_used = volume.job.is_some() && !gives_way || report.is_some_and(|report| report.front_end.connected);
         anyhow::Ok((!is_used).then_some(volume))
     });

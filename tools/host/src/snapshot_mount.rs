@@ -3,9 +3,9 @@
 //! A snapshot of a mounted file system has its latest changes only in the journal. Replaying that needs a writable
 //! device, even for a read-only mount. Each node has one clone for each snapshot, which ends with its last mount.
 
-use super::hold::local_node;
-use super::redundancy;
+use crate::attachment;
 use crate::limits::DETACH_PATIENCE;
+use crate::nodes::{self, is_here, local_node};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_mount::{Levee, Mapping, Volume};
@@ -28,7 +28,7 @@ pub fn may_be_clone(name: &str) -> bool {
 pub async fn clone_name(meta: &MetaClient, snapshot: &SnapshotName, node: Option<&str>) -> Result<String> {
     let (volume, version) = (meta.volume(&snapshot.volume).await?, meta.snapshot(snapshot).await?.version);
     let name = local_node(meta, node).await?;
-    let node = super::node::find(meta, &name).await?.id;
+    let node = nodes::find(meta, &name).await?.id;
     Ok(Scope(project_of(&snapshot.volume)).full_name(&format!("{PREFIX}{}-{version}-{node}", volume.id)))
 }
 
@@ -101,11 +101,10 @@ pub fn is_hidden(volume: &VolumeInfo) -> bool {
 }
 
 fn is_used(clone: &VolumeInfo) -> bool {
-    redundancy::user(clone).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
+    attachment::user(clone).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
 }
 
 async fn is_leftover_here(meta: &MetaClient, clone: &VolumeInfo) -> Result<bool> {
-    let is_own =
-        |node: &NodeInfo| clone.name.ends_with(&format!("-{}", node.id)) && super::temporary_attach::is_here(node);
+    let is_own = |node: &NodeInfo| clone.name.ends_with(&format!("-{}", node.id)) && is_here(node);
     Ok(!is_used(clone) && meta.nodes().await?.iter().any(is_own))
 }

@@ -1,9 +1,9 @@
 //! From a volume into a backup: only what has changed.
 
-use super::Job;
-use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
+use crate::transfer::Job;
+use crate::transfer::device::{Device, Socket};
 use levee_backup::{BLOCK, Change, REGION};
 use levee_image::is_zero;
 use levee_proto::api::ByteRange;

@@ -1,9 +1,9 @@
 //! From a backup into a volume that has never held anything.
 
-use super::Job;
-use super::device::{Device, Socket};
 use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
+use crate::transfer::Job;
+use crate::transfer::device::{Device, Socket};
 use levee_backup::Piece;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::mpsc::error::TryRecvError;

@@ -1,0 +1,46 @@
+//! The kinds of errors that programs can tell apart.
+
+use levee_api_client::ClientError;
+use std::fmt;
+
+/// The command line asks for something that makes no sense: exit status 2.
+#[derive(Debug)]
+pub struct Usage(pub String);
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Usage {}
+
+/// The stable word for a program: a [`levee_proto::api::ProblemKind`], or one of our own.
+pub fn kind(error: &anyhow::Error) -> &str {
+    use levee_proto::api::ProblemKind::*;
+    if error.is::<Usage>() {
+        return "usage";
+    }
+    match error.downcast_ref::<ClientError>() {
+        Some(ClientError::Problem(problem)) => match problem.kind {
+            Invalid => "invalid",
+            NotFound => "not-found",
+            Exists => "exists",
+            Conflict => "conflict",
+            Fenced => "fenced",
+            NoSpace => "no-space",
+            OverQuota => "over-quota",
+            Unavailable => "unavailable",
+            TooMany => "too-many",
+            Unauthenticated => "unauthenticated",
+            Forbidden => "forbidden",
+            Internal => "internal",
+        },
+        Some(ClientError::Unreachable { .. }) => "unreachable",
+        Some(ClientError::Untrusted { .. }) => "untrusted",
+        Some(ClientError::NoAnswer { .. }) => "no-answer",
+        Some(ClientError::Unexpected { .. }) => "unexpected",
+        Some(ClientError::Encode(_)) => "invalid",
+        None => levee_mount::kind(error),
+    }
+}

@@ -1,0 +1,25 @@
+//! A volume's disk class and number of copies.
+
+use crate::errors::Usage;
+use levee_proto::api::{ClassChoice, StorageSettings, VolumeInfo};
+
+pub const DEFAULT_COPIES: u8 = 3;
+const DEFAULT_MIN_COPIES: u8 = 2;
+
+/// The default, or what was asked for if that is possible.
+pub fn min_copies_for(copies: u8, wanted: Option<u8>) -> Result<u8, Usage> {
+    let min_copies = wanted.unwrap_or(DEFAULT_MIN_COPIES.min(copies));
+    if min_copies > copies {
+        return Err(Usage(format!("--min-copies {min_copies} is more than --copies {copies}")));
+    }
+    Ok(min_copies)
+}
+
+pub fn settings(volume: &VolumeInfo) -> StorageSettings {
+    StorageSettings { class: Some(ClassChoice::of(volume.class)), copies: Some(volume.copies) }
+}
+
+/// Whether the volume has these settings.
+pub fn has(volume: &VolumeInfo, wanted: StorageSettings) -> bool {
+    wanted.or(settings(volume)) == settings(volume)
+}
