@@ -9,6 +9,7 @@ use crate::login::given;
 use crate::login::profile::Profile;
 use crate::values;
 use levee_api_client::{Access, ClientError, MetaClient, share_a_server};
+use levee_host::service::ClusterConfig;
 use levee_mount::Levee;
 use levee_proto::api::{Problem, ProblemKind};
 use std::path::{Path, PathBuf};
@@ -66,6 +67,24 @@ pub fn program(global: &Global, node: Option<&str>) -> anyhow::Result<Levee> {
         project: global.project.clone(),
         node: node.map(Into::into),
     })
+}
+
+impl ClusterConfig for Global {
+    fn project(&self) -> Option<&str> {
+        self.project.as_deref()
+    }
+
+    fn urls(&self) -> anyhow::Result<Vec<String>> {
+        Ok(Target::find(self)?.urls)
+    }
+
+    fn connect(&self) -> anyhow::Result<MetaClient> {
+        connect(self)
+    }
+
+    fn program(&self, node: Option<&str>) -> anyhow::Result<Levee> {
+        program(self, node)
+    }
 }
 
 /// The project to work within. Commands about the cluster itself have none: they must see all volumes.

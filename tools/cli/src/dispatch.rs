@@ -6,14 +6,13 @@ use crate::cli::{
 use crate::cluster;
 use crate::commands::{
     attach, audit, backup, capacity, clones, cold, deprecated, diff, diff_stream, disk, doctor, events, fleet, freeze,
-    image, image_mount, initiators, key, latency, lists, login, maintenance, marks, meta, migrate, mount, node,
-    placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, snapshot, status, storage,
-    test_link, token, top, transfer, trash, verify, version, volume,
+    image, image_mount, initiators, key, latency, lists, login, maintenance, map, marks, meta, migrate, mount, node,
+    placement, project, qemu, qos, rebalance, replication, salvage, schedule, security, serve, snapshot, status,
+    storage, test_link, token, top, transfer, trash, verify, version, volume,
 };
 use crate::init;
 use crate::local;
 use crate::output::Output;
-use crate::services::{csi, docker, iscsi, libvirt_hook, map, nbd, replicator};
 use clap::CommandFactory;
 use levee_host::nodes;
 use levee_options::pages::Shell;
@@ -47,7 +46,7 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Image(command) => run_image(command, &cli, out).await,
         Command::Backup(command) => backup::run(command, global, out).await,
         Command::Replication(command) => replication::run(command, global, out).await,
-        Command::Replicator(args) => replicator::serve(cluster::connect_service(global)?, args, out).await,
+        Command::Replicator(args) => serve::replicator(args, global, out).await,
         Command::Fleet(args) => fleet::run(args, global, out).await,
         Command::Cluster(Cluster::Limits(limits)) => {
             capacity::limits(&cluster::connect(global)?, limits.change().as_ref(), out).await
@@ -77,11 +76,11 @@ async fn dispatch(cli: Cli, out: &Output) -> anyhow::Result<()> {
         Command::Mapped => map::mapped(out),
         Command::Mount(args) => mount::mount(args, global, out).await,
         Command::Unmount(args) => mount::unmount(args, global, out).await,
-        Command::DockerPlugin(args) => docker::serve(args, global, out).await,
-        Command::Csi(args) => csi::serve(args, global, out).await,
-        Command::Nbd(args) => nbd::serve(cluster::connect_service(global)?, args, out).await,
-        Command::Target(args) => iscsi::serve(cluster::connect_service(global)?, args, out).await,
-        Command::LibvirtHook(args) => libvirt_hook::run(args, global, out).await,
+        Command::DockerPlugin(args) => serve::docker_plugin(args, global, out).await,
+        Command::Csi(args) => serve::csi(args, global, out).await,
+        Command::Nbd(args) => serve::nbd(args, global, out).await,
+        Command::Target(args) => serve::target(args, global, out).await,
+        Command::LibvirtHook(args) => serve::libvirt_hook(args, global, out).await,
         Command::Qemu(args) => qemu::qemu(args, &cluster::connect(global)?, out).await,
     }
 }

@@ -16,4 +16,4 @@ mod volume;
 pub use file_system::{FileSystem, Scratch};
 pub use freeze::Frozen;
 pub use program::{Failure, Levee, kind, run};
-pub use volume::{Mapping, Mounted, Options, Volume, mounted_at};
+pub use volume::{Mapping, Mounted, Options, Volume, create_private, mounted_at};

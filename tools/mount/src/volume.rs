@@ -286,3 +286,8 @@ impl Drop for Volume<'_> {
 fn file_system_of(mount: &table::Entry) -> Result<FileSystem> {
     mount.file_system.parse().map_err(anyhow::Error::msg)
 }
+
+/// Creates directories that keep the host's users away from the set-user-ID programs of containers.
+pub fn create_private(dir: &Path) -> std::io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}

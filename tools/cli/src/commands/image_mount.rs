@@ -13,13 +13,13 @@ use levee_api_client::MetaClient;
 use levee_format::NEWER;
 use levee_host::limits::DETACH_PATIENCE;
 use levee_host::nodes::local_node;
-use levee_mount::{FileSystem, Levee, Options, Volume, table};
+use levee_mount::{FileSystem, Levee, Options, Volume, create_private, table};
 use levee_oci::{CONFIG, MAX_DOCUMENT, MOUNT_POINTS, ROOTFS};
 use levee_proto::api::{ProblemKind, Scope, VolumeInfo, project_of};
 use nix::mount::MsFlags;
 use serde_json::{Value, json};
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 const SOURCE_PREFIX: &str = "levee:";
@@ -154,11 +154,6 @@ fn prepare_layer(layer: &Path, root: &Path) -> std::io::Result<()> {
 /// Whether only root can get there. The mode of the mount point itself is hidden by the mount.
 fn is_private(target: &Path) -> bool {
     target.ancestors().skip(1).flat_map(Path::metadata).any(|dir| dir.uid() == 0 && dir.mode() & 0o011 == 0)
-}
-
-/// Creates directories that keep the host's users away from the set-user-ID programs of containers.
-pub fn create_private(dir: &Path) -> std::io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
 fn escaped(path: &Path) -> Result<String> {

@@ -1,4 +1,4 @@
-//! The commands that speak to a cluster and end, one module each.
+//! The commands that speak to a cluster.
 
 pub mod attach;
 pub mod audit;
@@ -25,6 +25,7 @@ pub mod lists;
 pub mod login;
 pub mod loss;
 pub mod maintenance;
+pub mod map;
 pub mod marks;
 pub mod meta;
 pub mod meta_backup;
@@ -41,6 +42,7 @@ pub mod replication;
 pub mod salvage;
 pub mod schedule;
 pub mod security;
+pub mod serve;
 pub mod snapshot;
 pub mod status;
 pub mod storage;

@@ -3,26 +3,33 @@
 //! It keeps no state: the guest's XML names the volumes by their sockets, and the cluster knows where they are. libvirt
 //! also calls it after a start that has failed, so it never ends an attachment of another node.
 
-use crate::cli::{Global, LibvirtHook};
 use crate::commands::qemu::libvirt;
 use crate::limits::MAX_DOMAIN_XML;
-use crate::output::Output;
-use crate::{cluster, values};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_api_client::limits::DETACH_RETRY;
 use levee_host::limits::DETACH_PATIENCE;
-use levee_host::nodes::{self, node_here};
+use levee_host::nodes::{self, Place, node_here};
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
-use levee_host::{attachment, migration};
+use levee_host::service::ClusterConfig;
+use levee_host::{attachment, migration, names};
 use levee_proto::api::{AttachVolume, MigrationSide, VolumeInfo};
 use std::io::Read;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-pub async fn run(args: &LibvirtHook, global: &Global, out: &Output) -> Result<()> {
+pub struct Options {
+    pub guest: String,
+    pub operation: String,
+    /// The storage daemon's directory for sockets.
+    pub sockets: PathBuf,
+    pub place: Place,
+}
+
+/// Reads the guest's XML from standard input, and returns the XML that libvirt is to use instead, if any.
+pub async fn run(args: &Options, config: &dyn ClusterConfig) -> Result<Option<String>> {
     let mut xml = String::new();
     std::io::stdin().take(MAX_DOMAIN_XML as u64).read_to_string(&mut xml).context("cannot read the guest's XML")?;
     ensure!(xml.len() < MAX_DOMAIN_XML, "the XML of '{}' is too long: shorten it with `virsh edit`", args.guest);
@@ -32,13 +39,13 @@ pub async fn run(args: &LibvirtHook, global: &Global, out: &Output) -> Result<()
     match args.operation.as_str() {
         // Other guests must not depend on the cluster.
         _ if sockets.is_empty() => {}
-        "migrate" | "restore" => changed = Some(Host::find(args, global).await?.receive(&xml, &sockets, args).await?),
-        "prepare" => Host::find(args, global).await?.prepare(&sockets).await?,
+        "migrate" | "restore" => changed = Some(Host::find(args, config).await?.receive(&xml, &sockets, args).await?),
+        "prepare" => Host::find(args, config).await?.prepare(&sockets).await?,
         "start" => sockets.iter().try_for_each(|socket| check_access(&xml, socket))?,
-        "release" => Host::find(args, global).await?.release_all(&sockets).await?,
+        "release" => Host::find(args, config).await?.release_all(&sockets).await?,
         _ => {}
     }
-    out.result(&serde_json::json!({ "xml": changed }), || changed.clone().unwrap_or_default())
+    Ok(changed)
 }
 
 /// QEMU would wait for ever for a socket that it may not open.
@@ -59,8 +66,8 @@ struct Host {
 }
 
 impl Host {
-    async fn find(args: &LibvirtHook, global: &Global) -> Result<Host> {
-        let meta = cluster::connect(global)?;
+    async fn find(args: &Options, config: &dyn ClusterConfig) -> Result<Host> {
+        let meta = config.connect()?;
         let node = match nodes::name_of(&meta, args.place.node.as_deref()).await? {
             Some(node) => node,
             None => {
@@ -71,7 +78,7 @@ impl Host {
     }
 
     /// The XML of a guest that is migrated or restored, with this node's sockets.
-    async fn receive(&self, xml: &str, sockets: &[&str], args: &LibvirtHook) -> Result<String> {
+    async fn receive(&self, xml: &str, sockets: &[&str], args: &Options) -> Result<String> {
         let (mut xml, mut migrating) = (xml.to_string(), Vec::new());
         for socket in sockets {
             let here = async {
@@ -160,7 +167,7 @@ impl Host {
     async fn volume_at(&self, socket: &str) -> Result<VolumeInfo> {
         let stem = Path::new(socket).file_stem().unwrap_or_default().to_string_lossy();
         let name = stem.trim_end_matches('+');
-        if values::attachable(name).is_ok() {
+        if names::attachable(name).is_ok() {
             return Ok(self.meta.volume(name).await?);
         }
         let name = name.replace('+', "@");

@@ -1,56 +1,67 @@
 //! `levee nbd`: exports volumes and snapshots. Clients can reach no more than the token of this command can.
 
-use crate::cli::Nbd;
-use crate::output::Output;
-use crate::values;
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
 use levee_host::follow::{PIN, connect_pinned};
 use levee_host::hold::{Held, hold, release};
 use levee_host::limits::FOLLOW_PATIENCE;
+use levee_host::nodes::Place;
 use levee_host::progress::Progress;
 use levee_host::service::notify_ready;
 use levee_host::signals::Signals;
 use levee_host::snapshot_mount::is_mount_clone;
 use levee_host::tenure::Tenure;
-use levee_host::{diff, gateway};
+use levee_host::{diff, gateway, names};
 use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;
+use std::net::SocketAddr;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 /// How the cluster refuses a size.
 const TOO_LARGE: [ProblemKind; 3] = [ProblemKind::Invalid, ProblemKind::NoSpace, ProblemKind::OverQuota];
 
-pub async fn serve(meta: MetaClient, args: &Nbd, out: &Output) -> Result<()> {
+pub struct Options {
+    /// Empty: all that the token may use.
+    pub names: Vec<String>,
+    pub socket: Option<PathBuf>,
+    /// With the directory of the certificates.
+    pub tls: Option<(SocketAddr, PathBuf)>,
+    pub read_only: bool,
+    pub allow_resize: bool,
+    pub max_clients: usize,
+    pub place: Place,
+    pub peers: Option<Peers>,
+}
+
+/// `ready` gets the address.
+pub async fn serve(meta: MetaClient, mut args: Options, ready: impl FnOnce(&str) -> Result<()>) -> Result<()> {
     let mut signals = Signals::install()?;
     // A wrong token or name is told now, and not to the first client.
     meta.nodes().await?;
     meta.pin_project().await?;
-    let peers = args.peers.load()?;
-    let mut args = args.clone();
     for name in &mut args.names {
         *name = meta.volume(name).await?.name;
     }
-    let (address, listener) = match (&args.socket, args.listen.zip(args.tls_certificates.as_ref())) {
+    let (address, listener) = match (&args.socket, &args.tls) {
         (Some(path), _) => (path.display().to_string(), Listener::unix(path).await),
-        (None, Some((address, certificates))) => (address.to_string(), Listener::tcp(address, certificates).await),
+        (None, Some((address, certificates))) => (address.to_string(), Listener::tcp(*address, certificates).await),
         (None, None) => bail!("give --socket, or --listen with --tls-certificates"),
     };
     let listener = listener.with_context(|| format!("cannot listen on {address}"))?;
-    out.result(&serde_json::json!({ "address": address }), || format!("Serving NBD on {address}."))?;
+    ready(&address)?;
     notify_ready()?;
-    let max_clients = args.max_connections.into();
-    let volumes = Volumes { meta, args, peers, comparing: tokio::sync::Mutex::new(()) };
+    let max_clients = args.max_clients;
+    let volumes = Volumes { meta, args, comparing: tokio::sync::Mutex::new(()) };
     nbd::serve(listener, Rc::new(volumes), max_clients, signals.next()).await;
     Ok(())
 }
 
 struct Volumes {
     meta: MetaClient,
-    args: Nbd,
-    peers: Option<Peers>,
+    args: Options,
     /// A comparison of snapshots may attach and detach their volume, which would disturb another one.
     comparing: tokio::sync::Mutex<()>,
 }
@@ -104,7 +115,7 @@ impl Catalog for Volumes {
                 return Ok(Description { name: format!("{}{PIN}{attachment}", found.name), resizable: false, ..found });
             }
             // The name becomes a part of URLs.
-            let is_exported = values::attachable(name).is_ok() && self.exports(name);
+            let is_exported = names::attachable(name).is_ok() && self.exports(name);
             ensure!(is_exported, "there is no such export: `nbdinfo --list` shows their names");
             // A client may come because a host has died, and with it the meta server that answered last.
             self.meta.forget_server();
@@ -126,11 +137,11 @@ impl Catalog for Volumes {
                 }
                 None => {
                     let Held { disk, follower, attachment, .. } =
-                        hold(meta, name, read_only, &(&self.args.place).into()).await.map_err(for_client)?;
+                        hold(meta, name, read_only, &self.args.place).await.map_err(for_client)?;
                     let tenure = Some(follower.tenure);
                     (
                         disk,
-                        Box::pin(async move { Err(follower.run(meta, self.peers.as_ref()).await) }),
+                        Box::pin(async move { Err(follower.run(meta, self.args.peers.as_ref()).await) }),
                         attachment,
                         tenure,
                     )
@@ -169,7 +180,7 @@ impl Catalog for Volumes {
             self.check_sole_writer(name).await?;
             let (meta, volume) = (&self.meta, volume_of(name));
             let from = meta.snapshot(&SnapshotName { volume: volume.into(), snapshot: snapshot.into() }).await?;
-            let to = diff::version(meta, &values::moment(name).map_err(anyhow::Error::msg)?).await?;
+            let to = diff::version(meta, &names::moment(name).map_err(anyhow::Error::msg)?).await?;
             let (what, progress) = (DiffVolume { from: from.version, to }, Progress::default());
             let _turn = self.comparing.lock().await;
             let (ranges, _) = diff::compare(meta, volume, &what, self.args.place.timeout, &progress).await?;

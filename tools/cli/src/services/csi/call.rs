@@ -3,12 +3,12 @@
 //! Each call has a thread, because mounting blocks. So it also runs to its end if the caller gives up, and holds its
 //! volume until then: a late step can never overtake the call that is meant to undo it.
 
-use crate::cli::Global;
-use crate::{cluster, errors};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_csi::host::Host;
 use levee_csi::limits::MAX_CALLS;
+use levee_host::errors;
+use levee_host::service::ClusterConfig;
 use levee_log::log;
 use levee_proto::api::without_commands;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Status};
 
 pub struct Driver {
-    pub global: Global,
+    config: Box<dyn ClusterConfig>,
     pub host: Host,
     threads: Arc<Semaphore>,
     /// What running calls are changing.
@@ -25,8 +25,8 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub fn new(global: Global, host: Host) -> Driver {
-        Driver { global, host, threads: Arc::new(Semaphore::new(MAX_CALLS as usize)), busy: Mutex::default() }
+    pub fn new(config: Box<dyn ClusterConfig>, host: Host) -> Driver {
+        Driver { config, host, threads: Arc::new(Semaphore::new(MAX_CALLS as usize)), busy: Mutex::default() }
     }
 
     pub async fn run<Q: Send + 'static, A: Send + 'static>(
@@ -60,7 +60,7 @@ impl Driver {
 
     /// A client for one call. It reads the token's file again, which may have been replaced.
     pub fn connect(&self) -> Result<MetaClient> {
-        cluster::connect(&self.global)
+        Ok(self.config.connect()?.in_project(self.host.levee.project.clone()))
     }
 
     /// Refuses other calls about the same thing until the result is dropped.

@@ -14,9 +14,6 @@ mod snapshots;
 mod volumes;
 mod watch;
 
-use crate::cli::{Csi, CsiMode, Global};
-use crate::cluster;
-use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use call::Driver;
 use futures_lite::stream;
@@ -25,14 +22,32 @@ use levee_csi::identity::{self, Identity};
 use levee_csi::v1::*;
 use levee_export::nbd::Listener;
 use levee_host::nodes::local_node;
-use levee_host::service::notify_ready;
+use levee_host::service::{ClusterConfig, notify_ready};
 use levee_host::signals::Signals;
+use levee_mount::Levee;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tonic::{Request, Response};
 
-pub async fn serve(args: &Csi, global: &Global, out: &Output) -> Result<()> {
-    let (has_controller, has_node) = (args.mode != CsiMode::Node, args.mode != CsiMode::Controller);
-    let driver = Arc::new(start(args, global.clone(), has_node).await?);
+pub struct Options {
+    pub endpoint: PathBuf,
+    pub has_controller: bool,
+    pub has_node: bool,
+    pub node: Option<String>,
+    pub map_cgroup: Vec<PathBuf>,
+    pub socket_owner: u32,
+    pub iscsi_portal: SocketAddr,
+}
+
+/// `ready` gets the address.
+pub async fn serve(
+    args: &Options,
+    config: Box<dyn ClusterConfig>,
+    ready: impl FnOnce(&str) -> Result<()>,
+) -> Result<()> {
+    let Options { has_controller, has_node, .. } = *args;
+    let driver = Arc::new(start(args, config).await?);
     let mut signals = Signals::install()?;
     let address = args.endpoint.display().to_string();
     let listener = Listener::unix(&args.endpoint).await.with_context(|| format!("cannot listen on {address}"))?;
@@ -44,7 +59,7 @@ pub async fn serve(args: &Csi, global: &Global, out: &Output) -> Result<()> {
         .add_optional_service(has_controller.then(|| controller_server::ControllerServer::new(services())))
         .add_optional_service(has_controller.then(|| group_controller_server::GroupControllerServer::new(services())))
         .add_optional_service(has_node.then(|| node_server::NodeServer::new(services())));
-    out.result(&serde_json::json!({ "address": address }), || format!("Serving CSI on {address}."))?;
+    ready(&address)?;
     if has_node {
         watch::recover_devices(driver.clone())?;
     }
@@ -63,12 +78,11 @@ pub async fn serve(args: &Csi, global: &Global, out: &Output) -> Result<()> {
 }
 
 /// A wrong token or node is told now, and not to the first caller.
-async fn start(args: &Csi, mut global: Global, has_node: bool) -> Result<Driver> {
-    let meta = cluster::connect(&global)?;
+async fn start(args: &Options, config: Box<dyn ClusterConfig>) -> Result<Driver> {
+    let meta = config.connect()?;
     let nodes = meta.nodes().await?;
     // Devices get the project in their names, so that they cannot be taken for those of another one.
-    global.project = meta.own_project().await?;
-    let levee = cluster::program(&global, args.node.as_deref())?;
+    let levee = Levee { project: meta.own_project().await?, ..config.program(args.node.as_deref())? };
     let mut host = Host {
         endpoint: args.endpoint.clone(),
         levee,
@@ -76,14 +90,14 @@ async fn start(args: &Csi, mut global: Global, has_node: bool) -> Result<Driver>
         socket_owner: args.socket_owner,
         iscsi_portal: args.iscsi_portal,
     };
-    if has_node {
+    if args.has_node {
         ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes: use sudo, or --mode controller");
         let name = local_node(&meta, args.node.as_deref()).await?;
         ensure!(nodes.iter().any(|node| node.name == name), "there is no node '{name}': see `levee node list`");
         host.levee.node = Some(name);
         host.create_cgroups()?;
     }
-    Ok(Driver::new(global, host))
+    Ok(Driver::new(config, host))
 }
 
 struct Services(Arc<Driver>);

@@ -4,16 +4,14 @@
 //! keeps a volume from being unmapped under a container that has outlived its dockerd.
 
 use super::users::{Users, is_dockerd};
-use crate::cli::{DockerPlugin, Global};
-use crate::commands::image_mount::create_private;
-use crate::{cluster, values};
 use anyhow::{Context, Error, Result, bail, ensure};
 use levee_api_client::MetaClient;
-use levee_host::attachment;
 use levee_host::hold::release;
 use levee_host::nodes::local_node;
+use levee_host::service::ClusterConfig;
+use levee_host::{attachment, names};
 use levee_log::log;
-use levee_mount::{FileSystem, Levee, Options, Volume, table};
+use levee_mount::{FileSystem, Levee, Volume, create_private, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -33,33 +31,41 @@ struct Request {
     opts: Option<BTreeMap<String, String>>,
 }
 
+pub struct Options {
+    /// The driver's name in Docker.
+    pub name: String,
+    /// Of volumes that are created without a size.
+    pub size: u64,
+    pub node: Option<String>,
+}
+
 pub struct Driver {
-    global: Global,
+    config: Box<dyn ClusterConfig>,
     levee: Levee,
     default_size: u64,
     dir: PathBuf,
 }
 
 impl Driver {
-    pub fn new(args: &DockerPlugin, global: &Global) -> Result<Driver> {
+    pub fn new(args: &Options, config: Box<dyn ClusterConfig>) -> Result<Driver> {
         // This checks the token's file. The cluster may come up later.
-        cluster::connect(global)?;
+        config.connect()?;
         let dir = Path::new("/run/levee-docker").join(&args.name);
         create_private(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        let levee = cluster::program(global, args.node.as_deref())?;
-        Ok(Driver { global: global.clone(), levee, default_size: args.size, dir })
+        let levee = config.program(args.node.as_deref())?;
+        Ok(Driver { config, levee, default_size: args.size, dir })
     }
 
     pub async fn answer(&self, call: &str, body: &[u8], caller: Option<i32>) -> Result<Value> {
-        let meta = &cluster::connect(&self.global)?;
+        let meta = &self.config.connect()?;
         let Request { name, id, opts } = &match call {
             "Plugin.Activate" => return Ok(json!({ "Implements": ["VolumeDriver"] })),
             "VolumeDriver.Capabilities" => return Ok(json!({ "Capabilities": { "Scope": "global" } })),
             "VolumeDriver.List" => return self.list(meta).await,
             _ => serde_json::from_slice(body).context("the request is malformed")?,
         };
-        values::name(name).map_err(Error::msg)?;
-        let user = values::name(&format!("id-{id}")).map_err(Error::msg)?;
+        names::name(name).map_err(Error::msg)?;
+        let user = names::name(&format!("id-{id}")).map_err(Error::msg)?;
         let dockerd = caller.filter(|pid| is_dockerd(*pid));
         match call {
             "VolumeDriver.Get" => return Ok(json!({ "Volume": self.describe(&find(meta, name).await?) })),
@@ -83,7 +89,7 @@ impl Driver {
         for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
             if !self.users(&name).any(None) {
-                outcome = outcome.and(self.release(&cluster::connect(&self.global)?, &name, None).await.map(drop));
+                outcome = outcome.and(self.release(&self.config.connect()?, &name, None).await.map(drop));
             }
         }
         outcome
@@ -151,7 +157,8 @@ impl Driver {
         }
         // From here on, the sweep cleans up after a failure.
         create_private(&self.users(name).0)?;
-        if let Some(why) = volume.mount(&target, &Options { file_system, ..Default::default() })?.not_grown {
+        if let Some(why) = volume.mount(&target, &levee_mount::Options { file_system, ..Default::default() })?.not_grown
+        {
             log!("levee: the file system of '{name}' keeps its old size: {why}");
         }
         // Docker fills only empty volumes from the image, and databases want an empty directory. This fails unless

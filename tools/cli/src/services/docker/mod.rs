@@ -3,10 +3,7 @@
 mod driver;
 mod users;
 
-use crate::cli::{DockerPlugin, Global};
-use crate::commands::image_mount::create_private;
 use crate::limits::DOCKER_SWEEP_PAUSE;
-use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use axum::body::Bytes;
 use axum::extract::connect_info::Connected;
@@ -14,14 +11,17 @@ use axum::extract::{ConnectInfo, Path, State};
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use driver::Driver;
-use levee_host::service::notify_ready;
+use levee_host::service::{ClusterConfig, notify_ready};
 use levee_host::signals::Signals;
 use levee_log::log;
+use levee_mount::create_private;
 use levee_proto::api::without_commands;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::unix::UCred;
 use tokio::net::{UnixListener, UnixStream};
+
+pub use driver::Options;
 
 const SOCKETS: &str = "/run/docker/plugins";
 
@@ -34,16 +34,21 @@ impl Connected<IncomingStream<'_, UnixListener>> for Peer {
     }
 }
 
-pub async fn serve(args: &DockerPlugin, global: &Global, out: &Output) -> Result<()> {
+/// `ready` gets the socket's path.
+pub async fn serve(
+    args: &Options,
+    config: Box<dyn ClusterConfig>,
+    ready: impl FnOnce(&str) -> Result<()>,
+) -> Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "only root can mount volumes for Docker: use sudo");
-    let (driver, mut signals) = (Arc::new(Driver::new(args, global)?), Signals::install()?);
+    let (driver, mut signals) = (Arc::new(Driver::new(args, config)?), Signals::install()?);
     let socket = format!("{SOCKETS}/{}.sock", args.name);
     ensure!(UnixStream::connect(&socket).await.is_err(), "another plugin serves {socket}: stop it, or use --name");
     // A plugin that was killed has left its socket.
     let _ = std::fs::remove_file(&socket);
     let listener = create_private(SOCKETS.as_ref()).and_then(|()| UnixListener::bind(&socket));
     let listener = listener.with_context(|| format!("cannot listen on {socket}"))?;
-    out.result(&json!({ "socket": socket }), || format!("Docker's volume driver {} listens on {socket}.", args.name))?;
+    ready(&socket)?;
     notify_ready()?;
     tokio::spawn(sweep(driver.clone()));
     let routes = Router::new().route("/{call}", axum::routing::post(answer)).with_state(driver);

@@ -4,12 +4,10 @@ mod directory;
 mod placement;
 mod tenure;
 
-use crate::cli::Target;
-use crate::errors::Usage;
-use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use directory::Watcher;
 use levee_api_client::MetaClient;
+use levee_host::errors::Usage;
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_host::nodes::{host_of, local_node};
 use levee_host::service::notify_ready;
@@ -21,7 +19,15 @@ use std::rc::Rc;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
-pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> {
+pub struct Options {
+    pub listen: SocketAddr,
+    pub advertise: Option<SocketAddr>,
+    pub node: Option<String>,
+    pub max_sessions: usize,
+}
+
+/// `ready` gets the portal and the node's name.
+pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&str, &str) -> Result<()>) -> Result<()> {
     let mut signals = Signals::install()?;
     if meta.project().is_some() {
         return Err(Usage("a target serves all projects: leave out --project".into()).into());
@@ -39,8 +45,7 @@ pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> 
     }
     meta.set_portal(node, Some(portal.clone())).await?;
     watcher.is_listed.set(true);
-    let report = serde_json::json!({ "address": portal, "node": node });
-    out.result(&report, || format!("Serving iSCSI on {portal} for {node}."))?;
+    ready(portal, node)?;
     notify_ready()?;
     // Other targets must not send logins here any more when the sessions end.
     let stop = async {
@@ -50,12 +55,12 @@ pub async fn serve(meta: MetaClient, args: &Target, out: &Output) -> Result<()> 
     };
     let placer = Rc::new(Placer::new(watcher.clone()));
     tokio::select! {
-        () = levee_target::serve(listener, placer, args.max_connections.into(), stop) => Ok(()),
+        () = levee_target::serve(listener, placer, args.max_sessions, stop) => Ok(()),
         never = watcher.run() => match never {},
     }
 }
 
-fn portal_of(args: &Target, bound: SocketAddr, node: &NodeInfo) -> Result<SocketAddr> {
+fn portal_of(args: &Options, bound: SocketAddr, node: &NodeInfo) -> Result<SocketAddr> {
     let of_node = || Some(SocketAddr::new(host_of(node)?.parse::<IpAddr>().ok()?, bound.port()));
     let portal = args.advertise.or(Some(bound).filter(|it| !it.ip().is_unspecified())).or_else(of_node);
     let portal = portal.filter(|it| !it.ip().is_unspecified() && it.port() != 0);

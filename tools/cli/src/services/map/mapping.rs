@@ -1,7 +1,6 @@
 //! The state of a mapped volume, as its record and the kernel show it.
 
 use super::record::{self, Record};
-use crate::output::Output;
 use anyhow::{Context, Result};
 use levee_api_client::wait_for;
 use levee_export::device::{Backend, Device};
@@ -14,7 +13,7 @@ use std::path::Path;
 #[derive(Serialize)]
 pub struct Mapping {
     pub name: String,
-    path: String,
+    pub path: String,
     pub device: String,
     /// Absent if the record is unreadable.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,11 +63,6 @@ impl Mapping {
         let server = record.session.as_ref().map_or(record.device.owner, |session| session.process);
         let pid = record::process(name).filter(|pid| *pid == 0 || pid.cast_unsigned() == server);
         Ok(Some(Mapping::new(name, &record, pid)))
-    }
-
-    pub fn announce(&self, out: &Output) -> Result<()> {
-        let way = if self.read_only { ", read-only" } else { "" };
-        out.result(self, || format!("{} is mapped at {} ({}{way}).", self.name, self.path, self.device))
     }
 }
 

@@ -1,39 +1,43 @@
 //! `levee map`, `unmap` and `mapped`: volumes as block devices of this host, each served by a process of its own.
 
 mod mapping;
+mod options;
 mod record;
 mod resume;
 mod serve;
 mod standby;
 
-use crate::cli::{Global, Map, Unmap};
-use crate::cluster::{self, Target};
 use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_TIME};
-use crate::local;
-use crate::output::{Output, word};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{share_a_server, wait_for};
 use levee_host::hold::release;
+use levee_host::service::ClusterConfig;
 use levee_host::snapshot_mount;
-use levee_proto::api::{Scope, SnapshotName};
-use mapping::{Mapping, wait_unused};
+use levee_proto::api::SnapshotName;
+use mapping::wait_unused;
 use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use record::{Claim, Record};
 use serde::de::IgnoredAny;
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom};
+use std::io::{self, Seek, SeekFrom};
+use std::process::Child;
 
-pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
-    record::prepare()?;
-    let name = &Scope(global.project.as_deref()).full_name(&args.volume);
-    if args.foreground {
-        return serve::serve(name, args, global, out).await;
-    }
-    let (record, urls) = (record::read(name)?, Target::find(global)?.urls);
+pub use mapping::Mapping;
+pub use options::Options;
+pub use serve::{is_needed, serve};
+
+/// `start` runs [`serve`] in a process of its own, whose errors go to the given file.
+pub async fn map(
+    args: &Options,
+    config: &dyn ClusterConfig,
+    start: impl FnOnce(File) -> io::Result<Child>,
+) -> Result<Mapping> {
+    let name = &record::prepare_for(&args.volume, config)?;
+    let (record, urls) = (record::read(name)?, config.urls()?);
     let is_continued = record.as_ref().is_some_and(|record| serve::continues(record, name, args, &urls));
-    let live = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some());
+    let mut live = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some());
     if args.restart {
         ensure!(record.is_some(), "'{name}' is not mapped on this host: see `levee mapped`");
         ensure!(
@@ -41,19 +45,19 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
             "the process of '{name}' cannot be replaced: that needs a working ublk or NBD device of this \
              cluster, mapped by 0.3.0 or later"
         );
-    } else if let Some(mapping) = live.as_ref().filter(|_| args.reuse) {
+    } else if let Some(mapping) = live.take_if(|_| args.reuse) {
         let is_same = record.as_ref().is_some_and(|record| share_a_server(&record.cluster, &urls));
         ensure!(is_same, "'{name}' is mapped from another cluster: see `levee mapped`");
         let read_only = args.read_only || SnapshotName::parse(name).is_some();
         ensure!(mapping.read_only == read_only, "'{name}' is mapped with other access: see `levee mapped`");
-        return mapping.announce(out);
+        return Ok(mapping);
     } else {
         let is_free = record::process(name).is_none() || is_continued && live.is_none();
         ensure!(is_free, "'{name}' is mapped already: see `levee mapped`");
     }
     // The common mistakes keep their kind and exit status if they are found in this process. Nor is a process stopped
     // while its successor could not work.
-    let meta = cluster::connect(global)?;
+    let meta = config.connect()?;
     match record.and_then(|record| record.session).filter(|_| is_continued) {
         None => _ = meta.volume(&args.volume).await?,
         Some(session) => {
@@ -63,13 +67,13 @@ pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
                 stop_process(name, Signal::SIGKILL).await?;
             }
             if let Some(mapping) = wait_for_standby(name).await? {
-                return mapping.announce(out);
+                return Ok(mapping);
             }
             // It may have a token that has expired.
             drop(stop_and_claim(name, Signal::SIGKILL).await?);
         }
     }
-    start_process(name, args, is_continued).await?.announce(out)
+    start_process(name, args, is_continued, start).await
 }
 
 async fn wait_for_standby(name: &str) -> Result<Option<Mapping>> {
@@ -86,9 +90,14 @@ fn is_waiting(name: &str) -> Result<bool> {
     Ok(Mapping::find(name)?.is_some_and(|mapping| mapping.recoverable && mapping.pid.is_none()))
 }
 
-async fn start_process(name: &str, args: &Map, is_continued: bool) -> Result<Mapping> {
+async fn start_process(
+    name: &str,
+    args: &Options,
+    is_continued: bool,
+    start: impl FnOnce(File) -> io::Result<Child>,
+) -> Result<Mapping> {
     let log = File::create(record::file(name, "log")).context("cannot create a log file")?;
-    let mut child = local::rerun_detached(Map::FOREGROUND, log).context("cannot start a process")?;
+    let mut child = start(log).context("cannot start a process")?;
     let mapping = wait_for(args.place.timeout.saturating_add(MAP_TIME), async || {
         let is_awaited = |pid: i32| is_continued || pid == child.id().cast_signed();
         if let Some(mapping) = Mapping::find(name)?.filter(|mapping| mapping.pid.is_some_and(is_awaited)) {
@@ -104,8 +113,8 @@ async fn start_process(name: &str, args: &Map, is_continued: bool) -> Result<Map
 }
 
 /// Whether a process of this host serves the volume of this cluster.
-pub fn is_served(name: &str, global: &Global) -> Result<bool> {
-    let urls = Target::find(global)?.urls;
+pub fn is_served(name: &str, config: &dyn ClusterConfig) -> Result<bool> {
+    let urls = config.urls()?;
     Ok(record::process(name).is_some() && record::read(name)?.is_some_and(|it| share_a_server(&it.cluster, &urls)))
 }
 
@@ -137,29 +146,27 @@ async fn stop_and_claim(name: &str, signal: Signal) -> Result<Claim> {
 }
 
 /// Makes the device fail without writing what is cached. Records of 0.2.0 do not name their attachment.
-async fn fence(name: &str, tenure: u64, out: &Output) -> Result<()> {
+pub async fn fence(volume: &str, tenure: u64, config: &dyn ClusterConfig) -> Result<String> {
+    let name = &record::prepare_for(volume, config)?;
     let is_meant = |record: Record| record.session.is_none_or(|session| session.tenure == Some(tenure));
     if record::read(name)?.is_some_and(is_meant) {
         stop_and_claim(name, Signal::SIGKILL).await?.fail_device()?;
     }
-    out.result(&serde_json::json!({ "name": name }), || format!("{name} is fenced."))
+    Ok(name.clone())
 }
 
-pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
-    record::prepare()?;
-    let name = &Scope(global.project.as_deref()).full_name(&args.volume);
-    if let Some(tenure) = args.fence {
-        return fence(name, tenure, out).await;
-    }
-    if is_waiting(name)? && wait_for_standby(name).await?.is_none() && is_waiting(name)? && !args.force {
-        let restarted = cluster::program(global, None)?.run::<IgnoredAny>(&["map", "--restart", &args.volume]);
+/// Returns the name under which the volume was mapped.
+pub async fn unmap(volume: &str, force: bool, config: &dyn ClusterConfig) -> Result<String> {
+    let name = &record::prepare_for(volume, config)?;
+    if is_waiting(name)? && wait_for_standby(name).await?.is_none() && is_waiting(name)? && !force {
+        let restarted = config.program(None)?.run::<IgnoredAny>(&["map", "--restart", volume]);
         if is_waiting(name)? {
             restarted.with_context(|| format!("'{name}' has no process, and only --force gives up its writes"))?;
         }
     }
     match record::read(name)? {
-        Some(record) if !args.force => wait_unused(name, &record.device).await?,
-        None if record::process(name).is_none() => return unmap_clone(name, global, out).await,
+        Some(record) if !force => wait_unused(name, &record.device).await?,
+        None if record::process(name).is_none() => return unmap_clone(name, config).await.map(|()| name.clone()),
         _ => {}
     }
     let logged = record::file(name, "log").metadata().map_or(0, |log| log.len());
@@ -167,31 +174,31 @@ pub async fn unmap(args: &Unmap, global: &Global, out: &Output) -> Result<()> {
     let mut claim = stop_and_claim(name, Signal::SIGTERM).await?;
     let complaint = take_complaint(name, logged);
     let complaint = lost.or(complaint);
-    let released = release_recorded(name, claim.record.as_ref(), args, global).await;
+    let released = release_recorded(name, claim.record.as_ref(), volume, config).await;
     claim.clear().and(released)?;
     match complaint {
         Some(complaint) => bail!("'{name}' is unmapped, but {complaint}"),
-        None => out.result(&serde_json::json!({ "name": name }), || format!("{name} is unmapped.")),
+        None => Ok(name.clone()),
     }
 }
 
 /// After `levee mount` and a plain `umount`, a snapshot is still mapped by way of its clone.
-async fn unmap_clone(name: &str, global: &Global, out: &Output) -> Result<()> {
+async fn unmap_clone(name: &str, config: &dyn ClusterConfig) -> Result<()> {
     let missing = || format!("'{name}' is not mapped on this host: see `levee mapped`");
     let has_clones = record::names()?.iter().any(|mapped| snapshot_mount::may_be_clone(mapped));
     ensure!(has_clones && SnapshotName::parse(name).is_some(), missing());
-    let (meta, levee) = (cluster::connect(global)?, cluster::program(global, None)?);
+    let (meta, levee) = (config.connect()?, config.program(None)?);
     let snapshot = SnapshotName::parse(&meta.full_name(name).await?).with_context(missing)?;
     ensure!(snapshot_mount::release(&meta, &levee, &snapshot, |clone| clone.unmap()).await?, missing());
-    out.result(&serde_json::json!({ "name": name }), || format!("{name} is unmapped."))
+    Ok(())
 }
 
 /// Ends the attachment that a dead process has left.
-async fn release_recorded(name: &str, record: Option<&Record>, args: &Unmap, global: &Global) -> Result<()> {
+async fn release_recorded(name: &str, record: Option<&Record>, volume: &str, config: &dyn ClusterConfig) -> Result<()> {
     let Some(Record { attachment: attachment @ Some(_), cluster, .. }) = record else { return Ok(()) };
-    let is_same = Target::find(global)?.urls == *cluster;
+    let is_same = config.urls()? == *cluster;
     ensure!(is_same, "'{name}' is unmapped, but stays attached: detach it with --cluster {}", cluster.join(","));
-    release(&cluster::connect(global)?, &args.volume, *attachment).await
+    release(&config.connect()?, volume, *attachment).await
 }
 
 /// A killed process loses its program before its lock.
@@ -214,20 +221,8 @@ fn take_complaint(name: &str, skip: u64) -> Option<String> {
     Some(levee_file::text_from(file).ok()?.lines().last()?.trim_start_matches("levee: ").into())
 }
 
-pub fn mapped(out: &Output) -> Result<()> {
+pub fn mapped() -> Result<Vec<Mapping>> {
     record::prepare()?;
     let find = |name: &String| Mapping::find(name).unwrap_or_else(|error| Some(Mapping::unreadable(name, &error)));
-    let mappings: Vec<_> = record::names()?.iter().filter_map(find).collect();
-    // Only a warning: integrations run this command for every volume, and stop if it fails.
-    for error in mappings.iter().filter_map(|mapping| mapping.error.as_ref()) {
-        out.note(&format!("warning: {error}"));
-    }
-    let row = |mapping: &Mapping| {
-        let access = if mapping.read_only { "read-only" } else { "read-write" };
-        let process =
-            mapping.pid.map_or(if mapping.recoverable { "waiting" } else { "dead" }.into(), |pid| pid.to_string());
-        let backend = mapping.backend.as_ref().map_or("unknown".into(), word);
-        vec![mapping.name.clone(), mapping.device.clone(), backend, access.into(), process]
-    };
-    out.result(&mappings, || out.table(&["NAME", "DEVICE", "BACKEND", "ACCESS", "PROCESS"], mappings.iter().map(row)))
+    Ok(record::names()?.iter().filter_map(find).collect())
 }

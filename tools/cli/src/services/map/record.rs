@@ -5,6 +5,8 @@
 
 use anyhow::{Context, Result, ensure};
 use levee_export::device::Device;
+use levee_host::service::ClusterConfig;
+use levee_proto::api::Scope;
 use nix::fcntl::{FcntlArg, fcntl};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
@@ -63,6 +65,12 @@ pub fn prepare() -> Result<()> {
     [(RECORDS, 0o700), (LINKS, 0o755)].into_iter().try_for_each(|(dir, mode)| {
         fs::DirBuilder::new().recursive(true).mode(mode).create(dir).with_context(|| format!("cannot create {dir}"))
     })
+}
+
+/// The same, and returns the name under which the volume is mapped.
+pub fn prepare_for(volume: &str, config: &dyn ClusterConfig) -> Result<String> {
+    prepare()?;
+    Ok(Scope(config.project()).full_name(volume))
 }
 
 pub fn file(name: &str, extension: &str) -> PathBuf {

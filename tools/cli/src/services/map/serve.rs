@@ -1,13 +1,11 @@
 //! The process that serves a device: a new one, or that of a process that has died.
 
 use super::mapping::{Mapping, wait_unused};
+use super::options::Options;
 use super::record::{self, Claim, Record, Session};
 use super::resume;
 use super::standby::{self, Standby};
-use crate::cli::{Global, Map};
-use crate::cluster;
 use crate::limits::MAP_FLUSH_TIME;
-use crate::output::Output;
 use anyhow::{Result, anyhow, bail, ensure};
 use levee_api_client::{MetaClient, share_a_server};
 use levee_export::Disk;
@@ -15,16 +13,17 @@ use levee_export::device::{Backend, Device, become_io_flusher};
 use levee_export::nbd::Peers;
 use levee_host::follow::Migrated;
 use levee_host::hold::{Held, borrow, hold, release};
-use levee_host::service::notify_ready;
+use levee_host::service::{ClusterConfig, notify_ready};
 use levee_host::signals::Signals;
 use levee_log::log;
 use levee_proto::api::SnapshotName;
 use std::cell::{Cell, RefCell};
+use std::ffi::OsString;
 use std::rc::Rc;
 
 struct Server<'a> {
     name: &'a str,
-    args: &'a Map,
+    args: &'a Options,
     cluster: Vec<String>,
     meta: MetaClient,
     /// The follower also writes to the record.
@@ -33,34 +32,41 @@ struct Server<'a> {
     signals: Signals,
 }
 
-pub async fn serve(name: &str, args: &Map, global: &Global, out: &Output) -> Result<()> {
-    if standby::parent().is_some() {
-        // The standby repeats every attempt that fails, so one that is not needed succeeds.
-        let waits = record::process(name).is_none() && record::read(name)?.is_some_and(|it| it.recoverable().is_some());
-        if !waits {
-            return Ok(());
-        }
-    }
-    let global = &cluster::anchored(global)?;
-    let (meta, standby) = (cluster::connect_service(global)?, Standby::new(name, args, global)?);
-    let (peers, signals) = (args.peers.load()?, Signals::install()?);
+/// The standby repeats every attempt that fails, so one that is not needed has to succeed.
+pub fn is_needed(args: &Options, config: &dyn ClusterConfig) -> Result<bool> {
+    let name = &record::prepare_for(&args.volume, config)?;
+    Ok(standby::parent().is_none()
+        || record::process(name).is_none() && record::read(name)?.is_some_and(|it| it.recoverable().is_some()))
+}
+
+/// The configuration must not depend on the current directory. `peer_arguments` give the standby the same `peers`.
+pub async fn serve(
+    meta: MetaClient,
+    args: &Options,
+    config: &dyn ClusterConfig,
+    (peers, peer_arguments): (Option<Peers>, Vec<OsString>),
+    ready: impl FnOnce(&Mapping) -> Result<()>,
+) -> Result<()> {
+    let (name, cluster) = (&record::prepare_for(&args.volume, config)?, config.urls()?);
+    let standby = Standby::new(name, &args.volume, peer_arguments, config.program(None)?);
+    let signals = Signals::install()?;
     // This process must not keep a file system busy.
     std::env::set_current_dir("/")?;
     become_io_flusher();
     let claim = Rc::new(RefCell::new(Claim::take(name)?));
-    let mut server = Server { name, args, cluster: global.cluster.clone(), meta, claim, standby, signals };
+    let mut server = Server { name, args, cluster, meta, claim, standby, signals };
     let (held, session, backend) = match server.resume().await? {
         Some((held, session)) => (held, session, None),
         None => server.hold().await.map(|(held, session, backend)| (held, session, Some(backend)))?,
     };
-    server.run(held, session, backend, peers.as_ref(), out).await
+    server.run(held, session, backend, peers.as_ref(), ready).await
 }
 
 /// Whether the command may continue a mapping whose process has died.
-pub fn continues(record: &Record, name: &str, args: &Map, cluster: &[String]) -> bool {
+pub fn continues(record: &Record, name: &str, args: &Options, cluster: &[String]) -> bool {
     let is_alike = |session: &Session| {
         record.read_only == (args.read_only || SnapshotName::parse(name).is_some())
-            && args.backend.is_none_or(|driver| driver.backend() == record.device.backend)
+            && args.backend.is_none_or(|backend| backend == record.device.backend)
             && session.exclusive >= args.exclusive
     };
     record.recoverable().is_some_and(|session| args.restart || is_alike(session))
@@ -93,8 +99,8 @@ impl Server<'_> {
     }
 
     async fn hold(&mut self) -> Result<(Held, Session, Backend)> {
-        let (Map { volume: name, read_only, exclusive, migratable, place, .. }, meta) = (self.args, &self.meta);
-        let backend = Backend::choose(self.args.backend.map(|driver| driver.backend()))?;
+        let (Options { volume: name, read_only, exclusive, migratable, place, .. }, meta) = (self.args, &self.meta);
+        let backend = Backend::choose(self.args.backend)?;
         let dead = self.claim.borrow().record.clone();
         if let Some(dead) = &dead {
             let waits = dead.recoverable().is_some();
@@ -106,8 +112,8 @@ impl Server<'_> {
         let is_migrating = *exclusive && !migratable && meta.volume(name).await?.migration.is_some();
         ensure!(!is_migrating, "volume '{name}' is in use, and is migrating: see `levee volume show {name}`");
         let mut held = match migratable {
-            true => borrow(meta, name, *read_only, &place.into()).await?,
-            false => hold(meta, name, *read_only, &place.into()).await?,
+            true => borrow(meta, name, *read_only, place).await?,
+            false => hold(meta, name, *read_only, place).await?,
         };
         let inherited = dead.filter(|dead| dead.cluster == self.cluster).and_then(|dead| dead.attachment);
         held.attachment = held.attachment.or(inherited);
@@ -135,7 +141,7 @@ impl Server<'_> {
         session: Session,
         backend: Option<Backend>,
         peers: Option<&Peers>,
-        out: &Output,
+        ready: impl FnOnce(&Mapping) -> Result<()>,
     ) -> Result<()> {
         if session.exclusive {
             follower.make_exclusive();
@@ -162,7 +168,7 @@ impl Server<'_> {
         let served = async {
             let record = self.claim.borrow().record.clone();
             let (device, record) = (device?, record.ok_or_else(|| anyhow!("the device has no record"))?);
-            Mapping::new(self.name, &record, Some(std::process::id().cast_signed())).announce(out)?;
+            ready(&Mapping::new(self.name, &record, Some(std::process::id().cast_signed())))?;
             notify_ready()?;
             serve_until_end(&mut disk, &device, &mut self.signals, &has_migrated).await
         };

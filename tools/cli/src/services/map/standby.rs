@@ -4,11 +4,11 @@
 //! program that is installed by then, in the same cgroup and with the same log.
 
 use super::record;
-use crate::cli::{Global, Map};
-use crate::cluster;
 use crate::limits::{STANDBY_DELAY, STANDBY_RETRY};
 use anyhow::{Context, Result};
+use levee_mount::Levee;
 use nix::unistd::Pid;
+use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
@@ -44,17 +44,16 @@ pub struct Standby {
 
 impl Standby {
     /// The options must not depend on the current directory.
-    pub fn new(name: &str, args: &Map, global: &Global) -> Result<Standby> {
-        let levee = cluster::program(global, None)?;
+    pub fn new(name: &str, volume: &str, peer_arguments: Vec<OsString>, levee: Levee) -> Standby {
         let delays = [STANDBY_DELAY, STANDBY_RETRY].map(|delay| delay.as_secs_f64().to_string());
         let mut command = Command::new("/bin/sh");
         command.args(["-c", SCRIPT, "standby"]).arg(record::file(name, "json")).args(delays);
         command.arg(levee.program).args(levee.options);
         command.args(levee.project.iter().flat_map(|project| ["--project", project]));
-        command.args(["map", "--restart", "--foreground", &args.volume]).args(args.peers.arguments()?);
+        command.args(["map", "--restart", "--foreground", volume]).args(peer_arguments);
         command.env_remove("NOTIFY_SOCKET").env_remove("LEVEE_MAP_BACKEND").current_dir("/").process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null());
-        Ok(Standby { command, shell: None })
+        Standby { command, shell: None }
     }
 
     /// Returns its process id. It is started only once.

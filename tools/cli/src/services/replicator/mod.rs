@@ -8,17 +8,15 @@ mod expiry;
 mod link;
 mod site;
 
-use crate::cli::Replicator;
-use crate::errors::Usage;
 use crate::limits::*;
-use crate::output::Output;
 use anyhow::{Context, Result};
 use connector::{Dialer, GroupConnector};
 use levee_api_client::MetaClient;
 use levee_api_client::limits::{BUSY_PAUSE, POLL_PAUSE};
 use levee_backoff::Backoff;
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
-use levee_host::nodes::{self, local_node};
+use levee_host::errors::Usage;
+use levee_host::nodes::{self, Place, local_node};
 use levee_host::service::notify_ready;
 use levee_host::signals::Signals;
 use levee_log::log;
@@ -28,6 +26,8 @@ use link::TlsLink;
 use site::ClusterSite;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::net::TcpListener;
@@ -37,7 +37,15 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use uuid::Uuid;
 
-pub async fn serve(meta: MetaClient, args: &Replicator, out: &Output) -> Result<()> {
+pub struct Options {
+    pub listen: SocketAddr,
+    pub advertise: Vec<String>,
+    pub tls_certificates: PathBuf,
+    pub place: Place,
+}
+
+/// `ready` gets the address and the node's name.
+pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&str, &str) -> Result<()>) -> Result<()> {
     let mut signals = Signals::install()?;
     if args.advertise.len() > MAX_PEERS || args.advertise.is_empty() && args.listen.ip().is_unspecified() {
         return Err(Usage(format!("give --advertise 1 to {MAX_PEERS} times: where other sites reach this one")).into());
@@ -49,8 +57,7 @@ pub async fn serve(meta: MetaClient, args: &Replicator, out: &Output) -> Result<
     let listener = TcpListener::bind(args.listen).await.with_context(|| format!("cannot listen on {}", args.listen))?;
     let address = listener.local_addr()?.to_string();
     let addresses = if args.advertise.is_empty() { vec![address.clone()] } else { args.advertise.clone() };
-    let document = serde_json::json!({ "address": address, "node": node });
-    out.result(&document, || format!("Replicating through {node}; other sites connect to {address}."))?;
+    ready(&address, &node)?;
     notify_ready()?;
     let (stop, stopping) = watch::channel(false);
     let site = Rc::new(ClusterSite::new(meta, node.clone(), args.place.timeout, stopping));
