@@ -22,6 +22,7 @@ const LAYERS: &[&[&str]] =
     &[&["perf"], &["tests"], &["dataplane", "tools"], &["metaserver", "rdma", "vhost"], &["common"]];
 
 /// Which workspace crates each crate may depend on.
+#[rustfmt::skip]
 const ARROWS: &[(&str, &[&str])] = &[
     ("levee-buffer", &[]),
     ("levee-checksum", &[]),
@@ -89,57 +90,34 @@ const ARROWS: &[(&str, &[&str])] = &[
             "levee-trust",
         ],
     ),
-    (
-        "levee-tools",
-        &[
-            "levee-api-client",
-            "levee-backoff",
-            "levee-backup",
-            "levee-client",
-            "levee-commit",
-            "levee-csi",
-            "levee-export",
-            "levee-features",
-            "levee-file",
-            "levee-format",
-            "levee-host",
-            "levee-image",
-            "levee-log",
-            "levee-mount",
-            "levee-oci",
-            "levee-options",
-            "levee-proto",
-            "levee-replication",
-            "levee-target",
-            "levee-trust",
-        ],
-    ),
+    ("levee-tools", &[
+        "levee-api-client", "levee-backup", "levee-client", "levee-commit", "levee-csi", "levee-export",
+        "levee-features", "levee-file", "levee-format", "levee-host", "levee-image", "levee-mount", "levee-oci",
+        "levee-options", "levee-proto", "levee-services", "levee-target", "levee-trust",
+    ]),
     ("levee-backoff", &[]),
     ("levee-api-client", &["levee-backoff", "levee-client", "levee-log", "levee-proto", "levee-trust"]),
-    (
-        "levee-host",
-        &[
-            "levee-api-client",
-            "levee-backup",
-            "levee-export",
-            "levee-format",
-            "levee-frontend",
-            "levee-image",
-            "levee-log",
-            "levee-mount",
-            "levee-proto",
-        ],
-    ),
+    ("levee-host", &[
+        "levee-api-client", "levee-backup", "levee-export", "levee-format", "levee-frontend", "levee-image",
+        "levee-log", "levee-mount", "levee-proto",
+    ]),
+    ("levee-services", &[
+        "levee-api-client", "levee-backoff", "levee-export", "levee-file", "levee-format", "levee-host", "levee-log",
+        "levee-mount", "levee-proto", "levee-replication", "levee-trust",
+    ]),
     ("levee-options", &["levee-file"]),
     ("levee-commit", &[]),
     ("levee-image", &[]),
     ("levee-backup", &["levee-file", "levee-format", "levee-probe"]),
-    ("levee-csi", &["levee-file", "levee-format", "levee-log", "levee-mount", "levee-proto"]),
+    ("levee-csi", &[
+        "levee-api-client", "levee-export", "levee-file", "levee-format", "levee-host", "levee-log", "levee-mount",
+        "levee-proto",
+    ]),
     ("levee-export", &["levee-file", "levee-frontend", "levee-log"]),
     ("levee-mount", &["levee-proto"]),
     ("levee-oci", &["levee-mount", "levee-proto"]),
     ("levee-frontend", &[]),
-    ("levee-target", &["levee-export", "levee-log", "levee-probe", "levee-proto"]),
+    ("levee-target", &["levee-api-client", "levee-export", "levee-host", "levee-log", "levee-probe", "levee-proto"]),
     (
         "levee-sim",
         &[

@@ -36,7 +36,7 @@ from iscsi.initiator import (
 BLOCK = 4096
 DEPTH = 32
 UNAVAILABLE = 0x0301
-# As in tools/cli/src/limits.rs.
+# As in tools/iscsi/src/limits.rs.
 CLAIM_TIME_S = 10
 
 

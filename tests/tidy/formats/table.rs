@@ -154,13 +154,13 @@ pub const FORMATS: &[Format] = &[
         released: 1,
         roots: &[
             Named("tools/replication/src/messages.rs", &["Message"]),
-            Named("tools/cli/src/services/replicator/link.rs", &["MAGIC", "HEADER"]),
+            Named("tools/services/src/replicator/link.rs", &["MAGIC", "HEADER"]),
         ],
     },
     in_file!("cluster-file", released: 1, "tools/cli/src/local/layout.rs", ["ClusterFile", "KIND"]),
     in_file!("pid-file", released: 1, "tools/cli/src/local/process.rs", ["Identity"]),
     in_file!("login", released: 1, "tools/cli/src/login/profile.rs", ["Profile"]),
-    in_file!("map-record", released: 1, "tools/cli/src/services/map/record.rs", ["Record"]),
+    in_file!("map-record", released: 1, "tools/services/src/map/record.rs", ["Record"]),
     in_file!("csi-record", released: 2, "tools/csi/src/record.rs", ["Record"]),
 ];
 

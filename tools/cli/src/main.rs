@@ -17,7 +17,6 @@ mod limits;
 mod local;
 mod login;
 mod output;
-mod services;
 mod table;
 mod values;
 

@@ -1,10 +1,11 @@
 //! The Container Storage Interface: its protocol, the meaning of its requests, and the mounts of a node.
 //!
-//! Nothing here calls the cluster's API. The calls that do are in `tools/cli/src/services/csi/`, beside the client.
+//! Only `driver`, which answers the calls, uses the cluster's API.
 #![forbid(unsafe_code)]
 
 pub mod attributes;
 pub mod capability;
+pub mod driver;
 pub mod host;
 pub mod identity;
 pub mod iscsi;

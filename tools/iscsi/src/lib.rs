@@ -1,7 +1,8 @@
 //! An iSCSI target. Each volume is one target with one logical unit, which one process at a time serves.
 //!
 //! From the ground up: `unit` decides access, order, aborts and reservations, for any protocol; `scsi` executes
-//! commands on it; `iscsi` carries them; `server` accepts connections and opens volumes. All of it runs on one thread.
+//! commands on it; `iscsi` carries them; `server` accepts connections and opens volumes; `service` claims them
+//! from the cluster. All of it runs on one thread.
 #![forbid(unsafe_code)]
 
 #[macro_use(mutant)]
@@ -25,6 +26,7 @@ mod iscsi;
 pub mod limits;
 mod scsi;
 mod server;
+pub mod service;
 #[cfg(test)]
 mod tests;
 mod unit;

@@ -53,3 +53,14 @@ pub const SET_ASIDE_AFTER: Duration = Duration::from_secs(2);
 /// before its sessions are closed.
 pub const PROBE_AFTER: Duration = Duration::from_secs(1);
 pub const GIVE_WAY_AFTER: Duration = Duration::from_secs(8);
+
+/// How often a target asks the meta servers for its directory: at least, and at most while initiators log in.
+pub const DIRECTORY_PERIOD: Duration = Duration::from_millis(500);
+pub const DIRECTORY_PAUSE: Duration = Duration::from_millis(20);
+/// How long a target tries to claim a volume for a login, and then waits for its gateway.
+pub const CLAIM_TIME: Duration = Duration::from_secs(10);
+pub const GATEWAY_TIME: Duration = Duration::from_secs(60);
+/// How long another target may take to accept a connection before logins are no longer sent there.
+pub const PORTAL_PROBE: Duration = Duration::from_millis(500);
+/// How long a target keeps an attachment that it does not use, such as one of its predecessor.
+pub const LEFTOVER_TIME: Duration = Duration::from_secs(10);

@@ -2,11 +2,11 @@
 
 use crate::cli::Global;
 use crate::cluster;
-use crate::services::map;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
 use levee_mount::{Frozen, Volume};
 use levee_proto::api::SnapshotName;
+use levee_services::map;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

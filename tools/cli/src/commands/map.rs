@@ -2,9 +2,9 @@
 
 use crate::cli::{Global, Map, Unmap};
 use crate::output::{Output, word};
-use crate::services::map::{self, Mapping};
 use crate::{cluster, local};
 use anyhow::Result;
+use levee_services::map::{self, Mapping};
 
 pub async fn map(args: &Map, global: &Global, out: &Output) -> Result<()> {
     let Map { read_only, exclusive, reuse, restart, migratable, .. } = *args;

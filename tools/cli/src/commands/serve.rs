@@ -3,8 +3,10 @@
 use crate::cli::{Csi, CsiMode, DockerPlugin, Global, LibvirtHook, Nbd, Replicator, Target};
 use crate::cluster::connect_service;
 use crate::output::Output;
-use crate::services::{csi, docker, iscsi, libvirt_hook, nbd, replicator};
 use anyhow::Result;
+use levee_csi::driver as csi;
+use levee_services::{docker, libvirt_hook, nbd, replicator};
+use levee_target::service as iscsi;
 use serde_json::json;
 
 pub async fn nbd(args: &Nbd, global: &Global, out: &Output) -> Result<()> {

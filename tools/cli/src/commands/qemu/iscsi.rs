@@ -1,12 +1,12 @@
 //! A volume as a SCSI disk of a guest. QEMU is the iSCSI initiator, and passes the guest's commands through, so that
 //! the guest can use reservations.
 
-use super::libvirt::escape;
 use crate::cli::Qemu;
 use crate::commands::initiators::read_secret;
 use crate::errors::Usage;
 use anyhow::{Context, Result, ensure};
 use levee_proto::api::{IscsiInfo, VolumeInfo};
+use levee_services::libvirt_xml::escape;
 use std::net::SocketAddr;
 
 pub struct ScsiDisk<'a> {

@@ -14,6 +14,7 @@ use levee_api_client::MetaClient;
 use levee_file::quoted;
 use levee_host::attachment;
 use levee_proto::api::{ServeState, VolumeInfo};
+use levee_services::libvirt_xml;
 use serde_json::json;
 use std::ffi::OsString;
 use std::os::fd::AsFd;
@@ -101,7 +102,7 @@ fn queues(args: &Qemu) -> u16 {
 /// `None` if a command line is wanted.
 async fn libvirt_xml(args: &Qemu, name: &str, disk: &Disk<'_>) -> Option<String> {
     let element = |device: &str| match disk {
-        Disk::Socket(socket) => libvirt::disk(socket, device, queues(args)),
+        Disk::Socket(socket) => libvirt_xml::disk(socket, device, queues(args)),
         Disk::Scsi(disk) => disk.libvirt_disk(name, device),
     };
     if !args.libvirt {

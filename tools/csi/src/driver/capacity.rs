@@ -1,13 +1,13 @@
 //! How much can still be provisioned. Volumes are thin, so a new one may be larger than the free space.
 
 use super::call::Driver;
+use crate::capability::Capability;
+use crate::parameters::Parameters;
+use crate::topology;
+use crate::v1::volume_capability::access_mode::Mode;
+use crate::v1::{GetCapacityRequest, GetCapacityResponse};
 use anyhow::Result;
 use levee_api_client::MetaClient;
-use levee_csi::capability::Capability;
-use levee_csi::parameters::Parameters;
-use levee_csi::topology;
-use levee_csi::v1::volume_capability::access_mode::Mode;
-use levee_csi::v1::{GetCapacityRequest, GetCapacityResponse};
 use levee_host::settings::DEFAULT_COPIES;
 use levee_proto::api::{CapacityLevel, DEFAULT_PROJECT, DiskClass, DiskInfo, DiskState, ProblemKind, Resource};
 use levee_proto::units::{BLOCK_SIZE, CHUNK_SIZE, MAX_VOLUME_SIZE};

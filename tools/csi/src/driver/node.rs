@@ -3,14 +3,14 @@
 use super::attachments::{is_held, node_named, served_on};
 use super::call::{Driver, found};
 use super::initiators;
+use crate::capability::Capability;
+use crate::host::Local;
+use crate::iscsi::tenure_of;
+use crate::record::Attached;
+use crate::request::{Sizes, path, required, volume_id};
+use crate::topology;
+use crate::v1::*;
 use anyhow::{Result, bail, ensure};
-use levee_csi::capability::Capability;
-use levee_csi::host::Local;
-use levee_csi::iscsi::tenure_of;
-use levee_csi::record::Attached;
-use levee_csi::request::{Sizes, path, required, volume_id};
-use levee_csi::topology;
-use levee_csi::v1::*;
 use tonic::{Code, Status};
 
 /// These calls do not claim the volume itself, so one that hangs on its device cannot keep it from being detached.

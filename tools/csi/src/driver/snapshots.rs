@@ -1,12 +1,12 @@
 //! Calls about snapshots. CSI's names are unique across volumes and Levee's are not, so a label repeats the name.
 
 use super::call::{Driver, found, is_taken};
+use crate::limits::WAIT_TIME;
+use crate::parameters::check_for_snapshot;
+use crate::request::{self, paginate, snapshot_id, volume_id};
+use crate::v1::*;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
-use levee_csi::limits::WAIT_TIME;
-use levee_csi::parameters::check_for_snapshot;
-use levee_csi::request::{self, paginate, snapshot_id, volume_id};
-use levee_csi::v1::*;
 use levee_host::snapshots::{self, name_of};
 use levee_proto::api::{CreateSnapshots, Rename, SnapshotInfo, SnapshotName, SnapshotState};
 use std::collections::BTreeSet;

@@ -2,11 +2,11 @@
 
 use super::call::{Driver, found};
 use super::snapshots::{self, IN_GROUP};
+use crate::parameters::check_for_snapshot;
+use crate::request::{self, missing, required, unknown, volume_id};
+use crate::v1::*;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
-use levee_csi::parameters::check_for_snapshot;
-use levee_csi::request::{self, missing, required, unknown, volume_id};
-use levee_csi::v1::*;
 use levee_host::snapshots::name_of;
 use levee_proto::api::{SnapshotInfo, SnapshotState, is_valid_name};
 use tonic::Status;

@@ -1,11 +1,11 @@
 //! Changes the type, the class, the copies and the limits of a volume.
 
 use super::call::Driver;
+use crate::attributes::Attributes;
+use crate::request::{missing, volume_id};
+use crate::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};
 use anyhow::Result;
 use levee_api_client::{ClientError, MetaClient};
-use levee_csi::attributes::Attributes;
-use levee_csi::request::{missing, volume_id};
-use levee_csi::v1::{ControllerModifyVolumeRequest, ControllerModifyVolumeResponse};
 use levee_host::settings;
 use levee_proto::api::{ProblemKind, RetypeVolume, StorageSettings, UpdateVolume, VolumeInfo};
 use tonic::Status;

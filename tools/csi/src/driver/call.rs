@@ -3,10 +3,10 @@
 //! Each call has a thread, because mounting blocks. So it also runs to its end if the caller gives up, and holds its
 //! volume until then: a late step can never overtake the call that is meant to undo it.
 
+use crate::host::Host;
+use crate::limits::MAX_CALLS;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
-use levee_csi::host::Host;
-use levee_csi::limits::MAX_CALLS;
 use levee_host::errors;
 use levee_host::service::ClusterConfig;
 use levee_log::log;

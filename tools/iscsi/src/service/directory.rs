@@ -1,5 +1,6 @@
 //! A target's copy of what the meta servers know. While they are unreachable, the last one stays in use.
 
+use crate::cluster::Directory;
 use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
@@ -7,7 +8,6 @@ use levee_host::limits::FOLLOW_PATIENCE;
 use levee_log::log;
 use levee_proto::VolumeId;
 use levee_proto::api::{Portal, ServedVolume};
-use levee_target::Directory;
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;

@@ -5,13 +5,13 @@
 
 use super::call::{Driver, found};
 use super::initiators;
+use crate::capability::Capability;
+use crate::limits::WAIT_TIME;
+use crate::record::Attached;
+use crate::request::{required, unknown, volume_id};
+use crate::v1::*;
 use anyhow::{Result, bail, ensure};
 use levee_api_client::MetaClient;
-use levee_csi::capability::Capability;
-use levee_csi::limits::WAIT_TIME;
-use levee_csi::record::Attached;
-use levee_csi::request::{required, unknown, volume_id};
-use levee_csi::v1::*;
 use levee_host::attachment::user;
 use levee_host::migration;
 use levee_host::progress::Progress;

@@ -1,6 +1,7 @@
 //! A target's hold on a volume. Its disk is never rerouted: when the volume is lost, the initiators log in again.
 
 use super::directory::Watcher;
+use crate::cluster::{Claim, Tenure};
 use crate::limits::GATEWAY_TIME;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::limits::POLL_PAUSE;
@@ -12,7 +13,6 @@ use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
 use levee_proto::VolumeId;
 use levee_proto::api::{ProblemKind, Reservations, SetReservations, VolumeInfo};
-use levee_target::{Claim, Tenure};
 use std::cell::OnceCell;
 use std::rc::Rc;
 use std::time::Instant;

@@ -5,9 +5,9 @@
 
 use super::attachments::is_held;
 use super::call::{Driver, found};
+use crate::limits::{RECHECK_TIME, WATCH_PAUSE};
+use crate::record::Record;
 use anyhow::Result;
-use levee_csi::limits::{RECHECK_TIME, WATCH_PAUSE};
-use levee_csi::record::Record;
 use levee_log::log;
 use std::collections::BTreeMap;
 use std::convert::Infallible;

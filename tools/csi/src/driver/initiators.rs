@@ -4,10 +4,10 @@
 //! only request that returns a secret also allows the initiator. `by_name` tells the two callers apart: only the
 //! controller sets it, so an initiator without it was created by a node that lost a race with its unpublication.
 
+use crate::capability::Capability;
+use crate::iscsi::{initiator_of, node_of};
 use anyhow::{Result, bail, ensure};
 use levee_api_client::MetaClient;
-use levee_csi::capability::Capability;
-use levee_csi::iscsi::{initiator_of, node_of};
 use levee_host::attachment::user;
 use levee_proto::api::{AllowInitiator, InitiatorInfo, IscsiLogin, VolumeInfo};
 use tonic::Status;

@@ -1,6 +1,6 @@
 //! `levee csi`: the services of the Container Storage Interface, and which function answers each call.
 //!
-//! The controller has no state: ids are names, and all else is in labels. `tools/csi/` has the protocol and the mounts.
+//! The controller has no state: ids are names, and all else is in labels.
 
 mod attachments;
 mod call;
@@ -14,12 +14,12 @@ mod snapshots;
 mod volumes;
 mod watch;
 
+use crate::host::Host;
+use crate::identity::{self, Identity};
+use crate::v1::*;
 use anyhow::{Context, Result, ensure};
 use call::Driver;
 use futures_lite::stream;
-use levee_csi::host::Host;
-use levee_csi::identity::{self, Identity};
-use levee_csi::v1::*;
 use levee_export::nbd::Listener;
 use levee_host::nodes::local_node;
 use levee_host::service::{ClusterConfig, notify_ready};

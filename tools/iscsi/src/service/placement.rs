@@ -4,6 +4,7 @@
 
 use super::directory::{Snapshot, Watcher};
 use super::tenure::TargetTenure;
+use crate::cluster::{Cluster, Directory, Placement};
 use crate::limits::{CLAIM_TIME, PORTAL_PROBE};
 use anyhow::{Context, Result, anyhow, bail};
 use levee_api_client::limits::POLL_PAUSE;
@@ -12,7 +13,6 @@ use levee_host::attachment;
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_proto::VolumeId;
 use levee_proto::api::{Attachment, ClaimForTarget, ExportedVolume, ProblemKind, VolumeInfo};
-use levee_target::{Cluster, Directory, Placement};
 use std::rc::Rc;
 use std::time::Instant;
 use tokio::net::TcpStream;

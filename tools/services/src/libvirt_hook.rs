@@ -3,7 +3,7 @@
 //! It keeps no state: the guest's XML names the volumes by their sockets, and the cluster knows where they are. libvirt
 //! also calls it after a start that has failed, so it never ends an attachment of another node.
 
-use crate::commands::qemu::libvirt;
+use crate::libvirt_xml;
 use crate::limits::MAX_DOMAIN_XML;
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
@@ -34,7 +34,7 @@ pub async fn run(args: &Options, config: &dyn ClusterConfig) -> Result<Option<St
     std::io::stdin().take(MAX_DOMAIN_XML as u64).read_to_string(&mut xml).context("cannot read the guest's XML")?;
     ensure!(xml.len() < MAX_DOMAIN_XML, "the XML of '{}' is too long: shorten it with `virsh edit`", args.guest);
     let is_ours = |socket: &&str| Path::new(socket).parent() == Some(args.sockets.as_path());
-    let sockets: Vec<_> = libvirt::sockets(&xml).filter(is_ours).collect();
+    let sockets: Vec<_> = libvirt_xml::sockets(&xml).filter(is_ours).collect();
     let mut changed = None;
     match args.operation.as_str() {
         // Other guests must not depend on the cluster.
@@ -50,7 +50,7 @@ pub async fn run(args: &Options, config: &dyn ClusterConfig) -> Result<Option<St
 
 /// QEMU would wait for ever for a socket that it may not open.
 fn check_access(xml: &str, socket: &str) -> Result<()> {
-    let Some((user, group)) = libvirt::identity(xml) else { return Ok(()) };
+    let Some((user, group)) = libvirt_xml::identity(xml) else { return Ok(()) };
     let probe = ["--reuid", user, "--regid", group, "--init-groups", "test", "-w", socket];
     // A failure of setpriv itself comes with a message, and says nothing about the socket.
     let is_denied =
@@ -102,7 +102,7 @@ impl Host {
             for name in migrating.iter().filter(|_| here.is_err()) {
                 let _ = migration::cancel_to(&self.meta, name, &self.node).await;
             }
-            xml = libvirt::with_socket(&xml, socket, &here?);
+            xml = libvirt_xml::with_socket(&xml, socket, &here?);
         }
         Ok(xml)
     }

@@ -2,14 +2,14 @@
 
 use super::call::{Driver, found};
 use super::{attachments::holders, initiators, snapshots};
+use crate::capability::Capability;
+use crate::parameters::{MODE, label};
+use crate::request::{Sizes, missing, paginate, volume_id};
+use crate::topology::{self, LEVELS};
+use crate::v1::list_volumes_response::{Entry, VolumeStatus};
+use crate::v1::validate_volume_capabilities_response::Confirmed;
+use crate::v1::*;
 use anyhow::Result;
-use levee_csi::capability::Capability;
-use levee_csi::parameters::{MODE, label};
-use levee_csi::request::{Sizes, missing, paginate, volume_id};
-use levee_csi::topology::{self, LEVELS};
-use levee_csi::v1::list_volumes_response::{Entry, VolumeStatus};
-use levee_csi::v1::validate_volume_capabilities_response::Confirmed;
-use levee_csi::v1::*;
 use levee_host::snapshot_mount::is_mount_clone;
 use levee_proto::api::{ProblemKind, ResizeVolume, VolumeInfo};
 use tonic::Code;

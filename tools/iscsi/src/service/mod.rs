@@ -55,7 +55,7 @@ pub async fn serve(meta: MetaClient, args: &Options, ready: impl FnOnce(&str, &s
     };
     let placer = Rc::new(Placer::new(watcher.clone()));
     tokio::select! {
-        () = levee_target::serve(listener, placer, args.max_sessions, stop) => Ok(()),
+        () = crate::server::serve(listener, placer, args.max_sessions, stop) => Ok(()),
         never = watcher.run() => match never {},
     }
 }
