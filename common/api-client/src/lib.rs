@@ -42,7 +42,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 pub use access::Access;
-pub use error::{ClientError, Result};
+pub use error::{ClientError, Result, without_request_id};
 pub use events::Events;
 pub use group::{Survey, Surveyed};
 pub use http::share_a_server;

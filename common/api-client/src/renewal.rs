@@ -2,10 +2,10 @@
 
 use super::Access;
 use super::http::{attempt, http_client};
-use levee_log::log;
 use levee_proto::api::{Role, Session};
 use reqwest::Method;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tracing::warn;
 
 /// Reads the credentials again; `None` if they cannot be read now, as while a file is being written.
 pub type Reload = Box<dyn Fn() -> Option<Access> + Send>;
@@ -79,7 +79,7 @@ impl Http {
         if is_same && session.role != Role::Viewer {
             self.adopt(access);
         } else {
-            log!("levee: the token was replaced by one of another project or of a viewer, so the old one stays in use");
+            warn!("the token was replaced by one of another project or of a viewer, so the old one stays in use");
             self.state().refused = Some(access);
         }
     }

@@ -30,6 +30,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(refusal) => return exit::refuse(refusal),
     };
+    levee_host::log::init();
     let is_in_project = cluster::project(&cli).is_ok_and(|project| project.is_some());
     let out = output::Output::new(&cli.global).advising(advice::Selection::of(&cli.global, is_in_project));
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {

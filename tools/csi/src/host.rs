@@ -10,7 +10,6 @@ use crate::record::{Attached, Record, if_exists};
 use crate::socket;
 use crate::v1::{VolumeUsage, volume_usage::Unit};
 use anyhow::{Context, Result, bail, ensure};
-use levee_log::log;
 use levee_mount::{Levee, Mapping, Volume, run, table};
 use levee_proto::api::{IscsiLogin, Scope};
 use serde::de::IgnoredAny;
@@ -20,6 +19,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tonic::Status;
+use tracing::warn;
 
 pub struct Host {
     pub endpoint: PathBuf,
@@ -272,7 +272,7 @@ impl Local<'_> {
             Kind::Block => volume.map(read_only, wanted.is_multi_node)?,
             _ => {
                 if let Some(why) = volume.mount(&record.staging, &wanted.options)?.not_grown {
-                    log!("levee: the file system of '{}' keeps its old size: {why}", self.name);
+                    warn!("the file system of '{}' keeps its old size: {why}", self.name);
                 }
                 record.staging.clone()
             }

@@ -8,12 +8,12 @@ use crate::limits::{MAX_PAYLOAD, SECTOR};
 use crate::line::{self, Driver, Line, Link, Route};
 use anyhow::{Context, Result, ensure};
 use levee_frontend::Identity;
-use levee_log::log;
 use nix::errno::Errno;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tokio::sync::watch;
+use tracing::error;
 
 /// A connection to a volume. It lasts until [`Disk::close`].
 #[derive(Clone)]
@@ -56,7 +56,7 @@ impl Disk {
             let outcome = driver.run();
             driver.line.close();
             if let Some(error) = outcome.err().filter(|_| reconnects) {
-                log!("levee: all requests to {} fail from now on: {error:#}", socket.display());
+                error!("all requests to {} fail from now on: {error:#}", socket.display());
             }
         };
         std::thread::Builder::new().name("disk".into()).spawn(drive).context("cannot start a thread")?;

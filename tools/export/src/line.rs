@@ -9,13 +9,13 @@ use crate::pump::Pump;
 use anyhow::{Result, ensure};
 use levee_frontend::limits::MAX_SLOTS;
 use levee_frontend::{FrontEnd, FrontEndOptions, Identity};
-use levee_log::log;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tracing::warn;
 
 /// How a disk's present route is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -278,7 +278,7 @@ impl Driver {
     pub fn complain(&mut self, error: &anyhow::Error) {
         let complaint = format!("{error:#}");
         if complaint != self.complaint {
-            log!("levee: requests wait: {complaint}");
+            warn!("requests wait: {complaint}");
             self.complaint = complaint;
         }
     }

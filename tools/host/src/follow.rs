@@ -5,6 +5,7 @@
 
 use crate::attachment;
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, RECONNECT_LEASE};
+use crate::log::ProblemLog;
 use crate::nodes::{host_of, is_here, node};
 use crate::tenure::Tenure;
 use anyhow::{Context, Result, bail, ensure};
@@ -12,13 +13,13 @@ use levee_api_client::limits::POLL_PAUSE;
 use levee_api_client::{ClientError, MetaClient};
 use levee_export::nbd::Peers;
 use levee_export::{Disk, Identity, Link, Route};
-use levee_log::log;
 use levee_proto::NodeId;
 use levee_proto::api::{
     Attachment, FrontEndId, NodeInfo, NodeState, ProblemKind, ResumeVolume, ServeState, VolumeInfo,
 };
 use std::time::Instant;
 use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
 /// Separates a volume's name from an attachment, in the name of the export that a follower asks for.
 pub const PIN: char = '#';
@@ -102,7 +103,7 @@ impl Follower {
 
     /// Returns when the volume is lost for good. The disk must be closed then.
     pub async fn run(mut self, meta: &MetaClient, peers: Option<&Peers>) -> anyhow::Error {
-        let (name, mut told) = (self.first.name.clone(), String::new());
+        let (name, mut log) = (self.first.name.clone(), ProblemLog::default());
         loop {
             sleep(if matches!(self.at, Position::Opening(..)) { POLL_PAUSE } else { FOLLOW_LOOK }).await;
             if matches!(self.at, Position::Local(_)) && self.disk.link() == Link::Up {
@@ -121,10 +122,8 @@ impl Follower {
                     continue;
                 }
             };
-            let problem = outcome.err().map(|error| format!("{error:#}"));
-            if let Some(problem) = problem.filter(|problem| *problem != told) {
-                log!("levee: cannot follow volume '{name}' yet: {problem}");
-                told = problem;
+            if let Err(error) = outcome {
+                log.warn(format!("cannot follow volume '{name}' yet: {error:#}"));
             }
         }
         anyhow::anyhow!("volume '{name}' was taken from this host, so its requests fail: see `levee events`")
@@ -188,10 +187,10 @@ impl Follower {
         };
         (self.at, self.identity) = (at, route.identity());
         if let Err(error) = (self.on_reroute)(self.front_end()) {
-            log!("levee: {error:#}");
+            warn!("{error:#}");
         }
         self.disk.reroute(route);
-        log!("levee: volume '{}' continues on {}", self.first.name, user.node_name);
+        info!("volume '{}' continues on {}", self.first.name, user.node_name);
         Ok(())
     }
 

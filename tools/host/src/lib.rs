@@ -13,6 +13,7 @@ pub mod hold;
 pub mod job;
 pub mod lease;
 pub mod limits;
+pub mod log;
 pub mod migration;
 pub mod names;
 pub mod nodes;

@@ -44,3 +44,6 @@ pub const FOLLOW_PATIENCE: Duration = Duration::from_secs(2);
 pub const FOLLOW_REST: Duration = Duration::from_secs(2);
 /// How long an exclusive mapping may reconnect after it has asked for its tenure; more than [`FOLLOW_PATIENCE`].
 pub const RECONNECT_LEASE: Duration = Duration::from_secs(3);
+
+/// How often a problem that persists is logged again.
+pub const PROBLEM_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! Progress of long operations. The caller decides whether and how it is shown.
 
-use levee_log::log;
 use std::sync::Arc;
+use tracing::warn;
 
 pub enum Update {
     Status(String),
@@ -25,7 +25,7 @@ impl Progress {
     pub fn report(&self, update: Update) {
         match (&self.0, update) {
             (Some(observer), update) => observer(update),
-            (None, Update::Warning(text)) => log!("levee: warning: {text}"),
+            (None, Update::Warning(text)) => warn!("{text}"),
             (None, _) => {}
         }
     }

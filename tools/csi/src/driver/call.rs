@@ -9,12 +9,12 @@ use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_host::errors;
 use levee_host::service::ClusterConfig;
-use levee_log::log;
 use levee_proto::api::without_commands;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
 use tonic::{Code, Status};
+use tracing::warn;
 
 pub struct Driver {
     config: Box<dyn ClusterConfig>,
@@ -40,7 +40,7 @@ impl Driver {
             let _permit = permit;
             tokio::runtime::Handle::current().block_on(answer(&self, request)).map_err(|error| {
                 let status = status(&error);
-                log!("levee: {call}: {:?}: {:?}", status.code(), status.message());
+                warn!("{call}: {:?}: {:?}", status.code(), status.message());
                 // The log is for Levee's operators, and the response for the users of Kubernetes.
                 match error.is::<Status>() {
                     true => status,

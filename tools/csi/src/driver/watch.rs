@@ -8,11 +8,11 @@ use super::call::{Driver, found};
 use crate::limits::{RECHECK_TIME, WATCH_PAUSE};
 use crate::record::Record;
 use anyhow::Result;
-use levee_log::log;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
+use tracing::{error, warn};
 
 enum Checked {
     /// When, and the time at which the socket was created, if there was one.
@@ -30,7 +30,7 @@ pub async fn watch(driver: &Driver) -> Infallible {
             let tenure = record.attached.tenure;
             match check(driver, &record, before.remove(&tenure)).await {
                 Ok(checked) => _ = by_tenure.insert(tenure, checked),
-                Err(error) => log!("levee: cannot check the attachment of '{}': {error:#}", record.volume),
+                Err(error) => warn!("cannot check the attachment of '{}': {error:#}", record.volume),
             }
         }
         tokio::time::sleep(WATCH_PAUSE).await;
@@ -50,7 +50,7 @@ async fn check(driver: &Driver, record: &Record, last: Option<Checked>) -> Resul
         return Ok(Checked::At(Instant::now(), created));
     }
     driver.host.fence(record)?;
-    log!("levee: volume '{}' has left this node while it was staged here: its pods here get I/O errors", record.volume);
+    error!("volume '{}' has left this node while it was staged here: its pods here get I/O errors", record.volume);
     Ok(Checked::Fenced)
 }
 
@@ -60,7 +60,7 @@ pub fn recover_devices(driver: Arc<Driver>) -> std::io::Result<()> {
         loop {
             std::thread::sleep(RECHECK_TIME);
             if let Err(error) = driver.host.recover_devices() {
-                log!("levee: cannot restart the process of a device yet: {error:#}");
+                warn!("cannot restart the process of a device yet: {error:#}");
             }
         }
     };

@@ -11,7 +11,6 @@ use anyhow::{Context, Result, ensure};
 use bytes::BufMut;
 use io_uring::opcode::{PollAdd, UringCmd16};
 use io_uring::{IoUring, squeue::Entry, types::Fd};
-use levee_log::log;
 use nix::errno::Errno;
 use nix::libc;
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -20,6 +19,7 @@ use std::fs::File;
 use std::os::fd::AsRawFd;
 use std::ptr::NonNull;
 use std::sync::{Arc, mpsc};
+use tracing::error;
 
 const FETCH: u32 = nix::request_code_readwrite!(b'u', 0x20, 16) as u32;
 const COMMIT_AND_FETCH: u32 = nix::request_code_readwrite!(b'u', 0x21, 16) as u32;
@@ -68,7 +68,7 @@ pub fn spawn(disk: Disk, number: u32, depth: u16, buffer_len: u32) -> Result<()>
         Ok(mut queue) => {
             let _ = ready.send(Ok(()));
             if let Err(error) = queue.serve(&disk) {
-                log!("levee: /dev/ublkb{number} has failed: {error:#}");
+                error!("/dev/ublkb{number} has failed: {error:#}");
             }
             disk.disconnect();
         }

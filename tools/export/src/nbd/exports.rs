@@ -6,12 +6,12 @@ use super::catalog::{Catalog, Opened};
 use crate::disk::Disk;
 use crate::limits::LINGER;
 use anyhow::{Context, Result};
-use levee_log::log;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tracing::warn;
 
 type Client = oneshot::Sender<Result<Rc<Disk>>>;
 
@@ -84,13 +84,13 @@ async fn keep(catalog: Rc<dyn Catalog>, name: String, mut queue: mpsc::Unbounded
                 () = tokio::time::sleep(LINGER) => if Rc::strong_count(&disk) == 1 { break },
                 () = disk.ended() => break,
                 Err(error) = &mut follow => {
-                    log!("levee: {error:#}");
+                    warn!("{error:#}");
                     break;
                 }
             }
         }
         if let Err(error) = release.await {
-            log!("levee: {error:#}");
+            warn!("{error:#}");
         }
     }
 }

@@ -3,10 +3,10 @@
 use super::catalog::Catalog;
 use crate::disk::Disk;
 use crate::limits::{BLOCK, RESIZE_TIME};
-use levee_log::log;
 use nix::errno::Errno;
 use std::cmp::Ordering;
 use std::rc::Rc;
+use tracing::warn;
 
 /// A connection's permission to enlarge its export.
 pub struct Resizer {
@@ -29,7 +29,7 @@ impl Resizer {
 
     async fn enlarge(&self, mut disk: Disk, size: u64) -> Result<(), Errno> {
         let is_granted = self.catalog.enlarge(&self.export, size).await.map_err(|error| {
-            log!("levee: cannot enlarge '{}' for a client: {error:#}", self.export);
+            warn!("cannot enlarge '{}' for a client: {error:#}", self.export);
             Errno::EIO
         })?;
         if !is_granted {

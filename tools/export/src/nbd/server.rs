@@ -12,11 +12,11 @@ use super::order::Connections;
 use super::transmit::transmit;
 use crate::limits::{ACCEPT_PAUSE, HANDSHAKE_TIME, MAX_STRANGERS, NEGOTIATION_TIME};
 use anyhow::{Context, Result};
-use levee_log::log;
 use std::net::IpAddr;
 use std::rc::Rc;
 use tokio::task::{AbortHandle, JoinSet, LocalSet};
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 
 /// Serves until `stop` completes, then closes all exports.
 pub async fn serve(listener: Listener, catalog: Rc<dyn Catalog>, max_clients: usize, stop: impl Future<Output = ()>) {
@@ -43,7 +43,7 @@ async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
             Some(ended) = clients.join_next() => {
                 // A client that just hangs up is not worth a line.
                 if let Ok(Err(error)) = ended && !error.is::<std::io::Error>() {
-                    log!("levee: an NBD connection was closed: {error:#}");
+                    warn!("an NBD connection was closed: {error:#}");
                 }
             }
             Some(admitted) = handshakes.join_next() => {
@@ -51,7 +51,7 @@ async fn accept(listener: Listener, exports: Rc<Exports>, max_clients: usize) {
                 if clients.len() < max_clients {
                     clients.spawn_local(attend(client, exports.clone(), connections.clone()));
                 } else {
-                    log!("levee: a client was refused: {max_clients} are connected; see --max-connections");
+                    warn!("a client was refused: {max_clients} are connected; see --max-connections");
                 }
             }
             accepted = listener.accept() => match accepted {

@@ -6,11 +6,11 @@ use super::catalog::{Catalog, Marks};
 use crate::disk::Disk;
 use crate::limits::STATUS_TIME;
 use bytes::BufMut;
-use levee_log::log;
 use nix::errno::Errno;
 use std::ops::Range;
 use std::rc::Rc;
 use tokio::time::timeout;
+use tracing::warn;
 
 pub const ALLOCATION: &str = "base:allocation";
 /// Followed by the name of a snapshot. Backup tools know this namespace from QEMU.
@@ -48,7 +48,7 @@ impl Status {
             if context.generation != generation || !context.marks.part.contains(&asked.start) {
                 context.marks = match &context.snapshot {
                     Some(snapshot) => self.catalog.differences(&self.export, snapshot).await.map_err(|error| {
-                        log!("levee: cannot tell a client what has changed in '{}': {error:#}", self.export);
+                        warn!("cannot tell a client what has changed in '{}': {error:#}", self.export);
                         Errno::EIO
                     })?,
                     None => match timeout(STATUS_TIME, self.catalog.data(&self.export, asked.start)).await {

@@ -1,7 +1,6 @@
 //! TLS with certificates on both sides, from files that have the names that QEMU and nbdkit use.
 
 use anyhow::{Context, Result, ensure};
-use levee_log::log;
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -9,6 +8,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tracing::warn;
 
 fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "ring lacks post-quantum algorithms, which SECURITY.md says")]
@@ -42,7 +42,7 @@ impl<T: Clone> Reloading<T> {
             match (self.build)(&files) {
                 Ok(settings) => last.1 = settings,
                 Err(error) => {
-                    log!("levee: the certificates have changed, but the old ones stay in use: {error:#}")
+                    warn!("the certificates have changed, but the old ones stay in use: {error:#}")
                 }
             }
             last.0 = files;

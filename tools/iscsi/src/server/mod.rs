@@ -13,13 +13,13 @@ use crate::limits::{DEAD_PEER, LOGIN_TIME, OPEN_TIME};
 use anyhow::{Context, Result};
 use levee_export::limits::ACCEPT_PAUSE;
 use levee_export::nbd::{make_room, tune};
-use levee_log::log;
 use socket2::SockRef;
 use std::rc::Rc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{sleep, timeout};
+use tracing::warn;
 use units::Found;
 
 /// Serves until `stop` completes, then releases all volumes.
@@ -48,7 +48,7 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
             Some(ended) = sessions.join_next() => {
                 // An initiator that just hangs up is not worth a line.
                 if let Ok(Err(error)) = ended && !error.is::<std::io::Error>() {
-                    log!("levee: {error:#}");
+                    warn!("{error:#}");
                 }
             }
             Some(login) = logins.join_next() => {
@@ -56,7 +56,7 @@ async fn accept(listener: TcpListener, units: &Rc<Units>, max_sessions: usize) {
                 if sessions.len() < max_sessions {
                     sessions.spawn_local(attend(stream, applicant, units.clone()));
                 } else {
-                    log!("levee: a login was refused: there are {max_sessions} sessions; see --max-connections");
+                    warn!("a login was refused: there are {max_sessions} sessions; see --max-connections");
                     let mut sender = Applicant::refuse(applicant, Status::OutOfResources);
                     drop(timeout(ACCEPT_PAUSE, sender.flush(&mut stream)).await);
                 }

@@ -7,7 +7,7 @@ use crate::clock::{self, sleep};
 use crate::cluster::{Cluster, Placement};
 use crate::limits::{LINGER, REVIEW};
 use crate::unit::Unit;
-use levee_log::log;
+use levee_host::log::ProblemLog;
 use levee_proto::api::ExportedVolume;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -15,6 +15,7 @@ use std::rc::Rc;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::timeout;
+use tracing::{info, warn};
 
 #[derive(Clone)]
 pub enum Found {
@@ -33,8 +34,8 @@ pub struct Units {
     pub cluster: Rc<dyn Cluster>,
     /// By the names of their targets.
     keepers: RefCell<HashMap<String, Keeper>>,
-    /// The last error of each, which is logged once however often initiators try again.
-    problems: Rc<RefCell<HashMap<String, String>>>,
+    /// Initiators repeat a failed login at once.
+    problems: Rc<RefCell<HashMap<String, ProblemLog>>>,
 }
 
 impl Units {
@@ -72,7 +73,7 @@ impl Units {
 
 async fn keep(
     cluster: Rc<dyn Cluster>,
-    problems: Rc<RefCell<HashMap<String, String>>>,
+    problems: Rc<RefCell<HashMap<String, ProblemLog>>>,
     target: String,
     mut logins: Logins,
 ) {
@@ -91,11 +92,7 @@ async fn keep(
             }
             Err(error) => {
                 let problem = format!("cannot serve volume '{}': {error:#}", volume.name);
-                // The id of the request differs each time.
-                let cause = problem.split(" (request ").next().unwrap_or_default();
-                if problems.borrow_mut().insert(target.clone(), cause.into()).as_deref() != Some(cause) {
-                    log!("levee: {problem}");
-                }
+                problems.borrow_mut().entry(target.clone()).or_default().warn(problem);
             }
         }
     }
@@ -117,14 +114,14 @@ async fn attend(
             () = &mut failed => return None,
         };
         if let Err(why) = unit.tenure.review() {
-            log!("levee: the sessions of volume '{name}' are closed: {why}");
+            warn!("the sessions of volume '{name}' are closed: {why}");
             return login;
         }
         let (directory, sessions) = (cluster.directory(), unit.sessions());
         let gave_way = std::mem::replace(&mut gives_way, stall.check(unit, cluster.is_cut_off()));
         match (gave_way, gives_way) {
-            (false, true) => log!("levee: the sessions of volume '{name}' are closed: this target is cut off"),
-            (true, false) => log!("levee: volume '{name}' responds again"),
+            (false, true) => warn!("the sessions of volume '{name}' are closed: this target is cut off"),
+            (true, false) => info!("volume '{name}' responds again"),
             _ => {}
         }
         for session in &sessions {
@@ -153,6 +150,6 @@ async fn close(unit: &Unit) {
     unit.close();
     unit.medium.close().await;
     if !matches!(timeout(LINGER, unit.tenure.release()).await, Ok(Ok(()))) {
-        log!("levee: {} stays attached until the meta servers respond", unit.name);
+        warn!("{} stays attached until the meta servers respond", unit.name);
     }
 }

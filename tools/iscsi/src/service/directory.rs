@@ -5,7 +5,6 @@ use crate::limits::{DIRECTORY_PAUSE, DIRECTORY_PERIOD, LEFTOVER_TIME};
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_host::limits::FOLLOW_PATIENCE;
-use levee_log::log;
 use levee_proto::VolumeId;
 use levee_proto::api::{Portal, ServedVolume};
 use std::cell::{Cell, RefCell};
@@ -16,6 +15,7 @@ use std::rc::Rc;
 use std::time::Instant;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
 
 pub struct Snapshot {
     /// It is at least as new as this.
@@ -95,8 +95,8 @@ impl Watcher {
             drop(timeout(DIRECTORY_PERIOD, self.wanted.notified()).await);
             let fetched = timeout(FOLLOW_PATIENCE, self.fetch()).await.map_err(anyhow::Error::from).flatten();
             match (&fetched, self.is_cut_off.replace(fetched.is_err())) {
-                (Err(error), false) => log!("levee: cannot learn of changes from the meta servers: {error:#}"),
-                (Ok(()), true) => log!("levee: the meta servers respond again"),
+                (Err(error), false) => warn!("cannot learn of changes from the meta servers: {error:#}"),
+                (Ok(()), true) => info!("the meta servers respond again"),
                 _ => {}
             }
             if fetched.is_err() {

@@ -10,7 +10,6 @@ use levee_host::hold::release;
 use levee_host::nodes::local_node;
 use levee_host::service::ClusterConfig;
 use levee_host::{attachment, names};
-use levee_log::log;
 use levee_mount::{FileSystem, Levee, Volume, create_private, table};
 use levee_proto::api::{ProblemKind, VolumeInfo, is_valid_name};
 use serde::Deserialize;
@@ -18,6 +17,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use tracing::warn;
 
 /// Docker sees only volumes with this label, so it cannot delete the disks of guests. The value may name a file system.
 const LABEL: &str = "docker";
@@ -157,9 +157,9 @@ impl Driver {
         }
         // From here on, the sweep cleans up after a failure.
         create_private(&self.users(name).0)?;
-        if let Some(why) = volume.mount(&target, &levee_mount::Options { file_system, ..Default::default() })?.not_grown
-        {
-            log!("levee: the file system of '{name}' keeps its old size: {why}");
+        let options = levee_mount::Options { file_system, ..Default::default() };
+        if let Some(why) = volume.mount(&target, &options)?.not_grown {
+            warn!("the file system of '{name}' keeps its old size: {why}");
         }
         // Docker fills only empty volumes from the image, and databases want an empty directory. This fails unless
         // lost+found is there and empty; e2fsck creates it when needed.

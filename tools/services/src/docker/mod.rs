@@ -13,13 +13,13 @@ use axum::{Json, Router};
 use driver::Driver;
 use levee_host::service::{ClusterConfig, notify_ready};
 use levee_host::signals::Signals;
-use levee_log::log;
 use levee_mount::create_private;
 use levee_proto::api::without_commands;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::net::unix::UCred;
 use tokio::net::{UnixListener, UnixStream};
+use tracing::warn;
 
 pub use driver::Options;
 
@@ -74,7 +74,7 @@ async fn sweep(driver: Arc<Driver>) {
     loop {
         let driver = driver.clone();
         if let Err(error) = on_own_thread(async move || driver.sweep().await).await {
-            log!("levee: cannot release an unused volume yet: {error:#}");
+            warn!("cannot release an unused volume yet: {error:#}");
         }
         tokio::time::sleep(DOCKER_SWEEP_PAUSE).await;
     }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{share_a_server, wait_for};
 use levee_host::hold::release;
 use levee_host::service::ClusterConfig;
-use levee_host::snapshot_mount;
+use levee_host::{log, snapshot_mount};
 use levee_proto::api::SnapshotName;
 use mapping::wait_unused;
 use nix::errno::Errno;
@@ -218,7 +218,7 @@ fn take_complaint(name: &str, skip: u64) -> Option<String> {
     let _ = fs::remove_file(path);
     let start = skip.max(file.metadata().ok()?.len().saturating_sub(levee_file::MAX_TEXT));
     file.seek(SeekFrom::Start(start)).ok()?;
-    Some(levee_file::text_from(file).ok()?.lines().last()?.trim_start_matches("levee: ").into())
+    Some(log::message_of(levee_file::text_from(file).ok()?.lines().last()?).into())
 }
 
 pub fn mapped() -> Result<Vec<Mapping>> {

@@ -11,26 +11,19 @@ use levee_api_client::MetaClient;
 use levee_export::Disk;
 use levee_host::follow::{Follower, socket_of};
 use levee_host::hold::Held;
+use levee_host::log::ProblemLog;
 use levee_host::nodes;
 use levee_host::tenure::Tenure;
-use levee_log::log;
 use levee_proto::NodeId;
 use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, Scope, VolumeInfo};
 
 /// Retries until it is connected. `None`: the volume is lost.
 pub async fn reconnect(meta: &MetaClient, name: &str, record: &Record, session: &Session) -> Option<Held> {
-    let mut logged = String::new();
+    let mut log = ProblemLog::default();
     loop {
         match attempt(meta, name, record, session).await {
             Ok(held) => return held,
-            Err(error) => {
-                let error = format!("{error:#}");
-                // Request ids differ in each attempt.
-                if error.split(" (request ").next() != logged.split(" (request ").next() {
-                    log!("levee: the requests of {} wait: {error}", record.device.path());
-                }
-                logged = error;
-            }
+            Err(error) => log.warn(format!("the requests of {} wait: {error:#}", record.device.path())),
         }
         meta.forget_server();
         tokio::time::sleep(RESUME_RETRY).await;

@@ -15,11 +15,11 @@ use levee_host::follow::Migrated;
 use levee_host::hold::{Held, borrow, hold, release};
 use levee_host::service::{ClusterConfig, notify_ready};
 use levee_host::signals::Signals;
-use levee_log::log;
 use levee_proto::api::SnapshotName;
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::rc::Rc;
+use tracing::{info, warn};
 
 struct Server<'a> {
     name: &'a str,
@@ -204,7 +204,7 @@ impl Server<'_> {
         claim.update(|session| session.front_end = front_end)?;
         device.recover(disk)?;
         claim.update(|session| session.process = std::process::id())?;
-        log!("levee: {} continues with process {}", device.path(), std::process::id());
+        info!("{} continues with process {}", device.path(), std::process::id());
         if device.size().is_some_and(|size| size < disk.size()) {
             grow(&device, disk.size());
         }
@@ -236,7 +236,7 @@ async fn serve_until_end(
 
 fn grow(device: &Device, size: u64) {
     if let Err(error) = device.grow(size) {
-        log!("levee: {} keeps its old size until it is mapped again: {error:#}", device.path());
+        warn!("{} keeps its old size until it is mapped again: {error:#}", device.path());
     }
 }
 

@@ -16,10 +16,10 @@ use levee_api_client::limits::{BUSY_PAUSE, POLL_PAUSE};
 use levee_backoff::Backoff;
 use levee_export::nbd::{Reloading, acceptor, make_room, tune};
 use levee_host::errors::Usage;
+use levee_host::log::ProblemLog;
 use levee_host::nodes::{self, Place, local_node};
 use levee_host::service::notify_ready;
 use levee_host::signals::Signals;
-use levee_log::log;
 use levee_proto::api::{MAX_PEERS, SentGroup};
 use levee_replication::{ErrorKind, Site, receive, send};
 use link::TlsLink;
@@ -35,6 +35,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet, LocalSet};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
+use tracing::info;
 use uuid::Uuid;
 
 pub struct Options {
@@ -86,18 +87,18 @@ struct Sending {
 
 /// Keeps a task running for each group that this site sends.
 async fn follow_groups(site: &Rc<ClusterSite>, dialer: &Rc<Dialer>, tasks: &mut JoinSet<()>) {
-    let (mut sending, mut known, mut log) = (BTreeMap::<Uuid, Sending>::new(), None, Log::default());
+    let (mut sending, mut known, mut log) = (BTreeMap::<Uuid, Sending>::new(), None, ProblemLog::default());
     loop {
         while tasks.try_join_next().is_some() {}
         let work = match site.meta.replicator_work(known, REPLICATION_POLL).await {
             Ok(work) => work,
             Err(error) => {
-                log.problem(format!("the groups are unknown: {error}"));
+                log.warn(format!("the groups are unknown: {error}"));
                 sleep(BUSY_PAUSE).await;
                 continue;
             }
         };
-        (known, log) = (Some(work.revision), Log::default());
+        (known, log) = (Some(work.revision), ProblemLog::default());
         let is_over =
             |id: &Uuid, one: &mut Sending| one.task.is_finished() || work.groups.iter().all(|group| group.id != *id);
         sending.extract_if(.., is_over).for_each(|(_, ended)| ended.task.abort());
@@ -119,14 +120,14 @@ async fn follow_groups(site: &Rc<ClusterSite>, dialer: &Rc<Dialer>, tasks: &mut 
 }
 
 async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, group: SentGroup) {
-    let ((first, longest), mut log) = (REPLICATION_RETRY, Log::default());
+    let ((first, longest), mut log) = (REPLICATION_RETRY, ProblemLog::default());
     let (mut backoff, mut delay) = (Backoff::new(first, longest), first);
     loop {
         let begun = Instant::now();
         match send(&*site, &*connector, group.id).await {
             Err(error) if error.kind == ErrorKind::Stopped => return,
-            Err(error) => log.problem(format!("group {}: {error}", group.name)),
-            Ok(()) => log!("levee: group {}: the other site was promoted", group.name),
+            Err(error) => log.warn(format!("group {}: {error}", group.name)),
+            Ok(()) => info!("group {}: the other site was promoted", group.name),
         }
         if begun.elapsed() > delay.max(BUSY_PAUSE) {
             backoff.reset();
@@ -142,7 +143,7 @@ async fn keep_sending(site: Rc<ClusterSite>, connector: Rc<GroupConnector>, grou
 
 async fn accept(site: &Rc<ClusterSite>, listener: TcpListener, tls: Reloading<TlsAcceptor>, tasks: &mut JoinSet<()>) {
     let (mut handshakes, mut unauthenticated, log) =
-        (JoinSet::new(), Vec::new(), Rc::new(RefCell::new(Log::default())));
+        (JoinSet::new(), Vec::new(), Rc::new(RefCell::new(ProblemLog::default())));
     loop {
         tokio::select! {
             biased;
@@ -153,7 +154,7 @@ async fn accept(site: &Rc<ClusterSite>, listener: TcpListener, tls: Reloading<Tl
                 tasks.spawn_local(async move {
                     let link = TlsLink::new(stream);
                     if let Err(error) = receive(&*site, &link).await {
-                        log.borrow_mut().problem(format!("receiving: {error}"));
+                        log.borrow_mut().warn(format!("receiving: {error}"));
                     }
                     link.close().await;
                 });
@@ -168,19 +169,6 @@ async fn accept(site: &Rc<ClusterSite>, listener: TcpListener, tls: Reloading<Tl
                 }
                 Err(_) => sleep(POLL_PAUSE).await,
             },
-        }
-    }
-}
-
-/// Prints a problem that repeats at most once a minute.
-#[derive(Default)]
-struct Log(Option<(String, Instant)>);
-
-impl Log {
-    fn problem(&mut self, text: String) {
-        if self.0.as_ref().is_none_or(|(last, at)| *last != text || at.elapsed().as_secs() >= 60) {
-            log!("levee: {text}");
-            self.0 = Some((text, Instant::now()));
         }
     }
 }

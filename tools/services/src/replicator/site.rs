@@ -2,7 +2,7 @@
 
 use super::disk::SocketDisk;
 use anyhow::{Context, anyhow};
-use levee_api_client::MetaClient;
+use levee_api_client::{MetaClient, without_request_id};
 use levee_host::progress::Progress;
 use levee_host::served::{Served, Unserved, wait_served};
 use levee_host::{data_map, diff, gateway};
@@ -21,10 +21,8 @@ pub struct ClusterSite {
     stopping: watch::Receiver<bool>,
 }
 
-/// Without the request's id, so that a problem that repeats has the same text.
 fn failed(error: impl Into<anyhow::Error>) -> Error {
-    let text = format!("{:#}", error.into());
-    Error::failed(text.rsplit_once(" (request ").map_or(&*text, |(problem, _)| problem))
+    Error::failed(without_request_id(&format!("{:#}", error.into())))
 }
 
 impl ClusterSite {
