@@ -11,3 +11,8 @@ pub fn user(volume: &VolumeInfo) -> Option<&Attachment> {
 pub fn lasting_user(volume: &VolumeInfo) -> Option<&Attachment> {
     user(volume).filter(|attachment| attachment.temporary.is_none())
 }
+
+/// Whether the gateway has reported a connection to the socket of the volume's user.
+pub fn is_connected(volume: &VolumeInfo) -> bool {
+    user(volume).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
+}

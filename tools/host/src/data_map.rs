@@ -1,12 +1,14 @@
 //! Which parts of a volume hold data, so that commands which copy it can skip the rest.
 
 use crate::diff;
-use crate::gateway::Gateway;
+use crate::gateway::{self, Gateway};
 use crate::limits::MAX_MAPPED_RANGES;
 use crate::progress::{Progress, Update};
 use anyhow::ensure;
-use levee_api_client::ClientError;
+use levee_api_client::{ClientError, MetaClient};
+use levee_export::nbd::Marks;
 use levee_proto::api::{ByteRange, DataMap, VolumeInfo};
+use std::ops::Range;
 
 /// Where the volume may hold data, in order; `None`: anywhere. A map is used only if it is complete.
 pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, progress: &Progress) -> Option<Vec<ByteRange>> {
@@ -22,6 +24,16 @@ pub async fn mapped(gateway: &Gateway, name: &str, volume: &VolumeInfo, progress
             diff::ranges(gateway, name, &diff::EVERYTHING).await.ok()
         }
     }
+}
+
+pub fn marks(part: Range<u64>, ranges: &[ByteRange]) -> Marks {
+    Marks { part, ranges: ranges.iter().map(|range| range.offset..range.offset.saturating_add(range.length)).collect() }
+}
+
+/// One page of the map of a volume that is served, for a client that requests block status.
+pub async fn page_at(meta: &MetaClient, name: &str, offset: u64) -> anyhow::Result<Marks> {
+    let map = gateway::find(meta, name).await?.client.data_map(name, offset).await?;
+    Ok(marks(offset..map.end, &map.ranges))
 }
 
 /// An unknown route and a volume that is not served have the same status.

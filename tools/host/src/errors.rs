@@ -1,19 +1,11 @@
 //! The kinds of errors that programs can tell apart.
 
 use levee_api_client::ClientError;
-use std::fmt;
 
 /// The command line asks for something that makes no sense: exit status 2.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct Usage(pub String);
-
-impl fmt::Display for Usage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Usage {}
 
 /// The stable word for a program: a [`levee_proto::api::ProblemKind`], or one of our own.
 pub fn kind(error: &anyhow::Error) -> &str {

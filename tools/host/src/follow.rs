@@ -25,14 +25,9 @@ use tracing::{info, warn};
 pub const PIN: char = '#';
 
 /// The volume has gone to the other node of a migration, which is no failure.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("volume '{0}' is on another node after a migration, so its requests fail here")]
 pub struct Migrated(String);
-
-impl std::fmt::Display for Migrated {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "volume '{}' is on another node after a migration, so its requests fail here", self.0)
-    }
-}
 
 pub struct Follower {
     disk: Disk,
@@ -111,7 +106,7 @@ impl Follower {
             }
             let outcome = match timeout(FOLLOW_PATIENCE, self.look(meta)).await {
                 Ok(Ok(volume)) if self.tenure.is_migrating(&volume) => self.step_in_migration(meta, &volume).await,
-                Ok(Ok(volume)) if self.tenure.has_migrated(&volume) => return anyhow::Error::msg(Migrated(name)),
+                Ok(Ok(volume)) if self.tenure.has_migrated(&volume) => return Migrated(name).into(),
                 Ok(Ok(volume)) if self.is_lost(&volume) => break,
                 Ok(Ok(volume)) => self.step(meta, peers, &volume).await,
                 Ok(Err(error)) if error.is(ProblemKind::NotFound) => break,

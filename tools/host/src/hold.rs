@@ -126,9 +126,8 @@ async fn unused(meta: &MetaClient, name: &str) -> Result<VolumeInfo> {
             !volume.is_served_by_target(),
             "volume '{name}' is in use over iSCSI: `levee volume show {name}` shows by whom"
         );
-        let report = attachment::user(&volume).and_then(|user| user.report.as_ref());
         let gives_way = attachment::user(&volume).and_then(|user| user.temporary).is_some_and(|used| used.movable);
-        let is_used = volume.job.is_some() && !gives_way || report.is_some_and(|report| report.front_end.connected);
+        let is_used = volume.job.is_some() && !gives_way || attachment::is_connected(&volume);
         anyhow::Ok((!is_used).then_some(volume))
     });
     found.await?.with_context(|| format!("volume '{name}' is in use: `levee volume show {name}` shows by whom"))

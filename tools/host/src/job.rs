@@ -1,8 +1,9 @@
 //! Marks a volume for the time that a command works on it, so that the cluster knows what a command that is killed
 //! leaves behind.
 
+use crate::attachment::is_connected;
 use crate::limits::JOB_WAIT;
-use levee_api_client::{ClientError, MetaClient, wait_for};
+use levee_api_client::{MetaClient, wait_for};
 use levee_proto::api::{BeginJob, JOB_RENEWAL_MS, JobKind, ProblemKind, StreamProgress, VolumeInfo};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -49,7 +50,12 @@ impl<'a> Marked<'a> {
                 request.stream = None;
                 Ok(None)
             }
-            Err(error) if volume.job.is_some() && error.is(ProblemKind::Conflict) && !is_used(meta, name).await? => {
+            // While something is connected to the volume, its command is not gone.
+            Err(error)
+                if volume.job.is_some()
+                    && error.is(ProblemKind::Conflict)
+                    && !is_connected(&meta.volume(name).await?) =>
+            {
                 Ok(None)
             }
             begun => begun.map(Some),
@@ -97,12 +103,6 @@ impl<'a> Marked<'a> {
     pub async fn end(self) -> anyhow::Result<()> {
         Ok(self.meta.end_job(self.volume, self.request.id).await?)
     }
-}
-
-/// Whether something is connected to the volume: then its command is not gone.
-async fn is_used(meta: &MetaClient, volume: &str) -> Result<bool, ClientError> {
-    let attachment = meta.volume(volume).await?.attachment;
-    Ok(attachment.and_then(|attachment| attachment.report).is_some_and(|report| report.front_end.connected))
 }
 
 /// Keeps the mark, if there is one, for as long as it is polled.

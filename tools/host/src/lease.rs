@@ -2,7 +2,7 @@
 //!
 //! Meta servers below level 13 know no owners. There the command compares the attachment just before it detaches it.
 
-use crate::attachment::user;
+use crate::attachment::{is_connected, user};
 use crate::job::Marked;
 use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE};
 use anyhow::Context;
@@ -158,10 +158,6 @@ pub async fn settled(meta: &MetaClient, name: &str) -> Result<VolumeInfo, Client
         unchanged = if volume.attachment_owner() == owner { unchanged + 1 } else { 0 };
     }
     Ok(volume)
-}
-
-fn is_connected(volume: &VolumeInfo) -> bool {
-    user(volume).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
 }
 
 /// Ends a temporary attachment that a killed command has left on a snapshot. Returns false if a user or a running

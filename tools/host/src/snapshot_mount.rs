@@ -3,7 +3,7 @@
 //! A snapshot of a mounted file system has its latest changes only in the journal. Replaying that needs a writable
 //! device, even for a read-only mount. Each node has one clone for each snapshot, which ends with its last mount.
 
-use crate::attachment;
+use crate::attachment::is_connected;
 use crate::limits::DETACH_PATIENCE;
 use crate::nodes::{self, is_here, local_node};
 use anyhow::{Result, ensure};
@@ -15,7 +15,12 @@ use levee_proto::api::*;
 const VOLUME_LABEL: &str = "levee.mounted-volume";
 const PREFIX: &str = "mount-";
 
-pub fn is_mount_clone(volume: &VolumeInfo) -> bool {
+/// Whether services list the volume to their clients.
+pub fn is_visible(volume: &VolumeInfo) -> bool {
+    !volume.image && !volume.read_only && !is_mount_clone(volume)
+}
+
+fn is_mount_clone(volume: &VolumeInfo) -> bool {
     volume.labels.contains_key(MOUNT_CLONE_LABEL)
 }
 
@@ -97,14 +102,10 @@ fn is_clone_of(clone: &VolumeInfo, snapshot: &SnapshotName) -> bool {
 
 /// Whether it is such a clone, and in use. One that a crash has left must be seen: it keeps its snapshot's data.
 pub fn is_hidden(volume: &VolumeInfo) -> bool {
-    is_mount_clone(volume) && is_used(volume)
-}
-
-fn is_used(clone: &VolumeInfo) -> bool {
-    attachment::user(clone).and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected)
+    is_mount_clone(volume) && is_connected(volume)
 }
 
 async fn is_leftover_here(meta: &MetaClient, clone: &VolumeInfo) -> Result<bool> {
     let is_own = |node: &NodeInfo| clone.name.ends_with(&format!("-{}", node.id)) && is_here(node);
-    Ok(!is_used(clone) && meta.nodes().await?.iter().any(is_own))
+    Ok(!is_connected(clone) && meta.nodes().await?.iter().any(is_own))
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_api_client::limits::DETACH_RETRY;
 use levee_host::limits::DETACH_PATIENCE;
-use levee_host::nodes::{self, Place, node_here};
+use levee_host::nodes::{self, Place};
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
 use levee_host::service::ClusterConfig;
@@ -68,12 +68,8 @@ struct Host {
 impl Host {
     async fn find(args: &Options, config: &dyn ClusterConfig) -> Result<Host> {
         let meta = config.connect()?;
-        let node = match nodes::name_of(&meta, args.place.node.as_deref()).await? {
-            Some(node) => node,
-            None => {
-                node_here(&meta).await?.context("no storage daemon was found on this host: name one with --node")?
-            }
-        };
+        let node =
+            nodes::local_node(&meta, nodes::name_of(&meta, args.place.node.as_deref()).await?.as_deref()).await?;
         Ok(Host { meta, node, timeout: args.place.timeout })
     }
 
@@ -154,8 +150,8 @@ impl Host {
         let begun = Instant::now();
         loop {
             let volume = self.volume_at(socket).await?;
-            let here = attachment::user(&volume).filter(|user| user.node_name == self.node);
-            if !here.and_then(|user| user.report.as_ref()).is_some_and(|report| report.front_end.connected) {
+            let is_here = attachment::user(&volume).is_some_and(|user| user.node_name == self.node);
+            if !is_here || !attachment::is_connected(&volume) {
                 return Ok(volume);
             }
             ensure!(begun.elapsed() < DETACH_PATIENCE, "volume '{}' stays here: another guest uses it", volume.name);

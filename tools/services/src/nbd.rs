@@ -10,13 +10,12 @@ use levee_host::nodes::Place;
 use levee_host::progress::Progress;
 use levee_host::service::notify_ready;
 use levee_host::signals::Signals;
-use levee_host::snapshot_mount::is_mount_clone;
+use levee_host::snapshot_mount::is_visible;
 use levee_host::tenure::Tenure;
-use levee_host::{diff, gateway, names};
-use levee_proto::api::{ByteRange, DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
+use levee_host::{data_map, diff, names};
+use levee_proto::api::{DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -89,19 +88,10 @@ fn volume_of(name: &str) -> &str {
     name.split_once('@').map_or(name, |(volume, _)| volume)
 }
 
-fn marks(part: Range<u64>, ranges: &[ByteRange]) -> Marks {
-    Marks { part, ranges: ranges.iter().map(|range| range.offset..range.offset.saturating_add(range.length)).collect() }
-}
-
 impl Catalog for Volumes {
     fn list(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async {
-            let volumes = self
-                .meta
-                .volumes()
-                .await?
-                .into_iter()
-                .filter(|volume| !volume.image && !volume.read_only && !is_mount_clone(volume));
+            let volumes = self.meta.volumes().await?.into_iter().filter(is_visible);
             let snapshots = self.meta.snapshots(None).await?;
             let snapshots = snapshots.iter().map(|snapshot| format!("{}@{}", snapshot.volume, snapshot.name));
             Ok(volumes.map(|volume| volume.name).chain(snapshots).filter(|name| self.exports(name)).collect())
@@ -169,9 +159,7 @@ impl Catalog for Volumes {
     fn data<'a>(&'a self, name: &'a str, offset: u64) -> Answer<'a, Marks> {
         Box::pin(async move {
             self.check_sole_writer(name).await?;
-            let gateway = gateway::find(&self.meta, name).await?;
-            let map = gateway.client.data_map(name, offset).await?;
-            Ok(marks(offset..map.end, &map.ranges))
+            data_map::page_at(&self.meta, name, offset).await
         })
     }
 
@@ -184,7 +172,7 @@ impl Catalog for Volumes {
             let (what, progress) = (DiffVolume { from: from.version, to }, Progress::default());
             let _turn = self.comparing.lock().await;
             let (ranges, _) = diff::compare(meta, volume, &what, self.args.place.timeout, &progress).await?;
-            Ok(marks(0..u64::MAX, &ranges))
+            Ok(data_map::marks(0..u64::MAX, &ranges))
         })
     }
 

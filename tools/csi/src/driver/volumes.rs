@@ -10,7 +10,7 @@ use crate::v1::list_volumes_response::{Entry, VolumeStatus};
 use crate::v1::validate_volume_capabilities_response::Confirmed;
 use crate::v1::*;
 use anyhow::Result;
-use levee_host::snapshot_mount::is_mount_clone;
+use levee_host::snapshot_mount::is_visible;
 use levee_proto::api::{ProblemKind, ResizeVolume, VolumeInfo};
 use tonic::Code;
 
@@ -71,7 +71,7 @@ pub async fn validate(
 
 pub async fn list(driver: &Driver, request: ListVolumesRequest) -> Result<ListVolumesResponse> {
     let mut volumes = driver.connect()?.volumes().await?;
-    volumes.retain(|volume| !volume.image && !volume.read_only && !is_mount_clone(volume));
+    volumes.retain(is_visible);
     let next_token = paginate(&mut volumes, |volume| &volume.name, request.max_entries, &request.starting_token)?;
     let entry = |volume| {
         let attached = holders(volume).into_iter().map(|(node, _)| node.into());

@@ -2,7 +2,7 @@
 //!
 //! A wrong decision costs a pause, never data: a claim fences the target that had the volume.
 
-use super::directory::{Snapshot, Watcher};
+use super::directory::Watcher;
 use super::tenure::TargetTenure;
 use crate::cluster::{Cluster, Directory, Placement};
 use crate::limits::{CLAIM_TIME, PORTAL_PROBE};
@@ -64,8 +64,21 @@ impl Cluster for Placer {
         })
     }
 
+    /// Volumes begin at different targets, which spreads them.
     fn substitute(&self, volume: VolumeId) -> Answer<'_, Option<String>> {
-        Box::pin(async move { Ok(self.other_target(&self.watcher.latest(), volume).await) })
+        Box::pin(async move {
+            let snapshot = self.watcher.latest();
+            let mut others: Vec<_> =
+                snapshot.portals.iter().filter(|it| it.takes_volumes && self.watcher.may_redirect_to(it)).collect();
+            let first = volume.0.checked_rem(others.len() as u64).unwrap_or(0);
+            others.rotate_left(first as usize);
+            for other in others {
+                if responds(&other.address).await {
+                    return Ok(Some(other.address.clone()));
+                }
+            }
+            Ok(None)
+        })
     }
 
     fn open<'a>(&'a self, volume: &'a ExportedVolume) -> Answer<'a, Placement> {
@@ -117,7 +130,7 @@ impl Placer {
         // Other targets would send the login back to a holder.
         let is_holder = portal.is_some_and(|portal| portal.node == *node);
         snapshot.portal_of(node).filter(|own| !own.takes_volumes && !is_holder)?;
-        self.other_target(&snapshot, volume.id).await
+        self.substitute(volume.id).await.ok()?
     }
 
     /// The inner error may pass in a moment.
@@ -151,19 +164,5 @@ impl Placer {
             }
             Err(error) => bail!(error),
         }
-    }
-
-    /// Volumes begin at different targets, which spreads them.
-    async fn other_target(&self, snapshot: &Snapshot, volume: VolumeId) -> Option<String> {
-        let mut others: Vec<_> =
-            snapshot.portals.iter().filter(|it| it.takes_volumes && self.watcher.may_redirect_to(it)).collect();
-        let first = volume.0.checked_rem(others.len() as u64)?;
-        others.rotate_left(first as usize);
-        for other in others {
-            if responds(&other.address).await {
-                return Some(other.address.clone());
-            }
-        }
-        None
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use levee_api_client::limits::POLL_PAUSE;
 use levee_export::nbd::{Answer, Marks};
 use levee_export::{Disk, Link};
-use levee_host::gateway;
+use levee_host::data_map;
 use levee_host::limits::{FOLLOW_PATIENCE, RECONNECT_LEASE};
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
@@ -125,12 +125,7 @@ impl Tenure for TargetTenure {
     }
 
     fn data(&self, offset: u64) -> Answer<'_, Marks> {
-        Box::pin(async move {
-            let gateway = gateway::find(&self.watcher.meta, &self.name).await?;
-            let map = gateway.client.data_map(&self.name, offset).await?;
-            let ranges = map.ranges.iter().map(|range| range.offset..range.offset.saturating_add(range.length));
-            Ok(Marks { part: offset..map.end, ranges: ranges.collect() })
-        })
+        Box::pin(data_map::page_at(&self.watcher.meta, &self.name, offset))
     }
 
     fn release(&self) -> Answer<'_, ()> {
