@@ -172,6 +172,7 @@ impl MetaClient {
     }
 
     /// Detaches a volume that nobody uses any more: the daemon may not have told yet that its last user is gone.
+    /// It ends whichever attachment it finds, so it is for operators only.
     pub async fn detach_unused(&self, name: &str, patience: Duration) -> Result<VolumeInfo> {
         self.detach_patiently(&format!("/v1/volumes/{name}/detach"), patience).await
     }

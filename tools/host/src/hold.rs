@@ -2,15 +2,16 @@
 
 use crate::attachment;
 use crate::follow::Follower;
-use crate::limits::{DETACH_PATIENCE, FAILOVER_PATIENCE, HOLD_PATIENCE};
+use crate::limits::{FAILOVER_PATIENCE, HOLD_PATIENCE};
 use crate::migration::wait_listening;
 use crate::nodes::{Place, is_here, local_node};
+use crate::ownership::Ownership;
 use crate::progress::Progress;
 use crate::served::{Stage, Unserved, wait_served, wait_until};
 use anyhow::{Context, Result, ensure};
 use levee_api_client::{MetaClient, wait_for};
 use levee_export::Disk;
-use levee_proto::api::{AttachVolume, MigrationSide, ProblemKind, VolumeInfo};
+use levee_proto::api::{AttachVolume, ProblemKind, VolumeInfo};
 
 pub struct Held {
     pub disk: Disk,
@@ -40,7 +41,7 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     }
     let mut volume = unused(meta, name).await?;
     let (mut attachment, mut unserved) = (None, Unserved::StaysAttached);
-    let (user, found) = (attachment::lasting_user(&volume), attachment_of(&volume));
+    let (user, mut found) = (attachment::lasting_user(&volume), attachment_of(&volume));
     // A reader, such as a backup, must not fence a writer that waits for its daemon.
     let may_seize = !read_only || volume.read_only;
     ensure!(
@@ -49,6 +50,9 @@ pub async fn hold(meta: &MetaClient, name: &str, read_only: bool, place: &Place)
     );
     if user.is_none_or(|user| may_seize && (volume.failover.is_some() || user.continues.is_some())) {
         let node = local_node(meta, place.node.as_deref()).await?;
+        // Finding the node takes time, and an attachment that somebody has made meanwhile must not count as this one's.
+        volume = meta.volume(name).await?;
+        found = attachment_of(&volume);
         match meta.attach(name, &AttachVolume { node: Some(node), job: None, temporary: None }).await {
             // Its node may be another one on this host.
             Err(error) if found.is_some() && error.is(ProblemKind::Conflict) => {}
@@ -97,19 +101,7 @@ fn cannot_use(name: &str, node: &str) -> String {
 
 /// Ends that attachment, but none that somebody has made since. The source of a migration leaves it to the target.
 pub async fn release(meta: &MetaClient, name: &str, attachment: Option<u64>) -> Result<()> {
-    if attachment.is_none() {
-        return Ok(());
-    }
-    let detached = match meta.volume(name).await {
-        Ok(VolumeInfo { migration: Some(pending), .. }) if Some(pending.source_tenure) == attachment => {
-            meta.end_migration(name, MigrationSide::Target, Some(pending.id)).await.map(drop)
-        }
-        Ok(volume) if volume.migration.is_none() && attachment_of(&volume) == attachment => {
-            meta.detach_unused(name, DETACH_PATIENCE).await.map(drop)
-        }
-        Err(error) if !error.is(ProblemKind::NotFound) => Err(error),
-        _ => Ok(()),
-    };
+    let detached = Ownership::lasting(attachment).release(meta, name).await;
     detached.with_context(|| format!("volume '{name}' stays attached until you run `levee volume detach {name}`"))
 }
 

@@ -1,10 +1,9 @@
 //! The attachment that a command works with: it is watched meanwhile, and detached only if it is still the command's.
-//!
-//! Meta servers below level 13 know no owners. There the command compares the attachment just before it detaches it.
 
 use crate::attachment::{is_connected, user};
 use crate::job::Marked;
 use crate::limits::{ABANDONED_POLLS, ATTACHMENT_POLL, DETACH_PATIENCE};
+use crate::ownership::Ownership;
 use anyhow::Context;
 use levee_api_client::limits::POLL_PAUSE;
 use levee_api_client::{ClientError, MetaClient};
@@ -25,24 +24,14 @@ pub struct Lease<'a> {
     /// As it was when the lease began.
     pub volume: VolumeInfo,
     ownership: Ownership,
-}
-
-enum Ownership {
-    /// The attachment is somebody else's.
-    None,
-    Recorded {
-        owner: Uuid,
-        /// The command reads or writes the volume, so nobody else may write to it meanwhile.
-        is_exclusive: bool,
-    },
-    /// The meta servers record no owner. A user who takes a volume over ends the job.
-    Assumed { job: Option<Uuid> },
+    /// The command reads or writes the volume, so nobody else may write to it meanwhile.
+    is_exclusive: bool,
 }
 
 impl<'a> Lease<'a> {
     /// Uses the attachment that `volume` has, and leaves it in place.
     pub fn existing(meta: &'a MetaClient, name: &'a str, volume: VolumeInfo) -> Lease<'a> {
-        Lease { meta, name, volume, ownership: Ownership::None }
+        Lease { meta, name, volume, ownership: Ownership::None, is_exclusive: false }
     }
 
     /// Attaches the volume. See [`TemporaryUse::movable`].
@@ -56,17 +45,17 @@ impl<'a> Lease<'a> {
         let (job, owner) = (marked.map(Marked::id), Uuid::new_v4());
         let request = AttachVolume { node, job, temporary: Some(TemporaryUse { owner, movable }) };
         let (volume, ownership) = match meta.attach(name, &request).await {
-            Ok(volume) if volume.attachment_owner() == Some(owner) => {
-                let is_exclusive = !movable && !volume.read_only;
-                (volume, Ownership::Recorded { owner, is_exclusive })
-            }
+            Ok(volume) if volume.attachment_owner() == Some(owner) => (volume, Ownership::Recorded(owner)),
             Ok(volume) => (volume, Ownership::None),
             Err(error) if error.is(ProblemKind::Invalid) => {
-                (meta.attach(name, &AttachVolume { temporary: None, ..request }).await?, Ownership::Assumed { job })
+                let volume = meta.attach(name, &AttachVolume { temporary: None, ..request }).await?;
+                let assumed = user(&volume).map(|user| Ownership::Assumed { tenure: user.tenure(), job });
+                (volume, assumed.unwrap_or(Ownership::None))
             }
             Err(error) => return Err(error.into()),
         };
-        Ok(Lease { meta, name, volume, ownership })
+        let is_exclusive = !movable && !volume.read_only;
+        Ok(Lease { meta, name, volume, ownership, is_exclusive })
     }
 
     /// Whether this command made the attachment.
@@ -88,7 +77,7 @@ impl<'a> Lease<'a> {
                 revoked(format!("attached anew to {}", other.node_name))
             }
             Some(_) => match self.ownership {
-                Ownership::Recorded { owner, is_exclusive: true } if now.attachment_owner() != Some(owner) => {
+                Ownership::Recorded(owner) if self.is_exclusive && now.attachment_owner() != Some(owner) => {
                     revoked("attached by somebody else".into())
                 }
                 _ => Ok(Ok(now)),
@@ -119,16 +108,7 @@ impl<'a> Lease<'a> {
     /// Detaches the volume, unless the attachment is somebody else's by now.
     pub async fn release(self) -> anyhow::Result<()> {
         let name = self.name;
-        let released = match self.ownership {
-            Ownership::None => Ok(()),
-            Ownership::Recorded { owner, .. } => self.meta.detach_owned(name, owner, DETACH_PATIENCE).await,
-            Ownership::Assumed { job } => match self.current().await {
-                Ok(Ok(now)) if now.job.as_ref().map(|job| job.id) == job => {
-                    self.meta.detach_unused(name, DETACH_PATIENCE).await.map(drop)
-                }
-                other => other.map(drop),
-            },
-        };
+        let released = self.ownership.release(self.meta, name).await;
         released.with_context(|| format!("the command succeeded, but volume '{name}' cannot be detached again"))
     }
 }
@@ -136,11 +116,7 @@ impl<'a> Lease<'a> {
 /// Ends the attachment that `volume` shows, which a killed command has left. The caller must have taken over that
 /// command's job.
 pub async fn detach_abandoned(meta: &MetaClient, volume: &VolumeInfo) -> Result<(), ClientError> {
-    match volume.attachment_owner() {
-        Some(owner) => meta.detach_owned(&volume.name, owner, DETACH_PATIENCE).await,
-        None if user(volume).is_some() => meta.detach_unused(&volume.name, DETACH_PATIENCE).await.map(drop),
-        None => Ok(()),
-    }
+    Ownership::of(volume).release(meta, &volume.name).await
 }
 
 /// The volume or snapshot, once it is clear whether a command that has attached it is alive. Snapshots have no job
@@ -170,7 +146,7 @@ pub async fn detach_leftover(meta: &MetaClient, snapshot: &str) -> Result<bool, 
     }
     match meta.detach_owned(snapshot, owner.unwrap_or_default(), DETACH_PATIENCE).await {
         // Older meta servers record no owner, so any unused attachment counts as left over.
-        Err(error) if error.is(ProblemKind::Invalid) => drop(meta.detach_unused(snapshot, DETACH_PATIENCE).await?),
+        Err(error) if error.is(ProblemKind::Invalid) => Ownership::of(&found).release(meta, snapshot).await?,
         detached => detached?,
     }
     Ok(user(&meta.volume(snapshot).await?).is_none())

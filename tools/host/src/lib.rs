@@ -17,6 +17,7 @@ pub mod log;
 pub mod migration;
 pub mod names;
 pub mod nodes;
+pub mod ownership;
 pub mod progress;
 pub mod served;
 pub mod service;

@@ -4,8 +4,8 @@
 //! device, even for a read-only mount. Each node has one clone for each snapshot, which ends with its last mount.
 
 use crate::attachment::is_connected;
-use crate::limits::DETACH_PATIENCE;
 use crate::nodes::{self, is_here, local_node};
+use crate::ownership::Ownership;
 use anyhow::{Result, ensure};
 use levee_api_client::MetaClient;
 use levee_mount::{Levee, Mapping, Volume};
@@ -61,7 +61,7 @@ pub async fn create(meta: &MetaClient, from: &SnapshotName, clone: &str) -> Resu
 pub async fn discard(meta: &MetaClient, name: &str) -> Result<()> {
     match meta.volume(name).await {
         Ok(volume) if is_mount_clone(&volume) => {
-            meta.detach_unused(name, DETACH_PATIENCE).await?;
+            Ownership::of(&volume).release(meta, name).await?;
             Ok(meta.discard_volume(name).await?)
         }
         Err(error) if !error.is(ProblemKind::NotFound) => Err(error.into()),

@@ -10,6 +10,7 @@ use levee_api_client::MetaClient;
 use levee_api_client::limits::DETACH_RETRY;
 use levee_host::limits::DETACH_PATIENCE;
 use levee_host::nodes::{self, Place};
+use levee_host::ownership::Ownership;
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
 use levee_host::service::ClusterConfig;
@@ -134,14 +135,14 @@ impl Host {
     /// QEMU has ended on this host. If a migration is pending, the guest can only live on at its other end.
     async fn release(&self, socket: &str) -> Result<()> {
         let volume = self.until_disconnected(socket).await?;
-        let is_here = attachment::user(&volume).is_some_and(|user| user.node_name == self.node);
-        let end = async |keep, id| self.meta.end_migration(&volume.name, keep, Some(id)).await;
+        let is_here = attachment::lasting_user(&volume).is_some_and(|user| user.node_name == self.node);
+        let end = async |keep, id| self.meta.end_migration(&volume.name, keep, Some(id)).await.map(drop);
         match &volume.migration {
             Some(pending) if pending.target == self.node => end(MigrationSide::Source, pending.id).await?,
             Some(pending) if pending.source == self.node => end(MigrationSide::Target, pending.id).await?,
-            None if is_here => self.meta.detach_unused(&volume.name, DETACH_PATIENCE).await?,
-            _ => return Ok(()),
-        };
+            None if is_here => Ownership::of(&volume).release(&self.meta, &volume.name).await?,
+            _ => {}
+        }
         Ok(())
     }
 

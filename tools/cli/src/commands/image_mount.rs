@@ -11,8 +11,8 @@ use crate::output::Output;
 use anyhow::{Context, Result, ensure};
 use levee_api_client::MetaClient;
 use levee_format::NEWER;
-use levee_host::limits::DETACH_PATIENCE;
 use levee_host::nodes::local_node;
+use levee_host::ownership::Ownership;
 use levee_mount::{FileSystem, Levee, Options, Volume, create_private, table};
 use levee_oci::{CONFIG, MAX_DOCUMENT, MOUNT_POINTS, ROOTFS};
 use levee_proto::api::{ProblemKind, Scope, VolumeInfo, project_of};
@@ -97,7 +97,7 @@ async fn release_if_unused(meta: &MetaClient, volume: &Volume<'_>, clone: &str) 
         ensure!(volume.unmount(&base_of(clone))?, "a container still uses it");
         // It is missing if the clone could not be mapped.
         let _ = fs::remove_dir(base_of(clone));
-        meta.detach_unused(clone, DETACH_PATIENCE).await?;
+        Ownership::of(&meta.volume(clone).await?).release(meta, clone).await?;
         meta.discard_volume(clone).await?;
     }
     Ok(())

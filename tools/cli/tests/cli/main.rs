@@ -5,6 +5,7 @@ mod images;
 mod init;
 mod login;
 mod monitoring;
+mod release;
 mod repair;
 mod support;
 mod up;

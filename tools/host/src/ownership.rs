@@ -1,0 +1,87 @@
+//! Ends an attachment, but not one that somebody else has made since.
+//!
+//! The meta servers compare the owner of a temporary attachment themselves. A lasting attachment has no conditional
+//! detach, so the volume is read again before every attempt.
+
+use crate::attachment::lasting_user;
+use crate::limits::DETACH_PATIENCE;
+use levee_api_client::limits::DETACH_RETRY;
+use levee_api_client::{MetaClient, Result};
+use levee_proto::api::{MigrationSide, ProblemKind, VolumeInfo};
+use std::time::Instant;
+use uuid::Uuid;
+
+/// Which attachment a client may end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ownership {
+    None,
+    /// A temporary attachment of this owner.
+    Recorded(Uuid),
+    /// The same with meta servers below level 13, which record no owner. A user who takes the volume over ends the job.
+    Assumed {
+        tenure: u64,
+        job: Option<Uuid>,
+    },
+    /// The attachments of this tenure.
+    Lasting(u64),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Leave,
+    Detach,
+    /// The source of this migration leaves the volume to the target.
+    EndMigration(u64),
+}
+
+impl Ownership {
+    /// Of the attachment that `volume` shows.
+    pub fn of(volume: &VolumeInfo) -> Ownership {
+        let lasting = lasting_user(volume).map(|user| user.tenure());
+        volume.attachment_owner().map_or(Ownership::lasting(lasting), Ownership::Recorded)
+    }
+
+    pub fn lasting(tenure: Option<u64>) -> Ownership {
+        tenure.map_or(Ownership::None, Ownership::Lasting)
+    }
+
+    pub async fn release(self, meta: &MetaClient, name: &str) -> Result<()> {
+        let released = match self {
+            Ownership::None => Ok(()),
+            Ownership::Recorded(owner) => meta.detach_owned(name, owner, DETACH_PATIENCE).await,
+            Ownership::Assumed { .. } | Ownership::Lasting(_) => self.compare_and_detach(meta, name).await,
+        };
+        released.or_else(|error| if error.is(ProblemKind::NotFound) { Ok(()) } else { Err(error) })
+    }
+
+    /// A detach is refused until the gateway has reported that the client's own connection is closed.
+    async fn compare_and_detach(self, meta: &MetaClient, name: &str) -> Result<()> {
+        let begun = Instant::now();
+        loop {
+            let outcome = match self.step(&meta.volume(name).await?) {
+                Step::Leave => return Ok(()),
+                Step::Detach => meta.detach(name, false).await,
+                Step::EndMigration(id) => meta.end_migration(name, MigrationSide::Target, Some(id)).await,
+            };
+            match outcome {
+                Err(error) if error.is(ProblemKind::Conflict) && begun.elapsed() < DETACH_PATIENCE => {}
+                outcome => return outcome.map(drop),
+            }
+            tokio::time::sleep(DETACH_RETRY).await;
+        }
+    }
+
+    fn step(self, volume: &VolumeInfo) -> Step {
+        let (current, current_job) = (lasting_user(volume).map(|user| user.tenure()), volume.job.as_ref());
+        match (self, &volume.migration) {
+            (Ownership::Lasting(own), Some(pending)) if pending.source_tenure == own => Step::EndMigration(pending.id),
+            (Ownership::Lasting(own), None) if current == Some(own) => Step::Detach,
+            (Ownership::Assumed { tenure, job }, _)
+                if (current, current_job.map(|it| it.id)) == (Some(tenure), job) =>
+            {
+                Step::Detach
+            }
+            _ => Step::Leave,
+        }
+    }
+}
