@@ -1,10 +1,10 @@
 //! Which parts of a volume were written between two snapshots, or since one.
 
 use crate::gateway::{Gateway, Outcome, at_gateway};
-use crate::lease::Revoked;
 use crate::limits::COMPARE_ATTEMPTS;
 use crate::names::Moment;
 use crate::progress::Progress;
+use crate::session::Revoked;
 use levee_api_client::MetaClient;
 use levee_proto::Version;
 use levee_proto::api::{ByteRange, DiffEvent, DiffVolume, SnapshotName};

@@ -7,7 +7,8 @@ use crate::attachment;
 use crate::limits::{FOLLOW_LOOK, FOLLOW_PATIENCE, FOLLOW_REST, RECONNECT_LEASE};
 use crate::log::ProblemLog;
 use crate::nodes::{host_of, is_here, node};
-use crate::tenure::Tenure;
+use crate::session::VolumeSession;
+use crate::tenure::{Loss, Standing, is_superseded};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::limits::POLL_PAUSE;
 use levee_api_client::{ClientError, MetaClient};
@@ -31,8 +32,7 @@ pub struct Migrated(String);
 
 pub struct Follower {
     disk: Disk,
-    first: VolumeInfo,
-    pub tenure: Tenure,
+    pub session: VolumeSession,
     at: Position,
     /// That of the front end that the disk has used last, unless that is on another host.
     identity: Option<Identity>,
@@ -53,23 +53,17 @@ enum Position {
 }
 
 impl Follower {
-    pub fn new(disk: Disk, volume: VolumeInfo) -> Follower {
-        let at = Position::Local(attachment::user(&volume).map(|user| user.node).unwrap_or_default());
+    pub fn new(disk: Disk, session: VolumeSession) -> Follower {
+        let at = Position::Local(attachment::user(&session.volume).map(|user| user.node).unwrap_or_default());
         Follower {
             identity: disk.first_identity(),
             disk,
-            tenure: Tenure::of(&volume),
-            first: volume,
+            session,
             at,
             looked_home: Instant::now(),
             is_exclusive: false,
             on_reroute: Box::new(|_| Ok(())),
         }
-    }
-
-    /// The volume as it was when the disk was connected.
-    pub fn volume(&self) -> &VolumeInfo {
-        &self.first
     }
 
     pub fn front_end(&self) -> Option<FrontEndId> {
@@ -84,9 +78,9 @@ impl Follower {
     }
 
     async fn look(&self, meta: &MetaClient) -> Result<VolumeInfo, ClientError> {
-        let (asked, answer) = (Instant::now(), meta.volume(&self.first.name).await);
+        let (asked, answer) = (Instant::now(), meta.volume(&self.session.volume.name).await);
         let may_reconnect = match &answer {
-            Ok(volume) => self.tenure.own(volume).is_some() || self.tenure.is_migrating(volume),
+            Ok(volume) => self.session.tenure.own(volume).is_some() || self.session.tenure.is_migrating(volume),
             // Credentials that have expired must not turn a restart of the daemon into an outage.
             Err(error) => error.is(ProblemKind::Unauthenticated) || matches!(error, ClientError::Untrusted { .. }),
         };
@@ -98,17 +92,20 @@ impl Follower {
 
     /// Returns when the volume is lost for good. The disk must be closed then.
     pub async fn run(mut self, meta: &MetaClient, peers: Option<&Peers>) -> anyhow::Error {
-        let (name, mut log) = (self.first.name.clone(), ProblemLog::default());
+        let (name, mut log) = (self.session.volume.name.clone(), ProblemLog::default());
         loop {
             sleep(if matches!(self.at, Position::Opening(..)) { POLL_PAUSE } else { FOLLOW_LOOK }).await;
             if matches!(self.at, Position::Local(_)) && self.disk.link() == Link::Up {
                 continue;
             }
             let outcome = match timeout(FOLLOW_PATIENCE, self.look(meta)).await {
-                Ok(Ok(volume)) if self.tenure.is_migrating(&volume) => self.step_in_migration(meta, &volume).await,
-                Ok(Ok(volume)) if self.tenure.has_migrated(&volume) => return Migrated(name).into(),
-                Ok(Ok(volume)) if self.is_lost(&volume) => break,
-                Ok(Ok(volume)) => self.step(meta, peers, &volume).await,
+                Ok(Ok(volume)) => match self.session.standing(&volume, self.front_end()) {
+                    Standing::Held => self.step(meta, peers, &volume).await,
+                    Standing::Migrating => self.step_in_migration(meta, &volume).await,
+                    Standing::Lost(Loss::Migrated) => return Migrated(name).into(),
+                    Standing::Lost(Loss::Detached | Loss::Reattached(_)) if self.may_wait(&volume) => Ok(()),
+                    Standing::Lost(_) => break,
+                },
                 Ok(Err(error)) if error.is(ProblemKind::NotFound) => break,
                 Ok(Err(error)) => Err(error.into()),
                 // That meta server may have died with the volume's node.
@@ -125,18 +122,12 @@ impl Follower {
     }
 
     /// Where failover plays no part, a disk waits for a detached volume to be attached again, as a guest does.
-    fn is_lost(&self, volume: &VolumeInfo) -> bool {
-        let may_wait = !self.is_exclusive && volume.failover.is_none() && matches!(self.at, Position::Local(_));
-        self.tenure.is_seized(volume) || self.is_superseded(volume) || self.tenure.own(volume).is_none() && !may_wait
-    }
-
-    /// Whether another front end has written. Daemons cannot tell that on a new route, which has a new front end.
-    fn is_superseded(&self, volume: &VolumeInfo) -> bool {
-        self.front_end().zip(volume.writer).is_some_and(|(own, last)| !last.admits(own))
+    fn may_wait(&self, volume: &VolumeInfo) -> bool {
+        !self.is_exclusive && volume.failover.is_none() && matches!(self.at, Position::Local(_))
     }
 
     async fn step(&mut self, meta: &MetaClient, peers: Option<&Peers>, volume: &VolumeInfo) -> Result<()> {
-        let Some(user) = self.tenure.own(volume) else { return Ok(()) };
+        let Some(user) = self.session.tenure.own(volume) else { return Ok(()) };
         let link = self.disk.link();
         // NBD tells the size only to a new connection.
         let is_outdated = link == Link::Broken || link == Link::Up && volume.size > self.disk.size();
@@ -155,7 +146,7 @@ impl Follower {
 
     /// The meta servers grant no new attachment during a migration, but one that they have granted can be connected.
     async fn step_in_migration(&mut self, meta: &MetaClient, volume: &VolumeInfo) -> Result<()> {
-        match (&self.at, self.tenure.own(volume)) {
+        match (&self.at, self.session.tenure.own(volume)) {
             (Position::Opening(attachment, _), Some(user)) if *attachment == user.attachment => {
                 self.connect(meta, user).await
             }
@@ -174,8 +165,8 @@ impl Follower {
             None => {
                 let route = Route::socket(socket.into()).await?;
                 // Another user's attachment would have the same socket.
-                let now = meta.volume(&self.first.name).await?;
-                ensure!(!self.is_superseded(&now), "another user has written to it");
+                let now = meta.volume(&self.session.volume.name).await?;
+                ensure!(!is_superseded(self.front_end(), &now), "another user has written to it");
                 ensure!(now.attachment.is_some_and(|now| now.attachment == user.attachment), "it has moved again");
                 (route, Position::Local(user.node))
             }
@@ -185,13 +176,13 @@ impl Follower {
             warn!("{error:#}");
         }
         self.disk.reroute(route);
-        info!("volume '{}' continues on {}", self.first.name, user.node_name);
+        info!("volume '{}' continues on {}", self.session.volume.name, user.node_name);
         Ok(())
     }
 
     /// The node where the volume was at first, if that is up again. Its socket is faster than any other host.
     async fn home(&mut self, meta: &MetaClient, user: &Attachment) -> Result<Option<NodeInfo>> {
-        let first = attachment::user(&self.first).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
+        let first = attachment::user(&self.session.volume).filter(|_| self.looked_home.elapsed() >= FOLLOW_REST);
         let Some(first) = first.filter(|first| first.node != user.node) else { return Ok(None) };
         self.looked_home = Instant::now();
         Ok(Some(node(meta, first.node).await?).filter(|node| node.state == NodeState::Up))
@@ -205,12 +196,14 @@ impl Follower {
         to: &NodeInfo,
     ) -> Result<()> {
         ensure!(to.state == NodeState::Up, "{} is not up", to.name);
-        let remote = match is_here(to) || attachment::user(&self.first).is_some_and(|first| first.node == to.id) {
+        let remote = match is_here(to)
+            || attachment::user(&self.session.volume).is_some_and(|first| first.node == to.id)
+        {
             true => None,
             // Without a claim, the volume comes back when this host's daemon does.
             false => Some(peers.zip(host_of(to)).context("it is on another host, which needs --peer-certificates")?),
         };
-        let name = &self.first.name;
+        let name = &self.session.volume.name;
         let volume = meta.resume(name, &ResumeVolume { node: to.name.clone(), tenure: user.tenure() }).await?;
         let attachment = volume.attachment.context("it was detached")?.attachment;
         let (export, read_only) = (format!("{name}{PIN}{attachment}"), self.disk.is_read_only());

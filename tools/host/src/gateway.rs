@@ -2,9 +2,9 @@
 
 use crate::attachment;
 use crate::job::{Marked, keep};
-use crate::lease::{Lease, Revoked};
 use crate::progress::{Progress, Update};
-use crate::served::{Unserved, wait_served};
+use crate::served::Stage;
+use crate::session::{Revoked, VolumeSession};
 use crate::signals::Signals;
 use anyhow::Context;
 use levee_api_client::{AdminClient, MetaClient};
@@ -57,28 +57,27 @@ async fn attempt<T>(
         true => Marked::begin(meta, before, JobKind::Export).await,
         false => Ok(None),
     };
-    let lease = match &marked {
-        Ok(marked) if is_free => Lease::attach(meta, name, None, marked.as_ref(), true).await,
-        Ok(_) => Ok(Lease::existing(meta, name, before.clone())),
-        Err(_) => meta.volume(name).await.map(|now| Lease::existing(meta, name, now)).map_err(Into::into),
+    let session = match &marked {
+        Ok(marked) if is_free => VolumeSession::temporary(meta, name, None, marked.as_ref(), true).await,
+        Ok(_) => Ok(VolumeSession::existing(before.clone())),
+        Err(_) => meta.volume(name).await.map(VolumeSession::existing).map_err(Into::into),
     };
     // A job is refused if a user has just attached the volume, whose gateway does as well.
-    let is_attached = lease.as_ref().is_ok_and(|lease| attachment::user(&lease.volume).is_some());
+    let is_attached = session.as_ref().is_ok_and(|session| attachment::user(&session.volume).is_some());
     let marked = if is_attached { marked.unwrap_or(None) } else { marked? };
     let outcome = async {
-        let lease = lease?;
+        let session = session?;
         let work = async {
-            let unserved = if lease.is_owned() { Unserved::IsDetached } else { Unserved::StaysAttached };
-            wait_served(meta, &lease.volume, timeout, progress, unserved).await?;
+            session.wait(meta, Stage::Serving, timeout, progress).await?;
             work(find(meta, name).await?).await
         };
         let outcome = tokio::select! {
-            outcome = work => lease.confirm(outcome).await,
-            revoked = lease.revoked() => Err(revoked),
+            outcome = work => session.confirm(meta, outcome).await,
+            revoked = session.revoked(meta) => Err(revoked),
             never = keep(marked.as_ref()) => match never {},
             () = signals.next() => Err(anyhow::anyhow!("interrupted")),
         };
-        let detached = lease.release().await;
+        let detached = session.release(meta).await;
         Ok((outcome?, detached))
     };
     let outcome = outcome.await;

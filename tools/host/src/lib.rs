@@ -1,6 +1,6 @@
 //! Uses volumes from a host, for the command line and the services.
 //!
-//! Nothing here parses arguments or prints results.
+//! `session.rs` is the entry point. Nothing here parses arguments or prints results.
 #![forbid(unsafe_code)]
 
 pub mod attachment;
@@ -11,7 +11,7 @@ pub mod follow;
 pub mod gateway;
 pub mod hold;
 pub mod job;
-pub mod lease;
+pub mod leftovers;
 pub mod limits;
 pub mod log;
 pub mod migration;
@@ -21,6 +21,7 @@ pub mod ownership;
 pub mod progress;
 pub mod served;
 pub mod service;
+pub mod session;
 pub mod settings;
 pub mod signals;
 pub mod snapshot_mount;
@@ -28,3 +29,6 @@ pub mod snapshots;
 pub mod temporary_attach;
 pub mod tenure;
 pub mod transfer;
+
+#[cfg(test)]
+mod tests;

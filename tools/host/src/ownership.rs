@@ -1,6 +1,6 @@
 //! Ends an attachment, but not one that somebody else has made since.
 //!
-//! The meta servers compare the owner of a temporary attachment themselves. A lasting attachment has no conditional
+//! The meta servers compare temporary attachments and those of targets themselves. Others have no conditional
 //! detach, so the volume is read again before every attempt.
 
 use crate::attachment::lasting_user;
@@ -24,10 +24,12 @@ pub enum Ownership {
     },
     /// The attachments of this tenure.
     Lasting(u64),
+    /// The same for an iSCSI target.
+    Claimed(u64),
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+pub(crate) enum Step {
     Leave,
     Detach,
     /// The source of this migration leaves the volume to the target.
@@ -45,10 +47,16 @@ impl Ownership {
         tenure.map_or(Ownership::None, Ownership::Lasting)
     }
 
+    /// The inverse of [`Ownership::lasting`], for a record that outlives the process.
+    pub fn lasting_tenure(self) -> Option<u64> {
+        if let Ownership::Lasting(tenure) = self { Some(tenure) } else { None }
+    }
+
     pub async fn release(self, meta: &MetaClient, name: &str) -> Result<()> {
         let released = match self {
             Ownership::None => Ok(()),
             Ownership::Recorded(owner) => meta.detach_owned(name, owner, DETACH_PATIENCE).await,
+            Ownership::Claimed(tenure) => meta.release_from_target(name, tenure).await.map(drop),
             Ownership::Assumed { .. } | Ownership::Lasting(_) => self.compare_and_detach(meta, name).await,
         };
         released.or_else(|error| if error.is(ProblemKind::NotFound) { Ok(()) } else { Err(error) })
@@ -71,7 +79,7 @@ impl Ownership {
         }
     }
 
-    fn step(self, volume: &VolumeInfo) -> Step {
+    pub(crate) fn step(self, volume: &VolumeInfo) -> Step {
         let (current, current_job) = (lasting_user(volume).map(|user| user.tenure()), volume.job.as_ref());
         match (self, &volume.migration) {
             (Ownership::Lasting(own), Some(pending)) if pending.source_tenure == own => Step::EndMigration(pending.id),

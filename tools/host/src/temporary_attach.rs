@@ -2,10 +2,11 @@
 //! has taken it over.
 
 use crate::job::{Marked, keep};
-use crate::lease::{Lease, detach_abandoned, settled};
+use crate::leftovers::{detach_abandoned, settled};
 use crate::limits::CANCEL_TIMEOUT;
 use crate::nodes::{Place, node_here};
-use crate::served::{Unserved, wait_served};
+use crate::served::Stage;
+use crate::session::VolumeSession;
 use crate::signals::Signals;
 use crate::transfer::{Job, Socket};
 use crate::{attachment, data_map, gateway};
@@ -80,10 +81,10 @@ impl<'a> Borrow<'a> {
         job: &Job,
         work: impl FnOnce(Borrowed) -> anyhow::Result<T> + Send + 'static,
     ) -> anyhow::Result<T> {
-        let lease = self.lease(marked, before).await?;
+        let session = self.acquire(marked, before).await?;
         let outcome = tokio::select! {
-            borrowed = self.borrowed(&lease.volume, before, job) => borrowed,
-            revoked = lease.revoked() => Err(revoked),
+            borrowed = self.borrowed(&session, before, job) => borrowed,
+            revoked = session.revoked(self.meta) => Err(revoked),
             never = keep(marked) => match never {},
             () = signals.next() => Err(anyhow::anyhow!("interrupted")),
         };
@@ -91,13 +92,13 @@ impl<'a> Borrow<'a> {
             Ok(borrowed) => {
                 begun.set(true);
                 tokio::select! {
-                    outcome = finish(signals, job, &lease, move || work(borrowed)) => outcome,
+                    outcome = finish(self.meta, signals, job, &session, move || work(borrowed)) => outcome,
                     never = keep(marked) => match never {},
                 }
             }
             Err(e) => Err(e),
         };
-        let detached = lease.release().await;
+        let detached = session.release(self.meta).await;
         outcome.and_then(|done| detached.map(|()| done))
     }
 
@@ -126,11 +127,11 @@ impl<'a> Borrow<'a> {
         Ok(before)
     }
 
-    async fn lease(&self, marked: Option<&Marked<'_>>, before: &VolumeInfo) -> anyhow::Result<Lease<'_>> {
+    async fn acquire(&self, marked: Option<&Marked<'_>>, before: &VolumeInfo) -> anyhow::Result<VolumeSession> {
         let (meta, name) = (self.meta, self.volume);
         if before.read_only && attachment::user(before).is_some_and(|found| found.temporary.is_none()) {
             // A snapshot is only read, and its user may come back: it is left as it is found.
-            return Ok(Lease::existing(meta, name, before.clone()));
+            return Ok(VolumeSession::existing(before.clone()));
         }
         // The command that has left it is gone: its job has given way, or its snapshot has stayed without a connection.
         detach_abandoned(meta, before).await?;
@@ -138,22 +139,22 @@ impl<'a> Borrow<'a> {
             Some(node) => Some(node.to_string()),
             None => node_here(meta).await?,
         };
-        let lease = Lease::attach(meta, name, node, marked, false).await?;
+        let session = VolumeSession::temporary(meta, name, node, marked, false).await?;
         anyhow::ensure!(
-            lease.is_owned() || lease.volume.attachment_owner().is_none(),
+            session.is_owned() || session.volume.attachment_owner().is_none(),
             "'{name}' is in use by another command: try again later"
         );
         anyhow::ensure!(
-            lease.is_owned() || before.read_only,
+            session.is_owned() || before.read_only,
             "volume '{name}' has just been attached by somebody else"
         );
-        Ok(lease)
+        Ok(session)
     }
 
-    async fn borrowed(&self, volume: &VolumeInfo, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
+    async fn borrowed(&self, session: &VolumeSession, before: &VolumeInfo, job: &Job) -> anyhow::Result<Borrowed> {
         // Before the mapping, which may take long: the connection tells other commands that this one is alive.
-        let socket = Socket::connect(self.socket(volume, job).await?).await?;
-        let gateway = gateway::find(self.meta, self.volume).await?;
+        let socket = Socket::connect(self.socket(session, job).await?).await?;
+        let (volume, gateway) = (&session.volume, gateway::find(self.meta, self.volume).await?);
         let mapped = match self.kind {
             JobKind::Import => None,
             JobKind::Export | JobKind::Copy => data_map::mapped(&gateway, self.volume, volume, &job.progress).await,
@@ -163,8 +164,8 @@ impl<'a> Borrow<'a> {
         Ok(Borrowed { socket, mapped, fresh })
     }
 
-    async fn socket(&self, volume: &VolumeInfo, job: &Job) -> anyhow::Result<PathBuf> {
-        let served = wait_served(self.meta, volume, self.place.timeout, &job.progress, Unserved::IsDetached).await?;
+    async fn socket(&self, session: &VolumeSession, job: &Job) -> anyhow::Result<PathBuf> {
+        let served = session.wait(self.meta, Stage::Serving, self.place.timeout, &job.progress).await?;
         let socket = PathBuf::from(&served.socket);
         let is_socket = std::fs::metadata(&socket).is_ok_and(|found| found.file_type().is_socket());
         if !is_socket {
@@ -189,9 +190,10 @@ pub struct Borrowed {
 
 /// Waits for the work to end; a signal or the loss of the attachment makes it end soon.
 async fn finish<T: Send + 'static>(
+    meta: &MetaClient,
     signals: &mut Signals,
     job: &Job,
-    lease: &Lease<'_>,
+    session: &VolumeSession,
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let (sender, mut done) = oneshot::channel();
@@ -199,7 +201,7 @@ async fn finish<T: Send + 'static>(
     std::thread::Builder::new().spawn(move || drop(sender.send(work())))?;
     let outcome = tokio::select! {
         outcome = &mut done => outcome,
-        revoked = lease.revoked() => {
+        revoked = session.revoked(meta) => {
             job.cancel();
             let _ = tokio::time::timeout(CANCEL_TIMEOUT, done).await;
             return Err(revoked);
@@ -209,5 +211,5 @@ async fn finish<T: Send + 'static>(
             done.await
         }
     };
-    lease.confirm(outcome.context("the transfer was interrupted")?).await
+    session.confirm(meta, outcome.context("the transfer was interrupted")?).await
 }

@@ -1,7 +1,44 @@
-//! Whether a volume still has the user that it had when a disk was connected.
+//! Decides whether a volume still has the user that it had when it was acquired. It does no I/O.
 
 use crate::attachment;
-use levee_proto::api::{Attachment, VolumeInfo};
+use levee_proto::api::{Attachment, FrontEndId, VolumeInfo};
+use uuid::Uuid;
+
+/// What ends a user's hold.
+#[derive(Clone, Copy)]
+pub enum Policy {
+    /// For a command. If it has an `exclusive` owner, it also ends when a user takes the same attachment over.
+    Temporary { exclusive: Option<Uuid> },
+    /// For a disk that follows its volume through failovers and migrations.
+    Following,
+    /// For an iSCSI target, whose initiators log in elsewhere instead.
+    Pinned,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Standing {
+    Held,
+    Migrating,
+    Lost(Loss),
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Loss {
+    #[error("detached")]
+    Detached,
+    #[error("detached and deleted")]
+    Deleted,
+    #[error("attached anew to {0}")]
+    Reattached(String),
+    #[error("attached by somebody else")]
+    TakenOver,
+    #[error("migrated")]
+    Migrated,
+    #[error("seized")]
+    Seized,
+    #[error("written by somebody else")]
+    Superseded,
+}
 
 /// One user's hold on a volume. It lasts through failovers.
 #[derive(Clone, Copy)]
@@ -25,17 +62,37 @@ impl Tenure {
         volume.migration.as_ref().is_some_and(|it| [Some(it.id), Some(it.source_tenure)].contains(&self.id))
     }
 
-    /// Whether a migration has left the volume to its other node.
-    pub fn has_migrated(self, volume: &VolumeInfo) -> bool {
-        self.own(volume).is_none() && volume.last_migration >= self.id && !self.is_seized(volume)
+    /// `front_end`: the last one that the user has written through, if that is known.
+    pub fn standing(self, policy: Policy, front_end: Option<FrontEndId>, volume: &VolumeInfo) -> Standing {
+        let (is_own, is_seized) = (self.own(volume).is_some(), volume.seizures != self.seizures);
+        Standing::Lost(match policy {
+            Policy::Following if self.is_migrating(volume) => return Standing::Migrating,
+            Policy::Following if is_seized => Loss::Seized,
+            Policy::Following if !is_own && volume.last_migration >= self.id => Loss::Migrated,
+            Policy::Following if is_superseded(front_end, volume) => Loss::Superseded,
+            _ if !is_own => {
+                attachment::user(volume).map_or(Loss::Detached, |it| Loss::Reattached(it.node_name.clone()))
+            }
+            Policy::Temporary { exclusive: Some(owner) } if volume.attachment_owner() != Some(owner) => Loss::TakenOver,
+            _ => return Standing::Held,
+        })
     }
+}
 
-    pub fn is_seized(self, volume: &VolumeInfo) -> bool {
-        volume.seizures != self.seizures
-    }
+/// Whether another front end has written. Daemons cannot tell that on a new route, which has a new front end.
+pub(crate) fn is_superseded(front_end: Option<FrontEndId>, volume: &VolumeInfo) -> bool {
+    front_end.zip(volume.writer).is_some_and(|(own, last)| !last.admits(own))
+}
 
-    /// Whether the volume has gone to another user for good.
-    pub fn is_over(self, volume: &VolumeInfo) -> bool {
-        !self.is_migrating(volume) && (self.has_migrated(volume) || self.is_seized(volume))
+/// The nodes to which a volume is published by an attachment, and their tenures.
+pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
+    match &volume.migration {
+        Some(pending) => vec![(&pending.source, pending.source_tenure), (&pending.target, pending.id)],
+        None if volume.is_served_by_target() => Vec::new(),
+        None => attachment::user(volume).map(|user| (user.node_name.as_str(), user.tenure())).into_iter().collect(),
     }
+}
+
+pub fn is_held(volume: &VolumeInfo, tenure: u64) -> bool {
+    holders(volume).iter().any(|(_, held)| *held == tenure)
 }

@@ -4,14 +4,15 @@ use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::MetaClient;
 use levee_export::nbd::{self, Answer, Catalog, Description, Listener, Marks, Opened, Peers};
 use levee_host::follow::{PIN, connect_pinned};
-use levee_host::hold::{Held, hold, release};
+use levee_host::hold::{Held, hold};
 use levee_host::limits::FOLLOW_PATIENCE;
 use levee_host::nodes::Place;
 use levee_host::progress::Progress;
 use levee_host::service::notify_ready;
+use levee_host::session::VolumeSession;
 use levee_host::signals::Signals;
 use levee_host::snapshot_mount::is_visible;
-use levee_host::tenure::Tenure;
+use levee_host::tenure::Loss;
 use levee_host::{data_map, diff, names};
 use levee_proto::api::{DiffVolume, ProblemKind, ResizeVolume, SnapshotName, without_commands};
 use std::future::pending;
@@ -72,10 +73,11 @@ impl Volumes {
         Ok(())
     }
 
-    /// A pinned export has no tenure: it ends with its connection.
-    async fn is_over(&self, name: &str, tenure: Option<Tenure>) -> Result<bool> {
-        let Some(tenure) = tenure else { return Ok(false) };
-        Ok(tenure.is_over(&tokio::time::timeout(FOLLOW_PATIENCE, self.meta.volume(name)).await??))
+    /// Whether the volume has gone to another user for good. A pinned export ends with its connection instead.
+    async fn is_over(&self, session: Option<Rc<VolumeSession>>) -> Result<bool> {
+        let Some(session) = session else { return Ok(false) };
+        let loss = tokio::time::timeout(FOLLOW_PATIENCE, session.loss(&self.meta)).await??;
+        Ok(matches!(loss, Some(Loss::Migrated | Loss::Seized)))
     }
 
     fn exports(&self, name: &str) -> bool {
@@ -121,27 +123,20 @@ impl Catalog for Volumes {
             let (meta, read_only) = (&self.meta, self.args.read_only);
             // The error goes to the client, which cannot run `levee` here.
             let for_client = |error: anyhow::Error| anyhow::Error::msg(without_commands(&format!("{error:#}")));
-            let (disk, follow, attachment, tenure): (_, Answer<'_, _>, _, _) = match name.split_once(PIN) {
-                Some((name, pin)) => {
-                    (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None, None)
-                }
+            let (disk, follow, session): (_, Answer<'_, _>, _) = match name.split_once(PIN) {
+                Some((name, pin)) => (connect_pinned(meta, name, pin, read_only).await?, Box::pin(pending()), None),
                 None => {
-                    let Held { disk, follower, attachment, .. } =
+                    let Held { disk, follower, .. } =
                         hold(meta, name, read_only, &self.args.place).await.map_err(for_client)?;
-                    let tenure = Some(follower.tenure);
-                    (
-                        disk,
-                        Box::pin(async move { Err(follower.run(meta, self.args.peers.as_ref()).await) }),
-                        attachment,
-                        tenure,
-                    )
+                    let (session, peers) = (Rc::new(follower.session.clone()), self.args.peers.as_ref());
+                    (disk, Box::pin(async move { Err(follower.run(meta, peers).await) }), Some(session))
                 }
             };
-            let is_over = Box::new(move || -> Answer<'a, bool> { Box::pin(self.is_over(name, tenure)) });
-            let closed = disk.clone();
+            let (closed, watched) = (disk.clone(), session.clone());
+            let is_over = Box::new(move || -> Answer<'a, bool> { Box::pin(self.is_over(watched.clone())) });
             let release = Box::pin(async move {
                 closed.close().await;
-                release(&self.meta, name, attachment).await
+                if let Some(session) = session { session.release(meta).await } else { Ok(()) }
             });
             Ok(Opened { disk, follow, is_over, release })
         })

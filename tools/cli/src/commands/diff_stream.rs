@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_backup::{BLOCK, REGION};
 use levee_host::job::Marked;
-use levee_host::lease::detach_abandoned;
+use levee_host::leftovers::detach_abandoned;
 use levee_host::progress::Update;
 use levee_host::signals::Signals;
 use levee_host::temporary_attach::Borrow;

@@ -10,7 +10,7 @@ use crate::table::Columns;
 use anyhow::Context;
 use levee_api_client::{ClientError, MetaClient};
 use levee_host::job::Marked;
-use levee_host::lease::detach_abandoned;
+use levee_host::leftovers::detach_abandoned;
 use levee_host::settings::min_copies_for;
 use levee_host::signals::Signals;
 use levee_host::snapshots;

@@ -16,6 +16,7 @@ use levee_host::attachment::user;
 use levee_host::migration;
 use levee_host::progress::Progress;
 use levee_host::served::{Unserved, wait_served};
+use levee_host::tenure::holders;
 use levee_proto::api::{AttachVolume, MigrationInfo, MigrationSide, NodeInfo, VolumeInfo};
 use tonic::{Code, Status};
 
@@ -81,19 +82,6 @@ async fn leave_migration(meta: &MetaClient, name: &str, pending: &MigrationInfo,
     // The migration may have ended the other way just before. The next call then detaches the volume.
     ensure!(tenure_on(&volume, node).is_none(), Status::aborted(format!("volume '{name}' has just moved to {node}")));
     Ok(())
-}
-
-/// The nodes to which a volume is published by an attachment, and their tenures.
-pub fn holders(volume: &VolumeInfo) -> Vec<(&str, u64)> {
-    match &volume.migration {
-        Some(pending) => vec![(&pending.source, pending.source_tenure), (&pending.target, pending.id)],
-        None if volume.is_served_by_target() => Vec::new(),
-        None => user(volume).map(|user| (user.node_name.as_str(), user.tenure())).into_iter().collect(),
-    }
-}
-
-pub fn is_held(volume: &VolumeInfo, tenure: u64) -> bool {
-    holders(volume).iter().any(|(_, held)| *held == tenure)
 }
 
 fn tenure_on(volume: &VolumeInfo, node: &str) -> Option<u64> {

@@ -1,6 +1,6 @@
 //! The calls of the node service. Those that undo something work without the cluster.
 
-use super::attachments::{is_held, node_named, served_on};
+use super::attachments::{node_named, served_on};
 use super::call::{Driver, found};
 use super::initiators;
 use crate::capability::Capability;
@@ -11,6 +11,7 @@ use crate::request::{Sizes, path, required, volume_id};
 use crate::topology;
 use crate::v1::*;
 use anyhow::{Result, bail, ensure};
+use levee_host::tenure::is_held;
 use tonic::{Code, Status};
 
 /// These calls do not claim the volume itself, so one that hangs on its device cannot keep it from being detached.

@@ -1,7 +1,7 @@
 //! Calls about volumes that exist.
 
 use super::call::{Driver, found};
-use super::{attachments::holders, initiators, snapshots};
+use super::{initiators, snapshots};
 use crate::capability::Capability;
 use crate::parameters::{MODE, label};
 use crate::request::{Sizes, missing, paginate, volume_id};
@@ -11,6 +11,7 @@ use crate::v1::validate_volume_capabilities_response::Confirmed;
 use crate::v1::*;
 use anyhow::Result;
 use levee_host::snapshot_mount::is_visible;
+use levee_host::tenure::holders;
 use levee_proto::api::{ProblemKind, ResizeVolume, VolumeInfo};
 use tonic::Code;
 

@@ -3,11 +3,11 @@
 //! Kubernetes may take a volume from a host without telling it. Its pod must then get no socket of a later attachment,
 //! and its device must fail. The device sees to that itself, but only while it has a valid token.
 
-use super::attachments::is_held;
 use super::call::{Driver, found};
 use crate::limits::{RECHECK_TIME, WATCH_PAUSE};
 use crate::record::Record;
 use anyhow::Result;
+use levee_host::tenure::is_held;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -9,9 +9,11 @@ use levee_export::nbd::{Answer, Marks};
 use levee_export::{Disk, Link};
 use levee_host::data_map;
 use levee_host::limits::{FOLLOW_PATIENCE, RECONNECT_LEASE};
+use levee_host::ownership::Ownership;
 use levee_host::progress::Progress;
-use levee_host::served::{Unserved, wait_served};
-use levee_proto::VolumeId;
+use levee_host::served::Stage;
+use levee_host::session::VolumeSession;
+use levee_host::tenure::Policy;
 use levee_proto::api::{ProblemKind, Reservations, SetReservations, VolumeInfo};
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -24,8 +26,7 @@ const FINAL_REFUSALS: [ProblemKind; 4] =
 
 pub struct TargetTenure {
     watcher: Rc<Watcher>,
-    name: String,
-    volume: VolumeId,
+    session: VolumeSession,
     id: u64,
     /// Earlier snapshots may not show it.
     claimed: Instant,
@@ -37,11 +38,12 @@ impl TargetTenure {
     pub async fn open(watcher: Rc<Watcher>, volume: &VolumeInfo) -> Result<Claim> {
         let (attachment, iscsi) =
             volume.attachment.as_ref().zip(volume.iscsi.as_ref()).context("it is not attached")?;
-        let (name, id, claimed, disk) = (volume.name.clone(), attachment.tenure(), Instant::now(), OnceCell::new());
+        let (id, claimed, disk) = (attachment.tenure(), Instant::now(), OnceCell::new());
         watcher.in_use.borrow_mut().insert(id);
-        let tenure = Rc::new(TargetTenure { watcher, name, volume: volume.id, id, claimed, disk });
+        let session = VolumeSession::new(volume.clone(), Policy::Pinned, Ownership::Claimed(id));
+        let tenure = Rc::new(TargetTenure { watcher, session, id, claimed, disk });
         let connected = tokio::select! {
-            connected = tenure.connect(volume) => connected,
+            connected = tenure.connect() => connected,
             lost = tenure.lost() => Err(lost),
         };
         if connected.is_err() {
@@ -53,10 +55,10 @@ impl TargetTenure {
         Ok(Claim { medium: Rc::new(disk), tenure, reservations: iscsi.reservations.clone() })
     }
 
-    async fn connect(&self, volume: &VolumeInfo) -> Result<Disk> {
+    async fn connect(&self) -> Result<Disk> {
         timeout(GATEWAY_TIME, self.wait_for_directory()).await.context("the meta servers do not respond")?;
         let (meta, progress) = (&self.watcher.meta, Progress::default());
-        let socket = wait_served(meta, volume, GATEWAY_TIME, &progress, Unserved::IsDetached).await?.socket;
+        let socket = self.session.wait(meta, Stage::Serving, GATEWAY_TIME, &progress).await?.socket;
         let context = format!("cannot use {socket}: {} must run on this host", self.watcher.node);
         // In a task of its own, so that a disk is closed even if nobody waits for it any more.
         let (connected, disk) = tokio::sync::oneshot::channel();
@@ -88,7 +90,7 @@ impl TargetTenure {
         let (meta, request) =
             (&self.watcher.meta, SetReservations { tenure: self.id, reservations: reservations.clone() });
         loop {
-            match timeout(FOLLOW_PATIENCE, meta.set_reservations(&self.name, &request)).await {
+            match timeout(FOLLOW_PATIENCE, meta.set_reservations(&self.session.volume.name, &request)).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(error)) if FINAL_REFUSALS.into_iter().any(|kind| error.is(kind)) => return Err(error.into()),
                 _ => meta.forget_server(),
@@ -104,7 +106,7 @@ impl Tenure for TargetTenure {
         if latest.asked < self.claimed {
             return Ok(());
         }
-        ensure!(latest.served.get(&self.volume) == Some(&self.id), "it is no longer attached to this target");
+        ensure!(self.session.is_listed(&latest.served), "it is no longer attached to this target");
         let is_stalled = self.disk.get().is_none_or(|disk| disk.link() != Link::Up);
         ensure!(!is_stalled || !self.watcher.is_node_down(), "{node} is down");
         // The socket may belong to another user by the time that the daemon is back.
@@ -113,11 +115,7 @@ impl Tenure for TargetTenure {
     }
 
     fn confirm(&self) -> Answer<'_, ()> {
-        Box::pin(async {
-            let volume = self.watcher.meta.volume(&self.name).await?;
-            ensure!(volume.attachment.is_some_and(|user| user.tenure() == self.id), "it has another user");
-            Ok(())
-        })
+        Box::pin(self.session.confirm(&self.watcher.meta, Ok(())))
     }
 
     fn commit<'a>(&'a self, reservations: &'a Reservations) -> Answer<'a, ()> {
@@ -125,16 +123,13 @@ impl Tenure for TargetTenure {
     }
 
     fn data(&self, offset: u64) -> Answer<'_, Marks> {
-        Box::pin(data_map::page_at(&self.watcher.meta, &self.name, offset))
+        Box::pin(data_map::page_at(&self.watcher.meta, &self.session.volume.name, offset))
     }
 
     fn release(&self) -> Answer<'_, ()> {
         Box::pin(async {
             self.watcher.in_use.borrow_mut().remove(&self.id);
-            match self.watcher.meta.release_from_target(&self.name, self.id).await {
-                Err(error) if !error.is(ProblemKind::NotFound) => Err(error.into()),
-                _ => Ok(()),
-            }
+            self.session.release(&self.watcher.meta).await
         })
     }
 }

@@ -10,8 +10,8 @@ mod standby;
 use crate::limits::{CLAIM_ATTEMPTS, MAP_TIME, STANDBY_TIME};
 use anyhow::{Context, Result, bail, ensure};
 use levee_api_client::{share_a_server, wait_for};
-use levee_host::hold::release;
 use levee_host::service::ClusterConfig;
+use levee_host::session::release_tenure;
 use levee_host::{log, snapshot_mount};
 use levee_proto::api::SnapshotName;
 use mapping::wait_unused;
@@ -195,10 +195,10 @@ async fn unmap_clone(name: &str, config: &dyn ClusterConfig) -> Result<()> {
 
 /// Ends the attachment that a dead process has left.
 async fn release_recorded(name: &str, record: Option<&Record>, volume: &str, config: &dyn ClusterConfig) -> Result<()> {
-    let Some(Record { attachment: attachment @ Some(_), cluster, .. }) = record else { return Ok(()) };
+    let Some(Record { attachment: Some(tenure), cluster, .. }) = record else { return Ok(()) };
     let is_same = config.urls()? == *cluster;
     ensure!(is_same, "'{name}' is unmapped, but stays attached: detach it with --cluster {}", cluster.join(","));
-    release(&config.connect()?, volume, *attachment).await
+    release_tenure(&config.connect()?, volume, *tenure).await
 }
 
 /// A killed process loses its program before its lock.

@@ -9,11 +9,13 @@ use crate::limits::RESUME_RETRY;
 use anyhow::{Context, Result};
 use levee_api_client::MetaClient;
 use levee_export::Disk;
-use levee_host::follow::{Follower, socket_of};
+use levee_host::follow::socket_of;
 use levee_host::hold::Held;
 use levee_host::log::ProblemLog;
 use levee_host::nodes;
-use levee_host::tenure::Tenure;
+use levee_host::ownership::Ownership;
+use levee_host::session::VolumeSession;
+use levee_host::tenure::{Policy, Standing, Tenure};
 use levee_proto::NodeId;
 use levee_proto::api::{FrontEndId, ProblemKind, ResumeVolume, Scope, VolumeInfo};
 
@@ -58,7 +60,8 @@ async fn attempt(meta: &MetaClient, name: &str, record: &Record, session: &Sessi
     if let Some(user) = &mut volume.attachment {
         (user.node, user.continues) = (home, session.tenure);
     }
-    Ok(Some(Held { follower: Follower::new(disk.clone(), volume), disk, attachment: record.attachment, socket }))
+    let resumed = VolumeSession::new(volume, Policy::Following, Ownership::lasting(record.attachment));
+    Ok(Some(Held::new(disk, socket, resumed)))
 }
 
 fn tenure_of(session: &Session) -> Tenure {
@@ -76,9 +79,7 @@ pub async fn if_still_ours(meta: &MetaClient, name: &str, session: &Session) -> 
         Err(error) if error.is(ProblemKind::NotFound) => return Ok(None),
         volume => volume?,
     };
-    let tenure = tenure_of(session);
-    let last_writer = volume.writer.zip(session.front_end);
-    let is_superseded = last_writer.is_some_and(|(writer, (id, seen))| !writer.admits(FrontEndId { id, seen }));
-    let is_held = tenure.own(&volume).is_some() && !tenure.is_seized(&volume) && !is_superseded;
-    Ok((volume.id.0 == session.volume_id && (is_held || tenure.is_migrating(&volume))).then_some(volume))
+    let front_end = session.front_end.map(|(id, seen)| FrontEndId { id, seen });
+    let is_lost = matches!(tenure_of(session).standing(Policy::Following, front_end, &volume), Standing::Lost(_));
+    Ok((volume.id.0 == session.volume_id && !is_lost).then_some(volume))
 }

@@ -12,8 +12,10 @@ use levee_export::Disk;
 use levee_export::device::{Backend, Device, become_io_flusher};
 use levee_export::nbd::Peers;
 use levee_host::follow::Migrated;
-use levee_host::hold::{Held, borrow, hold, release};
+use levee_host::hold::{Held, borrow, hold};
+use levee_host::ownership::Ownership;
 use levee_host::service::{ClusterConfig, notify_ready};
+use levee_host::session::VolumeSession;
 use levee_host::signals::Signals;
 use levee_proto::api::SnapshotName;
 use std::cell::{Cell, RefCell};
@@ -116,8 +118,10 @@ impl Server<'_> {
             false => hold(meta, name, *read_only, place).await?,
         };
         let inherited = dead.filter(|dead| dead.cluster == self.cluster).and_then(|dead| dead.attachment);
-        held.attachment = held.attachment.or(inherited);
-        let (volume, tenure) = (held.follower.volume(), held.follower.tenure);
+        if !held.follower.session.is_owned() {
+            held.follower.session.ownership = Ownership::lasting(inherited);
+        }
+        let VolumeSession { volume, tenure, .. } = &held.follower.session;
         let session = Session {
             process: std::process::id(),
             standby: None,
@@ -137,7 +141,7 @@ impl Server<'_> {
     /// Creates a device with `backend`, or else continues that of the record.
     async fn run(
         mut self,
-        Held { mut disk, mut follower, attachment, .. }: Held,
+        Held { mut disk, mut follower, .. }: Held,
         session: Session,
         backend: Option<Backend>,
         peers: Option<&Peers>,
@@ -146,11 +150,11 @@ impl Server<'_> {
         if session.exclusive {
             follower.make_exclusive();
         }
-        let claim = self.claim.clone();
+        let (claim, acquired) = (self.claim.clone(), follower.session.clone());
         follower.on_reroute =
             Box::new(move |own| claim.borrow_mut().update(|it| it.front_end = own.map(|own| (own.id, own.seen))));
         let device = match backend {
-            Some(backend) => self.create(backend, &disk, attachment, session.clone()),
+            Some(backend) => self.create(backend, &disk, acquired.ownership.lasting_tenure(), session.clone()),
             // After a failure the device goes on waiting, and so does the attachment.
             None => Ok(self.recover(&disk, follower.front_end().map(|own| (own.id, own.seen)))?),
         };
@@ -182,7 +186,7 @@ impl Server<'_> {
             return self.claim.borrow_mut().fail_device().and(served);
         }
         // The record goes last: if this process is killed, `levee unmap` finds the attachment in it.
-        let released = release(&self.meta, &self.args.volume, attachment).await;
+        let released = acquired.release(&self.meta).await;
         served.and(self.claim.borrow_mut().clear()).and(released)
     }
 

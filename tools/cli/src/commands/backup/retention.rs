@@ -2,7 +2,7 @@
 
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Owner, Repository, Retention};
-use levee_host::lease::detach_leftover;
+use levee_host::leftovers::detach_leftover;
 use levee_proto::api::*;
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use crate::output::Output;
 use anyhow::{Context, ensure};
 use levee_api_client::MetaClient;
 use levee_backup::{Backup, Owner, Repository};
-use levee_host::lease::detach_leftover;
+use levee_host::leftovers::detach_leftover;
 use levee_host::signals::Signals;
 use levee_host::snapshots;
 use levee_proto::api::*;
