@@ -1,5 +1,6 @@
 //! From a volume into a backup: only what has changed.
 
+use super::read::read_ranges;
 use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
 use crate::transfer::Job;
@@ -7,17 +8,10 @@ use crate::transfer::device::{Device, Socket};
 use levee_backup::{BLOCK, Change, REGION};
 use levee_image::is_zero;
 use levee_proto::api::ByteRange;
-use std::collections::BTreeMap;
-use std::iter::successors;
-use std::ops::Range;
-use std::time::Instant;
 use tokio::sync::mpsc::Sender;
 
-/// A region of which not everything has been read.
-struct Partial {
-    in_flight: usize,
-    change: Change,
-}
+// So each piece lies within one region.
+const _: () = assert!(REGION.is_multiple_of(TRANSFER_PIECE as u64));
 
 /// Reads parts of a volume, in order and whole blocks each, and hands on every region once; at most `rate` bytes per
 /// second. It ends early if nobody wants the rest.
@@ -28,46 +22,18 @@ pub fn read_changes(
     changes: &Sender<Change>,
     job: &Job,
 ) -> anyhow::Result<()> {
-    let (mut device, begun, mut asked) = (Device::new(socket, job)?, Instant::now(), 0);
-    let mut pieces = pieces(parts, device.capacity()).peekable();
-    let (mut partial, mut lengths) = (BTreeMap::<u64, Partial>::new(), BTreeMap::new());
-    while pieces.peek().is_some() || !device.is_idle() {
-        while rate.is_none_or(|rate| asked as f64 <= begun.elapsed().as_secs_f64() * rate as f64)
-            && let Some(tag) = device.free_slot()
-            && let Some(piece) = pieces.next()
-        {
-            let (region, len) = (piece.start / REGION, (piece.end - piece.start) as usize);
-            let begun = || Partial { in_flight: 0, change: Change { region, changed: vec![], data: vec![] } };
-            partial.entry(region).or_insert_with(begun).in_flight += 1;
-            lengths.insert(piece.start, len);
-            asked += len;
-            device.read(tag, piece.start, len);
-        }
-        for (tag, offset) in device.turn()? {
-            let bytes = device.data(tag, lengths.remove(&offset).unwrap_or_default());
-            job.progress.report(Update::Advance(bytes.len() as u64));
-            let number = offset / REGION;
-            let Some(mut region) = partial.remove(&number) else { continue };
-            region.in_flight -= 1;
-            add(&mut region.change, offset, &bytes);
-            if region.in_flight > 0 || pieces.peek().is_some_and(|next| next.start / REGION == number) {
-                partial.insert(number, region);
-            } else if changes.blocking_send(region.change).is_err() {
-                return Ok(());
-            }
-        }
-    }
-    device.finish()
-}
-
-/// Parts that are read with one request: within a region, and not too large.
-fn pieces(parts: &[ByteRange], size: u64) -> impl Iterator<Item = Range<u64>> {
-    parts.iter().flat_map(move |part| {
-        let end = part.offset.saturating_add(part.length).min(size);
-        let most = |at: u64| ((at / REGION + 1) * REGION).min(at + TRANSFER_PIECE as u64);
-        let from = move |at: u64| (at < end).then(|| at..end.min(most(at)));
-        successors(from(part.offset), move |piece| from(piece.end))
-    })
+    let mut device = Device::new(socket, job)?;
+    let (size, mut current) = (device.capacity(), None::<Change>);
+    let ranges = parts.iter().map(|part| part.offset..part.offset.saturating_add(part.length).min(size));
+    let hand_on = |change: Option<Change>| change.is_none_or(|change| changes.blocking_send(change).is_ok());
+    let is_complete = read_ranges(&mut device, ranges, rate, |offset, bytes| {
+        job.progress.report(Update::Advance(bytes.len() as u64));
+        let region = offset / REGION;
+        let finished = current.take_if(|change| change.region != region);
+        add(current.get_or_insert_with(|| Change { region, changed: vec![], data: vec![] }), offset, &bytes);
+        hand_on(finished)
+    })?;
+    if is_complete && hand_on(current) { device.finish() } else { Ok(()) }
 }
 
 /// Notes blocks that were read, without those that are zero.
@@ -86,22 +52,6 @@ fn add(change: &mut Change, offset: u64, bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parts_are_cut_at_regions() {
-        let part = |offset, length| ByteRange { offset, length };
-        let (piece, region) = (TRANSFER_PIECE as u64, REGION);
-        let parts = [part(0, 4096), part(region - 4096, 8192), part(2 * region, u64::MAX)];
-        let cut: Vec<_> = pieces(&parts, 2 * region + piece + 4096).collect();
-        let expected = [
-            0..4096,
-            region - 4096..region,
-            region..region + 4096,
-            2 * region..2 * region + piece,
-            2 * region + piece..2 * region + piece + 4096,
-        ];
-        assert_eq!(cut, expected);
-    }
 
     #[test]
     fn zeros_are_left_out() {

@@ -8,7 +8,7 @@ use levee_frontend::limits::SLOTS_PER_QUEUE;
 use levee_frontend::{Completion, FrontEnd, FrontEndOptions, Operation, Shape, Tag};
 use std::cell::Cell;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// A connection to a volume's socket, which is held until a transfer takes it.
@@ -38,14 +38,17 @@ pub struct Device {
     offsets: [u64; SLOTS_PER_QUEUE],
     in_flight: usize,
     job: Job,
-    /// When something was answered last.
+    /// When something was answered last, or the device ceased to be idle.
     answered: Instant,
+    /// Requests fail if none is completed for this long.
+    pub stall_timeout: Duration,
 }
 
 impl Device {
     pub fn new(socket: &Socket, job: &Job) -> anyhow::Result<Device> {
         let front = socket.0.take().context("the volume's connection was used already")?;
-        Ok(Device { front, offsets: [0; SLOTS_PER_QUEUE], in_flight: 0, job: job.clone(), answered: Instant::now() })
+        let (offsets, job, answered) = ([0; SLOTS_PER_QUEUE], job.clone(), Instant::now());
+        Ok(Device { front, offsets, in_flight: 0, job, answered, stall_timeout: Duration::MAX })
     }
 
     /// Makes the loss of the daemon an error, so that no request reaches a later attachment.
@@ -63,7 +66,7 @@ impl Device {
     }
 
     /// A slot for one more request, if there is one.
-    pub fn free_slot(&self) -> Option<Tag> {
+    pub(super) fn free_slot(&self) -> Option<Tag> {
         self.front.free_slot(0)
     }
 
@@ -77,6 +80,9 @@ impl Device {
     }
 
     fn submit(&mut self, tag: Tag, offset: u64, operation: Operation) {
+        if self.is_idle() {
+            self.answered = Instant::now();
+        }
         self.offsets[tag.slot] = offset;
         self.in_flight += 1;
         self.front.submit(tag, operation, Shape::default());
@@ -104,12 +110,12 @@ impl Device {
     }
 
     /// Begins to read at most [`TRANSFER_PIECE`] bytes into a slot that is free.
-    pub fn read(&mut self, tag: Tag, offset: u64, len: usize) {
+    pub(super) fn read(&mut self, tag: Tag, offset: u64, len: usize) {
         self.submit(tag, offset, Operation::Read { offset, len });
     }
 
     /// The data of a read that is done.
-    pub fn data(&self, tag: Tag, len: usize) -> Vec<u8> {
+    pub(super) fn data(&self, tag: Tag, len: usize) -> Vec<u8> {
         let mut bytes = vec![0; len];
         self.front.take_data(tag, 0, &mut bytes);
         bytes
@@ -123,6 +129,8 @@ impl Device {
         self.front.poll(TRANSFER_TICK, &mut done)?;
         self.note_stall(!done.is_empty());
         self.in_flight -= done.len();
+        let is_stalled = !self.is_idle() && self.answered.elapsed() >= self.stall_timeout;
+        ensure!(!is_stalled, "its requests wait, as on a full cluster: see `levee doctor`");
         let done = done.into_iter().map(|Completion { tag, status }| {
             let offset = self.offsets[tag.slot];
             ensure!(status == 0, Refused { offset, status });

@@ -1,15 +1,16 @@
 //! From a volume into a file.
 
-use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE, TRANSFER_WINDOW};
+use super::read::read_ranges;
+use crate::limits::{TRANSFER_PIECE, TRANSFER_QUEUE};
 use crate::progress::Update;
 use crate::transfer::device::{Device, Socket};
 use crate::transfer::{Job, Moved};
 use levee_image::{Checksum, Format, Writer, is_zero};
 use levee_proto::api::ByteRange;
-use std::collections::BTreeMap;
 use std::fs::File;
+use std::ops::Range;
 use std::path::Path;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 
 /// Bytes of the disk, in ascending order, without those that are zero.
 type Piece = (u64, Vec<u8>);
@@ -33,7 +34,11 @@ pub fn drain(
             Ok((writer, sums))
         });
         let everything = vec![ByteRange { offset: 0, length: size }];
-        let read = read_ranges(&mut device, &mapped.unwrap_or(everything), sender, job);
+        let read =
+            read_ranges(&mut device, aligned(&mapped.unwrap_or(everything), size), None, move |offset, bytes| {
+                job.progress.report(Update::Position(offset + bytes.len() as u64));
+                is_zero(&bytes) || sender.send((offset, bytes)).is_ok()
+            });
         let written = writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         // Where writing failed, reading has come to an early end.
         let (writer, sums) = written?;
@@ -47,46 +52,14 @@ pub fn drain(
     Ok(Moved { size, data, checksum })
 }
 
-/// The pieces that overlap the ranges, each once. They are aligned, since image formats allocate whole clusters.
-fn pieces_of(ranges: &[ByteRange], size: u64) -> impl Iterator<Item = u64> {
+/// Extends the ranges to whole pieces, each once, since image formats allocate whole clusters.
+fn aligned(ranges: &[ByteRange], size: u64) -> impl Iterator<Item = Range<u64>> {
     let (piece, mut next) = (TRANSFER_PIECE as u64, 0);
-    ranges.iter().flat_map(move |range| {
+    ranges.iter().map(move |range| {
         let start = (range.offset / piece * piece).max(next);
-        let end = range.offset.saturating_add(range.length).min(size);
-        next = next.max(end.next_multiple_of(piece));
-        (start..end).step_by(TRANSFER_PIECE)
+        next = next.max(range.offset.saturating_add(range.length).min(size).next_multiple_of(piece));
+        start..next.min(size)
     })
-}
-
-/// Reads parts of the volume, and hands on what is not zero, in order.
-fn read_ranges(device: &mut Device, ranges: &[ByteRange], pieces: SyncSender<Piece>, job: &Job) -> anyhow::Result<()> {
-    let size = device.capacity();
-    let len_at = |offset: u64| (size - offset).min(TRANSFER_PIECE as u64) as usize;
-    let mut offsets = pieces_of(ranges, size).peekable();
-    // Requested pieces by offset, with their data once it has arrived.
-    let mut window: BTreeMap<u64, Option<Vec<u8>>> = BTreeMap::new();
-    while offsets.peek().is_some() || !window.is_empty() {
-        while ((window.len() * TRANSFER_PIECE) as u64) < TRANSFER_WINDOW
-            && let Some(tag) = device.free_slot()
-            && let Some(offset) = offsets.next()
-        {
-            device.read(tag, offset, len_at(offset));
-            window.insert(offset, None);
-        }
-        for (tag, offset) in device.turn()? {
-            window.insert(offset, Some(device.data(tag, len_at(offset))));
-        }
-        while let Some(bytes) = window.first_entry().and_then(|mut first| first.get_mut().take())
-            && let Some((offset, _)) = window.pop_first()
-        {
-            job.progress.report(Update::Position(offset + bytes.len() as u64));
-            if !is_zero(&bytes) && pieces.send((offset, bytes)).is_err() {
-                // The other side has failed, and tells why.
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Writes pieces until there are no more. The disk's checksum, and the bytes that were not zero.
@@ -109,7 +82,7 @@ mod tests {
     fn each_piece_with_data_is_read_once() {
         let piece = TRANSFER_PIECE as u64;
         let ranges = [4096..8192, 16384..piece + 1, piece + 8192..2 * piece, 5 * piece + 4096..9 * piece];
-        let offsets: Vec<u64> = pieces_of(&ranges.map(ByteRange::from), 6 * piece + 4096).collect();
-        assert_eq!(offsets, [0, piece, 5 * piece, 6 * piece]);
+        let read: Vec<_> = aligned(&ranges.map(ByteRange::from), 6 * piece + 4096).collect();
+        assert_eq!(read, [0..piece, piece..2 * piece, 2 * piece..2 * piece, 5 * piece..6 * piece + 4096]);
     }
 }

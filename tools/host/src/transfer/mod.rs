@@ -11,6 +11,7 @@ mod drain;
 mod fill;
 mod part;
 mod pieces;
+mod read;
 pub mod stream;
 
 pub use changes::read_changes;
@@ -19,6 +20,7 @@ pub use drain::drain;
 pub use fill::fill;
 pub use part::PartFile;
 pub use pieces::write_pieces;
+pub use read::read_ranges;
 
 use crate::progress::{Progress, Update};
 use std::sync::Arc;
