@@ -88,11 +88,13 @@ impl Device {
         self.front.submit(tag, operation, Shape::default());
     }
 
-    /// Begins to write at most [`TRANSFER_PIECE`] bytes.
+    /// Begins to write a range of any length.
     pub fn write(&mut self, offset: u64, bytes: &[u8]) -> anyhow::Result<()> {
-        let tag = self.wait_for_slot()?;
-        self.front.put_data(tag, 0, bytes);
-        self.submit(tag, offset, Operation::Write { offset, len: bytes.len() });
+        for (offset, piece) in (offset..).step_by(TRANSFER_PIECE).zip(bytes.chunks(TRANSFER_PIECE)) {
+            let tag = self.wait_for_slot()?;
+            self.front.put_data(tag, 0, piece);
+            self.submit(tag, offset, Operation::Write { offset, len: piece.len() });
+        }
         Ok(())
     }
 

@@ -1,6 +1,5 @@
 //! From a backup into a volume that has never held anything.
 
-use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
 use crate::transfer::Job;
 use crate::transfer::device::{Device, Socket};
@@ -17,9 +16,7 @@ pub fn write_pieces(socket: &Socket, mut pieces: Receiver<Piece>, job: &Job) -> 
             if device.is_idle() { pieces.blocking_recv().ok_or(TryRecvError::Disconnected) } else { pieces.try_recv() };
         match next {
             Ok(Piece { offset, bytes }) => {
-                for (part, bytes) in (0..).zip(bytes.chunks(TRANSFER_PIECE)) {
-                    device.write(offset + part * TRANSFER_PIECE as u64, bytes)?;
-                }
+                device.write(offset, &bytes)?;
                 job.progress.report(Update::Advance(bytes.len() as u64));
             }
             Err(TryRecvError::Empty) => drop(device.turn()?),

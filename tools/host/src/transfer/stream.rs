@@ -4,7 +4,6 @@
 //! Everything has a CRC-32C. Records say up to where the disk is complete, so that a transfer that broke off can go on
 //! there.
 
-use crate::limits::TRANSFER_PIECE;
 use crate::progress::Update;
 use crate::transfer::Job;
 use crate::transfer::device::{Device, Socket};
@@ -193,11 +192,7 @@ pub fn receive(from: &mut impl Read, header: &Header, socket: &Socket, job: &Job
         complete = complete.max(record.complete);
         match record.kind {
             Kind::Zeros => device.zero(record.offset, record.offset + record.len)?,
-            Kind::Data => {
-                for (part, bytes) in (0..).zip(data.chunks(TRANSFER_PIECE)) {
-                    device.write(record.offset + part * TRANSFER_PIECE as u64, bytes)?;
-                }
-            }
+            Kind::Data => device.write(record.offset, &data)?,
             Kind::End => break Ok(()),
         }
         job.progress.report(Update::Advance(record.len));

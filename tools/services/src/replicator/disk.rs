@@ -2,7 +2,6 @@
 
 use crate::limits::REPLICATION_STALL;
 use anyhow::ensure;
-use levee_host::limits::TRANSFER_PIECE;
 use levee_host::progress::Progress;
 use levee_host::transfer::{Device, Job, Refused, Socket, read_ranges};
 use levee_proto::api::ByteRange;
@@ -75,9 +74,7 @@ fn write(device: &mut Device, batch: &Batch) -> anyhow::Result<()> {
         }
         let (own, rest) = data.split_at((end - start) as usize);
         data = rest;
-        for (offset, piece) in (start..).step_by(TRANSFER_PIECE).zip(own.chunks(TRANSFER_PIECE)) {
-            device.write(offset, piece)?;
-        }
+        device.write(start, own)?;
     }
     while !device.is_idle() {
         device.turn()?;
