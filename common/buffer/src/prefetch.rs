@@ -6,10 +6,13 @@ const CACHE_LINE: usize = 64;
 /// Starts to load a value into the cache, without waiting for it. Pointers in the value are not followed.
 #[inline(always)]
 pub fn prefetch<T: ?Sized>(value: &T) {
-    let start = std::ptr::from_ref(value).cast::<u8>();
-    let skew = start.addr() % CACHE_LINE;
-    for offset in (0..skew + size_of_val(value)).step_by(CACHE_LINE) {
-        prefetch_line(start.wrapping_sub(skew).wrapping_add(offset));
+    let (start, len) = (std::ptr::from_ref(value).cast::<u8>(), size_of_val(value));
+    // The count does not depend on the address, so the loop is unrolled for a sized value.
+    for line in 0..len.div_ceil(CACHE_LINE) {
+        prefetch_line(start.wrapping_add(line * CACHE_LINE));
+    }
+    if len > 0 {
+        prefetch_line(start.wrapping_add(len - 1));
     }
 }
 

@@ -151,19 +151,31 @@ impl Chains {
     }
 
     /// Replaces the entry of a block at a version; `new` is of that version, or absent.
-    #[inline]
     pub fn put(&mut self, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) {
-        let (page, at) = locate(block);
-        let old = match self.pages.get_mut(page) {
+        self.update(block, version, ledger, |_| Some(new));
+    }
+
+    /// The same, with one lookup, if `decide` returns a replacement for the current entry.
+    #[inline]
+    pub fn update(
+        &mut self,
+        block: u32,
+        version: Version,
+        ledger: &mut impl Ledger,
+        decide: impl FnOnce(Slot) -> Option<Slot>,
+    ) {
+        let ((page, at), old) = (locate(block), self.get(block, version));
+        let Some(new) = decide(old) else { return };
+        match self.pages.get_mut(page) {
             Some(Page::Open(page)) => {
-                let (before, old) = (page.memory() as u64, page.put(at, version, new));
+                let before = page.memory() as u64;
+                page.put(at, version, new);
                 for count in [&mut self.counts.memory, &mut self.counts.open_memory] {
                     *count = *count + page.memory() as u64 - before;
                 }
-                old
             }
-            _ => self.change(page, |page| page.put(block - at, at, version, new, ledger)),
-        };
+            _ => self.change(page, |page| page.put(block - at, at, version, (old, new), ledger)),
+        }
         self.account(block, old, new, ledger);
     }
 

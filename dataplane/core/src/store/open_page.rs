@@ -106,9 +106,9 @@ impl OpenPage {
         heads.flat_map(|(block, _)| self.chain(block).map(move |slot| (block, slot)))
     }
 
-    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent.
+    /// Replaces the entry of a block at a version; `new` is of that version, or absent.
     #[inline]
-    pub fn put(&mut self, block: u32, version: Version, new: Slot) -> Slot {
+    pub fn put(&mut self, block: u32, version: Version, new: Slot) {
         self.used = true;
         let at = self.find(block, version);
         let there = self.slots[at];
@@ -123,7 +123,6 @@ impl OpenPage {
             }
             (false, false) => {}
         }
-        if is_replaced { there } else { Slot::ABSENT }
     }
 
     #[inline]

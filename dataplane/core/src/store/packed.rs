@@ -160,7 +160,7 @@ impl Packed {
     }
 
     pub fn newest_version(&self) -> Option<Version> {
-        self.runs().next().map(|run| run.version())
+        self.find(FIRST, |_| true).map(|run| run.version())
     }
 
     /// Whether its entries have several versions.
@@ -173,8 +173,7 @@ impl Packed {
     pub fn get(&self, block: u32, version: Version) -> Slot {
         let start = self.table().unwrap_or_default().before(block, version);
         self.bytes.get(start.0..start.0 + GROUP_PREFETCH).inspect(|group| prefetch(*group));
-        let mut runs = self.runs_from(start);
-        let run = runs.find(|run| run.end() > order(block, version));
+        let run = self.find(start, |run| run.end() > order(block, version));
         run.filter(|run| run.version() == version && run.block <= block).map_or(Slot::ABSENT, |run| run.slot(block))
     }
 
@@ -205,18 +204,26 @@ impl Packed {
             }
         };
         let is_seen = |run: &Run| run.blocks().contains(&block) && view.sees(run.version());
-        start.and_then(|start| self.runs_from(start).find(is_seen)).map_or(Slot::ABSENT, |run| run.slot(block))
+        start.and_then(|start| self.find(start, is_seen)).map_or(Slot::ABSENT, |run| run.slot(block))
     }
 
+    /// The first such run from a point on. With the decoder inlined, a skipped run is never assembled.
     #[inline]
-    fn runs_from(&self, (offset, mut last): Point) -> impl Iterator<Item = Run<'_>> {
-        let mut rest = self.bytes().get(offset..).unwrap_or_default();
-        std::iter::from_fn(move || decode(&mut rest, &mut last)).inspect(|_| crate::probe::add_steps(1))
+    fn find(&self, (offset, mut last): Point, is_wanted: impl Fn(&Run) -> bool) -> Option<Run<'_>> {
+        let mut rest = self.bytes().get(offset..)?;
+        loop {
+            let run = decode(&mut rest, &mut last)?;
+            crate::probe::add_steps(1);
+            if is_wanted(&run) {
+                return Some(run);
+            }
+        }
     }
 
     /// The runs, by version, the newest first, then by block.
     fn runs(&self) -> impl Iterator<Item = Run<'_>> {
-        self.runs_from(FIRST)
+        let (mut rest, mut last) = (self.bytes(), Last::NONE);
+        std::iter::from_fn(move || decode(&mut rest, &mut last)).inspect(|_| crate::probe::add_steps(1))
     }
 
     /// The entries, in the same order.

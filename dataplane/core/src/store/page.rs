@@ -122,25 +122,31 @@ impl Page {
         matches!(self, Page::Open(_))
     }
 
-    /// Replaces the entry of a block at a version, and returns it; `new` is of that version, or absent. `first`: the
-    /// page's first block in the chunk.
-    pub fn put(&mut self, first: u32, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) -> Slot {
+    /// Replaces the entry `old` of a block at a version; `new` is of that version, or absent. `first`: the page's first
+    /// block in the chunk.
+    pub fn put(
+        &mut self,
+        first: u32,
+        block: u32,
+        version: Version,
+        (old, new): (Slot, Slot),
+        ledger: &mut impl Ledger,
+    ) {
         let mut open = match self {
             Page::Open(page) => return page.put(block, version, new),
             Page::Empty => OpenPage::of(std::iter::empty()),
             Page::Settled(page) => {
-                if let Some(old) = page.put(first, block, version, new, ledger) {
-                    return old;
+                if page.put(first, block, old, new, ledger) {
+                    return;
                 }
                 page.drop_image(ledger);
                 let mut open = OpenPage::of(page.packed().entries());
-                page.changes().iter().for_each(|(block, slot)| _ = open.put(*block, slot.version, *slot));
+                page.changes().iter().for_each(|(block, slot)| open.put(*block, slot.version, *slot));
                 open
             }
         };
-        let old = open.put(block, version, new);
+        open.put(block, version, new);
         *self = Page::Open(open);
-        old
     }
 
     /// Packs it, unless it was written since this was last tried.

@@ -11,6 +11,8 @@ use levee_buffer::prefetch;
 
 /// More than a processor keeps in flight.
 const AT_ONCE: usize = 32;
+/// An index of this size stays in the processor's cache under load.
+const MAX_CACHED_BYTES: u64 = 1 << 20;
 
 /// Loads what tells where the entries are.
 pub fn pages(index: &Index, items: &[Item]) {
@@ -23,6 +25,9 @@ pub fn entries(index: &Index, items: &[Item]) {
 }
 
 fn for_pages(index: &Index, items: &[Item], then: impl Fn(&Page, u32)) {
+    if index.memory() <= MAX_CACHED_BYTES {
+        return;
+    }
     for items in items.chunks(AT_ONCE).filter(|items| items.len() > 1) {
         let mut places = [None; AT_ONCE];
         for (place, item) in places.iter_mut().zip(items) {

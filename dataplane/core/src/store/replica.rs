@@ -96,19 +96,17 @@ impl Replica {
     }
 
     fn write(&mut self, block: u32, new: Slot, ledger: &mut impl Ledger) {
-        let old = self.chains.get(block, new.version);
         // A replay meets writes that the checkpoint has already, and their pages can stay as the log has them.
-        if new.seq() > old.seq() || (same_data(&old, &new) && new != old) {
-            self.chains.put(block, new.version, new, ledger);
-        }
+        let decide = |old: Slot| (new.seq() > old.seq() || (same_data(&old, &new) && new != old)).then_some(new);
+        self.chains.update(block, new.version, ledger, decide);
     }
 
     fn repair(&mut self, epoch: Epoch, block: u32, version: Version, new: Slot, ledger: &mut impl Ledger) {
-        let old = self.chains.get(block, version);
-        let replaces = old.seq().epoch() < epoch && !crate::mutant!("repair merges older epochs");
-        if replaces || new.seq() > old.seq() || same_data(&old, &new) || crate::mutant!("repair undoes newer writes") {
-            self.chains.put(block, version, new, ledger);
-        }
+        self.chains.update(block, version, ledger, |old| {
+            let replaces = old.seq().epoch() < epoch && !crate::mutant!("repair merges older epochs");
+            let is_newer = new.seq() > old.seq() || same_data(&old, &new);
+            (replaces || is_newer || crate::mutant!("repair undoes newer writes")).then_some(new)
+        });
     }
 
     /// It may lack entries: what is known of those that others have need not be true.
@@ -194,10 +192,8 @@ pub fn r_gone(r: &mut Replica, epoch: Epoch, entries: &[BlockEntry], ledger: &mu
 /// Named by seq: what replaced an entry that was to be dropped stays.
 pub fn r_prune(r: &mut Replica, drops: &[Dropped], ledger: &mut impl Ledger) {
     for d in drops {
-        let old = r.chains.get(d.block, d.version);
-        if old.place != Place::ABSENT && old.seq() == d.seq {
-            r.chains.put(d.block, d.version, Slot::ABSENT, ledger);
-        }
+        let decide = |old: Slot| (old.place != Place::ABSENT && old.seq() == d.seq).then_some(Slot::ABSENT);
+        r.chains.update(d.block, d.version, ledger, decide);
     }
 }
 
@@ -218,9 +214,8 @@ pub fn r_commit(r: &mut Replica, p: &CommitPoint) {
 
 /// Changes only where the data is, and only if it is still where compaction took it from.
 pub fn r_move(r: &mut Replica, m: &Moved, to: Place, ledger: &mut impl Ledger) {
-    let old = r.chains.get(m.block, m.version);
-    let same = old.place == Place(m.from) && (old.seq(), old.crc) == (m.seq, m.crc);
-    if same || crate::mutant!("compaction puts old over new") {
-        r.chains.put(m.block, m.version, old.moved_to(to), ledger);
-    }
+    r.chains.update(m.block, m.version, ledger, |old| {
+        let same = old.place == Place(m.from) && (old.seq(), old.crc) == (m.seq, m.crc);
+        (same || crate::mutant!("compaction puts old over new")).then(|| old.moved_to(to))
+    });
 }

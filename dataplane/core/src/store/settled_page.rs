@@ -116,31 +116,23 @@ impl SettledPage {
         self.changes.capacity() * size_of::<Change>()
     }
 
-    /// Replaces the entry of a block at a version, and returns it. `None`: the page has to be opened for that, because
-    /// it is busy or this is no possible change. `first`: the page's first block in the chunk.
-    pub fn put(
-        &mut self,
-        first: u32,
-        block: u32,
-        version: Version,
-        new: Slot,
-        ledger: &mut impl Ledger,
-    ) -> Option<Slot> {
-        let old = self.get(block, version);
+    /// Replaces the entry `old` of a block. Returns false if the page has to be opened for that, because it is busy or
+    /// this is no possible change. `first`: the page's first block in the chunk.
+    pub fn put(&mut self, first: u32, block: u32, old: Slot, new: Slot, ledger: &mut impl Ledger) -> bool {
         if new.place == Place::ABSENT || new.seq() < old.seq() {
-            return None;
+            return false;
         }
         if self.changes.len() >= max_page_changes() {
             // It is busy if it fills up twice before it is written to the log, or by a single write.
             if self.image.is_none() || self.changes[0].1.seq() == new.seq() {
-                return None;
+                return false;
             }
             self.drop_image(ledger);
             self.merge();
         } else if !ledger.keeps_changed_images() {
             self.drop_image(ledger);
         }
-        match self.find_change(block, version) {
+        match self.find_change(block, new.version) {
             Some(at) => self.changes[at].1 = new,
             None => {
                 self.changes.reserve_exact(if self.changes.len() == self.changes.capacity() { GROWTH } else { 0 });
@@ -151,7 +143,7 @@ impl SettledPage {
             crate::reached!("page changed without being rewritten");
             image.summary.replace(first + block, old, new);
         }
-        Some(old)
+        true
     }
 
     /// Forgets where the log has its entries, which must be in memory.

@@ -162,7 +162,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
     /// whether they have some: so it may be until they are [in memory](Shard::load).
     pub fn must_load(&self, chunk: ChunkId, blocks: Range<u32>) -> bool {
         let s = self.0.state.borrow();
-        !s.has_room_for(blocks.len() as u32, false) && s.index.are_stored(chunk, blocks)
+        s.index.stored_pages() > 0 && !s.has_room_for(blocks.len() as u32, false) && s.index.are_stored(chunk, blocks)
     }
 
     /// At most `max` entries that are not absent and have a larger seq than `above`, by block, of each the newest
@@ -277,8 +277,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
             crate::reached!("repeated write joined the first");
             return first;
         }
-        let growth = match self.admit(chunk, |s| if blocks == 0 { 0 } else { growth(s, chunk, version, block, count) })
-        {
+        let growth = match self.admit(chunk, blocks as u32, |s| s.index.growth(chunk, version, block, count)) {
             Ok(growth) => growth,
             Err(e) => return Ticket::refused(e),
         };
@@ -336,7 +335,7 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         }
         if scope == Scope::Gone {
             let lists = entries.chunks(MAX_REPAIR_ENTRIES);
-            return match self.admit(chunk, |_| 0) {
+            return match self.admit(chunk, 0, |_| 0) {
                 Ok(_) => {
                     self.enqueue(lists.map(|list| Item::of(Record::Gone { chunk, epoch, entries: list.to_vec() })))
                 }
@@ -345,7 +344,8 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         }
         let new_data =
             |s: &State, e: &&BlockEntry| e.kind == BlockKind::Data && s.index.growth(chunk, e.version, e.block, 1) > 0;
-        if let Err(e) = self.admit(chunk, |s| entries.iter().filter(|e| new_data(s, e)).count() as u32) {
+        let growth = |s: &State| entries.iter().filter(|e| new_data(s, e)).count() as u32;
+        if let Err(e) = self.admit(chunk, entries.len() as u32, growth) {
             return Ticket::refused(e);
         }
         self.enqueue(repair_items(chunk, epoch, &entries, data))
@@ -445,10 +445,14 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         &self.0
     }
 
-    /// Checks that there is a replica, and room for what a request adds.
-    fn admit(&self, chunk: ChunkId, growth: impl FnOnce(&State) -> u32) -> Result<u32, StoreError> {
+    /// Checks that there is a replica, and room for a request that adds at most `most` blocks. Only a shard that is
+    /// nearly full computes the exact `growth`. Returns the blocks to reserve.
+    fn admit(&self, chunk: ChunkId, most: u32, growth: impl FnOnce(&State) -> u32) -> Result<u32, StoreError> {
         let s = self.0.state.borrow();
         let config = s.index.get(chunk).ok_or(StoreError::UnknownReplica(chunk))?.config;
+        if most == 0 || s.has_room_for(most + AMPLE_BLOCKS, false) {
+            return Ok(most);
+        }
         let growth = growth(&s);
         if s.has_room_for(growth, FragmentRole::of(config).is_some()) { Ok(growth) } else { Err(StoreError::Full) }
     }
@@ -471,11 +475,6 @@ impl<D: Disk, R: Runtime> Shard<D, R> {
         self.0.work.notify();
         ticket
     }
-}
-
-/// Blocks that a write may add, at most. Only a shard that is nearly full asks its index which of them are new.
-fn growth(s: &State, chunk: ChunkId, version: Version, block: u32, count: u32) -> u32 {
-    if s.has_room_for(count + AMPLE_BLOCKS, false) { count } else { s.index.growth(chunk, version, block, count) }
 }
 
 /// Cuts a repair into records that fit a batch.

@@ -13,17 +13,24 @@ struct Bits {
     used: Vec<u32>,
 }
 
+impl Bits {
+    #[cold]
+    fn start_word(&mut self, index: u32) {
+        let word = index as usize / 64;
+        self.words.resize(self.words.len().max(word + 1), 0);
+        self.words[word] = 1 << (index % 64);
+        self.used.push(index / 64);
+    }
+}
+
 impl Changes {
     #[inline]
     pub fn insert(&self, index: u32) {
-        let (Bits { words, used }, word) = (&mut *self.0.borrow_mut(), index as usize / 64);
-        if words.len() <= word {
-            words.resize(word + 1, 0);
+        let bits = &mut *self.0.borrow_mut();
+        match bits.words.get_mut(index as usize / 64) {
+            Some(word) if *word != 0 => *word |= 1 << (index % 64),
+            _ => bits.start_word(index),
         }
-        if words[word] == 0 {
-            used.push(index / 64);
-        }
-        words[word] |= 1 << (index % 64);
     }
 
     /// Removes and returns all of them.
