@@ -48,6 +48,13 @@ pub struct Schedule {
     pub backup: bool,
 }
 
+impl Schedule {
+    /// Whether an entry of `volumes`, a name or `PREFIX*`, matches the name of a volume.
+    pub fn entry_matches(entry: &str, volume: &str) -> bool {
+        entry.strip_suffix('*').map_or(entry == volume, |prefix| volume.starts_with(prefix))
+    }
+}
+
 /// What a host reports about the backups of one run of a schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupReport {

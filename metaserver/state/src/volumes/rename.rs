@@ -99,8 +99,10 @@ fn snapshot_things(old: &SnapshotName, new: &SnapshotName, state: &State) -> [Th
 }
 
 fn covers(schedule: &Schedule, volume: &str) -> bool {
-    let fits = |entry: &String| entry.strip_suffix('*').map_or(entry == volume, |prefix| volume.starts_with(prefix));
-    schedule.volumes.iter().any(|entry| project_of(entry) == project_of(volume) && fits(entry))
+    schedule
+        .volumes
+        .iter()
+        .any(|entry| project_of(entry) == project_of(volume) && Schedule::entry_matches(entry, volume))
 }
 
 /// The volumes of a schedule after a rename, which must not silently end a volume's snapshots and backups.

@@ -52,10 +52,7 @@ async fn warn_of_mistakes(meta: &MetaClient, info: &ScheduleInfo, out: &Output) 
         ));
     }
     let Ok(volumes) = meta.volumes().await else { return };
-    let is_used = |entry: &str| {
-        let fits = |name: &str| entry.strip_suffix('*').map_or(entry == name, |prefix| name.starts_with(prefix));
-        volumes.iter().any(|volume| !volume.image && fits(&volume.name))
-    };
+    let is_used = |entry: &str| volumes.iter().any(|it| !it.image && Schedule::entry_matches(entry, &it.name));
     let mut unused: Vec<_> = entries.iter().filter(|entry| !is_used(entry)).cloned().collect();
     if unused.len() > MAX_NAMED {
         let more = format!("and {} more", unused.drain(MAX_NAMED..).len());

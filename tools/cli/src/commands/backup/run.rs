@@ -157,9 +157,9 @@ async fn of_run(
 /// The volumes that lack the snapshot of a run. One that a prefix matches may be newer than the run, so it counts only
 /// if it has another of the schedule's `snapshots`.
 fn without_snapshot<'a>(schedule: &'a Schedule, snapshots: &'a [SnapshotInfo], stamp: &str) -> BTreeSet<&'a str> {
-    let prefixes: Vec<&str> = schedule.volumes.iter().filter_map(|wanted| wanted.strip_suffix('*')).collect();
+    let is_matched = |volume: &&String| schedule.volumes.iter().any(|entry| Schedule::entry_matches(entry, volume));
     let named = schedule.volumes.iter().filter(|wanted| !wanted.ends_with('*'));
-    let matched = snapshots.iter().map(|it| &it.volume).filter(|it| prefixes.iter().any(|start| it.starts_with(start)));
+    let matched = snapshots.iter().map(|it| &it.volume).filter(is_matched);
     let mut volumes: BTreeSet<&str> = named.chain(matched).map(String::as_str).collect();
     snapshots.iter().filter(|it| it.name == stamp).for_each(|it| _ = volumes.remove(it.volume.as_str()));
     volumes
