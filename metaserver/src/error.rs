@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use levee_proto::api::{Problem, ProblemKind, without_commands};
+use levee_proto::api::{Problem, ProblemKind};
 use std::fmt;
 
 /// Why something was not done, and what caused that.
@@ -65,19 +65,10 @@ impl From<reqwest::Error> for Error {
     }
 }
 
-/// The reason is derived for each response, because problems are also stored in the replicated state.
-#[derive(serde::Serialize)]
-struct Body {
-    #[serde(flatten)]
-    problem: Problem,
-    reason: String,
-}
-
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let body = Body { reason: without_commands(&self.problem.detail), problem: self.problem };
-        let mut response = (status, axum::Json(body)).into_response();
+        let mut response = (status, axum::Json(self.problem.into_body())).into_response();
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
         if status == StatusCode::UNAUTHORIZED {

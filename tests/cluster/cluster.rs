@@ -5,6 +5,7 @@ use levee_harness::command::{Ran, built, careful, levee};
 use levee_harness::http::Endpoint;
 use levee_harness::ports::{self, Ports};
 use levee_harness::sites::{self, Site};
+use levee_proto::api::without_request_id;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -105,7 +106,7 @@ impl Cluster {
     #[track_caller]
     pub fn refused(&self, args: &[&str], status: i32) -> String {
         // Advice for a person also names the cluster, so that it can be pasted.
-        let plain = |text: &str| without_request(text).replace(&format!(" --dir {}`", self.dir.display()), "`");
+        let plain = |text: &str| without_request_id(text).replace(&format!(" --dir {}`", self.dir.display()), "`");
         let end = Instant::now() + PATIENCE;
         loop {
             let ran = Ran::of(command(&self.dir).args(args)).expect(status);
@@ -280,9 +281,4 @@ fn destroy(dir: &Path) {
         let _ = command(dir).args(["down", "--kill", "--destroy"]).output();
     }
     let _ = std::fs::remove_dir_all(dir);
-}
-
-/// Every request has a name of its own.
-fn without_request(line: &str) -> &str {
-    line.rsplit_once(" (request ").map_or(line, |(text, _)| text)
 }

@@ -40,8 +40,3 @@ impl ClientError {
         matches!(self, ClientError::Problem(problem) if problem.kind == kind)
     }
 }
-
-/// The text of an error without its request id, so that a problem that repeats has the same text.
-pub fn without_request_id(text: &str) -> &str {
-    text.rsplit_once(" (request ").map_or(text, |(problem, _)| problem)
-}

@@ -42,10 +42,11 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 pub use access::Access;
-pub use error::{ClientError, Result, without_request_id};
+pub use error::{ClientError, Result};
 pub use events::Events;
 pub use group::{Survey, Surveyed};
 pub use http::share_a_server;
+pub use levee_proto::api::without_request_id;
 pub use name::request_id;
 
 /// The meta servers of one cluster.

@@ -87,12 +87,29 @@ impl Problem {
             kind,
         }
     }
+
+    /// The body of a response. Its `reason` is derived each time, because problems are also part of the replicated
+    /// state.
+    pub fn into_body(self) -> impl Serialize {
+        #[derive(Serialize)]
+        struct Body {
+            #[serde(flatten)]
+            problem: Problem,
+            reason: String,
+        }
+        Body { reason: without_commands(&self.detail), problem: self }
+    }
+}
+
+/// The text of an error without its request id, so that a problem that repeats has the same text.
+pub fn without_request_id(text: &str) -> &str {
+    text.rsplit_once(" (request ").map_or(text, |(problem, _)| problem)
 }
 
 /// An error message without the clauses that advise a command or an option of Levee's programs. Users of other
 /// systems cannot follow such advice, or would bypass their system if they did.
 pub fn without_commands(message: &str) -> String {
-    let (message, request) = message.split_at(message.rfind(" (request ").unwrap_or(message.len()));
+    let (message, request) = message.split_at(without_request_id(message).len());
     let has_command = |text: &str| ["`levee", "`--", " --"].iter().any(|start| text.contains(start));
     let mut rest = message.to_string();
     while let Some(start) = rest.find(" (`levee") {

@@ -61,7 +61,6 @@ pub fn problem(kind: ProblemKind, detail: &str) -> Response {
 
 pub fn refusal(problem: Problem) -> Response {
     let status = StatusCode::from_u16(problem.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut body = serde_json::json!(problem);
-    body["reason"] = levee_proto::api::without_commands(&problem.detail).into();
+    let body = serde_json::json!(problem.into_body());
     (status, [(header::CONTENT_TYPE, "application/problem+json")], axum::Json(body)).into_response()
 }
