@@ -6,10 +6,11 @@
 use crate::capability::{Capability, Kind};
 use crate::iscsi::Target;
 use crate::limits::MAX_PODS;
-use crate::record::{Attached, Record, if_exists};
+use crate::record::{Attached, Record};
 use crate::socket;
 use crate::v1::{VolumeUsage, volume_usage::Unit};
 use anyhow::{Context, Result, bail, ensure};
+use levee_file::if_exists;
 use levee_mount::{Levee, Mapping, Volume, run, table};
 use levee_proto::api::{IscsiLogin, Scope};
 use serde::de::IgnoredAny;

@@ -4,8 +4,8 @@
 //! Every user can read the arguments of a process, so the secret goes straight into the node record of open-iscsi.
 
 use crate::limits::{DEVICE_PAUSE, LOGIN_ATTEMPTS, WAIT_TIME};
-use crate::record::if_exists;
 use anyhow::{Context, Result, anyhow, ensure};
+use levee_file::if_exists;
 use levee_proto::api::{IscsiLogin, initiator_name};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File, Permissions};

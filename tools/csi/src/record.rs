@@ -5,11 +5,11 @@
 
 use crate::capability::Kind;
 use anyhow::{Context, Result};
+use levee_file::if_exists;
 use levee_mount::table;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -80,13 +80,6 @@ impl Record {
 
 fn file(volume: &str) -> PathBuf {
     Path::new(RECORDS).join(format!("{volume}.json"))
-}
-
-pub(crate) fn if_exists<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
-    match outcome {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        outcome => outcome.map(Some),
-    }
 }
 
 #[cfg(test)]

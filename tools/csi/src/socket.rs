@@ -4,8 +4,8 @@
 //! directory with a hard link, and the driver renews the link. The directory is beside the socket, because hard links
 //! cannot cross mounts.
 
-use crate::record::if_exists;
 use anyhow::{Context, Result};
+use levee_file::if_exists;
 use nix::libc::{O_DIRECTORY, O_NOFOLLOW};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};

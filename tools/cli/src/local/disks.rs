@@ -6,8 +6,8 @@
 use super::layout::{Binaries, ClusterFile, Layout};
 use crate::limits::MIN_FREE_SPACE;
 use anyhow::Context;
+use levee_file::if_exists;
 use levee_proto::units::show_size;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// Disks that do not exist yet.
@@ -49,12 +49,7 @@ pub async fn format(disk: &Path, file: &ClusterFile, binaries: &Binaries) -> any
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     }
     let unfinished = disk.with_extension("new");
-    match std::fs::remove_file(&unfinished) {
-        Err(e) if e.kind() != ErrorKind::NotFound => {
-            return Err(e).with_context(|| format!("cannot delete {}", unfinished.display()));
-        }
-        _ => {}
-    }
+    if_exists(std::fs::remove_file(&unfinished)).with_context(|| format!("cannot delete {}", unfinished.display()))?;
     let formatted = run(&unfinished, file, binaries).await;
     if formatted.is_err() {
         // What is left of the attempt only takes space; the next attempt deletes it as well.

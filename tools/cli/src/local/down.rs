@@ -10,6 +10,7 @@ use crate::login::files::{CA_FILE, PROGRESS_FILE, TOKEN_FILE};
 use crate::output::Output;
 use anyhow::Context;
 use levee_api_client::limits::POLL_PAUSE;
+use levee_file::if_exists;
 use levee_proto::units::{counted, show_size};
 use nix::sys::signal::Signal;
 use serde::Serialize;
@@ -191,10 +192,5 @@ fn destroy(layout: &Layout, file: &ClusterFile, out: &Output) -> anyhow::Result<
 }
 
 fn remove_tree(path: &Path) -> anyhow::Result<()> {
-    match std::fs::remove_dir_all(path) {
-        Err(e) if e.kind() != ErrorKind::NotFound => {
-            Err(e).with_context(|| format!("cannot delete {}", path.display()))
-        }
-        _ => Ok(()),
-    }
+    if_exists(std::fs::remove_dir_all(path)).map(drop).with_context(|| format!("cannot delete {}", path.display()))
 }

@@ -6,6 +6,7 @@
 
 use super::layout::Layout;
 use anyhow::Context;
+use levee_file::if_exists;
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
@@ -168,23 +169,17 @@ impl PidFile {
 
     /// The daemon's process, if it runs.
     pub fn running(&self) -> anyhow::Result<Option<Identity>> {
-        let text = match levee_file::read_text(&self.path) {
-            Ok(text) => text,
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(e) => return Err(e).with_context(|| format!("cannot read {}", show(&self.path))),
-        };
+        let text = if_exists(levee_file::read_text(&self.path));
+        let Some(text) = text.with_context(|| format!("cannot read {}", show(&self.path)))? else { return Ok(None) };
         let identity: Identity = levee_format::from_json(show(&self.path), text.as_bytes(), FORMAT)
             .map_err(|error| error.if_damaged("make sure that the daemon does not run, then delete it"))?;
         Ok(identity.is_running()?.then_some(identity))
     }
 
     pub fn remove(&self) -> anyhow::Result<()> {
-        match std::fs::remove_file(&self.path) {
-            Err(e) if e.kind() != ErrorKind::NotFound => {
-                Err(e).with_context(|| format!("cannot delete {}", show(&self.path)))
-            }
-            _ => Ok(()),
-        }
+        if_exists(std::fs::remove_file(&self.path))
+            .map(drop)
+            .with_context(|| format!("cannot delete {}", show(&self.path)))
     }
 }
 

@@ -27,7 +27,7 @@ impl Users {
         let mut mounts = live_mounts(&path);
         change(&mut mounts);
         if mounts.is_empty() {
-            return fs::remove_file(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) });
+            return levee_file::if_exists(fs::remove_file(path)).map(drop);
         }
         let lines: Vec<_> =
             mounts.iter().map(|dockerd| dockerd.map(|pid| pid.to_string()).unwrap_or_default()).collect();

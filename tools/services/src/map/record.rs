@@ -5,6 +5,7 @@
 
 use anyhow::{Context, Result, ensure};
 use levee_export::device::Device;
+use levee_file::if_exists;
 use levee_host::service::ClusterConfig;
 use levee_proto::api::Scope;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -174,10 +175,7 @@ impl Claim {
 
     /// Removes the link, and then the device, whose number may be reused at once. The record stays.
     pub fn remove_device(&self) -> Result<()> {
-        match fs::remove_file(link(&self.name)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            removed => removed.with_context(|| format!("cannot remove {}", link(&self.name)))?,
-        }
+        if_exists(fs::remove_file(link(&self.name))).with_context(|| format!("cannot remove {}", link(&self.name)))?;
         if let Some(record) = &self.record {
             record.device.announce();
             record.device.remove()?;
