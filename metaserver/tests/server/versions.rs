@@ -54,15 +54,7 @@ async fn served(c: &Client, name: &str) -> OpenedVolume {
 
 /// A request for clones of `golden@s`.
 fn clones(name: &str, count: u32) -> CreateClones {
-    CreateClones {
-        from: at("golden@s"),
-        names: Family { name: name.into(), count: Some(count), first: 1 },
-        size: None,
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: Default::default(),
-    }
+    CreateClones::new(at("golden@s"), Family { name: name.into(), count: Some(count), first: 1 })
 }
 
 async fn entries(group: &Group) -> u64 {

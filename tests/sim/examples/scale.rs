@@ -83,15 +83,10 @@ fn cluster() -> (State, BTreeSet<NodeId>) {
             incarnation: Uuid::from_u128(n),
             admin_url: format!("http://10.0.0.{n}:7500"),
             cores: (0..4).map(|core| format!("10.0.0.{n}:{}", 7501 + core)).collect(),
-            cluster: None,
             disks: (0..DISKS).map(disk).collect(),
             zone: Some(format!("zone-{}", n % 3)),
             rack: Some(format!("rack-{}", n % 20)),
-            leave_out_removed: false,
-            locks: Vec::new(),
-            missing: Vec::new(),
-            seen: Default::default(),
-            software: None,
+            ..RegisterNode::default()
         };
         state.apply(&node).expect("registered");
     }
@@ -100,14 +95,7 @@ fn cluster() -> (State, BTreeSet<NodeId>) {
 }
 
 fn create(state: &mut State, i: u64) {
-    let volume = CreateVolume {
-        name: format!("volume-{i:07}"),
-        size: 1 << 40,
-        copies: 3,
-        min_copies: 2,
-        class: None,
-        options: Default::default(),
-    };
+    let volume = CreateVolume::new(format!("volume-{i:07}"), 1 << 40, 3, 2);
     state.apply(&ChangeLimits { over_provision: Some(Limit::None), ..Default::default() }).expect("set");
     state.apply(&volume).expect("created");
 }

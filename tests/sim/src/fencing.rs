@@ -91,8 +91,7 @@ impl World {
             state.apply(&node).expect("a node");
         }
         state.apply(&EnableFeature { feature: FEATURE_CONFIRMED_READS.into() }).expect("all nodes have it");
-        let (name, options) = (VOLUME.into(), VolumeOptions::default());
-        let create = CreateVolume { name, size: CHUNK_SIZE, copies: 1, min_copies: 1, class: None, options };
+        let create = CreateVolume::new(VOLUME, CHUNK_SIZE, 1, 1);
         state.apply(&create).expect("a new volume");
         let volume = state.apply(&on_volume(SetSharing { shared: true })).expect("a shared volume").id;
         let host = |number| Host { name: format!("iqn.2026-01.test:{number}"), ..Host::default() };

@@ -215,15 +215,12 @@ impl Process {
             incarnation: self.incarnation,
             admin_url: "http://localhost:1".into(),
             cores: (0..world.setup().cores).map(|core| format!("localhost:{}", 2 + core)).collect(),
-            cluster: None,
             disks: self.disks.iter().map(disk).collect(),
             zone: world.setup().domains.label(Domains::Zones, self.node),
             rack: world.setup().domains.label(Domains::Racks, self.node),
-            leave_out_removed: false,
-            locks: Vec::new(),
-            missing: Vec::new(),
             seen: self.seen(opened),
             software: world.setup().software(),
+            ..RegisterNode::default()
         };
         loop {
             match world.meta().ask(self, request.clone()).await {

@@ -67,7 +67,7 @@ impl Late {
         let Late { process, caller, name, epoch } = self;
         let request = AllocateChunks { epoch, indexes: vec![0] };
         let alive = world.meta().alive();
-        let allocate = Placing { name, request, alive, full: Default::default(), space: None };
+        let allocate = Placing::new(name, request, alive);
         if world.meta().ask_as(&process, caller, allocate).await.is_ok() {
             world.fail("deposed", &format!("the gateway of volume {}, which is gone, got chunks", caller.volume));
         }
@@ -88,12 +88,8 @@ async fn replace(world: &World, guest: Guest) -> Option<Guest> {
         world.rt().sleep(world.some_time(50)).await;
     }
     let create = CreateVolume {
-        name: name.clone(),
-        size: volume.size,
-        copies: volume.copies,
-        min_copies: volume.min_copies,
-        class: None,
         options: encryption::options(world),
+        ..CreateVolume::new(name.clone(), volume.size, volume.copies, volume.min_copies)
     };
     let meta = world.meta();
     let detached = meta.apply(&Detach { name: name.clone() }).map(drop);

@@ -250,15 +250,7 @@ fn clone(world: &World, guest: &Guest) {
     let Some(shown) = taken.iter().find(|t| t.name == *name).and_then(Taken::begin_with) else { return };
     let names = Family::single(format!("c{}", world.guests().len()));
     let from = name_of(guest.name(), name);
-    let request = CreateClones {
-        from,
-        names: names.clone(),
-        size: None,
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: encryption::options(world),
-    };
+    let request = CreateClones { options: encryption::options(world), ..CreateClones::new(from, names.clone()) };
     match world.meta().apply(&request) {
         Ok(_) => reached!("snapshot cloned"),
         // Not deeper than is allowed.

@@ -134,15 +134,11 @@ impl World {
             incarnation: Uuid::from_u128(u128::from(self.next_u64())),
             admin_url: "http://localhost:1".into(),
             cores: (0..setup.cores).map(|core| format!("localhost:{}", 2 + core)).collect(),
-            cluster: None,
             disks: disks.iter().map(|d| self.describe(d)).collect(),
             zone: setup.domains.label(Domains::Zones, id),
             rack: setup.domains.label(Domains::Racks, id),
-            leave_out_removed: false,
-            locks: Vec::new(),
-            missing: Vec::new(),
-            seen: Default::default(),
             software: setup.software(),
+            ..RegisterNode::default()
         };
         match self.0.meta.apply(&register) {
             Ok(r) => {
@@ -233,12 +229,8 @@ impl World {
         let volume = self.setup().volumes[n];
         let name = format!("v{}", n + 1);
         let create = CreateVolume {
-            name: name.clone(),
-            size: volume.size,
-            copies: volume.copies,
-            min_copies: volume.min_copies,
-            class: None,
             options: encryption::options(self),
+            ..CreateVolume::new(name.clone(), volume.size, volume.copies, volume.min_copies)
         };
         let created = self.0.meta.apply(&create);
         let Ok(info) = created else { panic!("a volume cannot be created: {created:?}") };

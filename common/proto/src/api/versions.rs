@@ -167,6 +167,14 @@ pub struct CreateClones {
     pub options: VolumeOptions,
 }
 
+impl CreateClones {
+    /// A request that leaves all settings to the snapshot and the project.
+    pub fn new(from: SnapshotName, names: Family) -> CreateClones {
+        let options = VolumeOptions::default();
+        CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options }
+    }
+}
+
 /// The words by which a gateway's report says that its repository fails. The meta servers look for them.
 pub const REPOSITORY_FAILS: &str = "what is not restored yet cannot be read";
 

@@ -35,6 +35,13 @@ pub struct CreateVolume {
     pub options: VolumeOptions,
 }
 
+impl CreateVolume {
+    /// A request without a class or options.
+    pub fn new(name: impl Into<String>, size: u64, copies: u8, min_copies: u8) -> CreateVolume {
+        CreateVolume { name: name.into(), size, copies, min_copies, class: None, options: VolumeOptions::default() }
+    }
+}
+
 fn default_copies() -> u8 {
     3
 }

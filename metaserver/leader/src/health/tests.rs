@@ -70,15 +70,8 @@ fn registration(node: u32, incarnation: u128) -> RegisterNode {
         incarnation: Uuid::from_u128(incarnation),
         admin_url: "http://h:1".into(),
         cores: vec!["h:2".into()],
-        cluster: None,
         disks: vec![disk],
-        zone: None,
-        rack: None,
-        leave_out_removed: false,
-        locks: vec![],
-        missing: vec![],
-        seen: Default::default(),
-        software: None,
+        ..RegisterNode::default()
     }
 }
 
@@ -100,18 +93,7 @@ impl Scene {
         let mut state = State::default();
         apply(&mut state, Command::Found(Found { cluster: Uuid::from_u128(7) }));
         (1..=3).for_each(|node| register(&mut state, node, node.into()));
-        let (name, size) = ("v".to_string(), 4 * CHUNK_SIZE);
-        apply(
-            &mut state,
-            Command::CreateVolume(CreateVolume {
-                name,
-                size,
-                copies: 3,
-                min_copies: 2,
-                class: None,
-                options: Default::default(),
-            }),
-        );
+        apply(&mut state, Command::CreateVolume(CreateVolume::new("v", 4 * CHUNK_SIZE, 3, 2)));
         let now = Moment::default();
         let members = (1..=3).map(|id| member(id, true)).collect();
         let members =
@@ -137,7 +119,7 @@ impl Scene {
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
         let Answer::Opened(opened) = self.apply(OnVolume { name: "v".into(), request }.into()) else { panic!() };
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
-        self.apply(Command::Allocate(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }));
+        self.apply(Command::Allocate(Placing::new("v", request, alive)));
         let report = serde_json::json!({
             "volume": opened.id, "epoch": opened.epoch, "state": "serving", "healthy_chunks": 1, "degraded_chunks": 0,
         });

@@ -112,7 +112,6 @@ mod tests {
     use levee_proto::DiskId;
     use levee_proto::api::{DiskLoad, DiskUsage, Heartbeat};
     use std::time::Duration;
-    use uuid::Uuid;
 
     const DOWN: Duration = Duration::from_secs(3);
 
@@ -123,24 +122,7 @@ mod tests {
             latency_us: *latency_us,
             rdma: false,
         };
-        let links = links.iter().map(link).collect();
-        let (volumes, deleted, locks) = (vec![], vec![], vec![]);
-        Heartbeat {
-            demands: vec![],
-            incarnation: Uuid::nil(),
-            disks: vec![],
-            opening: vec![],
-            volumes,
-            only_news: false,
-            gone: vec![],
-            deleted,
-            links,
-            locks,
-            stopping: false,
-            software: None,
-            damaged: vec![],
-            closed: Vec::new(),
-        }
+        Heartbeat { links: links.iter().map(link).collect(), ..Heartbeat::default() }
     }
 
     fn word(observed: &Observed, node: u32, now: Moment) -> (NodeCondition, String) {

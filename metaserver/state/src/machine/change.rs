@@ -156,6 +156,11 @@ pub struct FreeSpace {
 }
 
 impl<R> Placing<R> {
+    /// A request without knowledge of the disks' free space.
+    pub fn new(name: impl Into<String>, request: R, alive: BTreeSet<NodeId>) -> Placing<R> {
+        Placing { name: name.into(), request, alive, full: BTreeSet::new(), space: None }
+    }
+
     /// Older members know of no full disks, and of no overcommit.
     pub(crate) fn needed_level(&self) -> u32 {
         if self.space.is_some() {

@@ -79,15 +79,7 @@ fn clones_count_in_full_and_all_or_none_are_made() {
     let family = |count| Family { name: "c".into(), count: Some(count), first: 1 };
     assert!(refused(clone(&mut state, "golden@s", family(12))).contains("12 clones of golden@s cannot be created"));
     assert_eq!(state.volumes_after("", 100).len(), 1);
-    let request = |count| CreateClones {
-        from: at("golden@s"),
-        names: family(count),
-        size: None,
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: Default::default(),
-    };
+    let request = |count| CreateClones::new(at("golden@s"), family(count));
     assert!(state.check_room_for(&request(11)).is_ok() && state.check_room_for(&request(12)).is_err());
     clone(&mut state, "golden@s", family(11)).unwrap();
     state.check().unwrap();

@@ -87,15 +87,7 @@ fn what_cannot_be_cloned_is_said() {
     assert_eq!(kinds(&mut state, "golden@s", Family { first: u32::MAX, ..family("c", 2) }), ProblemKind::Invalid);
     let taken = clone(&mut state, "golden@s", family("taken", 3)).unwrap_err();
     assert_eq!((taken.kind, taken.detail.contains("'taken-2'")), (ProblemKind::Exists, true));
-    let request = CreateClones {
-        from: at("golden@s"),
-        names: Family::single("c"),
-        size: Some(GIB - 4096),
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: Default::default(),
-    };
+    let request = CreateClones { size: Some(GIB - 4096), ..CreateClones::new(at("golden@s"), Family::single("c")) };
     let small = state.apply(&request.clone()).unwrap_err();
     assert_eq!(small.kind, ProblemKind::Invalid);
     assert_eq!(state, before);

@@ -222,7 +222,7 @@ fn a_new_volume_or_clone_needs_a_class_that_fits_the_policy_of_its_type() {
     reopen(&mut state, "v");
     crate::pack_operations::take_snapshot(&mut state);
     let (from, names) = (at("v@s"), Family::single("c"));
-    let clone = CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options };
+    let clone = CreateClones { options, ..CreateClones::new(from, names) };
     assert!(state.apply(&clone).unwrap_err().detail.contains("needs 6 live nodes"));
 }
 

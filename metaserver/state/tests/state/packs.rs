@@ -73,7 +73,7 @@ pub fn reservation(state: &State, name: &str) -> Option<PackInfo> {
 /// A request of the volume's current gateway, while all nodes are alive.
 pub fn request(state: &State, name: &str, step: PackStep) -> Placing<ChangePack> {
     let request = ChangePack { epoch: volume(state, name).epoch, step };
-    Placing { name: name.into(), request, alive: everyone(state), full: Default::default(), space: None }
+    Placing::new(name, request, everyone(state))
 }
 
 pub fn step(state: &mut State, name: &str, step: PackStep) -> ChangedPack {

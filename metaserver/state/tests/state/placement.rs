@@ -38,8 +38,7 @@ fn set(state: &mut State, change: ChangePlacement) {
 
 /// A volume served by node `n<node>`, with so many chunks.
 fn filled(state: &mut State, name: &str, class: Option<DiskClass>, node: u64, chunks: u32) -> Vec<ChunkInfo> {
-    let create =
-        CreateVolume { name: name.into(), size: 1 << 44, copies: 3, min_copies: 2, class, options: Default::default() };
+    let create = CreateVolume { class, ..CreateVolume::new(name, 1 << 44, 3, 2) };
     state.apply(&create).expect("created");
     attach(state, name, Some(&format!("n{node}"))).expect("attached");
     let epoch = open(state, name, 100 + node).expect("opened").epoch;
@@ -138,14 +137,7 @@ fn a_class_is_kept_to_and_its_lack_is_said() {
         let chunks = filled(&mut state, name, Some(class), 1, 50);
         assert!(per_disk(&chunks).keys().all(|disk| range.contains(&disk.0)), "{name}");
     }
-    let create = CreateVolume {
-        name: "x".into(),
-        size: 1 << 30,
-        copies: 4,
-        min_copies: 2,
-        class: Some(DiskClass::Hdd),
-        options: Default::default(),
-    };
+    let create = CreateVolume { class: Some(DiskClass::Hdd), ..CreateVolume::new("x", 1 << 30, 4, 2) };
     let problem = state.apply(&create).expect_err("three nodes have such disks");
     assert!(problem.detail.contains("HDD disks in service, the cluster has 3"), "{problem}");
 }

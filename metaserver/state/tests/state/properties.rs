@@ -155,7 +155,7 @@ fn versions_only() -> impl Strategy<Value = Command> {
         }),
         3 => (volume_name(), 0..16u32).prop_map(move |(name, index)| {
             let request = AllocateChunks { epoch: Epoch(0), indexes: vec![index] };
-            Command::Allocate(Placing { name, request, alive: everyone(), full: Default::default(), space: None })
+            Command::Allocate(Placing::new(name, request, everyone()))
         }),
         3 => (1..12u64, 1..4u32)
             .prop_map(|(v, n)| Command::AttachRepair(AttachRepair { volume: VolumeId(v), node: NodeId(n) })),

@@ -65,9 +65,7 @@ pub fn version_command() -> impl Strategy<Value = Command> {
                 repository: "r".into(), id: Uuid::nil(), content: content.to_string().repeat(64), size: 1 << 20,
             };
             let restore = (content < 3).then_some(source);
-            Command::CreateClones(CreateClones {
-                from, names, size: None, copies: None, min_copies: None, restore, options: Default::default(),
-            })
+            Command::CreateClones(CreateClones { restore, ..CreateClones::new(from, names) })
         }),
         2 => proptest::collection::vec(family(), 1..2)
             .prop_map(|volumes| Command::DeleteVolumes(DeleteVolumes { volumes })),
@@ -123,14 +121,7 @@ pub fn failover_command() -> impl Strategy<Value = Command> {
 fn create_command() -> impl Strategy<Value = Command> {
     (volume_name(), 1..=3u8, 1..1200u64).prop_map(|(name, copies, mib)| {
         let min_copies = copies.div_ceil(2);
-        Command::CreateVolume(CreateVolume {
-            name,
-            size: mib << 20,
-            copies,
-            min_copies,
-            class: None,
-            options: Default::default(),
-        })
+        Command::CreateVolume(CreateVolume::new(name, mib << 20, copies, min_copies))
     })
 }
 
@@ -219,13 +210,7 @@ fn change_command() -> impl Strategy<Value = Command> {
     });
     (volume_name(), 0..4u32, proptest::collection::vec(change, 1..4), alive()).prop_map(
         |(name, back, changes, alive)| {
-            Command::ChangeReplicas(Placing {
-                name,
-                request: ChangeReplicas { epoch: Epoch(back), changes },
-                alive,
-                full: Default::default(),
-                space: None,
-            })
+            Command::ChangeReplicas(Placing::new(name, ChangeReplicas { epoch: Epoch(back), changes }, alive))
         },
     )
 }
@@ -255,10 +240,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         }),
         12 => (volume_name(), 0..4u32, proptest::collection::vec(0..12u32, 1..6), alive())
             .prop_map(|(name, back, indexes, alive)| {
-                Command::Allocate(Placing {
-                    name, request: AllocateChunks { epoch: Epoch(back), indexes }, alive,
-                    full: Default::default(), space: None,
-                })
+                Command::Allocate(Placing::new(name, AllocateChunks { epoch: Epoch(back), indexes }, alive))
             }),
         2 => (1..=5u32)
             .prop_map(|node| Command::ConfirmDeleted(ConfirmDeleted { node: NodeId(node), replicas: Vec::new() })),

@@ -29,7 +29,7 @@ pub fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         20 => (volume_name(), 0..4u32, step, alive()).prop_map(|(name, back, step, alive)| {
             let request = ChangePack { epoch: Epoch(back), step };
-            Placing { name, request, alive, full: Default::default(), space: None }.into()
+            Placing::new(name, request, alive).into()
         }),
         1 => (volume_name(), policy())
             .prop_map(|(name, policy)| OnVolume { name, request: SetColdPolicy { policy } }.into()),

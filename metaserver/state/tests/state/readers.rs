@@ -123,15 +123,7 @@ fn what_is_done_to_volumes_is_refused() {
             assert_eq!(refused.kind, ProblemKind::Invalid, "{command:?}");
             assert!(refused.detail.contains("golden@s is a snapshot"), "{refused}");
         }
-        let clones = CreateClones {
-            from: of_it(),
-            names: Family::single("d"),
-            size: None,
-            copies: None,
-            min_copies: None,
-            restore: None,
-            options: Default::default(),
-        };
+        let clones = CreateClones::new(of_it(), Family::single("d"));
         assert_eq!(kind(state.apply(&clones)), ProblemKind::Invalid);
         assert_eq!(kind(create(&mut state, "golden@s", GIB, 1)), ProblemKind::Invalid);
         let volumes = vec![Family::single("golden@s")];

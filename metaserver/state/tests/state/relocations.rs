@@ -55,7 +55,7 @@ fn a_freed_chunk_and_a_new_copy_are_announced_too() {
     let add = ReplicaChange { index: 1, config: old.config, remove: vec![], add: 1 };
     let changes = vec![ReplicaChange { index: 0, config: old.config, remove, add: 0 }, add];
     let (request, alive) = (ChangeReplicas { epoch, changes }, everyone(&state));
-    let free = levee_meta_state::Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None };
+    let free = levee_meta_state::Placing::new("v", request, alive);
     state.apply(&free).unwrap();
     let copies: Vec<_> = told(&state, 5).into_iter().map(|now| now.map(|now| now.replicas.len())).collect();
     assert_eq!((copies, due(&state)), (vec![Some(4), None], BTreeSet::new()));

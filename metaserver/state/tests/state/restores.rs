@@ -22,13 +22,9 @@ fn request(name: &str, copies: u8, content: char) -> CreateClones {
         size: 100 * MIB,
     };
     CreateClones {
-        from: at("gone@monday"),
-        names: Family::single(name),
-        size: None,
         copies: Some(copies),
-        min_copies: None,
         restore: Some(source),
-        options: Default::default(),
+        ..CreateClones::new(at("gone@monday"), Family::single(name))
     }
 }
 

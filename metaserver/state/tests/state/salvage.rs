@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 fn written(copies: u8, min_copies: u8) -> State {
     let mut state = cluster(&vec![10; copies.into()]);
     let options = Default::default();
-    state.apply(&CreateVolume { name: "v".into(), size: 1 << 30, copies, min_copies, class: None, options }).unwrap();
+    state.apply(&CreateVolume { options, ..CreateVolume::new("v", 1 << 30, copies, min_copies) }).unwrap();
     attach(&mut state, "v", Some("n1")).unwrap();
     let epoch = open(&mut state, "v", 101).unwrap().epoch;
     allocate(&mut state, "v", epoch, &[0]).unwrap();

@@ -14,14 +14,7 @@ fn saved() -> Vec<u8> {
             "cores": ["h:2"], "disks": [disk] });
         Command::RegisterNode(serde_json::from_value(node).expect("a node"))
     };
-    let create = Command::CreateVolume(CreateVolume {
-        name: "v".into(),
-        size: 1 << 30,
-        copies: 2,
-        min_copies: 1,
-        class: None,
-        options: Default::default(),
-    });
+    let create = Command::CreateVolume(CreateVolume::new("v", 1 << 30, 2, 1));
     for command in [found, node("a", 2), node("b", 3), create] {
         state.apply(&command).expect("fine");
     }

@@ -19,7 +19,7 @@ fn retype(state: &mut State, storage: StorageSettings) -> Result<VolumeInfo, Pro
 
 fn create_typed(state: &mut State, name: &str, min_copies: u8) {
     let options = VolumeOptions { volume_type: Some("t".into()), ..VolumeOptions::default() };
-    let request = CreateVolume { name: name.into(), size: 1 << 30, copies: 3, min_copies, class: None, options };
+    let request = CreateVolume { options, ..CreateVolume::new(name, 1 << 30, 3, min_copies) };
     state.apply(&request).unwrap();
 }
 
@@ -35,7 +35,7 @@ fn clone_of_v(state: &mut State, volume_type: Option<&str>, name: &str) {
     }
     let options = VolumeOptions { volume_type: volume_type.map(Into::into), ..VolumeOptions::default() };
     let (from, names) = (at("v@s"), Family::single(name));
-    let request = CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options };
+    let request = CreateClones { options, ..CreateClones::new(from, names) };
     state.apply(&request).unwrap();
 }
 

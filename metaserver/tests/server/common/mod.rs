@@ -253,14 +253,7 @@ impl Client {
     }
 
     pub async fn create(&self, name: &str, copies: u8) -> Result<VolumeInfo, Problem> {
-        let request = CreateVolume {
-            name: name.into(),
-            size: 1 << 30,
-            copies,
-            min_copies: 1,
-            class: None,
-            options: Default::default(),
-        };
+        let request = CreateVolume::new(name, 1 << 30, copies, 1);
         self.post("/v1/volumes", &request).await
     }
 
@@ -338,45 +331,15 @@ pub fn node(i: u32, incarnation: u128) -> RegisterNode {
         incarnation: Uuid::from_u128(incarnation),
         admin_url: format!("http://127.0.0.1:{i}"),
         cores: vec![format!("127.0.0.1:{i}")],
-        cluster: None,
         disks: vec![disk],
-        zone: None,
-        rack: None,
-        leave_out_removed: false,
-        locks: Vec::new(),
-        missing: Vec::new(),
-        seen: Default::default(),
         software: Some(software()),
+        ..RegisterNode::default()
     }
 }
 
 /// What a gateway reports of a volume that is served, and of which nothing is to be said.
 pub fn well(volume: VolumeId, epoch: Epoch) -> VolumeReport {
-    VolumeReport {
-        volume,
-        epoch,
-        state: ServeState::Serving,
-        socket: None,
-        detail: None,
-        healthy_chunks: 1,
-        degraded_chunks: 0,
-        waiting_chunks: 0,
-        leaving_replicas: 0,
-        full: false,
-        copied_bytes: 0,
-        scrubbed_blocks: 0,
-        scrub_passes: 1,
-        versions_progress: 0,
-        degraded: vec![],
-        lost: vec![],
-        load: VolumeLoad::default(),
-        front_end: FrontEndReport::default(),
-        stall: None,
-        evicted_disks: Vec::new(),
-        packs: None,
-        findings: None,
-        outdated: false,
-    }
+    VolumeReport { healthy_chunks: 1, scrub_passes: 1, ..VolumeReport::new(volume, epoch, ServeState::Serving) }
 }
 
 pub fn heartbeat(incarnation: u128) -> Heartbeat {

@@ -237,22 +237,8 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
     let parts = Parts::from_ns([500, 1_000, 900, 2_000, 300, 40_000, 60_000, 100_000, 3_000]);
     let hot = (0..4).map(|index| ChunkLoad { index, load }).collect();
     VolumeReport {
-        volume,
-        epoch,
-        state: ServeState::Serving,
         socket: Some(format!("/run/levee/volume-{volume}.sock")),
-        detail: None,
         healthy_chunks: 100,
-        degraded_chunks: 0,
-        waiting_chunks: 0,
-        leaving_replicas: 0,
-        full: false,
-        copied_bytes: 0,
-        scrubbed_blocks: 0,
-        scrub_passes: 0,
-        versions_progress: 0,
-        degraded: vec![],
-        lost: vec![],
         load: VolumeLoad { load, p50_us: 210, p99_us: 900, parts: parts.into(), hot, throttled: None },
         front_end: FrontEndReport {
             connected: true,
@@ -261,10 +247,6 @@ fn report(volume: VolumeId, epoch: Epoch) -> VolumeReport {
             started: true,
             ..Default::default()
         },
-        stall: None,
-        evicted_disks: Vec::new(),
-        packs: None,
-        findings: None,
-        outdated: false,
+        ..VolumeReport::new(volume, epoch, ServeState::Serving)
     }
 }

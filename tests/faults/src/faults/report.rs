@@ -103,7 +103,7 @@ pub struct Row {
     pub errors: u64,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct FaultReport {
     pub ok: bool,
     pub seed: u64,
@@ -128,21 +128,7 @@ pub struct FaultReport {
 
 impl FaultReport {
     pub fn new(seed: u64) -> FaultReport {
-        FaultReport {
-            ok: false,
-            seed,
-            seconds: 0.0,
-            faults: 0,
-            skipped: BTreeMap::new(),
-            restart_ms: Vec::new(),
-            table: BTreeMap::new(),
-            packs: PackCounts::default(),
-            asked: Vec::new(),
-            loads: Vec::new(),
-            after_restart: Vec::new(),
-            failures: Vec::new(),
-            rounds: Vec::new(),
-        }
+        FaultReport { seed, seconds: 0.0, ..FaultReport::default() }
     }
 
     pub fn fail(&mut self, failure: String) {

@@ -71,8 +71,8 @@ fn offset((index, block): (u32, u32)) -> u64 {
 /// Sometimes more than there are slots for repairs.
 pub fn create(world: &World) -> Vec<Volume> {
     let volume = |n| {
-        let (name, copies, options) = (format!("v{n}"), if world.one_in(4) { 2 } else { 3 }, Default::default());
-        let create = CreateVolume { name: name.clone(), size: SIZE, copies, min_copies: 2, class: None, options };
+        let (name, copies) = (format!("v{n}"), if world.one_in(4) { 2 } else { 3 });
+        let create = CreateVolume::new(name.clone(), SIZE, copies, 2);
         let id = world.meta().apply(&create).expect("there are enough nodes").id;
         Volume { id, name, written: RefCell::default(), stamp: Cell::new(id.0 << 32) }
     };

@@ -38,15 +38,8 @@ pub fn registration(number: u128, name: &str, incarnation: u64) -> RegisterNode 
         incarnation: Uuid::from_u128(incarnation.into()),
         admin_url: format!("http://{name}:1"),
         cores: vec![format!("{name}:2")],
-        cluster: None,
         disks: vec![RegisterDisk { uuid, path, capacity: 1000 * CHUNK_SIZE, shards: 1, class }],
-        zone: None,
-        rack: None,
-        leave_out_removed: false,
-        locks: Vec::new(),
-        missing: Vec::new(),
-        seen: Seen::default(),
-        software: None,
+        ..RegisterNode::default()
     }
 }
 

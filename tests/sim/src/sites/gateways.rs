@@ -36,7 +36,7 @@ impl Gateway {
         }
         if cluster.state.borrow().volume(self.volume)?.chunks.is_empty() {
             let (name, request) = (self.name.clone(), AllocateChunks { epoch: self.epoch, indexes: vec![0] });
-            let allocate = Placing { name, request, alive: cluster.alive(), full: Default::default(), space: None };
+            let allocate = Placing::new(name, request, cluster.alive());
             (cluster.id(&self.name) == Some(self.volume)).then(|| world.apply(self.site, &allocate).ok())??;
         }
         let version = self.versions.borrow().version;

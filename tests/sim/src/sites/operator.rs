@@ -29,8 +29,7 @@ fn unique(world: &World, prefix: &str) -> String {
 
 fn create(world: &World, site: usize) -> String {
     let (name, size) = (unique(world, "v"), world.between(4, 12) * BLOCK);
-    let options = VolumeOptions::default();
-    let request = CreateVolume { name: name.clone(), size, copies: 1, min_copies: 1, class: None, options };
+    let request = CreateVolume::new(name.clone(), size, 1, 1);
     world.apply(site, &request).expect("a new volume");
     name
 }

@@ -31,8 +31,7 @@ fn snapshot_of(image: &str) -> SnapshotName {
 
 /// The request for one clone of an image.
 pub fn clone_of(image: &str, clone: &str) -> CreateClones {
-    let (from, names) = (snapshot_of(image), Family::single(clone));
-    CreateClones { from, names, size: None, copies: None, min_copies: None, restore: None, options: Default::default() }
+    CreateClones::new(snapshot_of(image), Family::single(clone))
 }
 
 pub async fn import(meta: &MetaClient, args: &ImageImport, out: &Output) -> anyhow::Result<()> {
@@ -79,12 +78,8 @@ async fn store(
 ) -> anyhow::Result<(Moved, SnapshotInfo)> {
     let (mut signals, disk_size) = (Signals::install()?, image.size());
     let request = CreateVolume {
-        name: args.name.clone(),
-        size,
-        copies: args.copies,
-        min_copies,
-        class: None,
         options: VolumeOptions { encrypt: args.encrypt, ..Default::default() },
+        ..CreateVolume::new(args.name.clone(), size, args.copies, min_copies)
     };
     let volume = create(meta, &request).await?;
     let filled = async {

@@ -50,21 +50,20 @@ impl Scene {
     fn step(&mut self, step: PackStep) -> ChangedPack {
         let request = ChangePack { epoch: self.state.volume(V).unwrap().epoch, step };
         let alive = self.state.node_ids().collect();
-        let command = Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None };
+        let command = Placing::new("v", request, alive);
         self.state.apply(&command).unwrap()
     }
 
     /// A detached volume with a chunk and a requested pass.
     fn add_volume_to_pack(&mut self, name: &str) -> VolumeId {
         let (name, alive) = (name.to_string(), self.state.node_ids().collect::<BTreeSet<_>>());
-        let (size, options) = (CHUNK_SIZE, Default::default());
-        self.apply(CreateVolume { name: name.clone(), size, copies: 1, min_copies: 1, class: None, options }.into());
+        self.apply(CreateVolume::new(name.clone(), CHUNK_SIZE, 1, 1).into());
         let attach = Attach { name: name.clone(), node: Some("n1".into()), alive: alive.clone() };
         let attachment = self.state.apply(&attach).unwrap().attachment.unwrap().attachment;
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
         let opened = self.state.apply(&OnVolume { name: name.clone(), request }).unwrap();
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
-        self.apply(Placing { name: name.clone(), request, alive, full: BTreeSet::new(), space: None }.into());
+        self.apply(Placing::new(name.clone(), request, alive).into());
         self.apply(Detach { name: name.clone() }.into());
         self.set_policy(&name);
         self.apply(PackVolume { name }.into());

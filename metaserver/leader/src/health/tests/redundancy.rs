@@ -40,8 +40,7 @@ impl Scene {
 
     fn add_opened(&mut self) -> OpenedVolume {
         let (name, alive) = (format!("w{}", self.state.counts()[2]), BTreeSet::from_iter(self.state.node_ids()));
-        let (size, options) = (4096, Default::default());
-        self.apply(CreateVolume { name: name.clone(), size, copies: 3, min_copies: 2, class: None, options }.into());
+        self.apply(CreateVolume::new(name.clone(), 4096, 3, 2).into());
         let attach = Attach { name: name.clone(), node: Some("n1".into()), alive };
         let attachment = self.state.apply(&attach).unwrap().attachment.unwrap().attachment;
         let request = OpenVolume { node: NodeId(1), incarnation: Uuid::from_u128(1), attachment, fenced: None };
@@ -53,7 +52,7 @@ impl Scene {
         let opened = self.add_opened();
         let (name, alive) = (opened.name.clone(), BTreeSet::from_iter(self.state.node_ids()));
         let request = AllocateChunks { epoch: opened.epoch, indexes: vec![0] };
-        self.apply(Placing { name, request, alive, full: BTreeSet::new(), space: None }.into());
+        self.apply(Placing::new(name, request, alive).into());
         self.close(self.findings(opened.id, behind(disks)));
         opened.id
     }
@@ -205,8 +204,8 @@ fn an_idle_volume_is_closed() {
 fn a_sweep_is_bounded_and_goes_on_where_it_stopped() {
     let mut scene = Scene::well();
     for n in 0..REPAIR_SCAN + 9 {
-        let (name, options) = (format!("w{n}"), Default::default());
-        scene.apply(CreateVolume { name, size: 4096, copies: 1, min_copies: 1, class: None, options }.into());
+        let name = format!("w{n}");
+        scene.apply(CreateVolume::new(name, 4096, 1, 1).into());
     }
     for cursor in [REPAIR_SCAN + 1, REPAIR_SCAN - 10] {
         count_copies(&scene.state, &mut scene.observed, POLICY, scene.now, NOW_MS);
@@ -222,8 +221,8 @@ fn a_large_map_is_read_in_parts_and_again_only_after_a_change() {
         request.disks[0].capacity = 1 << 50;
         scene.apply(request.into());
     }
-    let (name, size, options) = (String::from("w"), 2 * u64::from(chunks) * CHUNK_SIZE, Default::default());
-    scene.apply(CreateVolume { name: name.clone(), size, copies: 3, min_copies: 2, class: None, options }.into());
+    let (name, size) = (String::from("w"), 2 * u64::from(chunks) * CHUNK_SIZE);
+    scene.apply(CreateVolume::new(name.clone(), size, 3, 2).into());
     let alive: BTreeSet<NodeId> = scene.state.node_ids().collect();
     scene.apply(Attach { name: name.clone(), node: Some("n1".into()), alive: alive.clone() }.into());
     let attachment = scene.state.volume_named("w").unwrap().attachment.unwrap().attachment;
@@ -233,7 +232,7 @@ fn a_large_map_is_read_in_parts_and_again_only_after_a_change() {
         let request =
             AllocateChunks { epoch: scene.state.volume(id).unwrap().epoch, indexes: (first..first + 8).collect() };
         let (name, alive) = (name.clone(), alive.clone());
-        scene.apply(Command::Allocate(Placing { name, request, alive, full: BTreeSet::new(), space: None }));
+        scene.apply(Command::Allocate(Placing::new(name, request, alive)));
     };
     (0..chunks).step_by(8).for_each(|first| allocate(&mut scene, first));
     let is_reading = |scene: &mut Scene| {
@@ -302,7 +301,7 @@ fn a_replacement_counts_as_incomplete_before_its_gateway_reports_it() {
     let (index, chunk) = volume.chunks.iter().next().unwrap();
     let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![chunk.replicas[1].replica], add: 1 };
     let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
-    scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
+    scene.apply(Placing::new("v", request, alive).into());
     scene.pass(TICK);
     assert!(scene.said().contains("the replacements of 1 copy are not known to be complete"), "{}", scene.said());
 }
@@ -319,7 +318,7 @@ fn after_forced_removal() -> Scene {
     let change = ReplicaChange { index: *index, config: chunk.config, remove: vec![old.replica], add: 1 };
     let request = ChangeReplicas { epoch: volume.epoch, changes: vec![change] };
     scene.apply(RemoveDisk { disk: old.disk, force: true }.into());
-    scene.apply(Placing { name: "v".into(), request, alive, full: BTreeSet::new(), space: None }.into());
+    scene.apply(Placing::new("v", request, alive).into());
     scene
 }
 

@@ -33,24 +33,10 @@ const STATES: &[(EventKind, W, Severity, bool, Step)] = {
             }
         }),
         (Node, W::Doubled, Warning, false, |s| {
-            let (now, mut request) = (s.now, None);
             register(&mut s.state, 2, 2);
-            request.get_or_insert(RegisterNode {
-                name: "n2".into(),
-                incarnation: Uuid::from_u128(9),
-                admin_url: "http://x:1".into(),
-                cores: vec![],
-                cluster: None,
-                disks: vec![],
-                zone: None,
-                rack: None,
-                leave_out_removed: false,
-                locks: vec![],
-                missing: vec![],
-                seen: Default::default(),
-                software: None,
-            });
-            s.observed.refused(NodeId(2), &request.expect("just made"), now);
+            let twin =
+                RegisterNode { admin_url: "http://x:1".into(), cores: vec![], disks: vec![], ..registration(2, 9) };
+            s.observed.refused(NodeId(2), &twin, s.now);
         }),
         (Node, W::Awaited, Error, false, |s| drop(s.apply(Command::Recover(Recover { at_ms: 1000 })))),
         (Node, W::Draining, Info, false, |s| s.drain(2)),

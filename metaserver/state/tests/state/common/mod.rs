@@ -20,7 +20,6 @@ pub fn node_named(name: &str, incarnation: u64, disks: &[(u64, u64)]) -> Registe
         incarnation: uuid(incarnation),
         admin_url: "http://127.0.0.1:1".into(),
         cores: vec!["127.0.0.1:2".into()],
-        cluster: None,
         disks: disks
             .iter()
             .map(|(id, chunks)| RegisterDisk {
@@ -31,13 +30,7 @@ pub fn node_named(name: &str, incarnation: u64, disks: &[(u64, u64)]) -> Registe
                 class: DiskClass::default(),
             })
             .collect(),
-        zone: None,
-        rack: None,
-        leave_out_removed: false,
-        locks: Vec::new(),
-        missing: Vec::new(),
-        seen: Default::default(),
-        software: None,
+        ..RegisterNode::default()
     }
 }
 
@@ -67,7 +60,7 @@ pub fn register(state: &mut State, request: &RegisterNode) -> Result<Registered,
 
 pub fn create(state: &mut State, name: &str, size: u64, copies: u8) -> Result<VolumeInfo, Problem> {
     let min_copies = copies.min(2);
-    state.apply(&CreateVolume { name: name.into(), size, copies, min_copies, class: None, options: Default::default() })
+    state.apply(&CreateVolume::new(name, size, copies, min_copies))
 }
 
 pub fn everyone(state: &State) -> BTreeSet<NodeId> {
@@ -92,7 +85,7 @@ pub fn open(state: &mut State, name: &str, incarnation: u64) -> Result<OpenedVol
 pub fn allocate(state: &mut State, name: &str, epoch: Epoch, indexes: &[u32]) -> Result<Vec<ChunkInfo>, Problem> {
     let alive = everyone(state);
     let request = AllocateChunks { epoch, indexes: indexes.to_vec() };
-    state.apply(&Placing { name: name.into(), request, alive, full: Default::default(), space: None }).map(|a| a.chunks)
+    state.apply(&Placing::new(name, request, alive)).map(|a| a.chunks)
 }
 
 /// Replaces the members `remove` of each chunk by `add` others.
@@ -120,7 +113,7 @@ pub fn change_alive(
         add: *add,
     };
     let request = ChangeReplicas { epoch, changes: changes.iter().map(change).collect() };
-    let answer = state.apply(&Placing { name: name.into(), request, alive, full: Default::default(), space: None })?;
+    let answer = state.apply(&Placing::new(name, request, alive))?;
     state.check().expect("a sound state");
     Ok(answer)
 }
@@ -167,15 +160,7 @@ pub fn pruned(state: &mut State, name: &str, epoch: Epoch, number: u64) -> Resul
 }
 
 pub fn clone(state: &mut State, from: &str, names: Family) -> Result<CreatedClones, Problem> {
-    let request = CreateClones {
-        from: at(from),
-        names,
-        size: None,
-        copies: None,
-        min_copies: None,
-        restore: None,
-        options: Default::default(),
-    };
+    let request = CreateClones::new(at(from), names);
     state.apply(&request)
 }
 
