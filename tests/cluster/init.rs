@@ -1,35 +1,22 @@
 //! A cluster of three hosts out of the files that `levee init` writes. The hosts are addresses of the loopback.
 
-use levee_harness::command::{Ran, built, levee};
+use levee_harness::command::{Process, Ran, built, levee};
 use levee_harness::ports;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Far beyond what is needed: only a hang reaches it, never a slow machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 const HOSTS: [(&str, &str); 3] = [("a", "127.0.0.2"), ("b", "127.0.0.3"), ("c", "127.0.0.4")];
 
-/// Killed when dropped.
-#[derive(Default)]
-struct Daemons(Vec<Child>);
-
-impl Drop for Daemons {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-}
-
 fn program(name: &str) -> PathBuf {
     built().with_file_name(name)
 }
 
 /// Starts a daemon with its file, and with its folders in `dir`: what is on the command line wins.
-fn start(daemons: &mut Daemons, dir: &Path, host: &str, name: &str) {
+fn start(dir: &Path, host: &str, name: &str) -> Process {
     let log = std::fs::File::create(dir.join(format!("{name}-{host}.log"))).unwrap();
     let mut command = Command::new(program(name));
     if name == "levee-stored" {
@@ -39,7 +26,7 @@ fn start(daemons: &mut Daemons, dir: &Path, host: &str, name: &str) {
     command.arg("--credentials").arg(dir.join("cluster").join(host).join(format!("{name}.credentials")));
     command.arg("--dir").arg(dir.join(format!("{name}-{host}")));
     command.env_remove("LEVEE_CLUSTER").stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-    daemons.0.push(command.spawn().unwrap_or_else(|e| panic!("{name}: {e}")));
+    Process(command.spawn().unwrap_or_else(|e| panic!("{name}: {e}")))
 }
 
 fn ask(dir: &Path, args: &[&str]) -> Ran {
@@ -78,12 +65,12 @@ fn files_of_init_make_a_cluster() {
     args.extend(nodes.iter().flat_map(|node| ["--node", node]));
     ask(dir, &args).expect(0);
 
-    let mut daemons = Daemons::default();
+    let mut daemons = Vec::new();
     for ((host, _), disk) in HOSTS.iter().zip(&disks) {
         let formatted = Command::new(program("levee-stored")).arg("format").arg(disk).args(["--size", "512M"]).output();
         assert!(formatted.unwrap().status.success());
-        start(&mut daemons, dir, host, "levee-metad");
-        start(&mut daemons, dir, host, "levee-stored");
+        daemons.push(start(dir, host, "levee-metad"));
+        daemons.push(start(dir, host, "levee-stored"));
     }
     let cluster = HOSTS.map(|(_, address)| format!("{address}:{meta_port}")).join(",");
     let up = |nodes: &Value| nodes.as_array().is_some_and(|all| all.iter().filter(|n| n["state"] == "up").count() == 3);

@@ -1,6 +1,7 @@
 //! The order of requests across the connections of an NBD export.
 
 use crate::cluster::Cluster;
+use levee_harness::command::Process;
 use levee_harness::guest::Guest;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -8,7 +9,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ const BACKLOG: u64 = 300;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Server {
-    process: Child,
+    process: Process,
     socket: PathBuf,
 }
 
@@ -30,7 +31,7 @@ impl Server {
     fn start(cluster: &Cluster) -> Server {
         let socket = cluster.dir.join("nbd");
         let mut command = cluster.command(&["nbd", "--socket", socket.to_str().unwrap()]);
-        Server { process: command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap(), socket }
+        Server { process: Process(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()), socket }
     }
 
     fn connect(&self, cluster: &Cluster) -> Client {
@@ -41,13 +42,6 @@ impl Server {
         stream.write_all(b"\0\0\0\x03IHAVEOPT\0\0\0\x01\0\0\0\x03vol").unwrap();
         stream.read_exact(&mut [0; 10]).unwrap();
         Client(stream)
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -180,7 +174,7 @@ fn an_export_fails_once_another_user_has_written() {
     let mut client = server.connect(&cluster);
     client.write(0, 1);
 
-    let signal = |signal| kill(Pid::from_raw(server.process.id().cast_signed()), signal);
+    let signal = |signal| kill(Pid::from_raw(server.process.0.id().cast_signed()), signal);
     signal(Signal::SIGSTOP).unwrap();
     client.send(&write_of(0, 2));
     cluster.ok(&["volume", "detach", "vol", "--force"]);

@@ -1,9 +1,10 @@
 //! Short rounds of the campaigns that `levee-bench replication` runs at length.
 
 use crate::cluster::{Cluster, with_sites};
+use levee_harness::command::Process;
 use levee_harness::sites::campaigns::Campaign;
 use levee_harness::sites::moves::{Fleet, Step};
-use std::process::{Child, Command};
+use std::process::Command;
 
 #[test]
 fn a_switch_to_the_second_site_keeps_every_write() {
@@ -46,15 +47,6 @@ fn a_move_that_is_killed_at_any_step_continues() {
     });
 }
 
-struct Replicator(Child);
-
-impl Drop for Replicator {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
-}
-
 #[test]
 fn an_expiring_site_certificate_is_announced_until_it_is_replaced_as_advised() {
     let cluster = Cluster::start(&["--nodes", "1", "--disk-size", "1G"]);
@@ -64,7 +56,7 @@ fn an_expiring_site_certificate_is_announced_until_it_is_replaced_as_advised() {
     let shorten = "req -x509 -key a/client-key.pem -out a/client-cert.pem -subj /CN=a -days 5";
     assert!(Command::new("openssl").args(shorten.split(' ')).current_dir(&pki).status().unwrap().success());
     let mut command = cluster.command(&["replicator", "--listen", "127.0.0.1:0", "--node", "node-1"]);
-    let _running = Replicator(command.arg("--tls-certificates").arg(pki.join("a")).spawn().unwrap());
+    let _running = Process(command.arg("--tls-certificates").arg(pki.join("a")).spawn().unwrap());
     let days_left = |kind: &str| {
         let (metrics, name) = (cluster.metrics(None), format!("levee_credential_expiry_seconds{{kind=\"{kind}\"}} "));
         metrics

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::{Child, Command, Output};
 use std::sync::LazyLock;
 
 /// A `levee` that sees neither the environment's cluster nor one in the current folder, and asks nobody.
@@ -69,6 +69,17 @@ fn build_directory() -> Result<PathBuf> {
         directory.pop();
     }
     Ok(directory)
+}
+
+/// A child that is killed when this is dropped.
+pub struct Process(pub Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Both fail only if it has already exited.
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
 }
 
 /// What a command did.

@@ -1,23 +1,14 @@
 //! Wrong input to `levee-stored`: one clear line that says what to do, the right exit status, nothing changed.
 
 use crate::common::{MIB, free_port, stored};
+use levee_test_support::command::Process;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use tempfile::TempDir;
 
 struct Rig {
     dir: TempDir,
-}
-
-/// A daemon that is killed when the test ends.
-struct Daemon(Child);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 /// The one line on stderr, after the program's name.
@@ -63,10 +54,10 @@ impl Rig {
     }
 
     /// A daemon that waits for its meta server, with the disk open.
-    fn waiting(&self, disk: &Path) -> Daemon {
+    fn waiting(&self, disk: &Path) -> Process {
         use std::io::{BufRead, BufReader};
         let mut command = self.run("first", disk, free_port(), free_port());
-        let mut daemon = Daemon(command.stderr(Stdio::piped()).spawn().unwrap());
+        let mut daemon = Process(command.stderr(Stdio::piped()).spawn().unwrap());
         let mut lines = BufReader::new(daemon.0.stderr.take().unwrap()).lines();
         let waits = |line: std::io::Result<String>| line.unwrap().contains("waiting to join");
         assert!(lines.any(waits), "the daemon ended");
@@ -160,7 +151,7 @@ fn run_waits_for_the_port_of_a_killed_predecessor() {
     let rig = Rig::new();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut command = rig.run("d", &rig.disk("disk"), free_port(), taken.local_addr().unwrap().port());
-    let mut daemon = Daemon(command.stderr(Stdio::piped()).spawn().unwrap());
+    let mut daemon = Process(command.stderr(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(daemon.0.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("is still in use")), "the daemon ended");
     drop(taken);

@@ -3,12 +3,12 @@
 use crate::checks::compare;
 use crate::cluster::{Cluster, wait_for};
 use crate::contents::{Contents, Disk};
-use levee_harness::command::Ran;
+use levee_harness::command::{Process, Ran};
 use serde_json::Value;
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 /// Offsets from the base port, as in `make-fixtures`: the clusters have stored these addresses.
 const REPLICATOR_PORT: u16 = 90;
@@ -16,37 +16,25 @@ const STANDBY_REPLICATOR_PORT: u16 = 91;
 const TARGET_PORT: u16 = 92;
 const FIXTURE_DATE: &str = "2100-01-01";
 
-/// Dropping it kills the process.
-pub struct Service(Child);
-
-impl Service {
-    fn start(site: &Cluster, name: &str, port_offset: u16, options: &[&str]) -> Service {
-        let (address, log) = (site.address(port_offset), site.dir().join(format!("log/{name}.log")));
-        let mut command = site.command(&[name, "--listen", &address, "--node", "node-1"]);
-        let mut service = Service(command.args(options).stderr(File::create(log).unwrap()).spawn().unwrap());
-        wait_for(name, || {
-            assert_eq!(service.0.try_wait().unwrap(), None, "levee {name} has exited");
-            TcpStream::connect(&address).is_ok()
-        });
-        service
-    }
-
-    fn replicator(site: &Cluster, port_offset: u16) -> Service {
-        let certificates = site.root.join("pki").join(site.name);
-        Service::start(site, "replicator", port_offset, &["--tls-certificates", certificates.to_str().unwrap()])
-    }
+fn start(site: &Cluster, name: &str, port_offset: u16, options: &[&str]) -> Process {
+    let (address, log) = (site.address(port_offset), site.dir().join(format!("log/{name}.log")));
+    let mut command = site.command(&[name, "--listen", &address, "--node", "node-1"]);
+    let mut service = Process(command.args(options).stderr(File::create(log).unwrap()).spawn().unwrap());
+    wait_for(name, || {
+        assert_eq!(service.0.try_wait().unwrap(), None, "levee {name} has exited");
+        TcpStream::connect(&address).is_ok()
+    });
+    service
 }
 
-impl Drop for Service {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start_replicator(site: &Cluster, port_offset: u16) -> Process {
+    let certificates = site.root.join("pki").join(site.name);
+    start(site, "replicator", port_offset, &["--tls-certificates", certificates.to_str().unwrap()])
 }
 
 /// A cluster with initiators is healthy only while a target runs.
-pub fn start_target(cluster: &Cluster, contents: &Contents) -> Option<Service> {
-    contents.iscsi.is_some().then(|| Service::start(cluster, "target", TARGET_PORT, &[]))
+pub fn start_target(cluster: &Cluster, contents: &Contents) -> Option<Process> {
+    contents.iscsi.is_some().then(|| start(cluster, "target", TARGET_PORT, &[]))
 }
 
 /// Initiators log in with their old target name and secrets, and get the responses that the release gave them.
@@ -79,8 +67,8 @@ pub fn replication(primary: &Cluster, contents: &Contents) {
     wait_for("the clock to be set back", || !show()["time"].as_str().unwrap().starts_with(FIXTURE_DATE));
     let sent_bytes = || show()["sent_bytes"].as_u64().unwrap();
     let before = sent_bytes();
-    let _receiver = Service::replicator(&standby, STANDBY_REPLICATOR_PORT);
-    let _sender = Service::replicator(primary, REPLICATOR_PORT);
+    let _receiver = start_replicator(&standby, STANDBY_REPLICATOR_PORT);
+    let _sender = start_replicator(primary, REPLICATOR_PORT);
     primary.ok(&["replication", "sync", group, "--timeout", "2m"]);
     assert_eq!(sent_bytes() - before, *unsent_bytes, "the transfer must start from the release's recovery point");
     drill(&standby, group, "new", &contents.replicated);

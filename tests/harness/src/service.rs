@@ -4,29 +4,20 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// A child that is killed when this is dropped, or when the thread that started it ends.
-pub(crate) struct Process(pub Child);
+use crate::command::Process;
 
-impl Process {
-    pub fn start(command: &mut Command) -> Result<Process> {
-        // SAFETY: prctl(2) is async-signal-safe, and the closure allocates nothing.
-        unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };
-        Ok(Process(command.spawn().context("cannot start levee")?))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
+/// Starts a child that is also killed when the calling thread ends.
+pub(crate) fn spawn(command: &mut Command) -> Result<Process> {
+    // SAFETY: prctl(2) is async-signal-safe, and the closure allocates nothing.
+    unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };
+    Ok(Process(command.spawn().context("cannot start levee")?))
 }
 
 /// It ends with this, or with the thread that started it.
@@ -42,7 +33,7 @@ impl Service {
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(File::options().create(true).append(true).open(log)?);
-        let service = Service { child: Process::start(command)?.into(), log: log.into() };
+        let service = Service { child: spawn(command)?.into(), log: log.into() };
         let output = service.child().0.stdout.take().context("the service has no output")?;
         let has_started = BufReader::new(output).read_line(&mut String::new())? > 0;
         ensure!(has_started, "the service did not start: {}", std::fs::read_to_string(log)?);

@@ -5,11 +5,12 @@ use std::io::{Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use levee_harness::cluster::Cluster;
+use levee_harness::command::Process;
 use levee_harness::process::Daemon;
 
 use crate::tmpfs::MEMORY_DISKS;
@@ -39,7 +40,7 @@ pub fn build_preload(dir: &Path) -> Result<PathBuf> {
 
 /// Dropping it kills the daemon.
 pub struct Profiled {
-    child: Child,
+    _valgrind: Process,
     commands: UnixStream,
     dumps: PathBuf,
     log: PathBuf,
@@ -67,7 +68,7 @@ impl Profiled {
             .stderr(File::create(&log)?)
             .spawn()
             .context("valgrind does not run: install it, or run `make deps`")?;
-        Ok(Profiled { child, commands, dumps, log })
+        Ok(Profiled { _valgrind: Process(child), commands, dumps, log })
     }
 
     pub fn start_counting(&self) -> Result<()> {
@@ -93,13 +94,5 @@ impl Profiled {
     fn command(&self, command: u8) -> Result<()> {
         let mut socket = &self.commands;
         socket.write_all(&[command]).and_then(|()| socket.read_exact(&mut [0])).context("callgrind does not respond")
-    }
-}
-
-impl Drop for Profiled {
-    fn drop(&mut self) {
-        // Both fail only if it has already exited.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

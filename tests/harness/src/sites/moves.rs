@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::history::{History, SIZE};
 use super::proxy::Proxy;
 use super::{DELAY, NODE, Site, wait_until};
-use crate::command::{built, levee};
-use crate::service::Process;
+use crate::command::{Process, built, levee};
+use crate::service;
 
 const VOLUME: &str = "moved";
 /// The guest falls behind at times, and must still reach 1,000.
@@ -129,7 +129,7 @@ impl<'a> Fleet<'a> {
         let mut command = levee(built(), self.sites[0].cluster.dir());
         command.args(["fleet", "move", VOLUME, "--to", self.sites[1].name, "--attach", NODE, "--timeout", "2m"]);
         command.arg("--file").arg(&self.file).stdin(Stdio::null()).stdout(Stdio::null());
-        Process::start(command.stderr(File::create(self.file.with_extension("log"))?))
+        service::spawn(command.stderr(File::create(self.file.with_extension("log"))?))
     }
 
     fn finish(&mut self, mut command: Process) -> Result<()> {

@@ -2,12 +2,13 @@
 //! and that nobody else's process is touched.
 
 use crate::support::{Ran, built, levee};
+use levee_test_support::command::Process;
 use levee_test_support::ports::{self, Ports, cluster_ports, is_free};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 const NODES: &str = "2";
 
@@ -95,7 +96,7 @@ fn a_cluster_starts_and_stops_and_starts_again() {
     let place = Place::new();
     let report = Ran::of(&mut place.up()).expect(0).json();
     assert_eq!(report["started"], serde_json::json!(["meta-1", "node-1", "node-2"]));
-    assert_eq!(report["url"], format!("http://127.0.0.1:{}", place.ports.base));
+    assert_eq!(report["url"], format!("http://127.0.1:{}", place.ports.base));
     assert_eq!(report["nodes"][1]["pid"], place.pid("node-2"));
     assert!(place.dir().join("node-2/disk-1.img").exists());
     // In sessions of their own, out of the terminal's reach.
@@ -161,7 +162,7 @@ fn a_stranger_with_a_daemons_pid_is_left_alone() {
 fn a_port_in_use_is_named_and_nothing_is_left_running() {
     let place = Place::new();
     let port = place.ports.base + 111;
-    let _squatter = TcpListener::bind(("127.0.0.1", port)).unwrap();
+    let _squatter = TcpListener::bind(("127.0.1", port)).unwrap();
     let ran = Ran::of(&mut place.up()).expect(1);
     assert!(ran.stderr.contains(&format!("port {port} of node-2 is in use")), "{}", ran.stderr);
     assert_eq!(ran.stderr.lines().count(), 1, "{}", ran.stderr);
@@ -223,51 +224,39 @@ fn foreign_folders_are_refused() {
     assert!(place.dir().join("precious").exists());
 }
 
-/// A `levee up` in the foreground; killed if a test fails.
-struct Foreground(Child);
-
-impl Foreground {
-    /// Waits for the whole document: the cluster is up then.
-    fn start(place: &Place) -> Foreground {
-        let port = place.ports.base.to_string();
-        let mut command = place.levee(&["up", "--nodes", NODES, "--disk-size", "1M", "--base-port", &port]);
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let document = BufReader::new(child.stdout.take().unwrap());
-        let last = document.lines().map(Result::unwrap).find(|line| line == "}");
-        assert!(last.is_some(), "levee up ended early");
-        Foreground(child)
-    }
-
-    fn end(mut self) -> Option<i32> {
-        self.0.wait().unwrap().code()
-    }
+/// Runs `levee up` in the foreground. Waits for the whole document: the cluster is up then.
+fn foreground(place: &Place) -> Process {
+    let port = place.ports.base.to_string();
+    let mut command = place.levee(&["up", "--nodes", NODES, "--disk-size", "1M", "--base-port", &port]);
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let document = BufReader::new(child.stdout.take().unwrap());
+    let last = document.lines().map(Result::unwrap).find(|line| line == "}");
+    assert!(last.is_some(), "levee up ended early");
+    Process(child)
 }
 
-impl Drop for Foreground {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn exit_code(mut up: Process) -> Option<i32> {
+    up.0.wait().unwrap().code()
 }
 
 #[test]
 fn in_the_foreground_a_signal_stops_everything() {
     let place = Place::new();
-    let up = Foreground::start(&place);
+    let up = foreground(&place);
     // A second one starts what is missing and leaves the keeping to the first.
     kill(place.pid("node-2"));
     let port = place.ports.base.to_string();
     let second = Ran::of(&mut place.levee(&["up", "--base-port", &port])).expect(0).json();
     assert_eq!(second["started"], serde_json::json!(["node-2"]));
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(up.0.id() as i32), nix::sys::signal::Signal::SIGTERM).unwrap();
-    assert_eq!(up.end(), Some(0));
+    assert_eq!(exit_code(up), Some(0));
     assert!(place.nothing_listens());
 }
 
 #[test]
 fn levee_down_ends_the_foreground_too() {
     let place = Place::new();
-    let up = Foreground::start(&place);
+    let up = foreground(&place);
     Ran::of(&mut place.levee(&["down"])).expect(0);
-    assert_eq!(up.end(), Some(0));
+    assert_eq!(exit_code(up), Some(0));
 }
