@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use levee_harness::load::{self, LoadOptions, LoadReport, Pattern, Stop, Until};
 
-const BLOCK: usize = 4 << 10;
 /// What the volume can do is measured with so many requests in flight, for so long.
 const CAPABILITY_DEPTH: usize = 8;
 const CAPABILITY_TIME: Duration = Duration::from_secs(5);
@@ -60,15 +59,9 @@ impl Foreground {
 
     fn run(&self, depth: usize, rate: Option<f64>, until: Until) -> Result<LoadReport> {
         let options = LoadOptions {
-            socket: self.socket.clone(),
-            pattern: Pattern::Randrw,
-            block: BLOCK,
-            depth,
-            queues: 1,
             rate,
-            until,
             area: Some(self.area),
-            seed: Some(0),
+            ..LoadOptions::new(self.socket.clone(), Pattern::Randrw, depth, until)
         };
         load::run(&options).context("the guests' load")
     }

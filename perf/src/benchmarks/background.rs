@@ -139,15 +139,8 @@ fn take_and_delete(cluster: &Cluster) -> Result<()> {
 
 fn overwrite(socket: &std::path::Path, area: u64) -> LoadOptions {
     LoadOptions {
-        socket: socket.into(),
-        pattern: Pattern::Randwrite,
-        block: BLOCK,
-        depth: OVERWRITE_DEPTH,
-        queues: 1,
-        rate: None,
-        until: Until::Elapsed(OVERWRITE),
         area: Some(area),
-        seed: Some(0),
+        ..LoadOptions::new(socket, Pattern::Randwrite, OVERWRITE_DEPTH, Until::Elapsed(OVERWRITE))
     }
 }
 

@@ -128,8 +128,7 @@ impl Bench {
     fn load(&self, guests: &[Guest], time: Duration) -> Result<Vec<f64>> {
         let start = |&(volume, pattern, block, depth): &Guest| {
             let (socket, until) = (self.sockets[volume].clone(), Until::Elapsed(time));
-            let options =
-                LoadOptions { socket, pattern, block, depth, queues: 1, rate: None, until, area: None, seed: Some(0) };
+            let options = LoadOptions { block, ..LoadOptions::new(socket, pattern, depth, until) };
             thread::spawn(move || load::run(&options))
         };
         let running: Vec<_> = guests.iter().map(start).collect();

@@ -138,17 +138,7 @@ impl<'a> Cluster<'a> {
     fn load(&self, volume: &str) -> Facts {
         let socket = self.dir.join(format!("levee-data/run/{volume}.sock"));
         let (pattern, until, area) = (Pattern::Randrw, Until::Requests(LOAD_REQUESTS), Some(1 << 16));
-        let done = load::run(&LoadOptions {
-            socket,
-            pattern,
-            block: 4096,
-            depth: 1,
-            queues: 1,
-            rate: None,
-            until,
-            area,
-            seed: Some(0),
-        });
+        let done = load::run(&LoadOptions { area, ..LoadOptions::new(socket, pattern, 1, until) });
         done.iter().map(|_| format!("load {volume} | is served at run/{volume}.sock")).collect()
     }
 

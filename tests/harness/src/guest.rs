@@ -224,19 +224,7 @@ pub struct Load {
 impl Load {
     pub fn start(socket: &Path, size: u64, seed: u64, state: Option<PathBuf>) -> Load {
         let control = Arc::new(Control::default());
-        let options = Options {
-            socket: socket.to_path_buf(),
-            time: Duration::MAX,
-            seed,
-            depth: 16,
-            queues: 2,
-            size_limit: size,
-            unit: BLOCK,
-            fresh: true,
-            discard_may_keep: false,
-            state,
-            stall_limit: PATIENCE,
-        };
+        let options = Options { queues: 2, state, ..Options::endless(socket.to_path_buf(), seed, 16, size, PATIENCE) };
         let theirs = control.clone();
         Load { control, thread: Some(std::thread::spawn(move || torture::run(&options, &theirs))) }
     }

@@ -13,19 +13,7 @@ use levee_harness::torture::{Control, Options, Report, run};
 const SIZE: usize = 2 << 20;
 
 fn options(socket: &Path) -> Options {
-    Options {
-        socket: socket.to_path_buf(),
-        time: Duration::MAX,
-        seed: 11,
-        depth: 16,
-        queues: 2,
-        size_limit: SIZE as u64,
-        unit: 4096,
-        fresh: true,
-        discard_may_keep: false,
-        state: None,
-        stall_limit: Duration::from_secs(60),
-    }
+    Options { queues: 2, ..Options::endless(socket.to_path_buf(), 11, 16, SIZE as u64, Duration::from_secs(60)) }
 }
 
 /// Runs until so many requests have completed, or the run ends by itself.

@@ -130,19 +130,7 @@ impl Scene<'_> {
         let control = Arc::new(Control::default());
         let guest = {
             let control = control.clone();
-            let load = torture::Options {
-                socket,
-                time: Duration::MAX,
-                seed: 7,
-                depth: DEPTH,
-                queues: 1,
-                size_limit: LOAD_SIZE,
-                unit: 4096,
-                fresh: true,
-                discard_may_keep: false,
-                state: None,
-                stall_limit: LIMIT,
-            };
+            let load = torture::Options::endless(socket, 7, DEPTH, LOAD_SIZE, LIMIT);
             std::thread::spawn(move || torture::run(&load, &control))
         };
         let apis = self.metas.iter().map(|(_, api)| api.clone()).collect();

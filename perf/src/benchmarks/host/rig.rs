@@ -53,17 +53,9 @@ impl Rig {
 
     /// A load without pauses.
     pub fn options(&self, volume: &str, workload: &Workload, time: Duration) -> LoadOptions {
-        LoadOptions {
-            socket: self.cluster.dir().join(format!("run/{volume}.sock")),
-            pattern: workload.pattern,
-            block: workload.block,
-            depth: workload.depth,
-            queues: 1,
-            rate: None,
-            until: Until::Elapsed(time),
-            area: None,
-            seed: None,
-        }
+        let socket = self.cluster.dir().join(format!("run/{volume}.sock"));
+        let plain = LoadOptions::new(socket, workload.pattern, workload.depth, Until::Elapsed(time));
+        LoadOptions { block: workload.block, seed: None, ..plain }
     }
 
     pub fn load(&self, volume: &str, workload: &Workload, time: Duration) -> Result<LoadReport> {

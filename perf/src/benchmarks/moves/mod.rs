@@ -148,19 +148,8 @@ fn measure(options: &MoveOptions, cluster: &Cluster) -> Result<Figures> {
     load::fill(&socket, options.size).context("writing the volume")?;
     let control = Control::default();
     let watch = Watch::new(cluster.admin(GATEWAY)?, &control)?;
-    let load = torture::Options {
-        socket,
-        time: Duration::MAX,
-        seed: 5,
-        depth: options.depth,
-        queues: 1,
-        size_limit: options.size,
-        unit: 4096,
-        fresh: false,
-        discard_may_keep: false,
-        state: None,
-        stall_limit: LIMIT,
-    };
+    let load =
+        torture::Options { fresh: false, ..torture::Options::endless(socket, 5, options.depth, options.size, LIMIT) };
     let (measured, report) = std::thread::scope(|scope| {
         let guest = scope.spawn(|| torture::run(&load, &control));
         scope.spawn(|| watch.run());

@@ -8,7 +8,7 @@ use levee_harness::load::{self, LoadOptions, Pattern, Stop, Until};
 
 use super::PackOptions;
 use super::report::{Pair, Reads};
-use super::rig::{DISK_SIZE, GATEWAY, NODES, PACKED, Rig, interleaved, random};
+use super::rig::{DISK_SIZE, GATEWAY, NODES, PACKED, Rig, interleaved};
 
 /// So many bytes at the start of a packed volume are in one fragment.
 const ONE_FRAGMENT: u64 = 128 << 10;
@@ -66,7 +66,10 @@ fn read_round(
 
 /// The mean latency, and the number of reads.
 fn read(options: &PackOptions, socket: &Path, area: Option<u64>) -> Result<(f64, u64)> {
-    let done = load::run(&LoadOptions { area, ..random(socket, Pattern::Randread, 1, Until::Elapsed(options.time)) })?;
+    let done = load::run(&LoadOptions {
+        area,
+        ..LoadOptions::new(socket, Pattern::Randread, 1, Until::Elapsed(options.time))
+    })?;
     Ok((done.latency_us.mean, done.ios))
 }
 
@@ -75,8 +78,10 @@ pub fn longest_writes(options: &PackOptions) -> Result<Vec<Pair<f64>>> {
     let rig = Rig::start(options, DISK_SIZE)?;
     let sockets = rig.create_pair(options.size, &[], &[])?;
     let longest = |socket: &Path, until| -> Result<f64> {
-        let paced =
-            LoadOptions { rate: Some(options.write_rate), ..random(socket, Pattern::Randwrite, PACED_DEPTH, until) };
+        let paced = LoadOptions {
+            rate: Some(options.write_rate),
+            ..LoadOptions::new(socket, Pattern::Randwrite, PACED_DEPTH, until)
+        };
         Ok(load::run(&paced)?.latency_us.max / 1000.0)
     };
     let (before, mut rounds) = (rig.counter("committed")?, Vec::new());

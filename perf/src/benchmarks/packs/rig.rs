@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use levee_harness::cluster::{Cluster, Shape};
-use levee_harness::load::{self, LoadOptions, Pattern, Until};
+use levee_harness::load;
 use serde_json::Value;
 
 use super::PackOptions;
@@ -95,21 +95,6 @@ fn stable(read: impl Fn() -> Result<u64>) -> Result<u64> {
         }
     }
     Ok(last)
-}
-
-/// Requests of 4 KiB all over a volume.
-pub fn random(socket: &Path, pattern: Pattern, depth: usize, until: Until) -> LoadOptions {
-    LoadOptions {
-        socket: socket.into(),
-        pattern,
-        block: BLOCK,
-        depth,
-        queues: 1,
-        rate: None,
-        until,
-        area: None,
-        seed: Some(0),
-    }
 }
 
 /// Measures both volumes, in an order that alternates with the round.

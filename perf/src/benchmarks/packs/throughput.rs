@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use levee_faults::faults::disk::rules::Trouble;
 use levee_faults::faults::disk::{FaultDisk, tidy_up_below};
-use levee_harness::load::{self, Pattern, Until};
+use levee_harness::load::{self, LoadOptions, Pattern, Until};
 
 use super::PackOptions;
 use super::report::Pair;
-use super::rig::{DISK_SIZE, NODES, PACKED, Rig, interleaved, random};
+use super::rig::{DISK_SIZE, NODES, PACKED, Rig, interleaved};
 
 const DEPTH: usize = 32;
 const COLD_DELAY: Duration = Duration::from_millis(8);
@@ -58,8 +58,9 @@ fn add_disks(rig: &Rig, class: &str) -> Result<Vec<PathBuf>> {
 }
 
 fn write_rounds(options: &PackOptions, rig: &Rig, sockets: &Pair<PathBuf>) -> Result<Vec<Pair<f64>>> {
-    let write =
-        |socket: &Path| Ok(load::run(&random(socket, Pattern::Randwrite, DEPTH, Until::Elapsed(options.time)))?.iops);
+    let write = |socket: &Path| {
+        Ok(load::run(&LoadOptions::new(socket, Pattern::Randwrite, DEPTH, Until::Elapsed(options.time)))?.iops)
+    };
     let round = |round| {
         // Merges the writes of the last round, so that each begins with the data in packs.
         rig.pack_all(PACKED)?;

@@ -62,15 +62,8 @@ pub fn under_load([primary, standby]: &[Site; 2], time: Duration) -> Result<Figu
 
 fn write_and_poll(socket: &Path, time: Duration, api: &Poller, lags: &mut Latencies) -> Result<LoadReport> {
     let options = LoadOptions {
-        socket: socket.into(),
-        pattern: Pattern::Randwrite,
-        block: BLOCK,
-        depth: 64,
-        queues: 1,
         rate: Some(WRITES_PER_SECOND),
-        until: Until::Elapsed(time),
-        area: None,
-        seed: Some(0),
+        ..LoadOptions::new(socket, Pattern::Randwrite, 64, Until::Elapsed(time))
     };
     std::thread::scope(|scope| {
         let guest = scope.spawn(|| load::run(&options));

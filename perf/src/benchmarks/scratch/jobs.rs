@@ -84,8 +84,8 @@ impl Engine {
 
 fn built_in(socket: &Path, size: u64, seconds: u32) -> Result<Vec<Measured>> {
     let run = |pattern, kib: usize, depth, until| {
-        let (socket, block, area) = (socket.into(), kib << 10, Some(size));
-        load::run(&LoadOptions { socket, pattern, block, depth, queues: 1, rate: None, until, area, seed: None })
+        let (block, area) = (kib << 10, Some(size));
+        load::run(&LoadOptions { block, area, seed: None, ..LoadOptions::new(socket, pattern, depth, until) })
     };
     run(Write, 1024, 8, Until::Covered)?;
     let measure = |(job, pattern, kib, depth): (&str, _, _, _)| {

@@ -41,7 +41,6 @@ const REMOTE: &str = "remote";
 const SECRET: &str = "secret";
 const VOLUME_SIZE: u64 = 128 << 20;
 const DISK_SIZE: u64 = 2 << 30;
-const BLOCK: usize = 4 << 10;
 /// The request that does the least beside authentication, and how often it is made in one turn.
 const SESSION: &str = "/v1/session";
 const API_REQUESTS: u64 = 2000;
@@ -155,17 +154,7 @@ impl Scene {
 
     fn load(&self, volume: &str, pattern: Pattern, depth: usize, time: Duration) -> Result<Turn> {
         let (socket, until) = (self.sockets[volume].clone(), Until::Elapsed(time));
-        let options = LoadOptions {
-            socket,
-            pattern,
-            block: BLOCK,
-            depth,
-            queues: 1,
-            rate: None,
-            until,
-            area: None,
-            seed: Some(0),
-        };
+        let options = LoadOptions::new(socket, pattern, depth, until);
         let before = cpu_time_of(&self.pids)?;
         let report = load::run(&options)?;
         let cpu = cpu_time_of(&self.pids)? - before;

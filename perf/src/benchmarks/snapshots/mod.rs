@@ -291,15 +291,5 @@ fn repeat(count: u32, pause: Duration, mut command: impl FnMut(u32) -> Result<()
 }
 
 fn one_by_one(socket: &Path, pattern: Pattern, until: Until, area: u64) -> LoadOptions {
-    LoadOptions {
-        socket: socket.into(),
-        pattern,
-        block: BLOCK,
-        depth: 1,
-        queues: 1,
-        rate: None,
-        until,
-        area: Some(area),
-        seed: Some(0),
-    }
+    LoadOptions { area: Some(area), ..LoadOptions::new(socket, pattern, 1, until) }
 }

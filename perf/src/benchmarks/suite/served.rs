@@ -28,10 +28,7 @@ impl Served {
         interrupt::check()?;
         let Workload { pattern, block, depth, queues, .. } = *workload;
         let (socket, area) = (PathBuf::new(), Some(self.area));
-        load::run_on(
-            &LoadOptions { socket, pattern, block, depth, queues, rate: None, until, area, seed: Some(0) },
-            sockets,
-        )
+        load::run_on(&LoadOptions { block, queues, area, ..LoadOptions::new(socket, pattern, depth, until) }, sockets)
     }
 
     /// Writes and then reads the whole area of each volume.

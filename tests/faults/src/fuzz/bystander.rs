@@ -89,16 +89,7 @@ pub fn right(report: Report, when: &str) -> Result<Report> {
 /// Load on a volume, from its beginning.
 pub fn options(attached: &Attached, seed: u64, state: PathBuf) -> torture::Options {
     torture::Options {
-        socket: attached.socket.clone(),
-        time: Duration::MAX,
-        seed,
-        depth: 4,
-        queues: 1,
-        size_limit: FUZZ_AREA,
-        unit: 4096,
-        fresh: true,
-        discard_may_keep: false,
         state: Some(state),
-        stall_limit: FUZZ_STALL,
+        ..torture::Options::endless(attached.socket.clone(), seed, 4, FUZZ_AREA, FUZZ_STALL)
     }
 }

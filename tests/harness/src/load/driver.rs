@@ -321,17 +321,7 @@ mod tests {
     use super::*;
 
     fn options(pattern: Pattern, queues: usize) -> LoadOptions {
-        LoadOptions {
-            socket: "unused".into(),
-            pattern,
-            block: 4096,
-            depth: 1,
-            queues,
-            rate: None,
-            until: Until::Covered,
-            area: None,
-            seed: Some(0),
-        }
+        LoadOptions { queues, ..LoadOptions::new("unused", pattern, 1, Until::Covered) }
     }
 
     #[test]

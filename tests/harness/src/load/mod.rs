@@ -136,6 +136,12 @@ pub struct LoadOptions {
 }
 
 impl LoadOptions {
+    /// Unpaced requests of one block on one queue, all over the volume and with a fixed seed.
+    pub fn new(socket: impl Into<PathBuf>, pattern: Pattern, depth: usize, until: Until) -> LoadOptions {
+        let (socket, block) = (socket.into(), levee_proto::BLOCK_SIZE);
+        LoadOptions { socket, pattern, block, depth, queues: 1, rate: None, until, area: None, seed: Some(0) }
+    }
+
     /// A new seed has 32 bits, so that every reader of JSON keeps it exactly.
     fn seed_or_new(&self) -> u64 {
         self.seed.unwrap_or_else(|| RandomState::new().hash_one(()) >> 32)
@@ -162,15 +168,9 @@ pub struct LoadReport {
 /// Writes the first `size` bytes of a device.
 pub fn fill(socket: &Path, size: u64) -> Result<LoadReport> {
     run(&LoadOptions {
-        socket: socket.into(),
-        pattern: Pattern::Write,
         block: FILL_BLOCK,
-        depth: FILL_DEPTH,
-        queues: 1,
-        rate: None,
-        until: Until::Covered,
         area: Some(size),
-        seed: Some(0),
+        ..LoadOptions::new(socket, Pattern::Write, FILL_DEPTH, Until::Covered)
     })
 }
 

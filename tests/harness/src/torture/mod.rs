@@ -62,6 +62,25 @@ pub struct Options {
     pub stall_limit: Duration,
 }
 
+impl Options {
+    /// A load on one queue of a new volume, which runs until it is stopped.
+    pub fn endless(socket: PathBuf, seed: u64, depth: usize, size_limit: u64, stall_limit: Duration) -> Options {
+        Options {
+            socket,
+            time: Duration::MAX,
+            seed,
+            depth,
+            queues: 1,
+            size_limit,
+            unit: 4096,
+            fresh: true,
+            discard_may_keep: false,
+            state: None,
+            stall_limit,
+        }
+    }
+}
+
 /// How another thread watches a run, has it checked in between, and ends it.
 #[derive(Debug, Default)]
 pub struct Control {
