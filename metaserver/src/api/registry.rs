@@ -24,7 +24,7 @@ struct Document;
 pub struct Registry {
     by_leader: OpenApiRouter<Arc<App>>,
     by_any: OpenApiRouter<Arc<App>>,
-    pub policies: Policies,
+    policies: Policies,
 }
 
 pub struct Parts {

@@ -154,9 +154,13 @@ impl State {
         self.tables.jobs.iter().map(|(id, job)| (*id, job))
     }
 
+    pub(crate) fn is_importing(&self, id: VolumeId) -> bool {
+        self.job(id).is_some_and(|job| job.kind == JobKind::Import)
+    }
+
     /// Whether the volume's import may have ended in a lost part of the state, so that guests may have used it since.
     pub(crate) fn has_doubtful_import(&self, id: VolumeId) -> bool {
-        self.tables.recovery.imports.contains(&id) && self.job(id).is_some_and(|job| job.kind == JobKind::Import)
+        self.tables.recovery.imports.contains(&id) && self.is_importing(id)
     }
 
     /// If such an import blocks the volume: why, and what an operator can do.
@@ -170,7 +174,7 @@ impl State {
 
     /// The volume holds what it should: an image is made of it.
     pub(crate) fn filled(&mut self, id: VolumeId) {
-        if self.tables.jobs.get(&id).is_some_and(|job| job.kind == JobKind::Import) {
+        if self.is_importing(id) {
             self.tables.jobs.remove(&id);
         }
     }

@@ -65,7 +65,7 @@ impl State {
         use VolumeCondition::*;
         let Some(volume) = self.volume(id) else { return false };
         let has_role = |role| self.replication_of(id).is_some_and(|group| group.role == role);
-        let has_guest = || volume.user().is_some() && volume.temporary_use().is_none();
+        let has_guest = || matches!(attachment_condition(volume), Some(Attached | Served));
         match condition {
             Primary => has_role(SiteRole::Primary),
             Standby => has_role(SiteRole::Standby),
@@ -79,7 +79,7 @@ impl State {
             Exported => volume.has_initiators(),
             Migrating => volume.migration.is_some() && !volume.is_borrowed(),
             Borrowed => volume.is_borrowed(),
-            Importing => self.job(id).is_some_and(|job| job.kind == JobKind::Import),
+            Importing => self.is_importing(id),
             InJob => self.job(id).is_some_and(|job| job.kind != JobKind::Import),
             Flattening => volume.history().flatten,
             Attached | Served | HeldByCommand | OpenedByCommand | Receiving => {
