@@ -19,7 +19,7 @@ pub trait Change {
     const LEVEL: u32;
     /// Whether an idempotency key goes with it. What gateways and the leader itself propose may be proposed again as it
     /// is.
-    const TAKES_KEY: bool = true;
+    const TAKES_KEY: bool = !Self::BY_GATEWAY;
     /// Whether the gateway of its [`volume`](Change::volume) gives it.
     const BY_GATEWAY: bool = false;
     /// Whether it changes what is told of the cluster as a whole.
@@ -56,7 +56,7 @@ pub trait Change {
         None
     }
 
-    /// The volume that it changes, if that is all that it changes.
+    /// The volume that it changes, if that is all that it changes. A command that returns the volume need not name it.
     fn volume(&self) -> Option<&str> {
         None
     }
@@ -83,11 +83,12 @@ pub trait Change {
 
     /// What it has changed, for those who follow changes. `state` is how it is after the command, or later in the same
     /// entry of the log.
-    fn things(&self, _answer: &Answer, state: &State) -> Vec<Thing> {
+    fn things(&self, answer: &Answer, state: &State) -> Vec<Thing> {
         if Self::OF_CLUSTER {
             return one_changed(ThingKind::Cluster, "");
         }
-        self.volume().map(|name| volume_thing(name, state)).into_iter().collect()
+        let returned = if let Answer::Volume(volume) = answer { Some(volume.name.as_str()) } else { None };
+        self.volume().or(returned).map(|name| volume_thing(name, state)).into_iter().collect()
     }
 }
 

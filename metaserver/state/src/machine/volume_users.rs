@@ -8,7 +8,7 @@ use crate::machine::records::volumes::{Migration, Volume, VolumeAttachment};
 use crate::machine::refusals::fenced;
 use crate::machine::state::State;
 use levee_proto::api::{AttachmentId, FEATURE_PRIVATE_SOCKETS, JobKind, Problem, VolumeJob};
-use levee_proto::{NodeId, VolumeId};
+use levee_proto::{Epoch, NodeId, VolumeId};
 use std::collections::BTreeSet;
 
 impl State {
@@ -142,6 +142,13 @@ impl State {
             Some(attachment) if attachment.id == caller.attachment => Ok(caller.volume),
             _ => Err(over(name)),
         }
+    }
+
+    /// The volume that a gateway reports on, unless its epoch is over.
+    pub(crate) fn gateway_volume(&self, name: &str, epoch: Epoch) -> Result<(VolumeId, &Volume), Problem> {
+        let id = self.volume_id(name)?;
+        let volume = &self.tables.volumes[&id];
+        volume.holder(epoch).map(|_| (id, volume))
     }
 
     /// What a command does to the volume, or has left undone.

@@ -20,7 +20,6 @@ impl Change for Placing<AllocateChunks> {
     type Answer = AllocatedChunks;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn validate(&self) -> Result<(), Problem> {
         let r = &self.request;

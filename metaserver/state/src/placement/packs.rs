@@ -31,7 +31,6 @@ impl Change for Placing<ChangePack> {
     type Answer = ChangedPack;
     const LEVEL: u32 = PACKS;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn validate(&self) -> Result<(), Problem> {
         match self.request.step {
@@ -52,8 +51,7 @@ impl Change for Placing<ChangePack> {
     }
 
     fn apply(&self, state: &mut State) -> Result<ChangedPack, Problem> {
-        let id = state.volume_id(&self.name)?;
-        state.tables.volumes[&id].holder(self.request.epoch)?;
+        let (id, _) = state.gateway_volume(&self.name, self.request.epoch)?;
         if !state.features().contains(FEATURE_PACK_1) {
             return Err(conflict(format!("the feature {FEATURE_PACK_1} is not enabled")));
         }

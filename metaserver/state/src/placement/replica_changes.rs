@@ -39,7 +39,6 @@ impl Change for Placing<ChangeReplicas> {
     type Answer = ChangedReplicas;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn validate(&self) -> Result<(), Problem> {
         let r = &self.request;
@@ -77,9 +76,7 @@ impl Change for Placing<ChangeReplicas> {
 
     fn apply(&self, state: &mut State) -> Result<ChangedReplicas, Problem> {
         let Placing { name, request, alive, full, space } = self;
-        let id = state.volume_id(name)?;
-        let volume = &state.tables.volumes[&id];
-        volume.holder(request.epoch)?;
+        let (id, volume) = state.gateway_volume(name, request.epoch)?;
         let is_there = |c: &&ReplicaChange| volume.chunks.contains_key(&c.index);
         if let Some(none) = request.changes.iter().find(|c| !is_there(c) && c.add > 0) {
             return Err(not_found(format!("volume '{name}' has no chunk {}: it cannot be changed", none.index)));

@@ -47,10 +47,6 @@ impl Change for Salvage {
         names + (self.request.disks.len() + self.damaged.len() + self.alive.len()) * 6
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Salvage { name, request, damaged, alive } = self;
         let id = state.user_volume_id(name)?;

@@ -11,7 +11,6 @@ impl Change for OnVolume<Moved> {
     type Answer = VolumeVersions;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn volume(&self) -> Option<&str> {
         Some(&self.name)
@@ -19,8 +18,7 @@ impl Change for OnVolume<Moved> {
 
     fn apply(&self, state: &mut State) -> Result<VolumeVersions, Problem> {
         let OnVolume { name, request } = self;
-        let id = state.volume_id(name)?;
-        state.tables.volumes[&id].holder(request.epoch)?;
+        let (id, _) = state.gateway_volume(name, request.epoch)?;
         let Some((number, member)) = state.member(id).filter(|(_, m)| m.version == request.version) else {
             return Ok(state.versions(id));
         };
@@ -45,7 +43,6 @@ impl Change for OnVolume<Sealed> {
     type Answer = VolumeVersions;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn volume(&self) -> Option<&str> {
         Some(&self.name)
@@ -53,9 +50,7 @@ impl Change for OnVolume<Sealed> {
 
     fn apply(&self, state: &mut State) -> Result<VolumeVersions, Problem> {
         let OnVolume { name, request } = self;
-        let id = state.volume_id(name)?;
-        let volume = &state.tables.volumes[&id];
-        volume.holder(request.epoch)?;
+        let (id, volume) = state.gateway_volume(name, request.epoch)?;
         if request.version >= volume.version {
             return Err(invalid(format!(
                 "version {} of volume '{}' cannot be sealed: it is written at {}",
@@ -81,7 +76,6 @@ impl Change for OnVolume<Pruned> {
     type Answer = VolumeVersions;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn volume(&self) -> Option<&str> {
         Some(&self.name)
@@ -89,9 +83,7 @@ impl Change for OnVolume<Pruned> {
 
     fn apply(&self, state: &mut State) -> Result<VolumeVersions, Problem> {
         let OnVolume { name, request } = self;
-        let id = state.volume_id(name)?;
-        let volume = &state.tables.volumes[&id];
-        volume.holder(request.epoch)?;
+        let (id, volume) = state.gateway_volume(name, request.epoch)?;
         if volume.history().prune.is_some_and(|due| due <= request.number) {
             state.update_volume(id, |volume| volume.history_mut().prune = None);
             state.versions_moved(id);

@@ -14,10 +14,6 @@ impl Change for Rollback {
     type Answer = VolumeInfo;
     const LEVEL: u32 = 1;
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.0.volume)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let Rollback(name) = self;
         let id = state.user_volume_id(&name.volume)?;

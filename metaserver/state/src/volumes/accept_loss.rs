@@ -1,7 +1,8 @@
 //! Volumes that are not opened because something of them may be missing: see [`crate::cluster::generations`].
 
 use crate::machine::{
-    CALLERS, Change, Decider, Decision, HISTORIES, PRIVATE_SOCKETS, RECOVERED_FIRST, Settled, State, conflict,
+    Answer, CALLERS, Change, Decider, Decision, HISTORIES, PRIVATE_SOCKETS, RECOVERED_FIRST, Settled, State, Thing,
+    conflict,
 };
 use crate::volumes::attach::Detach;
 use levee_proto::api::{EventKind, HeldKind, HeldVolume, HoldReason, Problem, Severity, VolumeInfo};
@@ -39,6 +40,10 @@ impl Change for AcceptLoss {
             state.note(EventKind::Volume, Severity::Warning, &self.name, text);
         }
         state.volume_info(id)
+    }
+
+    fn things(&self, _: &Answer, _: &State) -> Vec<Thing> {
+        Vec::new()
     }
 }
 

@@ -20,10 +20,6 @@ impl Change for OnVolume<SetColdPolicy> {
         self.request.policy.as_ref().map_or(Ok(()), validate_cold)
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let (id, policy) = (state.user_volume_id(&self.name)?, self.request.policy);
         let volume = &state.tables.volumes[&id];
@@ -90,10 +86,6 @@ pub struct PackVolume {
 impl Change for PackVolume {
     type Answer = VolumeInfo;
     const LEVEL: u32 = PACKS;
-
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let id = state.user_volume_id(&self.name)?;

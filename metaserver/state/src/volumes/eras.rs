@@ -24,10 +24,6 @@ impl Change for RecoverEpochs {
     type Answer = VolumeInfo;
     const LEVEL: u32 = 3;
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let name = &self.name;
         let id = state.user_volume_id(name)?;

@@ -14,10 +14,6 @@ impl Change for Flatten {
     type Answer = VolumeInfo;
     const LEVEL: u32 = 1;
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let name = &self.name;
         let id = state.user_volume_id(name)?;
@@ -55,7 +51,6 @@ impl Change for OnVolume<Flattened> {
     type Answer = VolumeVersions;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn volume(&self) -> Option<&str> {
         Some(&self.name)
@@ -63,9 +58,7 @@ impl Change for OnVolume<Flattened> {
 
     fn apply(&self, state: &mut State) -> Result<VolumeVersions, Problem> {
         let OnVolume { name, request } = self;
-        let id = state.volume_id(name)?;
-        let volume = &state.tables.volumes[&id];
-        volume.holder(request.epoch)?;
+        let (id, volume) = state.gateway_volume(name, request.epoch)?;
         if volume.history().restore.is_some() {
             state.freeze_backup(id);
         } else if volume.parent.is_some() {

@@ -1,6 +1,6 @@
 //! Images: volumes that are kept for one snapshot, from which others continue.
 
-use crate::machine::{Answer, Change, IMAGES, Operation, Snapshot, State, Thing, conflict, not_found, volume_thing};
+use crate::machine::{Change, IMAGES, Operation, Snapshot, State, conflict, not_found};
 use crate::snapshots::delete::DeleteSnapshot;
 use levee_proto::VolumeId;
 use levee_proto::api::{
@@ -61,9 +61,5 @@ impl Change for DeleteImage {
         state.delete_one(name)?;
         state.tell(EventKind::Volume, name, "was deleted");
         Ok(was.into_iter().collect())
-    }
-
-    fn things(&self, _: &Answer, state: &State) -> Vec<Thing> {
-        vec![volume_thing(&self.name, state)]
     }
 }

@@ -3,7 +3,9 @@
 //! A mark on the volume that its command sets before it begins and takes away when it is done. What a command that died
 //! has left keeps it: an import for ever, the others until the leader has cleaned up behind them.
 
-use crate::machine::{CONDITIONS, Change, OnVolume, Operation, STREAMS, State, VolumeCondition, invalid, not_found};
+use crate::machine::{
+    Answer, CONDITIONS, Change, OnVolume, Operation, STREAMS, State, Thing, VolumeCondition, invalid, not_found,
+};
 use crate::volumes::attach::Detach;
 use crate::volumes::delete::DeleteVolume;
 use levee_proto::VolumeId;
@@ -56,6 +58,10 @@ impl Change for OnVolume<BeginJob> {
         state.tables.jobs.insert(id, VolumeJob { id: job, kind, by, since_ms, renewed_ms, stream });
         state.volume_info(id)
     }
+
+    fn things(&self, _: &Answer, _: &State) -> Vec<Thing> {
+        Vec::new()
+    }
 }
 
 /// The progress to record when `job` reports `stream`. Only the job that is under way may advance it.
@@ -97,6 +103,10 @@ impl Change for EndJob {
             state.tables.jobs.remove(&id);
         }
         state.volume_info(id)
+    }
+
+    fn things(&self, _: &Answer, _: &State) -> Vec<Thing> {
+        Vec::new()
     }
 }
 

@@ -13,10 +13,6 @@ impl Change for OnVolume<RecordBackup> {
         validate_name("snapshot", &self.request.snapshot)
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let id = state.user_volume_id(&self.name)?;
         let name = SnapshotName { volume: self.name.clone(), snapshot: self.request.snapshot.clone() };

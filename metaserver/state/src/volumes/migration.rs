@@ -30,10 +30,6 @@ impl Change for BeginMigration {
         self.alive.len() * 6
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let BeginMigration { name, node: to, alive } = self;
         let (id, node) = (state.user_volume_id(name)?, state.node_id(to)?);
@@ -63,10 +59,6 @@ impl Change for BeginMigration {
 impl Change for OnVolume<EndMigration> {
     type Answer = VolumeInfo;
     const LEVEL: u32 = MOBILITY;
-
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let id = state.user_volume_id(&self.name)?;

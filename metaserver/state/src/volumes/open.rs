@@ -15,7 +15,6 @@ impl Change for OnVolume<OpenVolume> {
     type Answer = OpenedVolume;
     const LEVEL: u32 = 1;
     const BY_GATEWAY: bool = true;
-    const TAKES_KEY: bool = false;
 
     fn level(&self) -> u32 {
         if self.request.fenced.is_some() { CALLERS } else { 1 }

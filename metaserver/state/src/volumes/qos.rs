@@ -131,10 +131,6 @@ impl Change for OnVolume<RetypeVolume> {
         validate_name("volume type", &self.request.volume_type)
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let new = state.volume_type(&self.request.volume_type)?;
         let id = state.user_volume_id(&self.name)?;
@@ -165,10 +161,6 @@ impl Change for OnVolume<IoPolicy> {
 
     fn validate(&self) -> Result<(), Problem> {
         validate_policy(&self.request)
-    }
-
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
     }
 
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {

@@ -20,10 +20,6 @@ impl Change for OnVolume<ResizeVolume> {
         validate_size(&self.name, self.request.size, level)
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn apply(&self, state: &mut State) -> Result<VolumeInfo, Problem> {
         let OnVolume { name, request } = self;
         let id = state.user_volume_id(name)?;

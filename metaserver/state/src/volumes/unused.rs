@@ -1,6 +1,6 @@
 //! Volumes that nobody uses are opened by the cluster itself to make their copies whole.
 
-use crate::machine::{Change, Chunk, State, Volume, VolumeAttachment, conflict, no_volume, not_found};
+use crate::machine::{Answer, Change, Chunk, State, Thing, Volume, VolumeAttachment, conflict, no_volume, not_found};
 use levee_proto::api::{DiskState, PackInfo, Problem, VolumeInfo};
 use levee_proto::{NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,10 @@ impl Change for AttachRepair {
         }
         state.set_attachment(id, node, true);
         state.volume_info(id)
+    }
+
+    fn things(&self, _: &Answer, _: &State) -> Vec<Thing> {
+        Vec::new()
     }
 }
 

@@ -21,10 +21,6 @@ impl Change for OnVolume<UpdateVolume> {
         if self.request.protected.is_some() { TENANTS } else { LABELS }
     }
 
-    fn volume(&self) -> Option<&str> {
-        Some(&self.name)
-    }
-
     fn validate(&self) -> Result<(), Problem> {
         validate_storage(self.request.storage())?;
         validate_failover(self.request.failover.as_deref())?;
