@@ -13,8 +13,9 @@ use levee_leader::Moment;
 use levee_leader::observed::load_history::History;
 use levee_leader::observed::reports::Observed;
 use levee_leader::policy::Policy;
+use levee_meta_state::State;
 use levee_proto::VolumeId;
-use levee_proto::api::Roster;
+use levee_proto::api::{Problem, Roster};
 use openraft::RaftMetrics;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -161,5 +162,16 @@ impl App {
         let mut observed = self.observed.lock().unwrap_or_else(PoisonError::into_inner);
         observed.enter(term, now);
         work(&mut observed, now)
+    }
+
+    /// Works with the state and the observations, which are locked first. `work` must be quick.
+    pub fn observed_state<T>(&self, work: impl FnOnce(&State, &mut Observed, Moment) -> T) -> T {
+        self.observed(|observed, now| self.replicated.read(|state| work(state, observed, now)))
+    }
+
+    /// Reads a state that has every change committed before this call.
+    pub async fn read_current<T>(&self, read: impl FnOnce(&State) -> T) -> Result<T, Problem> {
+        self.barrier.pass().await?;
+        Ok(self.replicated.read(read))
     }
 }

@@ -97,7 +97,7 @@ impl Call {
         if self.origin.is_repeated() {
             return Ok(());
         }
-        let info = self.observed(|observed, _| self.replicated.read(|state| fullness::info(state, observed)));
+        let info = self.observed_state(|state, observed, _| fullness::info(state, observed));
         let of_class =
             info.classes.into_iter().find(|one| Some(one.class) == class && one.level == CapacityLevel::Full);
         match info.detail.filter(|_| info.level == CapacityLevel::Full).or(of_class.and_then(|one| one.detail)) {

@@ -7,7 +7,7 @@ use levee_leader::observed::fullness::info;
 use levee_proto::api::*;
 
 fn current(call: &Call) -> CapacityInfo {
-    call.observed(|observed, _| call.replicated.read(|state| info(state, observed)))
+    call.observed_state(|state, observed, _| info(state, observed))
 }
 
 /// Get capacity, usage and limits

@@ -36,8 +36,7 @@ pub async fn issue(call: Call, Body(request): Body<CertificateRequest>) -> Resul
         }
     };
     let certify = Certify { principal, proof, serial: now_ms(), trust };
-    call.barrier.pass().await?;
-    let (trust, key) = call.replicated.read(|state| certify.check(state).and_then(|()| state.signer()))?;
+    let (trust, key) = call.read_current(|state| certify.check(state).and_then(|()| state.signer())).await??;
     let certificate = Signer::new(&key)?.issue(&certify.principal, &public_key, &hosts, certify.serial)?;
     call.propose(certify).await?;
     Ok(Answer(IssuedCertificate { certificate, trust }))

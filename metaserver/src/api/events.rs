@@ -42,8 +42,7 @@ pub async fn events(call: Call, Query(query): Query<EventQuery>) -> Result<Answe
     // Whatever ends the wait: the look below is the truth of that moment.
     let wait = Duration::from_millis(query.wait_ms.min(MAX_WAIT_MS));
     let _ = timeout(wait, call.while_leading(happened)).await;
-    call.barrier.pass().await?;
-    let mut page = call.replicated.read(|state| state.events_in(call.scope(), after, limit));
+    let mut page = call.read_current(|state| state.events_in(call.scope(), after, limit)).await?;
     page.events.iter_mut().for_each(|event| event.text = without_advice(&event.text));
     Ok(Answer(page))
 }

@@ -54,17 +54,15 @@ pub async fn create_clones(call: Call, Body(request): Body<CreateClones>) -> Res
 
 /// Earlier restores of the same content of which nodes report trouble.
 fn restore_reports(call: &Call, source: &RestoreSource) -> RestoreReports {
-    call.observed(|observed, now| {
-        call.replicated.read(|state| {
-            let damage = observed.damage(state, now);
-            let has_loss = |id| observed.report(state, id).is_some_and(|report| !report.lost.is_empty());
-            let detail = |id| observed.report(state, id).and_then(|report| report.detail.as_deref());
-            let backups = || state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
-            RestoreReports {
-                damaged: backups().filter(|id| damage.contains_key(id) || has_loss(*id)).collect(),
-                stuck: backups().filter(|id| detail(*id).is_some_and(|text| text.contains(REPOSITORY_FAILS))).collect(),
-            }
-        })
+    call.observed_state(|state, observed, now| {
+        let damage = observed.damage(state, now);
+        let has_loss = |id| observed.report(state, id).is_some_and(|report| !report.lost.is_empty());
+        let detail = |id| observed.report(state, id).and_then(|report| report.detail.as_deref());
+        let backups = || state.backups_of(source).filter(|_| state.level() >= RESTORE_SOURCES);
+        RestoreReports {
+            damaged: backups().filter(|id| damage.contains_key(id) || has_loss(*id)).collect(),
+            stuck: backups().filter(|id| detail(*id).is_some_and(|text| text.contains(REPOSITORY_FAILS))).collect(),
+        }
     })
 }
 
@@ -74,7 +72,7 @@ async fn open_backup(call: &Call, volume: &str) {
         let backup = state.volume_named(volume).ok()?.parent?.id;
         (state.has_chores(backup) && !state.is_attached(backup)).then_some(backup)
     });
-    let node = call.observed(|observed, now| call.replicated.read(|state| state.repairer(&observed.best(state, now))));
+    let node = call.observed_state(|state, observed, now| state.repairer(&observed.best(state, now)));
     if let Some((volume, node)) = backup.zip(node) {
         // If it is refused, it is opened with the next chores.
         let _ = call.propose(AttachRepair { volume, node }).await;

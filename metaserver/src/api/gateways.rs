@@ -106,14 +106,13 @@ impl<R> Gateway<R> {
         Placing<R>: Change + Into<Command>,
     {
         let Gateway { mut call, calling, name, request } = self;
-        let look = |state: &State, seen: &Observed, now| {
+        let (alive, full, space) = call.observed_state(|state, seen, now| {
             let mut nodes = nodes(seen, state, now);
             if let Some(volume) = calling.volume.and_then(|id| state.volume(id)) {
                 nodes = seen.reachable(nodes, state, volume, now);
             }
             (nodes, seen.full_disks(state), free_space::for_placement(state, seen, demand, now))
-        };
-        let (alive, full, space) = call.observed(|seen, now| call.replicated.read(|state| look(state, seen, now)));
+        });
         let outcome = calling.propose(&mut call, Placing { name, request, alive, full, space }).await;
         let is_unmet = match &outcome {
             Ok(Answer(answer)) => refusal(answer).is_some_and(lacks_room),
@@ -219,9 +218,8 @@ pub async fn map(
     Query(query): Query<MapQuery>,
 ) -> Result<Answer<ChunkPage>, Error> {
     call.check_own(|state, own| state.needs_map(own, volume)).await?;
-    call.barrier.pass().await?;
     let after = query.after.map(|index| u32::try_from(index).unwrap_or(u32::MAX));
-    Ok(Answer(call.replicated.read(|state| state.map_page(volume, query.epoch.map(Epoch), after))?))
+    Ok(Answer(call.read_current(|state| state.map_page(volume, query.epoch.map(Epoch), after)).await??))
 }
 
 /// Report that a volume no longer writes at the version that a snapshot group freezes

@@ -11,9 +11,8 @@ use levee_proto::api::*;
     responses((status = 200, body = Page<SnapshotInfo>)))]
 pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<SnapshotInfo>>, Error> {
     let limit = paging.limit()?;
-    call.barrier.pass().await?;
     let after = paging.after.as_deref().unwrap_or_default();
-    let images = call.replicated.read(|state| state.images_in(call.scope(), after, limit + 1));
+    let images = call.read_current(|state| state.images_in(call.scope(), after, limit + 1)).await?;
     Ok(Answer(page(images, limit, |image| image.volume.clone())))
 }
 
@@ -21,8 +20,7 @@ pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Pag
 #[utoipa::path(get, path = "/v1/images/{name}", tag = "snapshots", operation_id = "get_image",
     params(("name" = String, Path, description = "The image")), responses((status = 200, body = SnapshotInfo)))]
 pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<SnapshotInfo>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.image_named(&name))?))
+    Ok(Answer(call.read_current(|state| state.image_named(&name)).await??))
 }
 
 /// Delete an image; its clones keep their data

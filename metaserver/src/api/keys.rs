@@ -28,8 +28,7 @@ pub async fn prepare(call: &Call, volume: &str, options: &VolumeOptions) -> Resu
 
 /// A new key that the voters have confirmed.
 async fn generate(call: &Call, project: &str, provider: Option<&str>, purpose: Purpose) -> Result<ProviderKey, Error> {
-    call.barrier.pass().await?;
-    call.replicated.read(|state| state.check_project(project))?;
+    call.read_current(|state| state.check_project(project)).await??;
     let names = call.keys.providers.names();
     let Some(first) = names.first() else {
         let detail = "encryption needs a key provider: set key-provider in the configuration of all meta servers";
@@ -121,8 +120,7 @@ pub async fn update(call: Call, Path(name): Path<String>, Body(to): Body<UpdateK
     request_body = NewKey, params(("name" = String, Path, description = "The project")),
     responses((status = 200, body = KeyInfo)))]
 pub async fn rotate(call: Call, Path(name): Path<String>, Body(new): Body<NewKey>) -> Result<Answer<KeyInfo>, Error> {
-    call.barrier.pass().await?;
-    let old = call.replicated.read(|state| state.project_key(&name).cloned())?.current;
+    let old = call.read_current(|state| state.project_key(&name).cloned()).await??.current;
     // Without the old key, the rotation could not end.
     call.keys.get(&name, &old).await?;
     let key = generate(&call, &name, Some(new.provider.as_ref().unwrap_or(&old.provider)), Purpose::Rotation).await?;

@@ -16,8 +16,8 @@ pub async fn begin(
     Path(name): Path<String>,
     Body(MigrateVolume { node }): Body<MigrateVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    let alive = call.observed(|observed, now| {
-        call.replicated.read(|state| check_serves_more(state, &name, &node).map(|()| observed.alive(state, now)))
+    let alive = call.observed_state(|state, observed, now| {
+        check_serves_more(state, &name, &node).map(|()| observed.alive(state, now))
     })?;
     change(&call, BeginMigration { name, node, alive }).await
 }

@@ -39,9 +39,8 @@ pub async fn rejoin(
 ) -> Result<Answer<Rejoined>, Error> {
     call.check_node(node).await?;
     call.barrier.pass().await?;
-    let generation = call.observed(|observed, _| {
-        call.replicated
-            .read(|state| successor::check_rejoin(state, observed, node, &request).map(|()| state.generation()))
+    let generation = call.observed_state(|state, observed, _| {
+        successor::check_rejoin(state, observed, node, &request).map(|()| state.generation())
     })?;
     Ok(Answer(Rejoined { registered: admit(call, request).await?, generation }))
 }
@@ -61,12 +60,10 @@ async fn admit(call: Call, mut request: RegisterNode) -> Result<Registered, Erro
     recovery::heed(&call, &mut request).await?;
     // What the process has at hand is the leader's to know, not the log's.
     let proposal = RegisterNode { locks: Vec::new(), missing: Vec::new(), ..request.clone() };
-    call.observed(|observed, now| {
-        call.replicated.read(|state| {
-            if state.node_named(&request.name).is_none() {
-                observed.joins(state, now);
-            }
-        })
+    call.observed_state(|state, observed, now| {
+        if state.node_named(&request.name).is_none() {
+            observed.joins(state, now);
+        }
     });
     let registered = call.propose(proposal).await?;
     let (node, locks) = (registered.node, std::mem::take(&mut request.locks));
@@ -111,8 +108,7 @@ async fn refuse_stranger(call: &Call, request: &RegisterNode) -> Result<(), Erro
     responses((status = 200, body = Page<NodeInfo>)))]
 pub async fn list_nodes(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<NodeInfo>>, Error> {
     let (limit, after) = (paging.limit()?, paging.after_number()?);
-    call.barrier.pass().await?;
-    let mut nodes = call.replicated.read(|state| state.nodes_after(NodeId(after), limit + 1));
+    let mut nodes = call.read_current(|state| state.nodes_after(NodeId(after), limit + 1)).await?;
     health::with_view(&call, |view| nodes.iter_mut().for_each(|node| view.fill_node(node)));
     if call.scope() != Scope::CLUSTER {
         // A project's users only choose where to attach their volumes.
@@ -125,9 +121,8 @@ pub async fn list_nodes(call: Call, Query(paging): Query<Paging>) -> Result<Answ
 #[utoipa::path(get, path = "/v1/nodes/{id}", tag = "nodes", operation_id = "get_node",
     params(("id" = NodeId, Path, description = "The node")), responses((status = 200, body = NodeInfo)))]
 pub async fn show_node(call: Call, Path(id): Path<NodeId>) -> Result<Answer<NodeInfo>, Error> {
-    call.barrier.pass().await?;
     let before = NodeId(id.0.saturating_sub(1));
-    let mut found = call.replicated.read(|state| state.nodes_after(before, 1));
+    let mut found = call.read_current(|state| state.nodes_after(before, 1)).await?;
     let mut node = found.pop().filter(|node| node.id == id).ok_or_else(|| no_node(id))?;
     health::with_view(&call, |view| view.fill_node(&mut node));
     Ok(Answer(node))
@@ -137,9 +132,8 @@ pub async fn show_node(call: Call, Path(id): Path<NodeId>) -> Result<Answer<Node
 #[utoipa::path(get, path = "/v1/disks/{id}", tag = "nodes", operation_id = "get_disk",
     params(("id" = DiskId, Path, description = "The disk")), responses((status = 200, body = DiskInfo)))]
 pub async fn show_disk(call: Call, Path(id): Path<DiskId>) -> Result<Answer<DiskInfo>, Error> {
-    call.barrier.pass().await?;
     let before = DiskId(id.0.saturating_sub(1));
-    let mut found = call.replicated.read(|state| state.disks_after(before, 1));
+    let mut found = call.read_current(|state| state.disks_after(before, 1)).await?;
     let none = || Error::new(ProblemKind::NotFound, format!("there is no disk {id}: `levee disk list` shows them"));
     let mut disk = found.pop().filter(|disk| disk.id == id).ok_or_else(none)?;
     health::with_view(&call, |view| view.fill_disk(&mut disk));
@@ -151,8 +145,7 @@ pub async fn show_disk(call: Call, Path(id): Path<DiskId>) -> Result<Answer<Disk
     responses((status = 200, body = Page<DiskInfo>)))]
 pub async fn list_disks(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<DiskInfo>>, Error> {
     let (limit, after) = (paging.limit()?, paging.after_number()?);
-    call.barrier.pass().await?;
-    let mut disks = call.replicated.read(|state| state.disks_after(DiskId(after), limit + 1));
+    let mut disks = call.read_current(|state| state.disks_after(DiskId(after), limit + 1)).await?;
     health::with_view(&call, |view| disks.iter_mut().for_each(|disk| view.fill_disk(disk)));
     Ok(Answer(page(disks, limit, |d| d.id.to_string())))
 }

@@ -10,8 +10,7 @@ use levee_proto::api::*;
 #[utoipa::path(get, path = "/v1/placement", tag = "cluster", operation_id = "get_placement",
     responses((status = 200, body = PlacementPolicy)))]
 pub async fn show(call: Call) -> Result<Answer<PlacementPolicy>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.placement())))
+    Ok(Answer(call.read_current(|state| state.placement()).await?))
 }
 
 /// Change the placement policy

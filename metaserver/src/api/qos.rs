@@ -31,8 +31,7 @@ pub async fn list_types(call: Call) -> Result<Answer<Page<VolumeType>>, Error> {
     params(("name" = String, Path, description = "The type")),
     responses((status = 200, body = VolumeType)))]
 pub async fn show_type(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeType>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.volume_type(&name))?))
+    Ok(Answer(call.read_current(|state| state.volume_type(&name)).await??))
 }
 
 /// Replace the I/O settings of a volume type, for all of its volumes
@@ -71,8 +70,7 @@ pub async fn retype(
     Path(name): Path<String>,
     Body(request): Body<RetypeVolume>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    call.barrier.pass().await?;
-    let of_type = call.replicated.read(|state| state.volume_type(&request.volume_type)).map(|known| known.storage);
+    let of_type = call.read_current(|state| state.volume_type(&request.volume_type)).await?.map(|known| known.storage);
     let (wanted, command) = (of_type.unwrap_or_default().or(request.storage), OnVolume { name, request });
     storage::check_room(&call, wanted, &command).await?;
     change(&call, command).await
@@ -97,8 +95,7 @@ pub async fn set_volume(
     params(("name" = String, Path, description = "The project")),
     responses((status = 200, body = ProjectQos)))]
 pub async fn show_project(call: Call, Path(name): Path<String>) -> Result<Answer<ProjectQos>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.project_qos(&name))?))
+    Ok(Answer(call.read_current(|state| state.project_qos(&name)).await??))
 }
 
 /// Replace a project's I/O limits and default volume type

@@ -38,8 +38,7 @@ pub async fn run(call: Call, Body(request): Body<RebalanceRequest>) -> Result<An
 #[utoipa::path(get, path = "/v1/rebalance", tag = "repair", operation_id = "get_rebalance",
     responses((status = 200, body = RebalanceStatus)))]
 pub async fn status(call: Call) -> Result<Answer<RebalanceStatus>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.rebalance_status())))
+    Ok(Answer(call.read_current(|state| state.rebalance_status()).await?))
 }
 
 /// Cancel a rebalance; copies already moved stay where they are

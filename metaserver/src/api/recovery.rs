@@ -85,8 +85,7 @@ pub async fn inventory(
 #[utoipa::path(get, path = "/v1/recovery", tag = "cluster", operation_id = "get_recovery",
     responses((status = 200, body = RecoveryInfo)))]
 pub async fn show(call: Call) -> Result<Answer<RecoveryInfo>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.recovery_info())))
+    Ok(Answer(call.read_current(|state| state.recovery_info()).await?))
 }
 
 /// Confirm that a recovery need not wait for nodes that have not registered
@@ -110,8 +109,7 @@ pub async fn accept_loss(call: Call, Path(name): Path<String>) -> Result<Answer<
 #[utoipa::path(get, path = "/v1/recovery/volumes", tag = "cluster", operation_id = "list_unknown_volumes",
     responses((status = 200, body = UnknownVolumes)))]
 pub async fn unknown_volumes(call: Call) -> Result<Answer<UnknownVolumes>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(State::unknown_volumes)?))
+    Ok(Answer(call.read_current(State::unknown_volumes).await??))
 }
 
 /// Adopt an unknown volume under a name

@@ -39,8 +39,7 @@ pub async fn salvage(
 #[utoipa::path(get, path = "/v1/volumes/{name}/salvage/status", tag = "volumes", operation_id = "get_salvage_status",
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = SalvageStatus)))]
 pub async fn status(call: Call, Path(name): Path<String>) -> Result<Answer<SalvageStatus>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.salvage_status(&name))?))
+    Ok(Answer(call.read_current(|state| state.salvage_status(&name)).await??))
 }
 
 /// Waits until each node has reported anew or is down: one that has just died still looks up, with working disks.

@@ -80,15 +80,13 @@ async fn open_unused(call: &Call, names: &[SnapshotName]) {
         volumes.filter(|v| v.chunks > 0 && !state.is_attached(v.id)).map(|v| v.id).collect()
     });
     for volume in &unused {
-        let node =
-            call.observed(|observed, now| call.replicated.read(|state| state.repairer(&observed.best(state, now))));
+        let node = call.observed_state(|state, observed, now| state.repairer(&observed.best(state, now)));
         let Some(node) = node else { return };
         // Refused if somebody has attached it meanwhile.
         let _ = call.propose(AttachRepair { volume: *volume, node }).await;
     }
     let is_open = |id: &VolumeId| {
-        let state =
-            call.observed(|observed, _| call.replicated.read(|state| observed.report(state, *id).map(|r| r.state)));
+        let state = call.observed_state(|state, observed, _| observed.report(state, *id).map(|r| r.state));
         state == Some(ServeState::Serving)
     };
     let opened = async {
@@ -148,8 +146,8 @@ pub async fn list(
     }
     let (after, selector) = (query.position()?, labelled.selector()?);
     let volume = query.volume.map(|name| full_name(call.scope(), &name)).transpose()?;
-    call.barrier.pass().await?;
-    let found = call.replicated.read(|state| state.snapshots_in(call.scope(), volume.as_deref(), after, limit + 1))?;
+    let found =
+        call.read_current(|state| state.snapshots_in(call.scope(), volume.as_deref(), after, limit + 1)).await??;
     let Page { items, next } = page(found, limit, |(id, s)| format!("{id}.{}", s.version));
     let items = items.into_iter().map(|(_, s)| s).filter(|s| selector.matches(&s.labels)).collect();
     Ok(Answer(Page { items, next }))
@@ -164,8 +162,7 @@ pub async fn list(
     ),
     responses((status = 200, body = SnapshotInfo)))]
 pub async fn show(call: Call, Path((volume, snapshot)): Path<(String, String)>) -> Result<Answer<SnapshotInfo>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.snapshot_named(&SnapshotName { volume, snapshot }))?))
+    Ok(Answer(call.read_current(|state| state.snapshot_named(&SnapshotName { volume, snapshot })).await??))
 }
 
 /// List the snapshots of a volume, oldest first
@@ -271,7 +268,6 @@ pub async fn check_rollback(
     call: Call,
     Path((volume, snapshot)): Path<(String, String)>,
 ) -> Result<axum::http::StatusCode, Error> {
-    call.barrier.pass().await?;
-    call.replicated.read(|state| state.check_rollback(&SnapshotName { volume, snapshot }))?;
+    call.read_current(|state| state.check_rollback(&SnapshotName { volume, snapshot })).await??;
     Ok(axum::http::StatusCode::NO_CONTENT)
 }

@@ -30,8 +30,7 @@ async fn generate(call: &Call, seconds: Option<u64>, (usual, most): (u64, u64)) 
             format!("this token can be valid for a second to {} days", most / 86_400),
         ));
     }
-    call.barrier.pass().await?;
-    let (trust, _) = call.replicated.read(State::signer)?;
+    let (trust, _) = call.read_current(State::signer).await??;
     if call.origin.actor == Actor::Anyone {
         return Err(Error::new(ProblemKind::Forbidden, "tokens are handed out only over https: run `levee login`"));
     }
@@ -60,8 +59,7 @@ pub async fn create(call: Call, Body(request): Body<CreateToken>) -> Result<Crea
 #[utoipa::path(get, path = "/v1/tokens", tag = "security", operation_id = "list_tokens", params(Paging),
     responses((status = 200, body = Page<TokenInfo>)))]
 pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<TokenInfo>>, Error> {
-    call.barrier.pass().await?;
-    let mut tokens: Vec<_> = call.replicated.read(|state| state.tokens().map(|(_, info)| info.clone()).collect());
+    let mut tokens: Vec<_> = call.read_current(|state| state.tokens().map(|(_, info)| info.clone()).collect()).await?;
     tokens.retain(|info| Some(&info.name) > paging.after.as_ref());
     tokens.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     Ok(Answer(page(tokens, paging.limit()?, |info| info.name.clone())))
@@ -71,8 +69,7 @@ pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Pag
 #[utoipa::path(get, path = "/v1/tokens/{name}", tag = "security", operation_id = "get_token",
     params(("name" = String, Path, description = "The token")), responses((status = 200, body = TokenInfo)))]
 pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<TokenInfo>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(|state| state.token_named(&name).map(|(_, info)| info.clone()))?))
+    Ok(Answer(call.read_current(|state| state.token_named(&name).map(|(_, info)| info.clone())).await??))
 }
 
 /// Revoke a token

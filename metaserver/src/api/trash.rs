@@ -62,8 +62,7 @@ pub async fn purge(call: Call, Body(request): Body<PurgeVolumes>) -> Result<Stat
 #[utoipa::path(get, path = "/v1/trash/policy", tag = "volumes", operation_id = "get_trash_policy",
     responses((status = 200, body = TrashPolicy)))]
 pub async fn policy(call: Call) -> Result<Answer<TrashPolicy>, Error> {
-    call.barrier.pass().await?;
-    Ok(Answer(call.replicated.read(State::trash_policy)))
+    Ok(Answer(call.read_current(State::trash_policy).await?))
 }
 
 /// Change how long deleted volumes are kept

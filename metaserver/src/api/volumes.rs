@@ -91,9 +91,8 @@ pub async fn list(
     Query(labelled): Query<Labelled>,
 ) -> Result<Answer<Page<VolumeInfo>>, Error> {
     let (limit, selector) = (paging.limit()?, labelled.selector()?);
-    call.barrier.pass().await?;
     let after = paging.after.as_deref().unwrap_or_default();
-    let mut volumes = call.replicated.read(|state| state.volumes_in(call.scope(), after, limit + 1));
+    let mut volumes = call.read_current(|state| state.volumes_in(call.scope(), after, limit + 1)).await?;
     fill(&call, &mut volumes);
     let mut page = page(volumes, limit, |v| v.name.clone());
     page.items.retain(|volume| (selection.images || !volume.image) && selector.matches(&volume.labels));

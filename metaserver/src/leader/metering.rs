@@ -74,7 +74,7 @@ where
     F: Future<Output = anyhow::Result<T>> + Send + 'static,
 {
     let mut asked = JoinSet::new();
-    for id in app.observed(|observed, now| app.replicated.read(|state| observed.alive(state, now))) {
+    for id in app.observed_state(|state, observed, now| observed.alive(state, now)) {
         let node = app.replicated.read(|state| state.node(id).map(|node| (node.name.clone(), node.admin_url.clone())));
         let Some((name, url)) = node else { continue };
         let answer = timeout(wait, ask(app.http.clone(), name, url));

@@ -16,11 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 fn surroundings(app: &App) -> Surroundings {
-    app.observed(|observed, now| {
-        app.replicated.read(|state| {
-            let used = state.disks().filter_map(|(id, disk)| Some((id, observed.used(disk.node, id)?)));
-            Surroundings { alive: observed.best(state, now), full: observed.full_disks(state), used: used.collect() }
-        })
+    app.observed_state(|state, observed, now| {
+        let used = state.disks().filter_map(|(id, disk)| Some((id, observed.used(disk.node, id)?)));
+        Surroundings { alive: observed.best(state, now), full: observed.full_disks(state), used: used.collect() }
     })
 }
 
@@ -87,7 +85,7 @@ pub async fn check_storage_room(app: &App, command: &(impl Change + Clone + Send
 /// Disks of nodes that have just joined are measured a moment later: a plan without them would be no good.
 async fn wait_for_disks(app: &App) {
     let end = Instant::now() + DISKS_WAIT;
-    let look = || app.observed(|observed, now| app.replicated.read(|state| is_unmeasured(state, observed, now)));
+    let look = || app.observed_state(|state, observed, now| is_unmeasured(state, observed, now));
     while Instant::now() < end && look() {
         sleep(DISKS_LOOK).await;
     }
@@ -103,28 +101,22 @@ fn is_unmeasured(state: &State, observed: &Observed, now: levee_leader::Moment) 
 
 /// What the gateways report of their busiest chunks.
 fn loads(app: &App) -> BTreeMap<(VolumeId, u32), Load> {
-    app.observed(|observed, _| {
-        app.replicated.read(|state| {
-            let reports = observed.reports(state);
-            reports
-                .flat_map(|(id, report)| report.load.hot.iter().map(move |hot| ((id, hot.index), hot.load)))
-                .collect()
-        })
+    app.observed_state(|state, observed, _| {
+        let reports = observed.reports(state);
+        reports.flat_map(|(id, report)| report.load.hot.iter().map(move |hot| ((id, hot.index), hot.load))).collect()
     })
 }
 
 /// How large copies are, as the daemons of all nodes that are up say. One that does not answer is gone without: its
 /// copies count as all of one size.
 async fn sizes(app: &App) -> BTreeMap<ReplicaId, u64> {
-    let urls: Vec<(String, String)> = app.observed(|observed, now| {
-        app.replicated.read(|state| {
-            let up = observed.best(state, now);
-            up.iter()
-                .filter_map(|id| state.node(*id))
-                .filter(|n| !n.disks.is_empty())
-                .map(|n| (n.name.clone(), n.admin_url.clone()))
-                .collect()
-        })
+    let urls: Vec<(String, String)> = app.observed_state(|state, observed, now| {
+        let up = observed.best(state, now);
+        up.iter()
+            .filter_map(|id| state.node(*id))
+            .filter(|n| !n.disks.is_empty())
+            .map(|n| (n.name.clone(), n.admin_url.clone()))
+            .collect()
     });
     let mut asked = JoinSet::new();
     for (name, url) in urls {

@@ -83,7 +83,7 @@ async fn start_rebalance(app: Arc<App>, subject: Subject) {
 
 /// Says so once when the cluster fills up, or does not any more.
 fn tell_level(app: &App, last: &mut CapacityLevel) {
-    let info = app.observed(|observed, _| app.replicated.read(|state| fullness::info(state, observed)));
+    let info = app.observed_state(|state, observed, _| fullness::info(state, observed));
     if info.level == std::mem::replace(last, info.level) {
         return;
     }

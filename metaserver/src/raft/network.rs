@@ -158,19 +158,16 @@ impl Peer {
 
     /// Up to where a read must have applied the log, if it leads.
     pub async fn read_index(&self) -> Option<u64> {
-        let response = self.request(reqwest::Method::GET, "/raft/read-index", COMMIT_WAIT).send().await;
-        let Ok(response) = response else {
-            self.directory.failed(self.target);
-            return None;
-        };
-        self.recognise(response.headers()).ok()?;
-        understood(response).await
+        self.get("/raft/read-index", COMMIT_WAIT).await
     }
 
     /// Whether it hears a leader; none if it does not answer, or must not count.
     pub async fn canvass(&self) -> Option<Canvass> {
-        let response = self.request(reqwest::Method::GET, "/raft/canvass", CANVASS_WAIT).send().await;
-        let Ok(response) = response else {
+        self.get("/raft/canvass", CANVASS_WAIT).await
+    }
+
+    async fn get<T: DeserializeOwned>(&self, path: &str, timeout: Duration) -> Option<T> {
+        let Ok(response) = self.request(reqwest::Method::GET, path, timeout).send().await else {
             self.directory.failed(self.target);
             return None;
         };

@@ -113,7 +113,6 @@ pub async fn accept(call: Call, Body(audit): Body<Audit>) -> Result<(), Error> {
     responses((status = 200, body = Page<AuditRecord>)))]
 pub async fn list(call: Call, Query(paging): Query<Paging>) -> Result<Answer<Page<AuditRecord>>, Error> {
     let (limit, after) = (paging.limit()?, paging.after_number()?);
-    call.barrier.pass().await?;
-    let records = call.replicated.read(|state| state.audit_after(after, limit + 1));
+    let records = call.read_current(|state| state.audit_after(after, limit + 1)).await?;
     Ok(Answer(page(records, limit, |record| record.seq.to_string())))
 }
