@@ -1,10 +1,10 @@
 //! Cold policies of volumes and types, and passes that pack a whole volume.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Path};
+use super::extract::{Answer, Body, ForVolume, Path};
 use super::volumes::change;
 use crate::error::Error;
-use levee_meta_state::{OnVolume, PackVolume, SetTypeCold};
+use levee_meta_state::{PackVolume, SetTypeCold};
 use levee_proto::api::*;
 
 /// Replace or remove a volume's own cold policy
@@ -14,12 +14,8 @@ use levee_proto::api::*;
 #[utoipa::path(put, path = "/v1/volumes/{name}/cold", tag = "volumes", operation_id = "set_volume_cold_policy",
     request_body = SetColdPolicy, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn set_volume(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<SetColdPolicy>,
-) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+pub async fn set_volume(call: Call, ForVolume(command): ForVolume<SetColdPolicy>) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, command).await
 }
 
 /// Pack all chunks of a volume now; this is complete when `cold.packing` is false

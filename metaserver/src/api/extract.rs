@@ -7,6 +7,7 @@ use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use levee_meta_state::OnVolume;
 use levee_proto::api::{MAX_PAGE, Page, ProblemKind};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -73,6 +74,20 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
             Ok(axum::extract::Query(value)) => Ok(Query(value)),
             Err(rejection) => Err(invalid(format!("invalid query: {}", rejection.body_text()))),
         }
+    }
+}
+
+/// The request in the body, for the volume that the path names.
+pub struct ForVolume<R>(pub OnVolume<R>);
+
+impl<R: DeserializeOwned, S: Send + Sync> FromRequest<S> for ForVolume<R> {
+    type Rejection = Error;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
+        let (mut parts, body) = request.into_parts();
+        let Path(name) = Path::from_request_parts(&mut parts, state).await?;
+        let Body(request) = Body::from_request(Request::from_parts(parts, body), state).await?;
+        Ok(ForVolume(OnVolume { name, request }))
     }
 }
 

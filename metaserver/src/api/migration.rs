@@ -1,7 +1,7 @@
 //! Live migration of attached volumes.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Path};
+use super::extract::{Answer, Body, ForVolume, Path};
 use super::volumes::{change, check_serves_more, look_at};
 use crate::error::Error;
 use levee_meta_state::{BeginMigration, OnVolume};
@@ -26,12 +26,8 @@ pub async fn begin(
 #[utoipa::path(post, path = "/v1/volumes/{name}/end-migration", tag = "volumes", request_body = EndMigration,
     operation_id = "end_migration",
     params(("name" = String, Path, description = "The volume")), responses((status = 200, body = VolumeInfo)))]
-pub async fn end(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<EndMigration>,
-) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+pub async fn end(call: Call, ForVolume(command): ForVolume<EndMigration>) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, command).await
 }
 
 /// Ask for a volume that migrates to or from the node, or record the front end that writes to a volume

@@ -1,12 +1,12 @@
 //! Volume types, and the I/O limits of volumes and projects.
 
 use super::call::Call;
-use super::extract::{Answer, Body, Created, Path};
+use super::extract::{Answer, Body, Created, ForVolume, Path};
 use super::storage;
 use super::volumes::change;
 use crate::error::Error;
 use axum::http::StatusCode;
-use levee_meta_state::{DeleteVolumeType, OnVolume, SetProjectQos, UpdateVolumeType};
+use levee_meta_state::{DeleteVolumeType, SetProjectQos, UpdateVolumeType};
 use levee_proto::api::*;
 
 /// Create a volume type
@@ -65,13 +65,10 @@ pub async fn delete_type(call: Call, Path(name): Path<String>) -> Result<StatusC
 #[utoipa::path(post, path = "/v1/volumes/{name}/retype", tag = "volumes", operation_id = "retype_volume",
     request_body = RetypeVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn retype(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<RetypeVolume>,
-) -> Result<Answer<VolumeInfo>, Error> {
+pub async fn retype(call: Call, ForVolume(command): ForVolume<RetypeVolume>) -> Result<Answer<VolumeInfo>, Error> {
+    let request = &command.request;
     let of_type = call.read_current(|state| state.volume_type(&request.volume_type)).await?.map(|known| known.storage);
-    let (wanted, command) = (of_type.unwrap_or_default().or(request.storage), OnVolume { name, request });
+    let wanted = of_type.unwrap_or_default().or(request.storage);
     storage::check_room(&call, wanted, &command).await?;
     change(&call, command).await
 }
@@ -82,12 +79,8 @@ pub async fn retype(
 #[utoipa::path(put, path = "/v1/volumes/{name}/qos", tag = "volumes", operation_id = "set_volume_qos",
     request_body = IoPolicy, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn set_volume(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<IoPolicy>,
-) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+pub async fn set_volume(call: Call, ForVolume(command): ForVolume<IoPolicy>) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, command).await
 }
 
 /// Get a project's I/O limits and default volume type

@@ -153,16 +153,28 @@ pub async fn list(
     Ok(Answer(Page { items, next }))
 }
 
+/// The path parameters of a snapshot.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct InPath {
+    /// The volume
+    name: String,
+    /// The snapshot
+    snapshot: String,
+}
+
+impl From<InPath> for SnapshotName {
+    fn from(InPath { name, snapshot }: InPath) -> SnapshotName {
+        SnapshotName { volume: name, snapshot }
+    }
+}
+
 /// Get a snapshot
 #[utoipa::path(get, path = "/v1/volumes/{name}/snapshots/{snapshot}", tag = "snapshots",
-    operation_id = "get_snapshot",
-    params(
-        ("name" = String, Path, description = "The volume"),
-        ("snapshot" = String, Path, description = "The snapshot")
-    ),
+    operation_id = "get_snapshot", params(InPath),
     responses((status = 200, body = SnapshotInfo)))]
-pub async fn show(call: Call, Path((volume, snapshot)): Path<(String, String)>) -> Result<Answer<SnapshotInfo>, Error> {
-    Ok(Answer(call.read_current(|state| state.snapshot_named(&SnapshotName { volume, snapshot })).await??))
+pub async fn show(call: Call, Path(path): Path<InPath>) -> Result<Answer<SnapshotInfo>, Error> {
+    Ok(Answer(call.read_current(|state| state.snapshot_named(&path.into())).await??))
 }
 
 /// List the snapshots of a volume, oldest first
@@ -181,48 +193,34 @@ pub async fn list_of_volume(
 
 /// Change the labels or the deletion protection of a snapshot
 #[utoipa::path(patch, path = "/v1/volumes/{name}/snapshots/{snapshot}", tag = "snapshots",
-    operation_id = "update_snapshot", request_body = UpdateVolume,
-    params(
-        ("name" = String, Path, description = "The volume"),
-        ("snapshot" = String, Path, description = "The snapshot")
-    ),
+    operation_id = "update_snapshot", request_body = UpdateVolume, params(InPath),
     responses((status = 200, body = SnapshotInfo)))]
 pub async fn update(
     call: Call,
-    Path((volume, snapshot)): Path<(String, String)>,
+    Path(path): Path<InPath>,
     Body(request): Body<UpdateVolume>,
 ) -> Result<Answer<SnapshotInfo>, Error> {
-    one(call.propose(OnSnapshot { name: SnapshotName { volume, snapshot }, request }).await?)
+    one(call.propose(OnSnapshot { name: path.into(), request }).await?)
 }
 
 /// Rename a snapshot that is not attached
 #[utoipa::path(post, path = "/v1/volumes/{name}/snapshots/{snapshot}/rename", tag = "snapshots",
-    operation_id = "rename_snapshot", request_body = Rename,
-    params(
-        ("name" = String, Path, description = "The volume"),
-        ("snapshot" = String, Path, description = "The snapshot")
-    ),
+    operation_id = "rename_snapshot", request_body = Rename, params(InPath),
     responses((status = 200, body = SnapshotInfo)))]
 pub async fn rename(
     call: Call,
-    Path((volume, snapshot)): Path<(String, String)>,
+    Path(path): Path<InPath>,
     Body(request): Body<Rename>,
 ) -> Result<Answer<SnapshotInfo>, Error> {
-    one(call.propose(OnSnapshot { name: SnapshotName { volume, snapshot }, request }).await?)
+    one(call.propose(OnSnapshot { name: path.into(), request }).await?)
 }
 
 /// Delete a snapshot; while it has clones, it stays in the state `deleting`
 #[utoipa::path(delete, path = "/v1/volumes/{name}/snapshots/{snapshot}", tag = "snapshots",
-    operation_id = "delete_snapshot",
-    params(
-        ("name" = String, Path, description = "The volume"),
-        ("snapshot" = String, Path, description = "The snapshot")
-    ),
+    operation_id = "delete_snapshot", params(InPath),
     responses((status = 200, body = SnapshotInfo, description = "The deleted snapshot")))]
-pub async fn delete(
-    call: Call,
-    Path((volume, snapshot)): Path<(String, String)>,
-) -> Result<Answer<SnapshotInfo>, Error> {
+pub async fn delete(call: Call, Path(path): Path<InPath>) -> Result<Answer<SnapshotInfo>, Error> {
+    let SnapshotName { volume, snapshot } = path.into();
     let is_image = |state: &State| state.volume_named(&volume).is_ok_and(|volume| volume.image);
     if snapshot == IMAGE_SNAPSHOT && call.replicated.read(is_image) {
         let why = format!("'{volume}' is an image, and is deleted as a whole: `levee image delete {volume}`");
@@ -258,16 +256,9 @@ pub async fn rollback(
 ///
 /// An error is the one that the rollback would have. Nothing is changed.
 #[utoipa::path(get, path = "/v1/volumes/{name}/snapshots/{snapshot}/rollback-check", tag = "snapshots",
-    operation_id = "check_rollback",
-    params(
-        ("name" = String, Path, description = "The volume"),
-        ("snapshot" = String, Path, description = "The snapshot")
-    ),
+    operation_id = "check_rollback", params(InPath),
     responses((status = 204)))]
-pub async fn check_rollback(
-    call: Call,
-    Path((volume, snapshot)): Path<(String, String)>,
-) -> Result<axum::http::StatusCode, Error> {
-    call.read_current(|state| state.check_rollback(&SnapshotName { volume, snapshot })).await??;
-    Ok(axum::http::StatusCode::NO_CONTENT)
+pub async fn check_rollback(call: Call, Path(path): Path<InPath>) -> Result<StatusCode, Error> {
+    call.read_current(|state| state.check_rollback(&path.into())).await??;
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -2,7 +2,7 @@
 
 use super::call::Call;
 use super::claims;
-use super::extract::{Answer, Body, Created, Paging, Path, Query, page};
+use super::extract::{Answer, Body, Created, ForVolume, Paging, Path, Query, page};
 use super::keys;
 use super::labels::Labelled;
 use super::storage;
@@ -115,12 +115,7 @@ pub async fn show(call: Call, Path(name): Path<String>) -> Result<Answer<VolumeI
 #[utoipa::path(patch, path = "/v1/volumes/{name}", tag = "volumes", operation_id = "update_volume",
     request_body = UpdateVolume, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn update(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<UpdateVolume>,
-) -> Result<Answer<VolumeInfo>, Error> {
-    let command = OnVolume { name, request };
+pub async fn update(call: Call, ForVolume(command): ForVolume<UpdateVolume>) -> Result<Answer<VolumeInfo>, Error> {
     storage::check_room(&call, command.request.storage(), &command).await?;
     change(&call, command).await
 }
@@ -131,12 +126,8 @@ pub async fn update(
 #[utoipa::path(post, path = "/v1/volumes/{name}/rename", tag = "volumes", operation_id = "rename_volume",
     request_body = Rename, params(("name" = String, Path, description = "The volume")),
     responses((status = 200, body = VolumeInfo)))]
-pub async fn rename(
-    call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<Rename>,
-) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+pub async fn rename(call: Call, ForVolume(command): ForVolume<Rename>) -> Result<Answer<VolumeInfo>, Error> {
+    change(&call, command).await
 }
 
 /// Record a complete backup of one of a volume's snapshots
@@ -147,10 +138,9 @@ pub async fn rename(
     responses((status = 200, body = VolumeInfo)))]
 pub async fn record_backup(
     call: Call,
-    Path(name): Path<String>,
-    Body(request): Body<RecordBackup>,
+    ForVolume(command): ForVolume<RecordBackup>,
 ) -> Result<Answer<VolumeInfo>, Error> {
-    change(&call, OnVolume { name, request }).await
+    change(&call, command).await
 }
 
 /// Whether a deletion is final.
